@@ -1,4 +1,4 @@
-//! What can go wrong with the metadata, and whether it may be tried again.
+//! The errors of starting Raft, of proposals and reads, and of majority recovery.
 
 use crate::transport::CallError;
 use openraft::error::Fatal;
@@ -6,7 +6,7 @@ use predis_meta::{NotYet, Rejected};
 use predis_types::NodeId;
 use std::collections::BTreeSet;
 
-/// Nodes, as one says them.
+/// Formats node ids as a comma-separated list.
 fn list(nodes: &BTreeSet<NodeId>) -> String {
     nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
 }
@@ -17,10 +17,10 @@ pub enum StartError {
     /// The snapshot or the log cannot be read.
     #[error("cannot read the metadata")]
     Storage(#[from] std::io::Error),
-    /// The time-outs contradict each other.
+    /// The timeouts contradict each other.
     #[error("the Raft timeouts are inconsistent")]
     Timing(#[from] openraft::ConfigError),
-    /// openraft refused to run. In its words: those of the error that it has from the storage are among them.
+    /// openraft failed to start. Its message includes that of any underlying storage error.
     #[error("Raft cannot start: {0}")]
     Raft(String),
 }
@@ -34,13 +34,13 @@ impl From<Fatal<u64>> for StartError {
 /// Why a proposal or a read gave no result.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// The command is committed, and the metadata refused it.
+    /// The command was committed, but the state machine rejected it.
     #[error("{0}")]
     Rejected(#[from] Rejected),
-    /// It cannot be a command: too large, or of a version that this member does not understand.
+    /// The command is too large, or this member cannot decode it.
     #[error("invalid metadata command: {0}")]
     Invalid(String),
-    /// It cannot be said in the version that all members read. Nothing was committed.
+    /// The command cannot be encoded in the metadata version that all members read. Nothing was committed.
     #[error("the metadata command is not supported yet: {0}")]
     NotYet(#[from] NotYet),
     /// Nothing was committed: no leader is known, or it could not be reached.
@@ -52,7 +52,7 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
-    /// Whether the same proposal may be made again without risk of acting twice.
+    /// Returns true if the proposal can be retried without the risk of taking effect twice.
     pub fn is_retryable(&self) -> bool {
         matches!(self, ProposeError::Unavailable(_))
     }
@@ -61,7 +61,7 @@ impl ProposeError {
         ProposeError::Unavailable(error.to_string())
     }
 
-    /// A call that failed before anything was sent cannot have committed anything.
+    /// Converts the error of a forwarded proposal. The outcome is unknown unless it was never sent or was rejected as invalid.
     pub(crate) fn from_call(error: &CallError) -> ProposeError {
         match error {
             CallError::BadAddress { .. } => ProposeError::Unavailable(error.to_string()),
@@ -73,64 +73,64 @@ impl ProposeError {
     }
 }
 
-/// Why a cluster does not go on without its majority.
+/// Why a majority recovery was rejected or did not finish.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecoverError {
-    /// A majority may be there.
+    /// A leader was active recently, so a majority may still exist.
     #[error(
         "node {node} heard from a leader {quiet_ms} ms ago, so a majority exists or existed a moment ago; \
          if it is gone, retry in a few seconds"
     )]
     Led {
-        /// Who heard of it.
+        /// The member that heard from a leader.
         node: NodeId,
-        /// How long ago.
+        /// The time since it did.
         quiet_ms: u64,
     },
-    /// Somebody who seemed to be lost is not.
+    /// A member that seemed lost is reachable from another survivor.
     #[error("node {node} is reachable from node {by}: it is not lost")]
     Reached {
-        /// Who answers.
+        /// The member that seemed lost.
         node: NodeId,
-        /// Whom.
+        /// The survivor that reached it.
         by: NodeId,
     },
-    /// Somebody answers whom the cluster has left behind.
+    /// A member that an earlier recovery excluded is still running.
     #[error("node {node} was excluded by an earlier majority recovery: stop it permanently")]
     GivenUp {
-        /// Who.
+        /// The excluded member.
         node: NodeId,
     },
-    /// Others were named than those that do not answer, which are these.
+    /// The members named as lost differ from the unreachable ones, which this variant lists.
     #[error("the unreachable members must be named as lost: {0:?}")]
     Silent(BTreeSet<NodeId>),
-    /// There are enough to elect a leader.
+    /// The reachable members can elect a leader without a recovery.
     #[error("the reachable members can elect node {node} without a recovery: there is a majority")]
     Electable {
-        /// Whom.
+        /// A member that could win the election.
         node: NodeId,
     },
-    /// Some had begun to go on without others, who are back.
+    /// These members had started a recovery without others, which have since returned.
     #[error(
         "node {} had started a majority recovery without the other members, which are back: stop it \
          permanently and join it again with an empty data directory; if that leaves no majority, name it as \
          lost too", list(.0)
     )]
     Begun(BTreeSet<NodeId>),
-    /// A member answers and cannot take part.
+    /// A member is reachable, but cannot report its Raft status.
     #[error("node {node} is reachable, but cannot report its Raft state: {reason}")]
     Unable {
-        /// Who.
+        /// The member whose status is missing.
         node: NodeId,
-        /// What it said.
+        /// The error of the call to it.
         reason: String,
     },
-    /// It was begun and not finished: to be asked for again.
+    /// The recovery started but did not finish, and must be run again.
     #[error("the majority recovery was interrupted at node {node}, run the command again: {reason}")]
     CutShort {
-        /// Where.
+        /// The member at which a step failed.
         node: NodeId,
-        /// What happened there.
+        /// The cause of the failure.
         reason: String,
     },
 }

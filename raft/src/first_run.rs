@@ -1,23 +1,23 @@
-//! Whether a disk still has what its member wrote there: without its vote and its log it would vote twice.
+//! Detects that a member has lost its Raft state. Without its vote and its log, it could vote twice in one term.
 
 use crate::disk::{Change, Disk, Space};
 use std::io;
 
-/// Beside the vote, since the member's first run.
-const MARK: &[u8] = b"member";
+/// The key of a marker that is stored with the vote before the member's first run.
+const MARKER_KEY: &[u8] = b"member";
 
-/// Marks a disk, durably, before its member's first run; whether it is whole, for one that has run before.
+/// Returns false if the member has run before but its marker is missing. Before the first run, writes the marker durably.
 ///
 /// # Errors
-/// When the disk fails.
+/// Fails if the disk does.
 pub async fn is_whole(disk: &dyn Disk, has_run: bool) -> io::Result<bool> {
-    if disk.get(Space::Vote, MARK)?.is_some() {
+    if disk.get(Space::Vote, MARKER_KEY)?.is_some() {
         return Ok(true);
     }
     if has_run {
         return Ok(false);
     }
-    disk.write(Space::Vote, vec![Change::Put(MARK.to_vec(), Vec::new())])?;
+    disk.write(Space::Vote, vec![Change::Put(MARKER_KEY.to_vec(), Vec::new())])?;
     disk.sync().await?;
     Ok(true)
 }
@@ -28,7 +28,7 @@ mod tests {
     use crate::disk::MemoryDisk;
 
     #[tokio::test]
-    async fn a_member_that_ran_is_missed_where_nothing_is_left_of_it() {
+    async fn an_empty_disk_is_accepted_only_before_the_first_run() {
         let disk = MemoryDisk::new();
         assert!(!is_whole(&disk, true).await.unwrap());
         assert!(is_whole(&disk, false).await.unwrap());

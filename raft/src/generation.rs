@@ -1,9 +1,8 @@
-//! Which generation of its cluster a member is of, and who is refused by it.
+//! Cluster generations, which fence off the members that a majority recovery has excluded.
 //!
-//! A cluster that went on without its majority is of a new generation. Those whom it gave up may be a majority of the
-//! voters that they know of: they would elect a leader, grant leases and write the log anew. So every call between members
-//! says of which generation its caller is, and one of another is refused. Nothing is said in the first generation, as by
-//! programs that know of none.
+//! Each recovery starts a new generation. The excluded members may still be a majority of the old voters, so they could elect a
+//! leader, grant leases and overwrite the survivors' logs. Therefore every call between members carries the caller's generation,
+//! and is rejected if the receiver's differs. The first generation sends no header, like releases that predate generations.
 
 use crate::disk::{Change, Disk, Space};
 use predis_types::mix64;
@@ -18,57 +17,57 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-/// Under which name calls, and refusals, carry it.
-const KEY: &str = "predis-generation";
+/// The gRPC header that carries the generation in calls and rejections.
+const HEADER: &str = "predis-generation";
 
-/// Where it is noted, beside the vote.
-const NOTE: &[u8] = b"generation";
+/// The key under which the generation is stored in [`Space::Vote`].
+const DISK_KEY: &[u8] = b"generation";
 
-/// The bits that tell two generations of the same number apart.
-const MARK_BITS: u32 = 48;
+/// The number of random low bits, which distinguish two generations with the same number.
+const NONCE_BITS: u32 = 48;
 
-/// A generation of a cluster: how often it went on without its majority, and a mark, since two parts of a cluster may
-/// have done so without knowing of each other.
+/// A cluster's generation: the number of its majority recoveries, and a random nonce. The nonce is needed because two parts of a
+/// cluster may recover independently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Generation(pub u64);
 
 impl Generation {
-    /// How often the cluster had gone on without its majority.
+    /// Returns the number of majority recoveries that led to this generation.
     pub fn number(self) -> u64 {
-        self.0 >> MARK_BITS
+        self.0 >> NONCE_BITS
     }
 
-    /// Whether it is the first one: the cluster never lost its majority.
+    /// Returns true for the generation of a cluster that has had no majority recovery.
     pub fn is_first(&self) -> bool {
         self.0 == 0
     }
 
-    /// The one that begins now, with a mark drawn from a random word.
+    /// Returns the next generation, with a nonce derived from `random`.
     pub(crate) fn next(self, random: u64) -> Generation {
-        Generation((self.number() + 1) << MARK_BITS | mix64(random) >> (u64::BITS - MARK_BITS))
+        Generation((self.number() + 1) << NONCE_BITS | mix64(random) >> (u64::BITS - NONCE_BITS))
     }
 
-    /// What a member's disk says.
-    pub(crate) fn noted(disk: &dyn Disk) -> io::Result<Generation> {
-        let Some(bytes) = disk.get(Space::Vote, NOTE)? else { return Ok(Generation::default()) };
+    /// Reads a member's generation from its disk. Returns the first generation if none is stored.
+    pub(crate) fn load(disk: &dyn Disk) -> io::Result<Generation> {
+        let Some(bytes) = disk.get(Space::Vote, DISK_KEY)? else { return Ok(Generation::default()) };
         serde_json::from_slice(&bytes).map_err(io::Error::from)
     }
 
-    /// Notes, durably, that the member with this disk is of it.
+    /// Stores this generation durably on a member's disk.
     ///
     /// # Errors
-    /// When that fails.
+    /// Fails if the disk does.
     pub async fn note(self, disk: &dyn Disk) -> io::Result<()> {
-        if Generation::noted(disk)? == self {
+        if Generation::load(disk)? == self {
             return Ok(());
         }
-        disk.write(Space::Vote, vec![Change::Put(NOTE.to_vec(), serde_json::to_vec(&self)?)])?;
+        disk.write(Space::Vote, vec![Change::Put(DISK_KEY.to_vec(), serde_json::to_vec(&self)?)])?;
         disk.sync().await
     }
 
-    fn of(metadata: &MetadataMap) -> Generation {
-        let text = metadata.get(KEY).and_then(|value| value.to_str().ok());
+    fn from_headers(metadata: &MetadataMap) -> Generation {
+        let text = metadata.get(HEADER).and_then(|value| value.to_str().ok());
         Generation(text.and_then(|text| text.parse().ok()).unwrap_or_default())
     }
 }
@@ -78,18 +77,18 @@ impl fmt::Display for Generation {
         if self.is_first() {
             return f.write_str("0");
         }
-        write!(f, "{}-{:012x}", self.number(), self.0 & ((1 << MARK_BITS) - 1))
+        write!(f, "{}-{:012x}", self.number(), self.0 & ((1 << NONCE_BITS) - 1))
     }
 }
 
-/// Keeps one member apart from those of other generations.
+/// Isolates a member from the members of other generations.
 #[derive(Debug, Default)]
 pub(crate) struct Fence {
     own: AtomicU64,
-    /// Held by messages that change the log or the vote while they are dealt with.
-    passing: RwLock<()>,
-    /// The generation in which the cluster is known to have gone on without this member.
-    passed_by: watch::Sender<Option<Generation>>,
+    /// Held for reading while a message that changes the log or the vote is handled, and for writing by recovery steps.
+    in_flight: RwLock<()>,
+    /// The generation of the recovery that excluded this member, once that is known.
+    excluded_by: watch::Sender<Option<Generation>>,
 }
 
 impl Fence {
@@ -101,78 +100,79 @@ impl Fence {
         Generation(self.own.load(Ordering::Acquire))
     }
 
-    /// What this member's calls carry; nothing in the first generation.
-    pub(crate) fn mark(&self, headers: &mut http::HeaderMap) {
+    /// Adds this member's generation to an outgoing call, unless it is the first generation.
+    pub(crate) fn add_header(&self, headers: &mut http::HeaderMap) {
         let own = self.own();
         if !own.is_first() {
-            headers.insert(KEY, own.0.into());
+            headers.insert(HEADER, own.0.into());
         }
     }
 
-    /// Refuses callers of another generation. `settled` says whether this member's own has agreed on something: then who
-    /// is not of it was given up, and is told so.
-    pub(crate) fn admit(&self, metadata: &MetadataMap, settled: bool) -> Result<(), Status> {
-        let (own, theirs) = (self.own(), Generation::of(metadata));
+    /// Rejects a caller from another generation. If this member's generation `is_committed`, the rejection carries it, so that an
+    /// excluded caller learns of its exclusion.
+    pub(crate) fn check(&self, metadata: &MetadataMap, is_committed: bool) -> Result<(), Status> {
+        let own = self.own();
+        let theirs = Generation::from_headers(metadata);
         if own == theirs {
             return Ok(());
         }
-        let words = if own.number() > theirs.number() {
+        let reason = if own.number() > theirs.number() {
             "a majority recovery excluded the caller from the cluster"
         } else if own.number() < theirs.number() {
             "a majority recovery excluded this member from the cluster"
         } else {
             "two parts of the cluster ran separate majority recoveries"
         };
-        let mut refusal = Status::failed_precondition(format!(
-            "{words}: this member is in generation {own}, the caller in generation {theirs}"
+        let mut rejection = Status::failed_precondition(format!(
+            "{reason}: this member is in generation {own}, the caller in generation {theirs}"
         ));
-        if settled {
-            refusal.metadata_mut().insert(KEY, MetadataValue::from(own.0));
+        if is_committed {
+            rejection.metadata_mut().insert(HEADER, MetadataValue::from(own.0));
         }
-        Err(refusal)
+        Err(rejection)
     }
 
-    /// As [`Fence::admit`], for messages that no change of generation may overtake: none is while the guard lives.
-    pub(crate) async fn pass(
+    /// Like [`Fence::check`], but also keeps the generation from changing while the guard is held.
+    pub(crate) async fn check_and_pin(
         &self,
         metadata: &MetadataMap,
-        settled: bool,
+        is_committed: bool,
     ) -> Result<RwLockReadGuard<'_, ()>, Status> {
-        let guard = self.passing.read().await;
-        self.admit(metadata, settled)?;
+        let guard = self.in_flight.read().await;
+        self.check(metadata, is_committed)?;
         Ok(guard)
     }
 
-    /// Keeps this member in a generation, and messages that change the log or the vote away, while the guard lives; `None`
-    /// if it is of another one.
-    pub(crate) async fn hold(&self, generation: Generation) -> Option<RwLockWriteGuard<'_, ()>> {
-        let guard = self.passing.write().await;
+    /// Blocks changes of generation, and messages that change the log or the vote, while the guard is held. Returns `None` if
+    /// this member is not in `generation`.
+    pub(crate) async fn lock_exclusive(&self, generation: Generation) -> Option<RwLockWriteGuard<'_, ()>> {
+        let guard = self.in_flight.write().await;
         (self.own() == generation).then_some(guard)
     }
 
-    /// Begins another generation, once what is under way is dealt with and `store` has made it durable.
-    pub(crate) async fn begin<E>(
+    /// Switches to `generation`, after the messages in progress have been handled and `store` has made it durable.
+    pub(crate) async fn switch_to<E>(
         &self,
         generation: Generation,
         store: impl Future<Output = Result<(), E>>,
     ) -> Result<(), E> {
-        let _alone = self.passing.write().await;
+        let _exclusive = self.in_flight.write().await;
         store.await?;
         self.own.store(generation.0, Ordering::Release);
         Ok(())
     }
 
-    /// Takes note of what a refusal says.
-    pub(crate) fn learn(&self, refusal: &Status) {
-        let theirs = Generation::of(refusal.metadata());
+    /// Records that this member was excluded if a peer's rejection carries a later generation.
+    pub(crate) fn observe_rejection(&self, rejection: &Status) {
+        let theirs = Generation::from_headers(rejection.metadata());
         if theirs.number() > self.own().number() {
-            self.passed_by.send_if_modified(|known| known.replace(theirs) != Some(theirs));
+            self.excluded_by.send_if_modified(|known| known.replace(theirs) != Some(theirs));
         }
     }
 
-    /// Resolves once it is known that the cluster went on without this member.
-    pub(crate) async fn passed_by(&self) -> Generation {
-        let mut known = self.passed_by.subscribe();
+    /// Waits until this member learns that a majority recovery excluded it, and returns the cluster's new generation.
+    pub(crate) async fn wait_until_excluded(&self) -> Generation {
+        let mut known = self.excluded_by.subscribe();
         loop {
             if let Some(theirs) = *known.borrow_and_update() {
                 return theirs;
@@ -188,16 +188,17 @@ impl Fence {
 mod tests {
     use super::*;
 
-    fn carried(fence: &Fence) -> MetadataMap {
+    fn headers_of(fence: &Fence) -> MetadataMap {
         let mut headers = http::HeaderMap::new();
-        fence.mark(&mut headers);
+        fence.add_header(&mut headers);
         MetadataMap::from_headers(headers)
     }
 
     #[test]
-    fn generations_are_counted_and_told_apart() {
+    fn generations_are_numbered_and_distinct() {
         let first = Generation::default();
-        let (one, other) = (first.next(1), first.next(2));
+        let one = first.next(1);
+        let other = first.next(2);
         assert!(first.is_first() && !one.is_first() && one != other);
         assert_eq!((one.number(), other.number(), one.next(1).number()), (1, 1, 2));
         assert!(one.to_string().starts_with("1-") && first.to_string() == "0");
@@ -205,25 +206,27 @@ mod tests {
 
     #[test]
     fn only_callers_of_the_same_generation_are_admitted() {
-        let (old, new) = (Fence::default(), Fence::new(Generation::default().next(1)));
-        let apart = Fence::new(Generation::default().next(2));
-        assert!(carried(&old).is_empty(), "nothing is said in the first generation");
-        for fence in [&old, &new, &apart] {
-            fence.admit(&carried(fence), true).unwrap();
+        let old = Fence::default();
+        let new = Fence::new(Generation::default().next(1));
+        let separate = Fence::new(Generation::default().next(2));
+        assert!(headers_of(&old).is_empty(), "the first generation sends no header");
+        for fence in [&old, &new, &separate] {
+            fence.check(&headers_of(fence), true).unwrap();
         }
-        for (own, caller) in [(&old, &new), (&new, &old), (&new, &apart)] {
-            own.admit(&carried(caller), true).unwrap_err();
+        for (own, caller) in [(&old, &new), (&new, &old), (&new, &separate)] {
+            own.check(&headers_of(caller), true).unwrap_err();
         }
     }
 
     #[tokio::test]
-    async fn who_was_given_up_learns_it_from_those_who_agreed_on_something() {
-        let (old, new) = (Fence::default(), Fence::new(Generation::default().next(1)));
-        old.learn(&new.admit(&carried(&old), false).unwrap_err());
-        assert_eq!(*old.passed_by.borrow(), None, "it may yet be asked to take part");
-        new.learn(&old.admit(&carried(&new), true).unwrap_err());
-        assert_eq!(*new.passed_by.borrow(), None, "the earlier one gives nobody up");
-        old.learn(&new.admit(&carried(&old), true).unwrap_err());
-        assert_eq!(old.passed_by().await, new.own());
+    async fn a_member_learns_of_its_exclusion_only_from_a_committed_generation() {
+        let old = Fence::default();
+        let new = Fence::new(Generation::default().next(1));
+        old.observe_rejection(&new.check(&headers_of(&old), false).unwrap_err());
+        assert_eq!(*old.excluded_by.borrow(), None, "it may yet be asked to take part");
+        new.observe_rejection(&old.check(&headers_of(&new), true).unwrap_err());
+        assert_eq!(*new.excluded_by.borrow(), None, "an earlier generation cannot exclude a member");
+        old.observe_rejection(&new.check(&headers_of(&old), true).unwrap_err());
+        assert_eq!(old.wait_until_excluded().await, new.own());
     }
 }

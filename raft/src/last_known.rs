@@ -1,16 +1,17 @@
-//! Where members were, by what a disk holds: read before its own member runs.
+//! Reads the last known cluster metadata from a disk, before Raft has started.
 //!
-//! The snapshot and the whole log behind it, committed or not. Good for asking somebody, not for deciding.
+//! It replays the snapshot and all later log entries, committed or not. So use the result to find members to ask, and do not
+//! treat it as authoritative.
 
 use crate::{disk::Disk, log_store::LogStore, snapshot::Applied, state_machine::StateMachine};
 use predis_meta::ClusterState;
 use predis_types::{NodeId, probe::NoProbe};
 use std::{collections::BTreeMap, io, sync::Arc};
 
-/// The gRPC addresses of all members that the disk knows, by node id.
+/// Returns the gRPC addresses of all members that are recorded on the disk, by node id.
 ///
 /// # Errors
-/// When the disk cannot be read, or holds what this version does not read.
+/// Fails if the disk cannot be read, or holds data that this release cannot decode.
 pub fn last_known(disk: &Arc<dyn Disk>) -> io::Result<BTreeMap<u64, String>> {
     Ok(replay(disk)?.addresses())
 }
@@ -18,7 +19,7 @@ pub fn last_known(disk: &Arc<dyn Disk>) -> io::Result<BTreeMap<u64, String>> {
 /// Returns the cluster metadata that results from everything on the disk.
 ///
 /// # Errors
-/// As [`last_known`].
+/// See [`last_known_addresses`].
 pub fn last_known_state(disk: &Arc<dyn Disk>) -> io::Result<ClusterState> {
     Ok(ClusterState::clone(&replay(disk)?.state))
 }
@@ -27,5 +28,5 @@ fn replay(disk: &Arc<dyn Disk>) -> io::Result<Applied> {
     let probe = Arc::new(NoProbe);
     let machine = StateMachine::open(NodeId(0), disk.clone(), probe.clone())?;
     let log = LogStore::new(NodeId(0), disk.clone(), probe);
-    machine.foresee(|from| log.entries(from, u64::MAX))
+    machine.preview(|from| log.entries(from, u64::MAX))
 }

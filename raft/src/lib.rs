@@ -5,9 +5,9 @@
 //!                                             |
 //!                                             +--> Network --> Channels --> Connector
 //! ```
-//! The only crate that knows openraft and redb. Knows nothing of shards or of RESP.
+//! This is the only crate that uses openraft and redb. It does not depend on shards or RESP.
 
-// openraft's error types are large, and its traits fix them.
+// openraft's error types are large, and its traits require them.
 #![allow(clippy::result_large_err)]
 
 mod disk;

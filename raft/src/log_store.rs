@@ -4,13 +4,13 @@
 //! Space::Log    index (big-endian u64) -> entry
 //! Space::Vote   "vote" -> vote, "committed" -> log id, "purged" -> log id
 //! ```
-//! An append or a vote is acknowledged only after a sync. A range read that finds a hole where entries must be
-//! is an error: openraft must never take a damaged log for a short one.
+//! An append or a vote is acknowledged only after a sync. A read that finds a gap in the log fails, so that openraft never
+//! mistakes a damaged log for a short one.
 
 use crate::{
     disk::{Change, Disk, Space},
     generation::Generation,
-    state_machine::Saved,
+    state_machine::SnapshotStatus,
     types::{Entry, LogId, StorageError, TypeConfig, Vote},
 };
 use openraft::{
@@ -31,8 +31,8 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// About how much of the log is sent at once: on a new connection over a long link more would not arrive in the time that
-/// an answer is waited for, and then be sent again, for ever.
+/// The approximate size limit of the entries in one AppendEntries request. On a new connection with high latency, a larger
+/// request would time out, and be resent forever.
 const MESSAGE_BYTES: usize = 32 * 1024;
 
 const VOTE: &[u8] = b"vote";
@@ -45,8 +45,8 @@ pub struct LogStore {
     disk: Arc<dyn Disk>,
     probe: Arc<dyn Probe>,
     me: NodeId,
-    /// How far the snapshot on the disk reaches, if one is written at all.
-    snapshot: Option<watch::Receiver<Saved>>,
+    /// The status of the snapshot file, which a purge waits for. With `None`, a purge does not wait.
+    snapshot: Option<watch::Receiver<SnapshotStatus>>,
 }
 
 fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
@@ -74,36 +74,36 @@ fn index_of(key: &[u8]) -> io::Result<u64> {
 }
 
 impl LogStore {
-    /// The log store of a member on this disk.
+    /// Creates the log store of member `me` on `disk`.
     pub fn new(me: NodeId, disk: Arc<dyn Disk>, probe: Arc<dyn Probe>) -> LogStore {
         LogStore { disk, probe, me, snapshot: None }
     }
 
-    /// Has entries removed only once the snapshot that takes their place is on the disk.
+    /// Makes each purge wait until the snapshot that replaces its entries is on disk.
     #[must_use]
-    pub(crate) fn behind(self, snapshot: watch::Receiver<Saved>) -> LogStore {
+    pub(crate) fn purge_after_snapshot(self, snapshot: watch::Receiver<SnapshotStatus>) -> LogStore {
         LogStore { snapshot: Some(snapshot), ..self }
     }
 
-    /// Whether this member led when it last ran, as far as its disk knows.
-    pub fn led(&self) -> io::Result<bool> {
-        Ok(self.load(VOTE)?.is_some_and(|vote| self.leads_by(&vote)))
+    /// Returns true if the stored vote shows that this member was the leader when it last ran.
+    pub fn was_leader(&self) -> io::Result<bool> {
+        Ok(self.load(VOTE)?.is_some_and(|vote| self.is_elected_by(&vote)))
     }
 
-    /// Notes, durably, of which generation of the cluster this member is from now on.
-    pub async fn begin(&self, generation: Generation) -> io::Result<()> {
+    /// Stores this member's cluster generation durably.
+    pub async fn save_generation(&self, generation: Generation) -> io::Result<()> {
         generation.note(self.disk.as_ref()).await
     }
 
-    /// The last entry that there is or was.
+    /// Returns the id of the last log entry, even if it has been purged.
     pub fn last_log_id(&self) -> io::Result<Option<LogId>> {
         let last = self.last_entry()?.map(|entry| entry.log_id);
         // Entries at or below the purge point may linger after a crash between the two writes of a purge.
         Ok(last.max(self.load(PURGED)?))
     }
 
-    /// Whether a vote says that this member was elected.
-    fn leads_by(&self, vote: &Vote) -> bool {
+    /// Returns true if `vote` shows that this member was elected.
+    fn is_elected_by(&self, vote: &Vote) -> bool {
         vote.is_committed() && vote.leader_id().node_id == self.me.0
     }
 
@@ -115,21 +115,22 @@ impl LogStore {
         self.disk.write(Space::Vote, vec![Change::Put(key.to_vec(), encode(value)?)])
     }
 
-    /// The entries of `from..to` that were not purged.
+    /// Returns the entries in `from..to` that have not been purged.
     pub(crate) fn entries(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         self.first_entries(from, to, usize::MAX)
     }
 
-    /// The first entries of `from..to` that were not purged, no more than about so many bytes of them, and one at least.
-    fn first_entries(&self, from: u64, to: u64, bytes: usize) -> io::Result<Vec<Entry>> {
+    /// Like [`LogStore::entries`], but stops after the entry that reaches `max_bytes`, so even an oversized entry is returned.
+    fn first_entries(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let mut pairs = self.disk.range(Space::Log, &from.to_be_bytes(), &to.to_be_bytes())?;
         let mut sum = 0;
         let within = pairs.iter().take_while(|(_, value)| {
-            let fits = sum < bytes;
+            let fits = sum < max_bytes;
             sum += value.len();
             fits
         });
-        let (count, all) = (within.count(), pairs.len());
+        let count = within.count();
+        let all = pairs.len();
         pairs.truncate(count);
         let to = if count < all { from.saturating_add(count as u64) } else { to };
         let mut indexes = Vec::with_capacity(pairs.len());
@@ -138,27 +139,27 @@ impl LogStore {
             indexes.push(index_of(&key)?);
             entries.push(decode(&value)?);
         }
-        self.check_whole(from, to, &indexes)?;
+        self.check_no_gap(from, to, &indexes)?;
         Ok(entries)
     }
 
-    /// Refuses an answer to `from..to` that lacks an entry between the first and the last one of the log.
-    fn check_whole(&self, from: u64, to: u64, indexes: &[u64]) -> io::Result<()> {
+    /// Fails if `indexes`, the result of reading `from..to`, lacks an entry between the first and the last one of the log.
+    fn check_no_gap(&self, from: u64, to: u64, indexes: &[u64]) -> io::Result<()> {
         let first = indexes.first().copied().unwrap_or(to);
         let missing = (first..=u64::MAX).zip(indexes).find(|(expected, found)| expected != *found);
         let next = first.saturating_add(indexes.len() as u64);
         let last = if first > from || next < to { self.last_entry()? } else { None };
         let last = last.map_or(0, |last| last.log_id.index);
-        // What lies below the first entry of the log was purged; above it nothing may be absent.
+        // Entries before the first stored one were purged. After it, none may be missing.
         let starts_late = first > from
             && last >= from
             && !self.disk.range(Space::Log, &[], &from.to_be_bytes())?.is_empty();
-        let hole = match missing {
+        let gap = match missing {
             _ if starts_late => Some(from),
             Some((expected, _)) => Some(expected),
             None => (next < to && last >= next).then_some(next),
         };
-        match hole {
+        match gap {
             Some(index) => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("the Raft log has a gap: entry {index} is missing"),
@@ -259,14 +260,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             candidate: seen.leader_id().node_id,
             committed: seen.is_committed(),
         });
-        // The library lets one that led lead on, in the same term and by the log it has. But others may have committed
-        // entries of that term without this disk: what it had not synced when it lost its power is missing here, and
-        // would be written anew, differently. So it has to be elected again.
-        Ok(vote.map(|vote| Vote { committed: vote.committed && !self.leads_by(&vote), ..vote }))
+        // openraft would let a restarted leader continue in the same term. But a power loss may have dropped unsynced entries
+        // that its followers stored and that were committed. It would then write different entries with the same ids. Clearing
+        // `committed` forces it to win a new election.
+        Ok(vote.map(|vote| Vote { committed: vote.committed && !self.is_elected_by(&vote), ..vote }))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        // Not synced: losing it costs only a later apply, the leader says it again.
+        // This needs no sync: the leader sends the commit index again, so losing it only delays applying.
         self.store(COMMITTED, &committed).map_err(write_error)
     }
 
@@ -291,7 +292,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        // openraft has what precedes a snapshot that it was sent removed while that is still being written.
+        // When openraft installs a snapshot, it purges the log while the snapshot file is still being written.
         if let Some(snapshot) = &mut self.snapshot {
             let saved =
                 snapshot.wait_for(|saved| saved.failure.is_some() || saved.last >= Some(log_id)).await;
@@ -305,7 +306,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 return Err(write_error(io::Error::other(text)));
             }
         }
-        // The purge point first: entries without one would look like a log that starts late.
+        // Store the purge point first. Otherwise a crash could leave a log whose first entries are missing without explanation.
         self.store(PURGED, &log_id).map_err(write_error)?;
         self.disk.sync().await.map_err(write_error)?;
         self.remove_range(0, log_id.index + 1).map_err(write_error)
@@ -336,7 +337,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_takes_what_arrives_in_time_and_one_entry_at_least() {
+    async fn a_message_is_limited_in_size_but_has_at_least_one_entry() {
         let mut log = log_of(0..10, MESSAGE_BYTES / 4).await;
         let mut sent = async |from, to| {
             let entries = log.limited_get_log_entries(from, to).await.unwrap();
@@ -349,17 +350,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn entries_stay_until_the_snapshot_in_their_place_is_written() {
-        let (snapshot, seen) = watch::channel(Saved::default());
-        let mut log = log_of(0..5, 1).await.behind(seen);
+    async fn a_purge_waits_until_the_snapshot_is_saved() {
+        let (snapshot, seen) = watch::channel(SnapshotStatus::default());
+        let mut log = log_of(0..5, 1).await.purge_after_snapshot(seen);
         let reader = log.clone();
         let purging = tokio::spawn(async move { log.purge(id(2)).await.map(|()| log) });
         tokio::task::yield_now().await;
         assert_eq!(reader.entries(0, 5).unwrap().len(), 5);
-        snapshot.send_replace(Saved { last: Some(id(3)), failure: None });
+        snapshot.send_replace(SnapshotStatus { last: Some(id(3)), failure: None });
         let mut log = purging.await.unwrap().unwrap();
         assert_eq!(reader.entries(0, 5).unwrap().len(), 2);
-        snapshot.send_replace(Saved { last: Some(id(3)), failure: Some("full".into()) });
+        snapshot.send_replace(SnapshotStatus { last: Some(id(3)), failure: Some("full".into()) });
         assert!(log.purge(id(4)).await.is_err());
         assert_eq!(reader.entries(0, 5).unwrap().len(), 2);
     }

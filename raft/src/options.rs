@@ -1,28 +1,28 @@
-//! What a member of the metadata group is told before it starts.
+//! The configuration of a Raft member.
 
 use crate::{disk::MetadataDisk, transport::Connector};
 use openraft::SnapshotPolicy;
 use predis_types::{ClusterId, NodeId, probe::Probe};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// How fast members notice that a leader is gone.
+/// Raft's timeouts, which determine how fast members detect a failed leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// How often the leader makes itself heard.
+    /// The interval between the leader's heartbeats.
     pub heartbeat: Duration,
-    /// How long an answer to what the leader sends is waited for at least; longer where answers take longer.
+    /// The minimum timeout of an AppendEntries request. It grows for members that reply slowly.
     pub answer: Duration,
-    /// Voters stand by a leader for `election_max` after they last heard it; after at least this much more silence one of
-    /// them stands for election.
+    /// The minimum election timeout. It starts only after `election_max` without a heartbeat, during which voters stay loyal to
+    /// the leader.
     pub election_min: Duration,
-    /// After at most this much more.
+    /// The maximum election timeout.
     pub election_max: Duration,
     /// How long opening a connection to another member may take.
     pub connect: Duration,
 }
 
 impl Timing {
-    /// For members within a millisecond or so of each other.
+    /// The timeouts for members with a round trip of about a millisecond.
     pub const LAN: Timing = Timing {
         heartbeat: Duration::from_millis(150),
         answer: Duration::from_millis(150),
@@ -32,32 +32,32 @@ impl Timing {
     };
 }
 
-/// What a member of the metadata group is started with.
+/// The settings and I/O with which a Raft member starts.
 pub struct Options {
-    /// The cluster; messages of another one are refused.
+    /// The cluster's id. Messages from other clusters are rejected.
     pub cluster: ClusterId,
-    /// This member.
+    /// This member's id.
     pub node: NodeId,
-    /// How fast it judges.
+    /// The heartbeat interval and the timeouts.
     pub timing: Timing,
     /// A snapshot is written after this many log entries.
     pub snapshot_every: u64,
-    /// Where it keeps its log.
+    /// The storage for the log, the vote and the snapshot.
     pub disk: Arc<MetadataDisk>,
-    /// How it reaches the others.
+    /// The source of connections to other members.
     pub connector: Arc<dyn Connector>,
-    /// Who watches.
+    /// The observer of events, for the simulator and tests.
     pub probe: Arc<dyn Probe>,
-    /// Members to try before the metadata is known, by id.
+    /// The gRPC addresses to use until the metadata is known, by node id.
     pub seeds: BTreeMap<u64, String>,
-    /// Where members may be, whoever they are: for when they have moved.
+    /// Further addresses, without node ids, at which to look for members that have moved.
     pub places: Vec<String>,
-    /// Where this member's gRPC listens, for the others.
+    /// The gRPC address that this member advertises.
     pub addr: String,
 }
 
 impl Options {
-    /// The same in openraft's words.
+    /// Returns the corresponding openraft configuration.
     pub(crate) fn config(&self) -> Result<openraft::Config, openraft::ConfigError> {
         let ms = |duration: Duration| duration.as_millis() as u64;
         openraft::Config {

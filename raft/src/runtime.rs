@@ -1,12 +1,12 @@
-//! The runtime that openraft runs on: tokio, with randomness that can be seeded, and patience.
+//! The runtime for openraft: tokio, with seedable randomness and longer timeouts.
 //!
-//! openraft draws election time-outs from its runtime. Inside [`seeded`] those draws follow from the seed, task
-//! by task, so a simulation is reproducible; outside they come from the operating system. Knows nothing of Raft.
+//! openraft draws its election timeouts from the runtime. Inside [`seeded`], each task's draws are derived from the seed, so a
+//! simulation is reproducible. Outside, they come from the operating system.
 //!
-//! openraft limits a call to another member by the time between two heartbeats. The transport ends calls by itself, and
-//! knows better how long answers take.
+//! openraft times a call out after one heartbeat interval. This runtime extends its timeouts, because the transport enforces its
+//! own, which adapt to the measured latency.
 
-use crate::transport::LATEST;
+use crate::transport::MAX_APPEND_TIMEOUT;
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use predis_types::mix64;
 use rand::{SeedableRng, rngs::SmallRng};
@@ -16,13 +16,13 @@ tokio::task_local! {
     static SEED: Cell<u64>;
 }
 
-/// Runs a future, and all that it spawns through openraft, with randomness that follows from `seed`.
+/// Runs a future, and every task that it spawns through openraft, with randomness derived from `seed`.
 pub fn seeded<F: Future>(seed: u64, future: F) -> impl Future<Output = F::Output> {
     SEED.scope(Cell::new(seed), future)
 }
 
-/// The next word of this task's seed, or of the operating system's randomness outside of [`seeded`].
-pub(crate) fn draw() -> u64 {
+/// Returns the next random number from this task's seed or, outside [`seeded`], from the operating system.
+pub(crate) fn next_random() -> u64 {
     let next = SEED.try_with(|seed| {
         let drawn = mix64(seed.get());
         seed.set(drawn);
@@ -31,7 +31,7 @@ pub(crate) fn draw() -> u64 {
     next.unwrap_or_else(|_| rand::random())
 }
 
-/// Tokio, seeded.
+/// The tokio runtime with seedable randomness.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct SeededRuntime;
 
@@ -53,7 +53,7 @@ impl AsyncRuntime for SeededRuntime {
         T::Output: OptionalSend + 'static,
     {
         // A child gets a seed of its own, so that its draws do not depend on how tasks interleave.
-        tokio::spawn(seeded(draw(), future))
+        tokio::spawn(seeded(next_random(), future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -68,7 +68,7 @@ impl AsyncRuntime for SeededRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        tokio::time::timeout(duration + LATEST, future)
+        tokio::time::timeout(duration + MAX_APPEND_TIMEOUT, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
@@ -83,7 +83,7 @@ impl AsyncRuntime for SeededRuntime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        SmallRng::seed_from_u64(draw())
+        SmallRng::seed_from_u64(next_random())
     }
 
     fn oneshot<T>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>)
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_same_seed_draws_the_same() {
+    async fn the_same_seed_gives_the_same_numbers() {
         assert_eq!(draws(1).await, draws(1).await);
         assert_ne!(draws(1).await, draws(2).await);
     }

@@ -1,6 +1,6 @@
-//! The snapshot file: the whole metadata, the log position it stands for, and a checksum.
+//! The snapshot file: the whole cluster metadata, its log position, and a checksum.
 //!
-//! One file, replaced atomically. A file that fails its checksum is refused with its name, never half-read.
+//! The file is replaced atomically. If its checksum is wrong, none of it is used, and the error names the file.
 
 use crate::{
     disk::Disk,
@@ -16,7 +16,7 @@ pub const FILE: &str = "snapshot";
 
 const CRC: crc::Crc<u32> = crc::Crc::<u32>::new(&crc::CRC_32_ISCSI);
 
-/// What a member knows after applying the log up to a point.
+/// The content of the state machine after the log has been applied up to `last`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Applied {
     pub(crate) last: Option<LogId>,
@@ -37,7 +37,7 @@ fn invalid(text: String) -> io::Error {
 }
 
 impl Applied {
-    /// The content of a snapshot file: eight hexadecimal digits of CRC-32C, a line feed, and JSON.
+    /// Returns the content of a snapshot file: eight hexadecimal digits of CRC-32C, a line feed, and JSON.
     pub(crate) fn encode(&self) -> io::Result<Vec<u8>> {
         let state = self.state.encode_at(self.state.level()).map_err(|error| invalid(error.to_string()))?;
         let state = String::from_utf8(state).map_err(|error| invalid(error.to_string()))?;
@@ -61,7 +61,7 @@ impl Applied {
         Ok(Applied { last: body.last, membership: body.membership, state })
     }
 
-    /// The snapshot as openraft passes it around.
+    /// Returns this state as an openraft snapshot.
     pub(crate) fn snapshot(&self) -> io::Result<Snapshot> {
         let id =
             self.last.map_or_else(|| "0".to_owned(), |last| format!("{}-{}", last.leader_id, last.index));
@@ -73,7 +73,7 @@ impl Applied {
         Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(self.encode()?)) })
     }
 
-    /// What the snapshot file holds; `None` when there is none yet.
+    /// Reads the snapshot file. Returns `None` if there is none yet.
     pub(crate) fn load(disk: &dyn Disk) -> io::Result<Option<Applied>> {
         let Some(content) = disk.get_file(FILE)? else { return Ok(None) };
         let applied = Applied::decode(&content).map_err(|error| invalid(format!("file {FILE}: {error}")))?;
@@ -85,7 +85,7 @@ impl Applied {
         disk.put_file(FILE, self.encode()?).await
     }
 
-    /// The gRPC addresses of the members known to Raft or to the metadata, the metadata's word first.
+    /// Returns the gRPC addresses from the Raft membership and the cluster metadata. The metadata takes precedence.
     pub(crate) fn addresses(&self) -> BTreeMap<u64, String> {
         let mut known: BTreeMap<u64, String> =
             self.membership.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_damaged_file_is_refused() {
+    fn a_damaged_file_is_rejected() {
         let whole = Applied::default().encode().unwrap();
         assert!(Applied::decode(&whole).is_ok());
         for at in 0..whole.len() {

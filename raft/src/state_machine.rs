@@ -1,7 +1,7 @@
-//! Raft's state machine: a [`ClusterState`] in memory, published to watchers, snapshots in a file.
+//! Raft's state machine: a [`ClusterState`] in memory, which is published to watchers and saved in a snapshot file.
 //!
-//! Nothing is written per entry: after a restart the state is the snapshot plus the log behind it. A command
-//! that this build cannot decode stops the member instead of being skipped.
+//! Applying an entry writes nothing to disk. After a restart, the state is rebuilt from the snapshot and the later log entries. A
+//! command that this release cannot decode stops the member instead of being skipped.
 
 use crate::{
     disk::Disk,
@@ -29,9 +29,9 @@ use tokio::sync::watch;
 pub struct Published {
     /// The index of the last log entry applied.
     pub index: u64,
-    /// The metadata after it.
+    /// The cluster metadata after that entry.
     pub state: Arc<ClusterState>,
-    /// Where each member's gRPC listens, by node id.
+    /// Each member's gRPC address, by node id.
     pub addresses: Arc<BTreeMap<u64, String>>,
 }
 
@@ -52,52 +52,53 @@ pub struct StateMachine {
     applied: Arc<Mutex<Applied>>,
     disk: Arc<dyn Disk>,
     publish: Arc<watch::Sender<Published>>,
-    // Building and installing may overlap: one writes at a time, and never an older one over a newer one.
+    // Building and installing a snapshot may overlap. This serialises their writes, so an older one never replaces a newer one.
     saving: Arc<tokio::sync::Mutex<()>>,
-    saved: Arc<watch::Sender<Saved>>,
+    saved: Arc<watch::Sender<SnapshotStatus>>,
     probe: Arc<dyn Probe>,
 }
 
-/// The snapshot on the disk.
+/// The status of the snapshot file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Saved {
-    /// Up to where it reaches.
+pub(crate) struct SnapshotStatus {
+    /// The last log entry that the snapshot includes.
     pub(crate) last: Option<LogId>,
-    /// Why none will be written any more.
+    /// The fatal error after which no more snapshots will be written.
     pub(crate) failure: Option<String>,
 }
 
 impl StateMachine {
-    /// The state machine as the disk's snapshot has it; `node` is whose copy this is.
+    /// Restores the state machine of member `node` from the snapshot on its disk.
     ///
     /// # Errors
-    /// When the snapshot cannot be read.
+    /// Fails if the snapshot cannot be read.
     pub fn open(node: NodeId, disk: Arc<dyn Disk>, probe: Arc<dyn Probe>) -> io::Result<StateMachine> {
         let mut applied = Applied::load(disk.as_ref())?.unwrap_or_default();
         applied.state.set_local_node(Some(node));
         let publish = Arc::new(watch::Sender::new(Published::of(&applied)));
-        let saved = Arc::new(watch::Sender::new(Saved { last: applied.last, failure: None }));
-        let (applied, saving) = (Arc::new(Mutex::new(applied)), Arc::default());
+        let saved = Arc::new(watch::Sender::new(SnapshotStatus { last: applied.last, failure: None }));
+        let applied = Arc::new(Mutex::new(applied));
+        let saving = Arc::default();
         Ok(StateMachine { node, applied, disk, publish, saving, saved, probe })
     }
 
-    /// Follows the metadata.
+    /// Subscribes to the applied metadata.
     pub fn watch(&self) -> watch::Receiver<Published> {
         self.publish.subscribe()
     }
 
-    /// Follows the snapshot on the disk.
-    pub(crate) fn saved(&self) -> watch::Receiver<Saved> {
+    /// Subscribes to the status of the snapshot file.
+    pub(crate) fn saved(&self) -> watch::Receiver<SnapshotStatus> {
         self.saved.subscribe()
     }
 
-    /// Says that no snapshot will be written any more.
-    fn give_up(&self, why: &impl ToString) {
-        self.saved.send_modify(|saved| saved.failure = Some(why.to_string()));
+    /// Announces that no more snapshots will be written, so that a log purge does not wait for one forever.
+    fn record_failure(&self, error: &impl ToString) {
+        self.saved.send_modify(|saved| saved.failure = Some(error.to_string()));
     }
 
     fn lock(&self) -> MutexGuard<'_, Applied> {
-        // A panic while applying would poison the lock and openraft stops the member anyway.
+        // Poisoning can be ignored, because openraft stops the member after a panic while applying.
         lock(&self.applied)
     }
 
@@ -106,7 +107,7 @@ impl StateMachine {
         let last = self.saved.borrow().last;
         if applied.last > last || last.is_none() {
             if let Err(error) = applied.save(self.disk.as_ref()).await {
-                self.give_up(&error);
+                self.record_failure(&error);
                 return Err(write_error(error));
             }
             self.saved.send_modify(|saved| saved.last = applied.last);
@@ -114,8 +115,8 @@ impl StateMachine {
         Ok(())
     }
 
-    /// What will be once these entries are applied, all but those that are already.
-    pub(crate) fn foresee(&self, entries: impl FnOnce(u64) -> io::Result<Vec<Entry>>) -> io::Result<Applied> {
+    /// Applies entries to a copy of the state, and returns the copy. `entries` is called with the first unapplied index.
+    pub(crate) fn preview(&self, entries: impl FnOnce(u64) -> io::Result<Vec<Entry>>) -> io::Result<Applied> {
         let mut applied = self.lock().clone();
         let next = applied.last.map_or(0, |last| last.index + 1);
         for entry in entries(next)? {
@@ -127,7 +128,7 @@ impl StateMachine {
     fn apply_entry(&self, applied: &mut Applied, entry: Entry) -> Result<Response, StorageError> {
         let index = entry.log_id.index;
         let response = apply_to(applied, entry)?;
-        // The digest is over the whole state: only for those who look.
+        // The digest covers the whole state, so it is computed only if a probe is watching.
         if matches!(response, Response::Applied(_)) && self.probe.is_watching() {
             self.probe.event(Event::Applied { index, digest: applied.state.digest() });
         }
@@ -199,7 +200,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             entries.into_iter().map(|entry| self.apply_entry(&mut applied, entry)).collect::<Result<_, _>>();
         self.publish.send_replace(Published::of(&applied));
         if let Err(error) = &responses {
-            self.give_up(error);
+            self.record_failure(error);
         }
         responses
     }
@@ -218,10 +219,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StorageError> {
         let mut received = Applied::decode(snapshot.get_ref()).map_err(|error| {
-            self.give_up(&error);
+            self.record_failure(&error);
             read_error(error)
         })?;
-        // openraft's word on the position is the one the rest of its state follows.
+        // Use the position and membership that openraft passes in, because the rest of its state is based on them.
         received.last = meta.last_log_id;
         received.membership = meta.last_membership.clone();
         self.save(&received).await?;

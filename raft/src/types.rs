@@ -1,21 +1,21 @@
 //! The concrete types that openraft works with here.
 //!
-//! Log entries carry commands in their versioned encoding: Raft itself never depends on a metadata version. Whoever
-//! leads writes them in one that every member reads.
+//! Log entries carry commands in their versioned encoding, so Raft itself never depends on a metadata version. The leader encodes
+//! them in a version that every member can read.
 
 use crate::runtime::SeededRuntime;
 use predis_meta::{Outcome, Rejected};
 use serde::{Deserialize, Serialize};
 use std::{fmt, io::Cursor};
 
-/// A metadata command in its versioned encoding, as it stands in the log.
+/// A metadata command in its versioned encoding, as it is stored in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Proposal {
-    /// The command.
+    /// The encoded command.
     pub command: String,
-    /// The term in which alone it may take effect, if that matters: what a leader decided must not be carried
-    /// out for it by a later one, nor by itself in a later term.
+    /// If set, the command takes effect only if it is appended in this term. That keeps a leader's decision from being appended
+    /// in a later term, whether by another leader or by the same one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub term: Option<u64>,
 }
@@ -26,20 +26,20 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What applying a log entry gave.
+/// The result of applying a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Response {
-    /// It was an entry of Raft's own.
+    /// The entry was Raft's own: a no-op or a membership change.
     Internal,
-    /// It was meant for another term: nothing was done.
+    /// The proposal was restricted to another term, and had no effect.
     Stale,
-    /// The metadata's answer.
+    /// The result of applying the command to the cluster metadata.
     Applied(Result<Outcome, Rejected>),
 }
 
 openraft::declare_raft_types!(
-    /// What openraft is told about this application.
+    /// The type parameters for openraft.
     pub TypeConfig:
         D = Proposal,
         R = Response,

@@ -1,23 +1,23 @@
-//! Who should vote: three to five members, alive where possible, changed as little as possible; pure.
+//! Chooses the Raft voters: up to five members, live ones where possible, with as few changes as possible. Pure.
 
 use predis_types::NodeId;
 use std::collections::BTreeSet;
 
-/// A member as the choice of voters sees it.
+/// A member that could be chosen as a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// The member.
+    /// The member's id.
     pub node: NodeId,
-    /// Whether it is up and staying.
+    /// Whether the member is up and is not leaving.
     pub fit: bool,
-    /// In which region it stands; voters are spread over regions first.
+    /// The member's region. Voters are spread over regions first.
     pub region: String,
-    /// In which zone of that; then over zones.
+    /// The member's zone within its region. Voters are spread over zones second.
     pub zone: String,
 }
 
-/// How many voters a cluster of `members` has: one below three, three below seven, else five. Two voters would
-/// be worse than one: either's death would stop the cluster.
+/// Returns the number of voters for a cluster: one below three members, three below seven, and otherwise five. Two voters would
+/// be worse than one, because the failure of either would stop the cluster.
 pub fn target(members: usize) -> usize {
     match members {
         0..3 => members.min(1),
@@ -26,51 +26,54 @@ pub fn target(members: usize) -> usize {
     }
 }
 
-/// The voters that the cluster should have, given those it has.
+/// Returns the voters that the cluster should have, given the `current` ones.
 ///
-/// Fit voters stay, but for one that shares its region while another region with a fit member has no voter: it makes
-/// room for that one. Unfit ones are replaced by fit members, those in regions without a voter first, then those in zones
-/// without one, then by id.
-/// While there is nobody to replace an unfit voter it stays: it may come back, and a smaller group would not be
-/// safer. `leader` is always kept, so that a leader never votes itself out.
+/// An eligible voter stays, unless it shares its region with another while a region with an eligible member has no voter.
+/// Ineligible voters are replaced, preferring regions without a voter, then zones without one, then low ids. If there is no
+/// replacement, an ineligible voter stays: it may return, and a smaller group would not be safer. `leader` always stays, so that
+/// a leader never demotes itself.
 pub fn choose(current: &BTreeSet<NodeId>, candidates: &[Candidate], leader: NodeId) -> BTreeSet<NodeId> {
     let wanted = target(candidates.iter().filter(|candidate| candidate.fit).count().max(1));
     let wanted = wanted.max(if current.len() >= 3 { 3 } else { 1 });
-    let is_fit = |node: &NodeId| candidates.iter().any(|candidate| candidate.node == *node && candidate.fit);
+    let is_eligible =
+        |node: &NodeId| candidates.iter().any(|candidate| candidate.node == *node && candidate.fit);
     let mut chosen = BTreeSet::from([leader]);
-    let others = current.iter().filter(|node| **node != leader && is_fit(node));
+    let others = current.iter().filter(|node| **node != leader && is_eligible(node));
     chosen.extend(others.take(wanted.saturating_sub(1)));
     fill(&mut chosen, candidates, wanted);
     spread(&mut chosen, candidates, leader);
     let missing = wanted.saturating_sub(chosen.len());
     let known = |node: &&NodeId| candidates.iter().any(|c| c.node == **node);
-    let unfit: Vec<NodeId> =
+    let ineligible: Vec<NodeId> =
         current.iter().filter(known).filter(|node| !chosen.contains(node)).take(missing).copied().collect();
-    chosen.extend(unfit);
-    // An even group tolerates no more failures than one smaller by a member.
+    chosen.extend(ineligible);
+    // An even number of voters tolerates no more failures than one voter fewer.
     if chosen.len().is_multiple_of(2) && chosen.len() > 1 {
-        let extra =
-            chosen.iter().rev().find(|node| **node != leader && !(current.contains(node) && is_fit(node)));
+        let extra = chosen
+            .iter()
+            .rev()
+            .find(|node| **node != leader && !(current.contains(node) && is_eligible(node)));
         let extra = extra.or_else(|| chosen.iter().rev().find(|node| **node != leader)).copied();
         chosen.retain(|node| Some(*node) != extra);
     }
     chosen
 }
 
-/// Where a candidate stands: its region, and its zone in it.
-fn stands(candidates: &[Candidate], node: NodeId) -> Option<(&str, &str)> {
+/// Returns a candidate's region and zone.
+fn location(candidates: &[Candidate], node: NodeId) -> Option<(&str, &str)> {
     let candidate = candidates.iter().find(|candidate| candidate.node == node)?;
     Some((&candidate.region, &candidate.zone))
 }
 
-/// Adds fit candidates up to a number.
+/// Adds eligible candidates until `wanted` are chosen or none is left.
 fn fill(chosen: &mut BTreeSet<NodeId>, candidates: &[Candidate], wanted: usize) {
     while chosen.len() < wanted {
-        let taken: BTreeSet<_> = chosen.iter().filter_map(|node| stands(candidates, *node)).collect();
+        let taken: BTreeSet<_> = chosen.iter().filter_map(|node| location(candidates, *node)).collect();
         let regions: BTreeSet<_> = taken.iter().map(|(region, _)| *region).collect();
         let free = candidates.iter().filter(|c| c.fit && !chosen.contains(&c.node));
         let cost = |c: &&Candidate| {
-            let (region, zone) = (c.region.as_str(), c.zone.as_str());
+            let region = c.region.as_str();
+            let zone = c.zone.as_str();
             (regions.contains(region), taken.contains(&(region, zone)), c.node)
         };
         match free.min_by_key(cost) {
@@ -80,19 +83,19 @@ fn fill(chosen: &mut BTreeSet<NodeId>, candidates: &[Candidate], wanted: usize) 
     }
 }
 
-/// Has one of each region vote, as far as there are voters enough: whoever shares its region gives way, the leader never.
+/// Gives as many regions as possible a voter, by replacing voters that share a region. The leader is never replaced.
 fn spread(chosen: &mut BTreeSet<NodeId>, candidates: &[Candidate], leader: NodeId) {
-    let region = |node: NodeId| stands(candidates, node).map(|(region, _)| region);
+    let region = |node: NodeId| location(candidates, node).map(|(region, _)| region);
     loop {
-        let held: Vec<_> = chosen.iter().filter_map(|node| region(*node)).collect();
-        let lacking = candidates.iter().filter(|c| c.fit && !held.contains(&c.region.as_str()));
-        let shares = |node: &&NodeId| {
-            let of = region(**node);
-            **node != leader && chosen.iter().filter(|other| region(**other) == of).count() > 1
+        let covered: Vec<_> = chosen.iter().filter_map(|node| region(*node)).collect();
+        let uncovered = candidates.iter().filter(|c| c.fit && !covered.contains(&c.region.as_str()));
+        let shares_region = |node: &&NodeId| {
+            let own_region = region(**node);
+            **node != leader && chosen.iter().filter(|other| region(**other) == own_region).count() > 1
         };
-        let gives_way = chosen.iter().rev().find(shares).copied();
-        let (Some(newcomer), Some(gives_way)) = (lacking.min_by_key(|c| c.node), gives_way) else { return };
-        chosen.remove(&gives_way);
+        let replaced = chosen.iter().rev().find(shares_region).copied();
+        let (Some(newcomer), Some(replaced)) = (uncovered.min_by_key(|c| c.node), replaced) else { return };
+        chosen.remove(&replaced);
         chosen.insert(newcomer.node);
     }
 }
@@ -116,18 +119,18 @@ mod tests {
     }
 
     #[test]
-    fn every_region_votes_as_far_as_there_are_voters_enough() {
+    fn voters_cover_as_many_regions_as_possible() {
         let candidate = |&(node, region): &(u64, &str)| Candidate {
             node: NodeId(node),
             fit: true,
             region: region.to_owned(),
             zone: String::new(),
         };
-        let of = |all: &[(u64, &str)]| all.iter().map(candidate).collect::<Vec<_>>();
-        let two = of(&[(1, "a"), (2, "a"), (3, "a"), (4, "b"), (5, "b")]);
+        let in_regions = |all: &[(u64, &str)]| all.iter().map(candidate).collect::<Vec<_>>();
+        let two = in_regions(&[(1, "a"), (2, "a"), (3, "a"), (4, "b"), (5, "b")]);
         assert_eq!(choose(&ids(&[1, 2, 3]), &two, NodeId(1)), ids(&[1, 2, 4]));
         assert_eq!(choose(&ids(&[1, 2, 4]), &two, NodeId(1)), ids(&[1, 2, 4]), "and stays so");
-        let three = of(&[(1, "a"), (2, "a"), (3, "a"), (4, "b"), (5, "c")]);
+        let three = in_regions(&[(1, "a"), (2, "a"), (3, "a"), (4, "b"), (5, "c")]);
         assert_eq!(choose(&ids(&[1, 2, 3]), &three, NodeId(3)), ids(&[3, 4, 5]));
         let mut lost = three.clone();
         lost[3].fit = false;
@@ -144,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn replaces_the_dead_and_keeps_the_living() {
+    fn replaces_dead_voters_and_keeps_live_ones() {
         let four = members(&[(1, true, "a"), (2, false, "b"), (3, true, "c"), (4, true, "b")]);
         assert_eq!(choose(&ids(&[1, 2, 3]), &four, NodeId(1)), ids(&[1, 3, 4]));
         let three = members(&[(1, true, "a"), (2, false, "b"), (3, true, "c")]);
@@ -158,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn fit_voters_stay_whoever_leads() {
+    fn eligible_voters_stay_under_any_leader() {
         let five = members(&[(1, true, "a"), (3, true, "a"), (4, true, "a"), (5, true, "b")]);
         for leader in [1, 3, 4] {
             assert_eq!(choose(&ids(&[1, 3, 4]), &five, NodeId(leader)), ids(&[1, 3, 4]), "{leader}");
@@ -166,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn is_always_odd_and_holds_the_leader() {
+    fn is_always_odd_and_includes_the_leader() {
         for mask in 0..128u32 {
             let all: Vec<(u64, bool, &str)> =
                 (1..=7).map(|id| (id, mask >> (id - 1) & 1 == 1, "z")).collect();

@@ -1,10 +1,10 @@
 //! A disk in a directory: the log and the vote in one database, and files.
 //!
 //! ```text
-//! raft/log        a database of redb, which syncs what it writes to before a commit returns
+//! raft/log        a redb database, which syncs its file before a durable commit returns
 //! snapshot, ...   files: written beside their final name, synced, renamed, and their directory synced
 //! ```
-//! There is no other file that anything depends on. Every error names its file.
+//! The stored state depends on no other files. Every error names its file.
 
 use super::{Change, Disk, Pair, Pending, Space, backend::Backend, check_sizes, sled};
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
@@ -16,7 +16,7 @@ use std::{
     sync::Arc,
 };
 
-/// What the database keeps in memory of what it has on the disk.
+/// The size of redb's page cache.
 const CACHE_BYTES: usize = 1 << 20;
 
 type Table = TableDefinition<'static, &'static [u8], &'static [u8]>;
@@ -35,21 +35,22 @@ struct Inner {
 }
 
 impl FileDisk {
-    /// Opens the directory, creating what is missing, and takes over what the version before had in it.
+    /// Opens the directory, creates what is missing, and migrates the previous release's sled database.
     ///
     /// # Errors
-    /// When the directory cannot be written; [`io::ErrorKind::WouldBlock`] when another process has it open.
+    /// Fails if the directory cannot be written, or with [`io::ErrorKind::WouldBlock`] if another process has it open.
     pub fn open(directory: &Path) -> io::Result<FileDisk> {
         let folder = directory.join("raft");
         fs::create_dir_all(&folder)?;
         let path = folder.join("log");
         if !path.exists() {
-            let before = sled::read(&folder)?;
+            let legacy = sled::read(&folder)?;
             let new = folder.join("log.new");
-            // One that was not finished.
-            remove(fs::remove_file(&new))?;
-            let disk = FileDisk::with(directory, new.clone(), Backend::of_file(File::create_new(&new)?)?)?;
-            for (space, pairs) in before {
+            // An interrupted attempt may have left this file behind.
+            ignore_not_found(fs::remove_file(&new))?;
+            let disk =
+                FileDisk::with_backend(directory, new.clone(), Backend::of_file(File::create_new(&new)?)?)?;
+            for (space, pairs) in legacy {
                 disk.write(space, pairs.into_iter().map(|(key, value)| Change::Put(key, value)).collect())?;
             }
             disk.inner.sync()?;
@@ -64,15 +65,16 @@ impl FileDisk {
         if file.metadata()?.len() == 0 {
             return Err(in_file(&path, &io::Error::other("it is empty")));
         }
-        let disk = FileDisk::with(directory, path, Backend::of_file(file)?)?;
+        let disk = FileDisk::with_backend(directory, path, Backend::of_file(file)?)?;
         sled::remove(&folder)?;
         Ok(disk)
     }
 
-    fn with(directory: &Path, path: PathBuf, backend: Backend) -> io::Result<FileDisk> {
+    fn with_backend(directory: &Path, path: PathBuf, backend: Backend) -> io::Result<FileDisk> {
         let mut builder = Database::builder();
         builder.set_cache_size(CACHE_BYTES);
-        let log = builder.create_with_backend(backend.clone()).map_err(|error| named(&path, error))?;
+        let log =
+            builder.create_with_backend(backend.clone()).map_err(|error| database_error(&path, error))?;
         let inner = Inner { directory: directory.to_owned(), path, log, backend };
         // Reading a table that was never written to would be an error.
         inner.change(Durability::Immediate, |change| {
@@ -99,7 +101,7 @@ impl Inner {
         read: impl FnOnce(redb::ReadOnlyTable<&'static [u8], &'static [u8]>) -> Result<R, redb::Error>,
     ) -> io::Result<R> {
         let result = || read(self.log.begin_read()?.open_table(table(space))?);
-        result().map_err(|error| named(&self.path, error))
+        result().map_err(|error| database_error(&self.path, error))
     }
 
     fn change(
@@ -113,7 +115,7 @@ impl Inner {
             change(&transaction)?;
             Ok(transaction.commit()?)
         };
-        result().map_err(|error| named(&self.path, error))
+        result().map_err(|error| database_error(&self.path, error))
     }
 
     /// Makes all earlier commits durable, by following them with a durable one.
@@ -126,7 +128,8 @@ impl Inner {
     }
 
     fn put_file(&self, name: &str, content: &[u8]) -> io::Result<()> {
-        let (temporary, path) = (self.directory.join(format!("{name}.tmp")), self.directory.join(name));
+        let temporary = self.directory.join(format!("{name}.tmp"));
+        let path = self.directory.join(name);
         let put = || -> io::Result<()> {
             let mut file = File::create(&temporary)?;
             file.write_all(content)?;
@@ -140,7 +143,7 @@ impl Inner {
 
     fn remove_file(&self, name: &str) -> io::Result<()> {
         let path = self.directory.join(name);
-        remove(fs::remove_file(&path))
+        ignore_not_found(fs::remove_file(&path))
             .and_then(|()| sync_directory(&self.directory))
             .map_err(|error| in_file(&path, &error))
     }
@@ -170,8 +173,8 @@ fn in_file(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("file {}: {error}", path.display()))
 }
 
-/// The error of a file, by its name.
-fn named(path: &Path, error: impl Into<redb::Error>) -> io::Error {
+/// Converts a redb error to an I/O error that names the file.
+fn database_error(path: &Path, error: impl Into<redb::Error>) -> io::Error {
     let (kind, cause) = match error.into() {
         redb::Error::DatabaseAlreadyOpen => (io::ErrorKind::WouldBlock, "another process has it open".into()),
         redb::Error::Io(error) => (error.kind(), error.to_string()),
@@ -180,8 +183,8 @@ fn named(path: &Path, error: impl Into<redb::Error>) -> io::Error {
     io::Error::new(kind, format!("file {}: {cause}", path.display()))
 }
 
-/// A file that is to be gone, and is.
-pub(super) fn remove(removed: io::Result<()>) -> io::Result<()> {
+/// Treats the removal of a missing file as a success.
+pub(super) fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
     removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
@@ -237,7 +240,8 @@ impl Disk for FileDisk {
     }
 
     fn put_file<'a>(&'a self, name: &'a str, content: Vec<u8>) -> Pending<'a, io::Result<()>> {
-        let (inner, name) = (self.inner.clone(), name.to_owned());
+        let inner = self.inner.clone();
+        let name = name.to_owned();
         Box::pin(blocking(move || inner.put_file(&name, &content)))
     }
 
@@ -262,12 +266,15 @@ impl Disk for FileDisk {
     }
 
     fn remove_file<'a>(&'a self, name: &'a str) -> Pending<'a, io::Result<()>> {
-        let (inner, name) = (self.inner.clone(), name.to_owned());
+        let inner = self.inner.clone();
+        let name = name.to_owned();
         Box::pin(blocking(move || inner.remove_file(&name)))
     }
 
     fn preserve_file<'a>(&'a self, name: &'a str, folder: &'a str) -> Pending<'a, io::Result<()>> {
-        let (inner, name, folder) = (self.inner.clone(), name.to_owned(), folder.to_owned());
+        let inner = self.inner.clone();
+        let name = name.to_owned();
+        let folder = folder.to_owned();
         Box::pin(blocking(move || inner.preserve_file(&name, &folder)))
     }
 
@@ -282,7 +289,7 @@ mod tests {
     use redb::{BackendError, StorageBackend};
     use std::sync::Mutex;
 
-    /// A file of which a loss of power leaves what was synced, and that may be full.
+    /// A simulated file that keeps only its synced content after a power loss, and whose disk can be full.
     #[derive(Clone, Debug, Default)]
     struct Volatile(Arc<Mutex<Content>>);
 
@@ -294,13 +301,13 @@ mod tests {
     }
 
     impl Volatile {
-        fn after_a_loss_of_power(&self) -> Volatile {
+        fn after_power_loss(&self) -> Volatile {
             let synced = self.0.lock().unwrap().synced.clone();
             Volatile(Arc::new(Mutex::new(Content { now: synced.clone(), synced, full: false })))
         }
 
         fn disk(&self) -> io::Result<FileDisk> {
-            FileDisk::with(
+            FileDisk::with_backend(
                 Path::new("/nowhere"),
                 "/nowhere/raft/log".into(),
                 Backend::new(self.clone(), None),
@@ -350,14 +357,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_loss_of_power_takes_nothing_that_was_synced_however_large() {
+    async fn synced_values_of_any_size_survive_a_power_loss() {
         let file = Volatile::default();
         let disk = file.disk().unwrap();
         for key in 0..20 {
             put(&disk, key, super::super::MAX_VALUE_BYTES).unwrap();
             disk.sync().await.unwrap();
             put(&disk, 100 + key, 100).unwrap();
-            let after = file.after_a_loss_of_power().disk().unwrap();
+            let after = file.after_power_loss().disk().unwrap();
             let synced: Vec<u8> = (0..=key).chain(100..100 + key).collect();
             assert_eq!(keys(&after), synced);
         }
@@ -387,32 +394,32 @@ mod tests {
         put(&disk, 0, 100).unwrap();
         disk.sync().await.unwrap();
 
-        let file = file.after_a_loss_of_power();
+        let file = file.after_power_loss();
         file.0.lock().unwrap().full = true;
         let disk = file.disk().unwrap();
         // This is more than the cache holds, so reads depend on the queue.
         (1..40).for_each(|key| put(&disk, key, 100_000).unwrap());
         assert_eq!(disk.sync().await.unwrap_err().kind(), io::ErrorKind::StorageFull);
         assert_eq!(keys(&disk).len(), 40);
-        assert_eq!(keys(&file.after_a_loss_of_power().disk().unwrap()), [0]);
+        assert_eq!(keys(&file.after_power_loss().disk().unwrap()), [0]);
 
         file.0.lock().unwrap().full = false;
         disk.sync().await.unwrap();
-        assert_eq!(keys(&file.after_a_loss_of_power().disk().unwrap()).len(), 40);
+        assert_eq!(keys(&file.after_power_loss().disk().unwrap()).len(), 40);
     }
 
     #[tokio::test]
-    async fn what_the_version_before_stored_is_taken_over_whole() {
+    async fn a_sled_database_is_migrated_completely() {
         let directory = tempfile::tempdir().unwrap();
         let folder = directory.path().join("raft");
-        let before: Vec<Pair> =
+        let legacy: Vec<Pair> =
             (0..200u8).map(|key| (vec![key], vec![key; 3 * usize::from(key) * 200])).collect();
-        sled::write(&folder, Space::Log, &before);
-        sled::write(&folder, Space::Vote, &before[..3]);
+        sled::write(&folder, Space::Log, &legacy);
+        sled::write(&folder, Space::Vote, &legacy[..3]);
         for _ in 0..2 {
             let disk = FileDisk::open(directory.path()).unwrap();
-            assert_eq!(disk.range(Space::Log, &[], &[255]).unwrap(), before);
-            assert_eq!(disk.range(Space::Vote, &[], &[255]).unwrap(), before[..3]);
+            assert_eq!(disk.range(Space::Log, &[], &[255]).unwrap(), legacy);
+            assert_eq!(disk.range(Space::Vote, &[], &[255]).unwrap(), legacy[..3]);
             let files: Vec<_> =
                 fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name()).collect();
             assert_eq!(files, ["log"], "nothing else is there to be lost");

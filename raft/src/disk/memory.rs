@@ -1,13 +1,11 @@
-//! A disk in memory that fails as disks do: a power loss takes what was not synced, syncs are slow or fail, and
-//! there is no space left.
+//! An in-memory disk with fault injection: power loss, slow or failing syncs, and lack of space.
 //!
 //! ```text
 //! write --> current (what reads see), unsynced (oldest first)
-//! sync  --> after its latency: all that was unsynced when it began is durable; or it fails, and only some of it is
-//! crash --> current = durable, after the first few of the unsynced
+//! sync  --> after the latency, all writes from before the sync are durable; if it fails, only a prefix of them is
+//! crash --> a prefix of the unsynced writes becomes durable, then current = durable
 //! ```
-//! The handle outlives the process that writes through it, as a disk does. Used by the simulator and by tests;
-//! never by a server.
+//! Like a real disk, it outlives the simulated process that writes to it. Only the simulator and tests use it.
 
 use super::{Change, Disk, Pair, Pending, Space, check_sizes};
 use predis_types::lock;
@@ -30,7 +28,7 @@ pub struct MemoryDisk {
 struct Inner {
     durable: Spaces,
     current: Spaces,
-    // What no sync has covered yet, oldest first; the last one has the number `written`.
+    // The writes that no sync has covered yet, oldest first. `written` is the sequence number of the latest write.
     unsynced: VecDeque<Unsynced>,
     written: u64,
     files: BTreeMap<String, Vec<u8>>,
@@ -43,24 +41,24 @@ struct Inner {
     faults: DiskFaults,
 }
 
-/// Something on its way to the disk.
+/// A write that is not durable yet.
 #[derive(Debug)]
 struct Unsynced {
     number: u64,
-    what: Write,
+    data: Write,
 }
 
 #[derive(Debug)]
 enum Write {
     Changes(Space, Vec<Change>),
-    /// A file that is being replaced: the old one is there until this is durable.
+    /// The new content of a file. Reads return the old content until this is durable.
     File(String, Vec<u8>),
 }
 
-/// How often whoever used a disk was told that it failed.
+/// The number of injected failures that a disk has returned to its callers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskFaults {
-    /// Syncs that failed by [`MemoryDisk::fail_sync`].
+    /// Syncs that failed because of [`MemoryDisk::fail_sync`].
     pub syncs: u64,
     /// Files that could not be replaced because their sync failed.
     pub files: u64,
@@ -69,17 +67,17 @@ pub struct DiskFaults {
 }
 
 impl MemoryDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     pub fn new() -> MemoryDisk {
         MemoryDisk::default()
     }
 
-    /// What a power loss leaves: everything synced, and of the writes since only the first `kept`, in order.
-    /// Pass `usize::MAX` for a mere process crash, after which the operating system still writes them all.
+    /// Simulates a power loss, which keeps all synced writes and the first `kept` unsynced ones. Pass `usize::MAX` for a process
+    /// crash, after which the operating system still writes them all.
     pub fn crash(&self, kept: usize) {
         let mut inner = self.lock();
         let unsynced = std::mem::take(&mut inner.unsynced);
-        unsynced.into_iter().take(kept).for_each(|write| inner.make_durable(write.what));
+        unsynced.into_iter().take(kept).for_each(|write| inner.make_durable(write.data));
         inner.current = inner.durable.clone();
     }
 
@@ -88,14 +86,13 @@ impl MemoryDisk {
         self.lock().failing = message.map(str::to_owned);
     }
 
-    /// Makes the next sync fail, or lets it be with `None`. Of the writes that it should have made durable only the first `kept` are; the
-    /// rest will be gone after a crash, whatever later syncs say, as with an operating system that forgets which
-    /// pages it could not write.
+    /// Makes the next sync fail; `None` cancels that. Only the first `kept` of its writes become durable. The rest are lost at
+    /// the next crash even if later syncs succeed, as when an operating system marks pages clean after a failed writeback.
     pub fn fail_sync(&self, kept: Option<usize>) {
         self.lock().sync_keeps = kept;
     }
 
-    /// Leaves no space for anything, or gives it back. What is there can be read.
+    /// Sets whether the disk is full. Reads still work on a full disk.
     pub fn fill(&self, full: bool) {
         self.lock().full = full;
     }
@@ -120,27 +117,27 @@ impl MemoryDisk {
         };
     }
 
-    /// Makes syncs take this long. Needs tokio's time, unless it is nothing.
+    /// Sets the latency of syncs. A nonzero latency needs tokio's timer.
     pub fn slow(&self, latency: Duration) {
         self.lock().latency = latency;
     }
 
-    /// How often it failed so far.
+    /// Returns the number of failures so far.
     pub fn faults(&self) -> DiskFaults {
         self.lock().faults
     }
 
-    /// How many writes no sync has covered yet.
+    /// Returns the number of writes that no sync has covered yet.
     pub fn unsynced(&self) -> usize {
         self.lock().unsynced.len()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Every critical section leaves the maps whole, so a poisoned lock is as good as a clean one.
+        // Every critical section leaves the maps consistent, so poisoning can be ignored.
         lock(&self.inner)
     }
 
-    fn working(&self) -> io::Result<MutexGuard<'_, Inner>> {
+    fn lock_unless_failing(&self) -> io::Result<MutexGuard<'_, Inner>> {
         let inner = self.lock();
         match &inner.failing {
             Some(message) => Err(io::Error::other(message.clone())),
@@ -149,7 +146,7 @@ impl MemoryDisk {
     }
 
     /// Waits as long as a sync takes.
-    async fn spin(&self) {
+    async fn wait_for_latency(&self) {
         let latency = self.lock().latency;
         if !latency.is_zero() {
             tokio::time::sleep(latency).await;
@@ -158,16 +155,16 @@ impl MemoryDisk {
 }
 
 impl Inner {
-    fn push(&mut self, what: Write) -> io::Result<u64> {
-        if matches!(what, Write::File(..)) {
+    fn push(&mut self, data: Write) -> io::Result<u64> {
+        if matches!(data, Write::File(..)) {
             self.check_space()?;
         }
-        if let (Write::File(_, content), Some(free_bytes)) = (&what, self.file_space_bytes) {
+        if let (Write::File(_, content), Some(free_bytes)) = (&data, self.file_space_bytes) {
             self.file_space_bytes =
                 Some(free_bytes.checked_sub(content.len()).ok_or_else(|| self.no_space())?);
         }
         self.written += 1;
-        self.unsynced.push_back(Unsynced { number: self.written, what });
+        self.unsynced.push_back(Unsynced { number: self.written, data });
         Ok(self.written)
     }
 
@@ -180,7 +177,7 @@ impl Inner {
         io::Error::new(io::ErrorKind::StorageFull, "no space left on device")
     }
 
-    /// What a sync does at its end, to the writes up to this number.
+    /// Completes a sync that covers the writes with sequence numbers up to `up_to`.
     fn sync(&mut self, up_to: u64) -> io::Result<()> {
         let covered = self.unsynced.iter().take_while(|write| write.number <= up_to).count();
         if covered > 0 {
@@ -188,7 +185,7 @@ impl Inner {
         }
         let covered: Vec<Unsynced> = self.unsynced.drain(..covered).collect();
         let kept = self.sync_keeps.take();
-        covered.into_iter().take(kept.unwrap_or(usize::MAX)).for_each(|write| self.make_durable(write.what));
+        covered.into_iter().take(kept.unwrap_or(usize::MAX)).for_each(|write| self.make_durable(write.data));
         if kept.is_some() {
             self.faults.syncs += 1;
             return Err(io::Error::other("the sync failed: input/output error"));
@@ -215,52 +212,52 @@ fn apply(spaces: &mut Spaces, space: Space, changes: Vec<Change>) {
 
 impl Disk for MemoryDisk {
     fn get(&self, space: Space, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.working()?.current.get(&(space, key.to_vec())).cloned())
+        Ok(self.lock_unless_failing()?.current.get(&(space, key.to_vec())).cloned())
     }
 
     fn range(&self, space: Space, from: &[u8], to: &[u8]) -> io::Result<Vec<Pair>> {
         if from >= to {
             return Ok(Vec::new());
         }
-        let inner = self.working()?;
+        let inner = self.lock_unless_failing()?;
         let range = inner.current.range((space, from.to_vec())..(space, to.to_vec()));
         Ok(range.map(|((_, key), value)| (key.clone(), value.clone())).collect())
     }
 
     fn last(&self, space: Space) -> io::Result<Option<Pair>> {
-        let inner = self.working()?;
+        let inner = self.lock_unless_failing()?;
         let mut range = inner.current.iter().rev().filter(|((found, _), _)| *found == space);
         Ok(range.next().map(|((_, key), value)| (key.clone(), value.clone())))
     }
 
     fn write(&self, space: Space, changes: Vec<Change>) -> io::Result<()> {
         check_sizes(&changes)?;
-        let mut inner = self.working()?;
+        let mut inner = self.lock_unless_failing()?;
         inner.push(Write::Changes(space, changes.clone()))?;
         apply(&mut inner.current, space, changes);
         Ok(())
     }
 
     fn sync(&self) -> Pending<'_, io::Result<()>> {
-        let begun = self.working().map(|inner| inner.written);
+        let begun = self.lock_unless_failing().map(|inner| inner.written);
         Box::pin(async move {
             let up_to = begun?;
-            self.spin().await;
-            self.working()?.sync(up_to)
+            self.wait_for_latency().await;
+            self.lock_unless_failing()?.sync(up_to)
         })
     }
 
     fn put_file<'a>(&'a self, name: &'a str, content: Vec<u8>) -> Pending<'a, io::Result<()>> {
         Box::pin(async move {
-            let number = self.working()?.push(Write::File(name.to_owned(), content))?;
-            self.spin().await;
-            let mut inner = self.working()?;
+            let number = self.lock_unless_failing()?.push(Write::File(name.to_owned(), content))?;
+            self.wait_for_latency().await;
+            let mut inner = self.lock_unless_failing()?;
             let at = inner.unsynced.iter().position(|write| write.number == number);
-            // Another sync may have carried it along; a crash leaves nobody to ask.
+            // A concurrent sync may already have covered the file. A crash also removes it, but then no caller is left.
             let Some(file) = at.and_then(|at| inner.unsynced.remove(at)) else { return Ok(()) };
             let kept = inner.sync_keeps.take();
             if kept != Some(0) {
-                inner.make_durable(file.what);
+                inner.make_durable(file.data);
             }
             if kept.is_some() {
                 inner.faults.files += 1;
@@ -271,17 +268,18 @@ impl Disk for MemoryDisk {
     }
 
     fn get_file(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.working()?.files.get(name).cloned())
+        Ok(self.lock_unless_failing()?.files.get(name).cloned())
     }
 
     fn list_files(&self) -> io::Result<BTreeMap<String, u64>> {
-        Ok(self.working()?.files.iter().map(|(name, content)| (name.clone(), content.len() as u64)).collect())
+        let inner = self.lock_unless_failing()?;
+        Ok(inner.files.iter().map(|(name, content)| (name.clone(), content.len() as u64)).collect())
     }
 
     fn remove_file<'a>(&'a self, name: &'a str) -> Pending<'a, io::Result<()>> {
         Box::pin(async move {
-            self.spin().await;
-            let mut inner = self.working()?;
+            self.wait_for_latency().await;
+            let mut inner = self.lock_unless_failing()?;
             let freed_bytes = inner.files.remove(name).map_or(0, |content| content.len());
             inner.file_space_bytes = inner.file_space_bytes.map(|free_bytes| free_bytes + freed_bytes);
             Ok(())
@@ -290,8 +288,8 @@ impl Disk for MemoryDisk {
 
     fn preserve_file<'a>(&'a self, name: &'a str, folder: &'a str) -> Pending<'a, io::Result<()>> {
         Box::pin(async move {
-            self.spin().await;
-            let mut inner = self.working()?;
+            self.wait_for_latency().await;
+            let mut inner = self.lock_unless_failing()?;
             inner.check_space()?;
             let content = inner.files.get(name).cloned().ok_or(io::ErrorKind::NotFound)?;
             inner.files.insert(format!("{folder}/{name}"), content);
@@ -325,7 +323,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_power_loss_hits_a_sync_and_a_file_that_are_under_way() {
+    async fn a_power_loss_interrupts_a_sync_and_a_file_write() {
         for kept in 0..=2 {
             let disk = MemoryDisk::new();
             disk.put_file("f", vec![1]).await.unwrap();
@@ -357,7 +355,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_failed_sync_lost_no_later_sync_brings_back() {
+    async fn a_later_sync_does_not_restore_what_a_failed_sync_lost() {
         let disk = MemoryDisk::new();
         disk.write(Space::Log, put(1)).unwrap();
         disk.write(Space::Log, put(2)).unwrap();
@@ -378,7 +376,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_disk_refuses_and_can_be_read() {
+    async fn a_full_disk_fails_syncs_but_can_be_read() {
         let disk = MemoryDisk::new();
         disk.write(Space::Log, put(1)).unwrap();
         disk.fill(true);

@@ -1,4 +1,4 @@
-//! The seam between Raft's storage and a disk: ordered key spaces and small files.
+//! The storage interface below Raft: ordered key spaces and small files.
 //!
 //! ```text
 //! log store ----> Space::Log, Space::Vote --+
@@ -6,7 +6,7 @@
 //! node identity -> file "identity" ---------+             \-> MemoryDisk (simulation: a crash loses
 //!                                                                         what was not synced)
 //! ```
-//! Knows nothing of what the bytes mean.
+//! A disk does not interpret the bytes that it stores.
 
 mod backend;
 mod files;
@@ -23,7 +23,7 @@ use std::{collections::BTreeMap, future::Future, io, pin::Pin};
 /// A future that a trait object can return.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// An ordered key space of its own.
+/// A separate, ordered key space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Space {
     /// Raft log entries by index.
@@ -32,7 +32,7 @@ pub enum Space {
     Vote,
 }
 
-/// One change; a slice of them is atomic within its space.
+/// A change to one key. The changes of one [`Disk::write`] are atomic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Sets a key.
@@ -44,10 +44,10 @@ pub enum Change {
 /// A key and its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
 
-/// The longest value that may be written: members of the version before take no longer ones.
+/// The maximum size of a value. Members that run the previous release accept no larger ones.
 pub const MAX_VALUE_BYTES: usize = 120 * 1024;
 
-/// Refuses changes with a value that is too long.
+/// Fails if a value exceeds [`MAX_VALUE_BYTES`].
 fn check_sizes(changes: &[Change]) -> io::Result<()> {
     for change in changes {
         if let Change::Put(_, value) = change
@@ -66,19 +66,19 @@ fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
 }
 
-/// Where a member keeps what must survive a crash.
+/// A member's durable storage.
 ///
 /// Reads see every write at once. A write survives a crash only if a [`Disk::sync`] that began after it has
 /// returned `Ok`. After an error of `sync` the caller must assume that nothing since the last success is safe.
 /// The exception is a lack of space: a write succeeds despite it, and the sync that reports it may be repeated.
 pub trait Disk: Send + Sync + 'static {
-    /// The value of a key.
+    /// Returns the value of a key.
     fn get(&self, space: Space, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
 
-    /// The pairs with `from <= key < to`, ascending.
+    /// Returns the pairs with `from <= key < to`, in ascending order.
     fn range(&self, space: Space, from: &[u8], to: &[u8]) -> io::Result<Vec<Pair>>;
 
-    /// The pair with the greatest key.
+    /// Returns the pair with the greatest key.
     fn last(&self, space: Space) -> io::Result<Option<Pair>>;
 
     /// Applies the changes atomically.
@@ -90,7 +90,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Replaces a small file atomically; durable when it returns.
     fn put_file<'a>(&'a self, name: &'a str, content: Vec<u8>) -> Pending<'a, io::Result<()>>;
 
-    /// The content of a file.
+    /// Returns the content of a file, or `None` if it does not exist.
     fn get_file(&self, name: &str) -> io::Result<Option<Vec<u8>>>;
 
     /// Returns the size of each file.

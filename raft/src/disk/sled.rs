@@ -1,16 +1,16 @@
-//! What the version before kept in sled: read once, and then removed.
+//! Migration from the sled database of the previous release, which is read once and then removed.
 
-use super::{Pair, Space, files::remove as gone};
+use super::{Pair, Space, files::ignore_not_found};
 use std::{fs, io, path::Path};
 
-/// The spaces, by the names of their trees.
+/// The name of the sled tree for each key space.
 const TREES: [(Space, &str); 2] = [(Space::Log, "log"), (Space::Vote, "vote")];
 
 fn open(folder: &Path) -> io::Result<::sled::Db> {
     Ok(::sled::Config::new().path(folder).flush_every_ms(None).open()?)
 }
 
-/// All that there is, by space; nothing where there never was any.
+/// Returns all pairs of each key space, or nothing if `folder` has no sled database.
 pub(super) fn read(folder: &Path) -> io::Result<Vec<(Space, Vec<Pair>)>> {
     if !folder.join("db").exists() {
         return Ok(Vec::new());
@@ -31,16 +31,16 @@ pub(super) fn remove(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         match entry.file_name().to_string_lossy().as_ref() {
-            "db" | "conf" => gone(fs::remove_file(entry.path()))?,
-            "blobs" => gone(fs::remove_dir_all(entry.path()))?,
-            name if name.starts_with("snap.") => gone(fs::remove_file(entry.path()))?,
+            "db" | "conf" => ignore_not_found(fs::remove_file(entry.path()))?,
+            "blobs" => ignore_not_found(fs::remove_dir_all(entry.path()))?,
+            name if name.starts_with("snap.") => ignore_not_found(fs::remove_file(entry.path()))?,
             _ => {}
         }
     }
     Ok(())
 }
 
-/// Stores pairs as the version before did.
+/// Stores pairs as the previous release did.
 #[cfg(test)]
 pub(super) fn write(folder: &Path, space: Space, pairs: &[Pair]) {
     let db = open(folder).unwrap();

@@ -1,18 +1,18 @@
-//! The replicated metadata as the rest of a node uses it: propose, read, follow, and change who votes.
+//! A node's interface to the cluster metadata: proposals, reads, watches and membership changes.
 //!
-//! A proposal goes to whoever leads; an answer that never came is `Unknown`, never a guess. Knows nothing of
-//! shards, leases or placement.
+//! A proposal is forwarded to the leader. If no reply arrives, its outcome is reported as `Unknown`. This module does not deal
+//! with shards, leases or placement.
 
-mod apart;
+mod address_hints;
+mod fencing;
 mod leader;
 mod majority;
 mod succession;
-mod whereabouts;
 
-pub(crate) use leader::Step;
+pub(crate) use address_hints::AddressHints;
+pub(crate) use leader::LeaderResult;
 pub(crate) use majority::Order;
 pub use majority::{Decision, GENERATION, RollCall, Standing};
-pub(crate) use whereabouts::Whereabouts;
 
 use crate::{
     disk::MetadataDisk,
@@ -38,27 +38,27 @@ use std::{
 };
 use tokio::{sync::watch, time::Instant};
 
-/// A command that the cluster has agreed on.
+/// A command that Raft has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Agreed {
-    /// Its place in the log.
+    /// The command's index in the Raft log.
     pub index: u64,
-    /// What applying it gave.
+    /// The result of applying the command.
     pub outcome: Outcome,
 }
 
-/// Who leads, as this member sees it.
+/// The current leader and term, as this member sees them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// The leader, when one is known.
     pub leader: Option<NodeId>,
-    /// The term.
+    /// This member's current term.
     pub term: u64,
-    /// Whether it is this member.
+    /// Whether this member is the leader.
     pub is_me: bool,
 }
 
-/// One member of the metadata group; clones share it.
+/// One member of the Raft group that replicates the cluster metadata. Clones share it.
 #[derive(Clone)]
 pub struct MetaRaft {
     raft: Raft,
@@ -69,49 +69,49 @@ pub struct MetaRaft {
     published: watch::Receiver<Published>,
     channels: Arc<Channels>,
     seeds: Arc<BTreeMap<u64, String>>,
-    places: Arc<[String]>,
-    /// Where its own gRPC listens.
+    discovery_addrs: Arc<[String]>,
+    /// The gRPC address that this member advertises.
     addr: Arc<str>,
-    whereabouts: Arc<Whereabouts>,
-    /// Whether it takes no proposals and confirms nothing, so that another one leads.
-    silent: Arc<AtomicBool>,
+    address_hints: Arc<AddressHints>,
+    /// Whether this member is giving up its leadership, and therefore rejects proposals and ReadIndex requests.
+    is_yielding: Arc<AtomicBool>,
     fence: Arc<Fence>,
     disk: Arc<MetadataDisk>,
-    // For going on without a majority.
+    // Majority recovery reads the log and the state machine directly, bypassing openraft.
     log: LogStore,
     machine: StateMachine,
-    heard: Arc<Mutex<Instant>>,
+    last_leader_contact: Arc<Mutex<Instant>>,
 }
 
 impl MetaRaft {
-    /// Starts the member from what its disk holds.
+    /// Starts the member from the state on its disk.
     ///
     /// # Errors
     /// See [`StartError`].
     pub async fn start(options: Options) -> Result<MetaRaft, StartError> {
         let machine = StateMachine::open(options.node, options.disk.clone(), options.probe.clone())?;
         let log = LogStore::new(options.node, options.disk.clone(), options.probe.clone());
-        let log = log.behind(machine.saved());
-        let led = log.led()?;
-        let fence = Arc::new(Fence::new(Generation::noted(options.disk.as_ref())?));
+        let log = log.purge_after_snapshot(machine.saved());
+        let was_leader = log.was_leader()?;
+        let fence = Arc::new(Fence::new(Generation::load(options.disk.as_ref())?));
         let published = machine.watch();
         let channels = Channels::new(options.connector.clone()).connect_within(options.timing.connect);
         let channels = Arc::new(channels.fenced(fence.clone()).on_current_runtime());
-        let whereabouts = Arc::<Whereabouts>::default();
+        let address_hints = Arc::<AddressHints>::default();
         let network = Network {
             me: options.node,
             cluster: options.cluster,
             channels: channels.clone(),
             timing: options.timing,
-            patience: Arc::default(),
-            known: published.clone(),
-            whereabouts: whereabouts.clone(),
+            append_timeouts: Arc::default(),
+            published: published.clone(),
+            address_hints: address_hints.clone(),
             probe: options.probe.clone(),
         };
         let config = Arc::new(options.config()?);
         let raft = Raft::new(options.node.0, config, network, log.clone(), machine.clone()).await?;
-        if led {
-            succession::return_to_office(&raft, options.timing.election_max).await?;
+        if was_leader {
+            succession::campaign_after_restart(&raft, options.timing.election_max).await?;
         }
         Ok(MetaRaft {
             raft,
@@ -121,22 +121,22 @@ impl MetaRaft {
             published,
             channels,
             seeds: Arc::new(options.seeds),
-            places: options.places.into(),
+            discovery_addrs: options.places.into(),
             addr: options.addr.into(),
-            whereabouts,
-            silent: Arc::default(),
+            address_hints,
+            is_yielding: Arc::default(),
             fence,
             disk: options.disk,
             log,
             machine,
-            heard: Arc::new(Mutex::new(Instant::now())),
+            last_leader_contact: Arc::new(Mutex::new(Instant::now())),
         })
     }
 
     /// Makes this member the only voter of a new group, unless it already belongs to one.
     ///
     /// # Errors
-    /// When the member stopped or the change cannot be stored.
+    /// Fails if Raft has stopped or the membership cannot be stored.
     pub async fn initialize(&self, grpc_addr: &str) -> Result<(), ProposeError> {
         if self.raft.is_initialized().await.map_err(ProposeError::from_fatal)? {
             return Ok(());
@@ -145,7 +145,7 @@ impl MetaRaft {
         self.raft.initialize(members).await.map_err(|error| ProposeError::Unavailable(error.to_string()))
     }
 
-    /// The gRPC service through which the other members reach this one.
+    /// Returns the gRPC service through which the other members reach this one.
     pub fn service(&self) -> RaftServer<impl predis_proto::raft::raft_server::Raft> {
         let service = Service {
             raft: self.raft.clone(),
@@ -158,7 +158,7 @@ impl MetaRaft {
             .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// Which member it is.
+    /// Returns this member's id.
     pub fn node(&self) -> NodeId {
         self.node
     }
@@ -168,27 +168,27 @@ impl MetaRaft {
         &self.disk
     }
 
-    /// This member's copy of the metadata, which may lag.
+    /// Returns the metadata that this member has applied, which may lag behind the leader's.
     pub fn published(&self) -> Published {
         self.published.borrow().clone()
     }
 
-    /// Follows this member's copy of the metadata.
+    /// Subscribes to the metadata that this member applies.
     pub fn watch(&self) -> watch::Receiver<Published> {
         self.published.clone()
     }
 
-    /// The channels to the other members, for other services on the same port.
+    /// Returns the channels to the other members, which other services on the same port may share.
     pub fn channels(&self) -> &Arc<Channels> {
         &self.channels
     }
 
-    /// Who leads, as this member sees it.
+    /// Returns the current leader and term, as this member sees them.
     pub fn leadership(&self) -> Leadership {
         leadership(&self.raft.metrics().borrow())
     }
 
-    /// Calls back to wait for a change of leadership: resolves when it differs from `seen`.
+    /// Waits until the leadership differs from `seen`, and returns it. Keeps waiting forever if Raft stops.
     pub async fn leadership_changed(&self, seen: Leadership) -> Leadership {
         let mut metrics = self.raft.metrics();
         loop {
@@ -202,21 +202,21 @@ impl MetaRaft {
         }
     }
 
-    /// The address of a member's gRPC: from its own word, from the metadata or, before it is known, from the seeds.
+    /// Returns a member's gRPC address. One that the member announced takes precedence, then the metadata, then the seeds.
     pub fn address(&self, node: NodeId) -> Option<String> {
         let known = self.published.borrow().addresses.get(&node.0).cloned();
-        let said = self.whereabouts.of(node.0, known.as_ref());
-        said.or(known).or_else(|| self.seeds.get(&node.0).cloned())
+        let announced = self.address_hints.get(node.0, known.as_ref());
+        announced.or(known).or_else(|| self.seeds.get(&node.0).cloned())
     }
 
-    /// How far a member's log is known to reach, while this one leads.
+    /// Returns the highest log index known to be replicated to `node`. Only the leader knows it.
     pub fn replicated(&self, node: NodeId) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         metrics.replication.as_ref()?.get(&node.0)?.map(|id| id.index)
     }
 
-    /// The ids that vote, and all that Raft knows.
+    /// Returns the voters, and all members including the learners.
     pub fn members(&self) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
@@ -225,21 +225,21 @@ impl MetaRaft {
         (voters, membership.nodes().map(|(id, _)| NodeId(*id)).collect())
     }
 
-    /// Whether a change of the voters is half done: both the old and the new ones must agree until it is finished
-    /// by another [`MetaRaft::set_voters`].
+    /// Returns true during joint consensus, which needs majorities of both the old and the new voters. Another call of
+    /// [`MetaRaft::set_voters`] completes an interrupted change.
     pub fn is_joint(&self) -> bool {
         self.raft.metrics().borrow().membership_config.membership().get_joint_config().len() > 1
     }
 
-    /// Gets a command agreed on by the cluster, wherever the leader is, and waits until this member has applied
-    /// it too, unless it is refused since this one is no member any more. It is written so that every member can read it:
-    /// see [`predis_meta::ClusterState::level`].
+    /// Commits a command through the leader, and waits until this member has applied it. Does not wait if the command is rejected
+    /// because this member was removed. The command is encoded in a version that every member can read: see
+    /// [`predis_meta::ClusterState::level`].
     ///
     /// # Errors
-    /// See [`ProposeError`]: only `Unavailable` is safe to repeat blindly.
-    pub async fn propose(&self, command: &MetaCommand, limit: Duration) -> Result<Agreed, ProposeError> {
+    /// See [`ProposeError`]. Only after `Unavailable` is a retry always safe.
+    pub async fn propose(&self, command: &MetaCommand, timeout: Duration) -> Result<Agreed, ProposeError> {
         let proposal = Proposal { command: leader::encode(command, &self.published())?, term: None };
-        // The disk keeps its error until this succeeds.
+        // A failure can be ignored here, because `disk.error()` keeps reporting it until a flush succeeds.
         let _ = self.disk.flush().await;
         // A node repeats its own commands after a crash, so only those may be acknowledged while writes are deferred.
         let disk_error = || {
@@ -253,45 +253,45 @@ impl MetaRaft {
             self.disk.set_sole_member(false);
         }
         let work = async {
-            let (index, response) = self.propose_anywhere(proposal, limit).await?;
-            let agreed = self.agreed(index, response).await?;
-            disk_error().map_or(Ok(agreed), |error| Err(ProposeError::Unknown(error)))
+            let (index, response) = self.propose_or_forward(proposal, timeout).await?;
+            let committed = self.finish_proposal(index, response).await?;
+            disk_error().map_or(Ok(committed), |error| Err(ProposeError::Unknown(error)))
         };
-        let elapsed = |_| ProposeError::Unknown(format!("no reply within {limit:?}"));
-        tokio::time::timeout(limit, work).await.map_err(elapsed)?
+        let elapsed = |_| ProposeError::Unknown(format!("no reply within {timeout:?}"));
+        tokio::time::timeout(timeout, work).await.map_err(elapsed)?
     }
 
-    /// Gets a command agreed on, but only if this member leads in `term` and the entry belongs to it: for what a
-    /// leader decides by what it alone knows.
+    /// Commits a command that takes effect only if this member appends it as the leader of `term`. Use it for decisions that
+    /// depend on the leader's local state, such as lease expiry.
     ///
     /// # Errors
-    /// `Unavailable` when the term is over: then nothing was and nothing will be done.
+    /// Returns `Unavailable` if the term has ended. The command then never takes effect.
     pub async fn propose_in_term(
         &self,
         command: &MetaCommand,
         term: u64,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Agreed, ProposeError> {
         let command = leader::encode(command, &self.published())?;
         let proposal = Proposal { command, term: Some(term) };
         let work = async {
-            match self.propose_here(proposal).await? {
-                Step::Done((index, response)) => self.agreed(index, response).await,
-                Step::NotLeader(leader) => {
+            match self.propose_locally(proposal).await? {
+                LeaderResult::Done((index, response)) => self.finish_proposal(index, response).await,
+                LeaderResult::NotLeader(leader) => {
                     Err(ProposeError::Unavailable(format!("the leader is {leader:?}")))
                 }
             }
         };
-        let elapsed = |_| ProposeError::Unknown(format!("no reply within {limit:?}"));
-        tokio::time::timeout(limit, work).await.map_err(elapsed)?
+        let elapsed = |_| ProposeError::Unknown(format!("no reply within {timeout:?}"));
+        tokio::time::timeout(timeout, work).await.map_err(elapsed)?
     }
 
-    /// The answer to a proposal, once this member has applied it too; if that says that it is no member any more, at once:
-    /// nobody tells it how the log goes on.
-    async fn agreed(&self, index: u64, response: Response) -> Result<Agreed, ProposeError> {
-        let gone = Response::Applied(Err(Rejected::UnknownNode { node: self.node }));
-        if response != gone {
-            self.applied(index).await?;
+    /// Waits until this member has applied a committed proposal, and returns its result. Returns at once if the response shows
+    /// that this member was removed, because it then receives no more log entries.
+    async fn finish_proposal(&self, index: u64, response: Response) -> Result<Agreed, ProposeError> {
+        let removed = Response::Applied(Err(Rejected::UnknownNode { node: self.node }));
+        if response != removed {
+            self.wait_applied(index).await?;
         }
         match response {
             Response::Applied(result) => Ok(Agreed { index, outcome: result? }),
@@ -300,65 +300,67 @@ impl MetaRaft {
         }
     }
 
-    /// The metadata as of now: everything agreed on before the call is in it.
+    /// Performs a linearizable read: the result includes everything that was committed before the call.
     ///
     /// # Errors
-    /// `Unavailable` when no leader confirmed itself in time.
-    pub async fn read(&self, limit: Duration) -> Result<Published, ProposeError> {
+    /// Returns `Unavailable` if no leader confirms its leadership in time.
+    pub async fn read(&self, timeout: Duration) -> Result<Published, ProposeError> {
         if planted::active(Bug::ReadWithoutQuorum) {
             return Ok(self.published());
         }
         let work = async {
-            let index = self.read_index(limit).await?;
-            self.applied(index).await
+            let index = self.read_index(timeout).await?;
+            self.wait_applied(index).await
         };
-        let elapsed = |_| ProposeError::Unavailable(format!("no reply within {limit:?}"));
-        tokio::time::timeout(limit, work).await.map_err(elapsed)?
+        let elapsed = |_| ProposeError::Unavailable(format!("no reply within {timeout:?}"));
+        tokio::time::timeout(timeout, work).await.map_err(elapsed)?
     }
 
-    /// Confirms with a majority that this member leads, by a round that begins after the call, and waits until
-    /// everything committed before that round is applied here.
+    /// Confirms this member's leadership with a majority, in a round of heartbeats that starts after the call. Then waits until
+    /// it has applied everything that was committed before that round.
     ///
     /// # Errors
-    /// `Unavailable` when it does not lead or cannot tell.
+    /// Returns `Unavailable` if this member is not the leader or cannot reach a majority.
     pub async fn confirm_leadership(&self) -> Result<Published, ProposeError> {
-        match self.read_index_here().await? {
-            Step::Done(index) => self.applied(index).await,
-            Step::NotLeader(leader) => Err(ProposeError::Unavailable(format!("the leader is {leader:?}"))),
+        match self.read_index_locally().await? {
+            LeaderResult::Done(index) => self.wait_applied(index).await,
+            LeaderResult::NotLeader(leader) => {
+                Err(ProposeError::Unavailable(format!("the leader is {leader:?}")))
+            }
         }
     }
 
-    /// Lets a node follow the log without a vote. Repeating it is harmless.
+    /// Adds a node as a learner. The call is idempotent.
     ///
     /// # Errors
-    /// `Unavailable` when this member does not lead.
+    /// Returns `Unavailable` if this member is not the leader.
     pub async fn add_learner(&self, node: NodeId, grpc_addr: &str) -> Result<(), ProposeError> {
         let added = self.raft.add_learner(node.0, BasicNode::new(grpc_addr), false).await;
         added.map(|_| ()).map_err(|error| ProposeError::Unavailable(error.to_string()))
     }
 
-    /// Makes exactly these members vote; the others go on as learners.
+    /// Replaces the set of voters. Former voters remain as learners.
     ///
     /// # Errors
-    /// `Unavailable` when this member does not lead or another change is under way.
+    /// Returns `Unavailable` if this member is not the leader or another membership change is in progress.
     pub async fn set_voters(&self, voters: &BTreeSet<NodeId>) -> Result<(), ProposeError> {
         let ids: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
         let changed = self.raft.change_membership(ids, true).await;
         changed.map(|_| ()).map_err(|error| ProposeError::Unavailable(error.to_string()))
     }
 
-    /// Stops replicating to a member that is no longer of the cluster. It must not be a voter. A leader that does
-    /// this to itself steps down once it is agreed on, and must change no membership any more.
+    /// Stops replicating to a member that has left the cluster. It must not be a voter. A leader that removes itself steps down
+    /// once the change is committed, and must make no further membership changes.
     ///
     /// # Errors
-    /// `Unavailable` when this member does not lead or another change is under way.
+    /// Returns `Unavailable` if this member is not the leader or another membership change is in progress.
     pub async fn remove_learner(&self, node: NodeId) -> Result<(), ProposeError> {
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
         let changed = self.raft.change_membership(change, true).await;
         changed.map(|_| ()).map_err(|error| ProposeError::Unavailable(error.to_string()))
     }
 
-    /// Resolves when Raft has stopped by itself, with the reason: the member must not go on.
+    /// Waits until Raft stops, as it does after a fatal error, and returns the reason. The node must then stop too.
     pub async fn failed(&self) -> String {
         let mut metrics = self.raft.metrics();
         loop {
@@ -380,7 +382,7 @@ impl MetaRaft {
     }
 
     /// Waits until this member has applied the log up to `index`.
-    async fn applied(&self, index: u64) -> Result<Published, ProposeError> {
+    async fn wait_applied(&self, index: u64) -> Result<Published, ProposeError> {
         let mut published = self.published.clone();
         let seen = published.wait_for(|published| published.index >= index).await;
         seen.map(|published| published.clone()).map_err(|_| ProposeError::Unknown("Raft stopped".into()))

@@ -1,4 +1,4 @@
-//! A leader that gives way to another one: because it is not reached, because it stops, or because it was away.
+//! Leadership transfer: a leader makes way for another when it is unreachable, is stopping, or has restarted.
 
 use super::MetaRaft;
 use crate::types::Raft;
@@ -8,33 +8,32 @@ use predis_types::NodeId;
 use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 
 impl MetaRaft {
-    /// Has this leader say nothing for so long, so that the voters elect another one; ends early when it hears of one.
-    /// Whether it did. Meanwhile it takes no proposals and confirms nothing: that would tell the voters that it is still
-    /// there.
-    pub async fn let_others_lead(&self, limit: Duration) -> bool {
+    /// Suspends this leader's heartbeats for up to `timeout`, so that the voters elect another. Returns true as soon as the
+    /// leadership changes. Proposals and ReadIndex requests are rejected meanwhile, because they would act as heartbeats.
+    pub async fn let_others_lead(&self, timeout: Duration) -> bool {
         let seen = self.leadership();
-        let silence = Silence::begin(self, false);
-        let changed = tokio::time::timeout(limit, self.leadership_changed(seen)).await.is_ok();
-        drop(silence);
+        let guard = YieldGuard::new(self, false);
+        let changed = tokio::time::timeout(timeout, self.leadership_changed(seen)).await.is_ok();
+        drop(guard);
         changed
     }
 
-    /// Has a voter elected in this leader's place, one that has all of its log, and waits until it leads. Whether one
-    /// does within `limit`, or an election time later where more than three vote: else the voters elect one as after a
-    /// leader's death. Nothing can be proposed meanwhile.
-    pub async fn pass_leadership_on(&self, limit: Duration) -> bool {
-        // Voters stand by a leader for that long after they last heard it. It does not do so itself, so of three the two
-        // that know are enough.
-        let stood_by = (self.members().0.len() > 3)
+    /// Asks a voter that has the whole log to start an election. Returns true if another member becomes the leader within
+    /// `timeout`, plus one election timeout if there are more than three voters. Otherwise the voters elect one as after a
+    /// leader's crash. Proposals are rejected meanwhile.
+    pub async fn pass_leadership_on(&self, timeout: Duration) -> bool {
+        // Followers deny votes for this long after they last heard from a leader (leader stickiness). The leader itself does not,
+        // so among three voters, it and its successor form a majority without waiting.
+        let stickiness = (self.members().0.len() > 3)
             .then(|| Duration::from_millis(self.raft.config().election_timeout_max));
-        let passed = async {
+        let transfer = async {
             let seen = self.leadership();
-            let _silence = Silence::begin(self, stood_by.is_none());
-            if let Some(stood_by) = stood_by {
-                tokio::time::sleep(stood_by).await;
+            let _guard = YieldGuard::new(self, stickiness.is_none());
+            if let Some(stickiness) = stickiness {
+                tokio::time::sleep(stickiness).await;
             }
             let successor = self.successor().await;
-            if !self.have_stand(successor, seen.term, limit).await {
+            if !self.request_campaign(successor, seen.term, timeout).await {
                 return false;
             }
             let mut now = seen;
@@ -43,11 +42,11 @@ impl MetaRaft {
             }
             true
         };
-        let limit = limit + stood_by.unwrap_or_default();
-        self.leadership().is_me && tokio::time::timeout(limit, passed).await.unwrap_or(false)
+        let timeout = timeout + stickiness.unwrap_or_default();
+        self.leadership().is_me && tokio::time::timeout(timeout, transfer).await.unwrap_or(false)
     }
 
-    /// Waits for a voter that has as much of the log as this leader.
+    /// Waits until another voter has this leader's whole log, and returns it.
     async fn successor(&self) -> NodeId {
         let mut metrics = self.raft.metrics();
         loop {
@@ -55,11 +54,11 @@ impl MetaRaft {
                 let metrics = metrics.borrow_and_update();
                 let mut voters = metrics.membership_config.membership().voter_ids();
                 let replicated = metrics.replication.as_ref();
-                let has_all = |node: &u64| {
-                    let known = replicated.and_then(|replicated| replicated.get(node)).copied().flatten();
-                    *node != self.node.0 && known.map(|id| id.index) >= metrics.last_log_index
+                let is_caught_up = |node: &u64| {
+                    let matched = replicated.and_then(|replicated| replicated.get(node)).copied().flatten();
+                    *node != self.node.0 && matched.map(|id| id.index) >= metrics.last_log_index
                 };
-                if let Some(node) = voters.find(has_all) {
+                if let Some(node) = voters.find(is_caught_up) {
                     return NodeId(node);
                 }
             }
@@ -69,18 +68,18 @@ impl MetaRaft {
         }
     }
 
-    /// Whether a voter was told to stand for election.
-    async fn have_stand(&self, node: NodeId, term: u64, limit: Duration) -> bool {
+    /// Asks a voter to start an election, like Raft's TimeoutNow. Returns true if the call succeeded.
+    async fn request_campaign(&self, node: NodeId, term: u64, timeout: Duration) -> bool {
         let Some(addr) = self.address(node) else { return false };
         let request = StandRequest { cluster: self.cluster.to_string(), to: node.0, term };
-        let called = self
+        let call = self
             .channels
-            .call(&addr, limit, |channel| async move { RaftClient::new(channel).stand(request).await });
-        called.await.is_ok()
+            .call(&addr, timeout, |channel| async move { RaftClient::new(channel).stand(request).await });
+        call.await.is_ok()
     }
 
-    /// Stands for election, if it still knows no later term than this.
-    pub(crate) async fn stand(&self, term: u64) {
+    /// Starts an election if this member is still in `term`.
+    pub(crate) async fn campaign(&self, term: u64) {
         if self.leadership().term == term
             && let Err(error) = self.raft.trigger().elect().await
         {
@@ -89,37 +88,36 @@ impl MetaRaft {
     }
 }
 
-/// Has a member that led before it was started stand for election again: at once if it votes alone, otherwise after
-/// `stood_by`, as long as voters stand by a leader. By then it has heard the one that they may have elected meanwhile.
-/// Standing against that one it would lose, for what it missed; and the library has one that lost so wait for longer when
-/// the next leader dies.
-pub(super) async fn return_to_office(raft: &Raft, stood_by: Duration) -> Result<(), Fatal<u64>> {
+/// Schedules the first election of a member that was the leader before it restarted. A sole voter campaigns at once. Any other
+/// waits for `stickiness`, the time for which voters stay loyal to a leader, so that it first hears from a successor. It would
+/// lose against that successor because of its shorter log, and openraft would then delay its campaign when the next leader dies.
+pub(super) async fn campaign_after_restart(raft: &Raft, stickiness: Duration) -> Result<(), Fatal<u64>> {
     if raft.with_raft_state(|state| state.membership_state.effective().voter_ids().count() == 1).await? {
         return raft.trigger().elect().await;
     }
     raft.runtime_config().elect(false);
     let raft = raft.clone();
     tokio::spawn(async move {
-        tokio::time::sleep(stood_by).await;
+        tokio::time::sleep(stickiness).await;
         raft.runtime_config().elect(true);
     });
     Ok(())
 }
 
-/// No proposals and majority rounds while it lives, and perhaps no heartbeats, whoever stops waiting for what.
-struct Silence<'a>(&'a MetaRaft);
+/// A guard that suspends proposals, ReadIndex requests and optionally heartbeats. They resume even if its owner is cancelled.
+struct YieldGuard<'a>(&'a MetaRaft);
 
-impl Silence<'_> {
-    fn begin(meta: &MetaRaft, heartbeats: bool) -> Silence<'_> {
-        meta.silent.store(true, SeqCst);
-        meta.raft.runtime_config().heartbeat(heartbeats);
-        Silence(meta)
+impl YieldGuard<'_> {
+    fn new(meta: &MetaRaft, send_heartbeats: bool) -> YieldGuard<'_> {
+        meta.is_yielding.store(true, SeqCst);
+        meta.raft.runtime_config().heartbeat(send_heartbeats);
+        YieldGuard(meta)
     }
 }
 
-impl Drop for Silence<'_> {
+impl Drop for YieldGuard<'_> {
     fn drop(&mut self) {
         self.0.raft.runtime_config().heartbeat(true);
-        self.0.silent.store(false, SeqCst);
+        self.0.is_yielding.store(false, SeqCst);
     }
 }

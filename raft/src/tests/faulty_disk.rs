@@ -1,5 +1,4 @@
-//! A disk whose log reads can be made to fail, whole or in part, and which refuses what an older program could not
-//! read.
+//! A disk that can inject faults into log reads, and can reject metadata versions that an older release could not read.
 
 use crate::disk::{Change, Disk, MemoryDisk, Pair, Pending, Space};
 use std::{
@@ -17,7 +16,7 @@ pub(super) enum ReadFault {
     None = 0,
     /// The read fails.
     Error = 1,
-    /// The first entry asked for is missing from the answer.
+    /// The first requested entry is missing from the result.
     Hole = 2,
 }
 
@@ -26,21 +25,20 @@ pub(super) enum ReadFault {
 pub(super) struct FaultyDisk {
     pub(super) disk: MemoryDisk,
     fault: Arc<AtomicU8>,
-    hit: Arc<AtomicU64>,
-    // 0 for whatever there is.
+    faulty_reads: Arc<AtomicU64>,
+    // The newest metadata version that is accepted, or 0 for no limit.
     newest: Arc<AtomicU32>,
 }
 
-/// How the version of a command begins within an entry of the log, and that of the state within a snapshot.
-const VERSION: &str = r#""{\"version\":"#;
+/// The text that precedes the metadata version in a log entry or a snapshot.
+const VERSION_PREFIX: &str = r#""{\"version\":"#;
 
 impl FaultyDisk {
     pub(super) fn set(&self, fault: ReadFault) {
         self.fault.store(fault as u8, Ordering::SeqCst);
     }
 
-    /// Refuses commands and states of a newer version of the metadata from now on, as a program that reads no newer
-    /// one stops at them.
+    /// Rejects commands and snapshots newer than `version` from now on, which stops the member as it would an older release.
     pub(super) fn read_up_to(&self, version: u32) {
         self.newest.store(version, Ordering::SeqCst);
     }
@@ -55,17 +53,17 @@ impl FaultyDisk {
         }
     }
 
-    /// How many reads were spoilt.
-    pub(super) fn spoilt(&self) -> u64 {
-        self.hit.load(Ordering::SeqCst)
+    /// Returns the number of reads into which a fault was injected.
+    pub(super) fn faulty_reads(&self) -> u64 {
+        self.faulty_reads.load(Ordering::SeqCst)
     }
 }
 
-/// The versions of all commands and states in there.
+/// Returns the metadata versions of all commands and states in `content`.
 pub(super) fn versions_in(content: &[u8]) -> impl Iterator<Item = u32> {
     let text = String::from_utf8_lossy(content).into_owned();
     let numbers: Vec<u32> = text
-        .split(VERSION)
+        .split(VERSION_PREFIX)
         .skip(1)
         .map(|rest| rest.split(',').next().unwrap().parse().expect("a version"))
         .collect();
@@ -81,7 +79,7 @@ impl Disk for FaultyDisk {
         let mut pairs = self.disk.range(space, from, to)?;
         let fault = self.fault.load(Ordering::SeqCst);
         if space == Space::Log && fault != ReadFault::None as u8 {
-            self.hit.fetch_add(1, Ordering::SeqCst);
+            self.faulty_reads.fetch_add(1, Ordering::SeqCst);
             if fault == ReadFault::Error as u8 {
                 return Err(io::Error::other("injected read error"));
             }

@@ -27,19 +27,19 @@ use tokio::{
     time::Instant,
 };
 
-pub(super) const LIMIT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connects names to whoever serves under them.
+/// An in-process network that connects to listeners by address.
 #[derive(Clone, Default)]
-pub(super) struct Switchboard {
-    doors: Arc<Mutex<BTreeMap<String, mpsc::UnboundedSender<BoxedStream>>>>,
+pub(super) struct TestNetwork {
+    listeners: Arc<Mutex<BTreeMap<String, mpsc::UnboundedSender<BoxedStream>>>>,
     cut: Arc<Mutex<BTreeSet<String>>>,
     slow: Arc<Mutex<BTreeMap<String, Duration>>>,
     /// The size of each Raft message that has been sent.
     pub(super) sent_bytes: Arc<Mutex<Vec<usize>>>,
 }
 
-impl Probe for Switchboard {
+impl Probe for TestNetwork {
     fn event(&self, event: Event) {
         if let Event::Sent { size_bytes, .. } = event {
             self.sent_bytes.lock().unwrap().push(size_bytes);
@@ -47,10 +47,10 @@ impl Probe for Switchboard {
     }
 }
 
-impl Switchboard {
-    /// Holds back for so long whatever a name sends over connections that are opened to it from now on.
-    pub(super) fn slow_down(&self, name: &str, by: Duration) {
-        self.slow.lock().unwrap().insert(name.to_owned(), by);
+impl TestNetwork {
+    /// Delays everything that `name` sends on the connections that are opened to it from now on.
+    pub(super) fn slow_down(&self, name: &str, delay: Duration) {
+        self.slow.lock().unwrap().insert(name.to_owned(), delay);
     }
 
     /// Refuses connections to a name from now on, or allows them again.
@@ -63,14 +63,14 @@ impl Switchboard {
         };
     }
 
-    fn door(&self, name: &str) -> mpsc::UnboundedReceiver<BoxedStream> {
+    fn listen(&self, name: &str) -> mpsc::UnboundedReceiver<BoxedStream> {
         let (sender, receiver) = mpsc::unbounded_channel();
-        self.doors.lock().unwrap().insert(name.to_owned(), sender);
+        self.listeners.lock().unwrap().insert(name.to_owned(), sender);
         receiver
     }
 }
 
-impl Connector for Switchboard {
+impl Connector for TestNetwork {
     fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>> {
         let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
         let connected = (|| {
@@ -78,12 +78,12 @@ impl Connector for Switchboard {
                 return Err(refused());
             }
             let (near, far) = tokio::io::duplex(1 << 20);
-            let doors = self.doors.lock().unwrap();
-            let door = doors.get(addr).ok_or_else(refused)?;
-            door.send(Box::new(far)).map_err(|_| refused())?;
+            let listeners = self.listeners.lock().unwrap();
+            let listener = listeners.get(addr).ok_or_else(refused)?;
+            listener.send(Box::new(far)).map_err(|_| refused())?;
             let slow = self.slow.lock().unwrap().get(addr).copied();
             Ok(match slow {
-                Some(by) => answers_held_back(near, by),
+                Some(delay) => delay_replies(near, delay),
                 None => Box::new(near),
             })
         })();
@@ -91,25 +91,25 @@ impl Connector for Switchboard {
     }
 }
 
-/// The same connection, but what comes over it comes so much later.
-fn answers_held_back(stream: DuplexStream, by: Duration) -> BoxedStream {
+/// Wraps a connection so that incoming bytes arrive after `delay`.
+fn delay_replies(stream: DuplexStream, delay: Duration) -> BoxedStream {
     let (near, relay) = tokio::io::duplex(1 << 20);
-    let ((mut answers, mut calls), (mut called, mut answered)) =
-        (tokio::io::split(stream), tokio::io::split(relay));
-    let (sender, mut held) = mpsc::unbounded_channel();
-    tokio::spawn(async move { tokio::io::copy(&mut called, &mut calls).await });
+    let (mut from_server, mut to_server) = tokio::io::split(stream);
+    let (mut from_client, mut to_client) = tokio::io::split(relay);
+    let (sender, mut delayed) = mpsc::unbounded_channel();
+    tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
     tokio::spawn(async move {
         let mut bytes = vec![0; 1 << 16];
-        while let Ok(count @ 1..) = answers.read(&mut bytes).await {
-            sender.send((Instant::now() + by, bytes[..count].to_vec())).unwrap();
+        while let Ok(count @ 1..) = from_server.read(&mut bytes).await {
+            sender.send((Instant::now() + delay, bytes[..count].to_vec())).unwrap();
         }
     });
     tokio::spawn(async move {
-        while let Some((at, bytes)) = held.recv().await {
+        while let Some((at, bytes)) = delayed.recv().await {
             tokio::time::sleep_until(at).await;
-            if answered.write_all(&bytes).await.is_err() {
-                // Nobody listens any more; whoever sends is to find somebody all the same.
-                while held.recv().await.is_some() {}
+            if to_client.write_all(&bytes).await.is_err() {
+                // The client has gone. Keep draining the queue, so that the sending task does not panic.
+                while delayed.recv().await.is_some() {}
             }
         }
     });
@@ -117,7 +117,7 @@ fn answers_held_back(stream: DuplexStream, by: Duration) -> BoxedStream {
 }
 
 pub(super) struct Group {
-    pub(super) board: Switchboard,
+    pub(super) network: TestNetwork,
     pub(super) members: Vec<MetaRaft>,
     pub(super) disks: Vec<FaultyDisk>,
 }
@@ -127,14 +127,14 @@ pub(super) fn name(node: u64) -> String {
 }
 
 impl Group {
-    /// Members that serve; the first one also founds the cluster.
+    /// Starts `count` members. The first one bootstraps the cluster.
     pub(super) async fn start(count: u64) -> Group {
         Group::start_at(count, VERSION).await
     }
 
-    /// The same with members that read this version of the metadata and no newer one.
+    /// Like [`Group::start`], with members that read metadata only up to `version`.
     pub(super) async fn start_at(count: u64, version: u32) -> Group {
-        let mut group = Group { board: Switchboard::default(), members: Vec::new(), disks: Vec::new() };
+        let mut group = Group { network: TestNetwork::default(), members: Vec::new(), disks: Vec::new() };
         for node in 1..=count {
             let disk = FaultyDisk::default();
             disk.read_up_to(version);
@@ -142,8 +142,8 @@ impl Group {
             group.disks.push(disk);
         }
         group.members[0].initialize(&name(1)).await.unwrap();
-        group.leads(0).await;
-        group.members[0].propose(&create_cluster(version), LIMIT).await.unwrap();
+        group.wait_until_leader(0).await;
+        group.members[0].propose(&create_cluster(version), TIMEOUT).await.unwrap();
         for node in 2..=count {
             group.members[0].add_learner(NodeId(node), &name(node)).await.unwrap();
         }
@@ -157,13 +157,13 @@ impl Group {
         self.member_at(&name(node), node, disk, &[]).await
     }
 
-    /// The same under another name; others may be at some places.
+    /// Starts a member that listens at `addr`, and also looks for its peers at `discovery_addrs`.
     pub(super) async fn member_at(
         &self,
         addr: &str,
         node: u64,
         disk: &FaultyDisk,
-        places: &[String],
+        discovery_addrs: &[String],
     ) -> MetaRaft {
         let timing = Timing {
             heartbeat: Duration::from_millis(50),
@@ -178,21 +178,21 @@ impl Group {
             timing,
             snapshot_every: 20,
             disk: crate::MetadataDisk::new(Arc::new(disk.clone())),
-            connector: Arc::new(self.board.clone()),
-            probe: Arc::new(self.board.clone()),
+            connector: Arc::new(self.network.clone()),
+            probe: Arc::new(self.network.clone()),
             seeds: BTreeMap::new(),
-            places: places.to_vec(),
+            places: discovery_addrs.to_vec(),
             addr: addr.to_owned(),
         };
         let member = MetaRaft::start(options).await.unwrap();
-        let door = self.board.door(addr);
-        let incoming = futures_util::stream::unfold(door, |mut door| async {
-            door.recv().await.map(|stream| (Ok::<_, io::Error>(Accepted { stream, info: () }), door))
+        let listener = self.network.listen(addr);
+        let incoming = futures_util::stream::unfold(listener, |mut listener| async {
+            listener.recv().await.map(|stream| (Ok::<_, io::Error>(Accepted { stream, info: () }), listener))
         });
         let service = member.service();
         tokio::spawn({
             let member = member.clone();
-            async move { member.knock(LIMIT).await }
+            async move { member.knock(TIMEOUT).await }
         });
         tokio::spawn(async move {
             let _ = tonic::transport::Server::builder()
@@ -203,19 +203,19 @@ impl Group {
         member
     }
 
-    /// Waits until this member leads.
-    pub(super) async fn leads(&self, member: usize) {
+    /// Waits until `member` is the leader.
+    pub(super) async fn wait_until_leader(&self, member: usize) {
         let mut seen = self.members[member].leadership();
         while !seen.is_me {
             seen = self.members[member].leadership_changed(seen).await;
         }
     }
 
-    /// Waits until one of these members leads, and says which.
+    /// Waits until one of `members` is the leader, and returns it.
     pub(super) async fn leader_among(&self, members: &[usize]) -> usize {
         let waits = members.iter().map(|&member| {
             Box::pin(async move {
-                self.leads(member).await;
+                self.wait_until_leader(member).await;
                 member
             })
         });
@@ -228,7 +228,8 @@ pub(super) fn command(action: Action) -> MetaCommand {
 }
 
 pub(super) fn set(key: &str, value: &str) -> MetaCommand {
-    let (key, value) = (key.to_owned(), Some(value.to_owned()));
+    let key = key.to_owned();
+    let value = Some(value.to_owned());
     command(Action::SetConfig { key, value, expect: Expect::Any })
 }
 

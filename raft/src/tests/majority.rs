@@ -1,6 +1,6 @@
-//! A group that lost most of its voters goes on with those that are left, and is not disturbed by the lost.
+//! Majority recovery: the survivors continue, and the lost members cannot disturb them.
 
-use super::group::{Group, LIMIT, command, name, set};
+use super::group::{Group, TIMEOUT, command, name, set};
 use crate::{
     error::{ProposeError, RecoverError},
     generation::Generation,
@@ -10,22 +10,22 @@ use predis_meta::{Action, Addresses, NewMember, VERSION};
 use predis_types::{Incarnation, NodeId};
 use std::{collections::BTreeSet, time::Duration};
 
-/// Longer than an election takes here.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// A period that is longer than an election in these tests.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
 fn ids(members: &[usize]) -> BTreeSet<NodeId> {
     members.iter().map(|member| NodeId(*member as u64 + 1)).collect()
 }
 
 fn decision() -> Decision {
-    Decision { actor: "user:ann".to_owned(), at_ms: 5, patience: PATIENCE }
+    Decision { actor: "user:ann".to_owned(), at_ms: 5, patience: QUIET_PERIOD }
 }
 
 fn value(group: &Group, member: usize, key: &str) -> Option<String> {
     group.members[member].published().state.config().get(key).cloned()
 }
 
-/// Voters that are members by the metadata too.
+/// Starts `count` voters, and also registers them in the cluster metadata.
 async fn group(count: u64) -> Group {
     let group = Group::start(count).await;
     for node in 2..=count {
@@ -47,10 +47,10 @@ async fn group(count: u64) -> Group {
             region: String::new(),
             metadata_version: VERSION,
         };
-        group.members[0].propose(&command(Action::IssueNode { member }), LIMIT).await.unwrap();
-        group.members[0].propose(&command(boot), LIMIT).await.unwrap();
+        group.members[0].propose(&command(Action::IssueNode { member }), TIMEOUT).await.unwrap();
+        group.members[0].propose(&command(boot), TIMEOUT).await.unwrap();
     }
-    let last = group.members[0].propose(&set("before", "yes"), LIMIT).await.unwrap().index;
+    let last = group.members[0].propose(&set("before", "yes"), TIMEOUT).await.unwrap().index;
     for member in &group.members {
         member.watch().wait_for(|published| published.index >= last).await.unwrap();
     }
@@ -71,87 +71,88 @@ async fn start(group: &mut Group, members: &[usize]) {
     }
 }
 
-/// Has the cluster go on, by way of `member`, if nothing is against it.
-async fn try_to(group: &Group, member: usize, lost: &[usize]) -> Result<NodeId, RecoverError> {
-    let roll = group.members[member].call_roll(LIMIT).await?;
-    group.members[member].go_on_without(&roll, &ids(lost), &decision(), LIMIT).await
+/// Attempts one majority recovery, which `member` coordinates.
+async fn try_recover(group: &Group, member: usize, lost: &[usize]) -> Result<NodeId, RecoverError> {
+    let survey = group.members[member].call_roll(TIMEOUT).await?;
+    group.members[member].go_on_without(&survey, &ids(lost), &decision(), TIMEOUT).await
 }
 
-/// Has the cluster go on, by way of `member`, once nobody has heard of a leader for long enough. Asked for again when it
-/// was cut short: on a busy machine an election may take longer than it is waited for.
-async fn go_on(group: &Group, member: usize, lost: &[usize]) -> Result<NodeId, RecoverError> {
-    let (member, before) = (&group.members[member], group.members[member].generation().number());
+/// Runs a majority recovery through `member`, retrying until the quiet period has passed. An interrupted recovery is also
+/// retried, because its election may time out on a busy machine.
+async fn recover(group: &Group, member: usize, lost: &[usize]) -> Result<NodeId, RecoverError> {
+    let before = group.members[member].generation().number();
+    let member = &group.members[member];
     loop {
-        let roll = member.call_roll(LIMIT).await?;
-        match member.go_on_without(&roll, &ids(lost), &decision(), LIMIT).await {
+        let survey = member.call_roll(TIMEOUT).await?;
+        match member.go_on_without(&survey, &ids(lost), &decision(), TIMEOUT).await {
             Err(RecoverError::Led { .. } | RecoverError::CutShort { .. }) => {
                 let begun = member.generation().number() > before;
                 if let (true, Ok(_), Some(leader)) =
-                    (begun, member.read(LIMIT).await, member.leadership().leader)
+                    (begun, member.read(TIMEOUT).await, member.leadership().leader)
                 {
                     return Ok(leader);
                 }
-                tokio::time::sleep(PATIENCE / 4).await;
+                tokio::time::sleep(QUIET_PERIOD / 4).await;
             }
             other => return other,
         }
     }
 }
 
-/// Has a value agreed on through `member`, whoever leads by then; at which index.
-async fn agree(group: &Group, member: usize, key: &str, value: &str) -> u64 {
+/// Commits a setting through `member`, retrying across changes of leader. Returns its log index.
+async fn commit(group: &Group, member: usize, key: &str, value: &str) -> u64 {
     loop {
-        match group.members[member].propose(&set(key, value), LIMIT).await {
-            Ok(agreed) => return agreed.index,
+        match group.members[member].propose(&set(key, value), TIMEOUT).await {
+            Ok(committed) => return committed.index,
             Err(error) => assert!(!matches!(error, ProposeError::Rejected(_)), "{error}"),
         }
-        tokio::time::sleep(PATIENCE / 4).await;
+        tokio::time::sleep(QUIET_PERIOD / 4).await;
     }
 }
 
 #[tokio::test]
-async fn a_generation_that_was_begun_in_vain_is_taken_back() {
+async fn a_generation_is_undone_if_a_survivor_cannot_enter_it() {
     let mut group = group(5).await;
     let lost = [0, 1, 2];
     stop(&group, &lost).await;
-    let roll = loop {
-        let roll = group.members[3].call_roll(LIMIT).await.unwrap();
-        if roll.check(&ids(&lost), PATIENCE).is_ok() {
-            break roll;
+    let survey = loop {
+        let survey = group.members[3].call_roll(TIMEOUT).await.unwrap();
+        if survey.check(&ids(&lost), QUIET_PERIOD).is_ok() {
+            break survey;
         }
-        tokio::time::sleep(PATIENCE / 4).await;
+        tokio::time::sleep(QUIET_PERIOD / 4).await;
     };
     stop(&group, &[4]).await;
-    let ended = group.members[3].go_on_without(&roll, &ids(&lost), &decision(), LIMIT).await;
-    assert!(matches!(ended, Err(RecoverError::CutShort { node: NodeId(5), .. })), "{ended:?}");
+    let result = group.members[3].go_on_without(&survey, &ids(&lost), &decision(), TIMEOUT).await;
+    assert!(matches!(result, Err(RecoverError::CutShort { node: NodeId(5), .. })), "{result:?}");
     assert!(group.members[3].generation().is_first());
     start(&mut group, &[0, 1]).await;
-    agree(&group, 3, "after", "all").await;
+    commit(&group, 3, "after", "all").await;
 }
 
 #[tokio::test]
-async fn two_of_five_go_on_and_so_does_one_of_three() {
-    for (count, lost, left) in [(5, &[0, 1, 2][..], &[3, 4][..]), (3, &[0, 1][..], &[2][..])] {
+async fn two_of_five_and_one_of_three_can_recover() {
+    for (count, lost, survivors) in [(5, &[0, 1, 2][..], &[3, 4][..]), (3, &[0, 1][..], &[2][..])] {
         let group = group(count).await;
         stop(&group, lost).await;
-        go_on(&group, left[0], lost).await.unwrap();
-        for &member in left {
-            let agreed = agree(&group, member, "after", &member.to_string()).await;
-            let state = group.members[member].read(LIMIT).await.unwrap().state;
-            assert!(state.applied_index() >= agreed);
+        recover(&group, survivors[0], lost).await.unwrap();
+        for &member in survivors {
+            let committed = commit(&group, member, "after", &member.to_string()).await;
+            let state = group.members[member].read(TIMEOUT).await.unwrap().state;
+            assert!(state.applied_index() >= committed);
             assert_eq!(state.config().get("before").map(String::as_str), Some("yes"));
             for node in ids(lost) {
-                assert!(!state.node(node).unwrap().is_up(), "{node} is given up");
+                assert!(!state.node(node).unwrap().is_up(), "{node} is declared down");
             }
             let decided = state.audit().iter().filter(|entry| entry.actor == "user:ann");
-            assert_eq!(decided.count(), 1 + lost.len(), "who decided it can be looked up");
-            assert_eq!(group.members[member].members().1, ids(left));
+            assert_eq!(decided.count(), 1 + lost.len(), "the audit log names the operator");
+            assert_eq!(group.members[member].members().1, ids(survivors));
         }
     }
 }
 
 #[tokio::test]
-async fn what_one_survivor_has_beyond_the_others_counts() {
+async fn recovery_keeps_the_most_up_to_date_log() {
     let mut group = group(5).await;
     let leader = group.leader_among(&[0, 1, 2, 3, 4]).await;
     let other = (leader + 1) % 5;
@@ -161,93 +162,95 @@ async fn what_one_survivor_has_beyond_the_others_counts() {
     group.members[leader].propose(&set("last", "word"), Duration::from_millis(300)).await.unwrap_err();
     stop(&group, &[leader]).await;
     start(&mut group, &[leader, other]).await;
-    go_on(&group, other, &lost).await.unwrap();
+    recover(&group, other, &lost).await.unwrap();
     for member in [leader, other] {
-        group.members[member].read(LIMIT).await.unwrap();
+        group.members[member].read(TIMEOUT).await.unwrap();
         assert_eq!(value(&group, member, "last").as_deref(), Some("word"));
     }
 }
 
 #[tokio::test]
-async fn a_leader_that_is_left_with_few_goes_on_with_them() {
+async fn a_leader_without_a_majority_can_recover() {
     let group = group(5).await;
     let leader = group.leader_among(&[0, 1, 2, 3, 4]).await;
     let lost: Vec<usize> = (0..5).filter(|member| ![leader, (leader + 1) % 5].contains(member)).collect();
     stop(&group, &lost).await;
-    go_on(&group, leader, &lost).await.unwrap();
-    agree(&group, leader, "after", "yes").await;
+    recover(&group, leader, &lost).await.unwrap();
+    commit(&group, leader, "after", "yes").await;
 }
 
 #[tokio::test]
-async fn the_lost_come_back_as_a_majority_and_do_not_get_through() {
+async fn lost_members_that_return_as_a_majority_are_fenced_off() {
     let mut group = group(5).await;
     stop(&group, &[0, 1, 2]).await;
-    go_on(&group, 3, &[0, 1, 2]).await.unwrap();
-    let agreed = agree(&group, 3, "side", "new").await;
+    recover(&group, 3, &[0, 1, 2]).await.unwrap();
+    let committed = commit(&group, 3, "side", "new").await;
     start(&mut group, &[0, 1, 2]).await;
     let old = group.leader_among(&[0, 1, 2]).await;
-    agree(&group, old, "side", "old").await;
-    let told = tokio::time::timeout(LIMIT, group.members[old].given_up()).await.expect("it is told");
-    assert_eq!(told, group.members[3].generation());
-    // Longer than the survivors would stand by their own leader.
-    tokio::time::sleep(PATIENCE).await;
+    commit(&group, old, "side", "old").await;
+    let generation = tokio::time::timeout(TIMEOUT, group.members[old].given_up())
+        .await
+        .expect("the old leader learns of its exclusion");
+    assert_eq!(generation, group.members[3].generation());
+    // Wait until leader stickiness no longer protects the survivors' leader.
+    tokio::time::sleep(QUIET_PERIOD).await;
     for member in [3, 4] {
-        let read = group.members[member].read(LIMIT).await.unwrap();
-        assert!(read.index >= agreed);
+        let read = group.members[member].read(TIMEOUT).await.unwrap();
+        assert!(read.index >= committed);
         assert_eq!(value(&group, member, "side").as_deref(), Some("new"));
         assert!(ids(&[3, 4]).contains(&group.members[member].leadership().leader.unwrap()));
     }
 }
 
 #[tokio::test]
-async fn a_majority_is_never_given_up_and_nothing_is_done_twice() {
+async fn recovery_is_rejected_while_a_majority_exists() {
     let group = group(3).await;
-    let refused = try_to(&group, 2, &[0, 1]).await.unwrap_err();
-    assert!(matches!(refused, RecoverError::Led { .. }), "{refused}");
+    let error = try_recover(&group, 2, &[0, 1]).await.unwrap_err();
+    assert!(matches!(error, RecoverError::Led { .. }), "{error}");
     stop(&group, &[0]).await;
-    tokio::time::sleep(PATIENCE).await;
-    let refused = try_to(&group, 2, &[0]).await.unwrap_err();
-    assert!(matches!(refused, RecoverError::Led { .. }), "{refused}");
+    tokio::time::sleep(QUIET_PERIOD).await;
+    let error = try_recover(&group, 2, &[0]).await.unwrap_err();
+    assert!(matches!(error, RecoverError::Led { .. }), "{error}");
     stop(&group, &[1]).await;
-    let refused = go_on(&group, 2, &[1]).await.unwrap_err();
-    assert_eq!(refused, RecoverError::Silent(ids(&[0, 1])));
-    assert_eq!(group.members[2].generation(), Generation::default(), "only asked");
-    go_on(&group, 2, &[0, 1]).await.unwrap();
+    let error = recover(&group, 2, &[1]).await.unwrap_err();
+    assert_eq!(error, RecoverError::Silent(ids(&[0, 1])));
+    assert_eq!(group.members[2].generation(), Generation::default(), "rejected attempts change nothing");
+    recover(&group, 2, &[0, 1]).await.unwrap();
     let generation = group.members[2].generation();
-    let again = try_to(&group, 2, &[0, 1]).await.unwrap_err();
+    let again = try_recover(&group, 2, &[0, 1]).await.unwrap_err();
     assert!(matches!(again, RecoverError::Led { .. }), "{again}");
     assert_eq!(group.members[2].generation(), generation);
 }
 
 #[tokio::test]
-async fn cut_short_anywhere_it_can_be_asked_for_again() {
+async fn an_interrupted_recovery_can_be_run_again() {
     for begun in 1..=2 {
         let mut group = group(5).await;
         stop(&group, &[0, 1, 2]).await;
-        tokio::time::sleep(2 * PATIENCE).await;
+        tokio::time::sleep(2 * QUIET_PERIOD).await;
         let generation = Generation::default().next(9);
         for member in &group.members[3..3 + begun] {
             let survivors = ids(&[3, 4]);
-            let begin = Order::Begin { generation, survivors, patience_ms: PATIENCE.as_millis() as u64 };
-            member.take(begin).await.unwrap();
+            let begin = Order::Begin { generation, survivors, patience_ms: QUIET_PERIOD.as_millis() as u64 };
+            member.execute_order(begin).await.unwrap();
         }
         stop(&group, &[3, 4]).await;
         start(&mut group, &[3, 4]).await;
         assert_eq!(group.members[3].generation(), generation, "it survives a loss of power");
-        go_on(&group, 4, &[0, 1, 2]).await.unwrap();
-        agree(&group, 4, "after", "yes").await;
+        recover(&group, 4, &[0, 1, 2]).await.unwrap();
+        commit(&group, 4, "after", "yes").await;
         assert!(group.members[3].generation().number() >= 2);
     }
 }
 
 #[tokio::test]
-async fn once_it_is_written_down_the_survivors_elect_by_themselves() {
+async fn recovered_survivors_elect_a_leader_after_a_restart() {
     let mut group = group(7).await;
     stop(&group, &[0, 1, 2, 3]).await;
-    go_on(&group, 4, &[0, 1, 2, 3]).await.unwrap();
+    recover(&group, 4, &[0, 1, 2, 3]).await.unwrap();
     stop(&group, &[4, 5, 6]).await;
     start(&mut group, &[4, 5, 6]).await;
     let leader = group.leader_among(&[4, 5, 6]).await;
-    agree(&group, leader, "after", "yes").await;
+    commit(&group, leader, "after", "yes").await;
     assert_eq!(group.members[leader].members().0, ids(&[4, 5, 6]));
 }

@@ -2,7 +2,7 @@
 
 use super::{
     faulty_disk::FaultyDisk,
-    group::{Group, LIMIT, create_cluster, name, set},
+    group::{Group, TIMEOUT, create_cluster, name, set},
 };
 use crate::{
     disk::{Disk, Space},
@@ -17,30 +17,30 @@ use tokio::time::Instant;
 async fn any_member_proposes_and_reads() {
     let group = Group::start(3).await;
     for (at, member) in group.members.iter().enumerate() {
-        let agreed = member.propose(&set("key", &at.to_string()), LIMIT).await.unwrap();
+        let committed = member.propose(&set("key", &at.to_string()), TIMEOUT).await.unwrap();
         for reader in &group.members {
-            let read = reader.read(LIMIT).await.unwrap();
-            assert!(read.index >= agreed.index);
+            let read = reader.read(TIMEOUT).await.unwrap();
+            assert!(read.index >= committed.index);
             assert_eq!(read.state.config().get("key"), Some(&at.to_string()));
         }
     }
 }
 
 #[tokio::test]
-async fn a_refused_command_says_why_wherever_it_was_proposed() {
+async fn a_rejection_reaches_any_proposing_member() {
     let group = Group::start(3).await;
     for member in &group.members {
-        let refused = member.propose(&create_cluster(VERSION), LIMIT).await.unwrap_err();
-        assert!(matches!(refused, ProposeError::Rejected(_)), "{refused}");
-        assert!(!refused.is_retryable());
+        let error = member.propose(&create_cluster(VERSION), TIMEOUT).await.unwrap_err();
+        assert!(matches!(error, ProposeError::Rejected(_)), "{error}");
+        assert!(!error.is_retryable());
     }
 }
 
 #[tokio::test]
-async fn a_late_comer_catches_up_through_a_snapshot() {
+async fn a_new_member_catches_up_through_a_snapshot() {
     let group = Group::start(3).await;
     for round in 0..100 {
-        group.members[0].propose(&set("round", &round.to_string()), LIMIT).await.unwrap();
+        group.members[0].propose(&set("round", &round.to_string()), TIMEOUT).await.unwrap();
     }
     let written = group.members[0].published().index;
     let disk = FaultyDisk::default();
@@ -55,132 +55,134 @@ async fn a_late_comer_catches_up_through_a_snapshot() {
 #[tokio::test]
 async fn a_decision_of_another_term_has_no_effect() {
     let group = Group::start(3).await;
-    group.leads(0).await;
+    group.wait_until_leader(0).await;
     let term = group.members[0].leadership().term;
-    group.members[0].propose_in_term(&set("term", "now"), term, LIMIT).await.unwrap();
+    group.members[0].propose_in_term(&set("term", "now"), term, TIMEOUT).await.unwrap();
     for wrong in [term - 1, term + 1] {
-        let refused =
-            group.members[0].propose_in_term(&set("term", "wrong"), wrong, LIMIT).await.unwrap_err();
-        assert!(matches!(refused, ProposeError::Unavailable(_)), "{refused}");
+        let error =
+            group.members[0].propose_in_term(&set("term", "wrong"), wrong, TIMEOUT).await.unwrap_err();
+        assert!(matches!(error, ProposeError::Unavailable(_)), "{error}");
     }
-    let refused = group.members[1].propose_in_term(&set("term", "wrong"), term, LIMIT).await.unwrap_err();
-    assert!(matches!(refused, ProposeError::Unavailable(_)), "a follower passes nothing on: {refused}");
+    let error = group.members[1].propose_in_term(&set("term", "wrong"), term, TIMEOUT).await.unwrap_err();
+    assert!(matches!(error, ProposeError::Unavailable(_)), "a follower does not forward it: {error}");
     for member in &group.members {
-        let read = member.read(LIMIT).await.unwrap();
+        let read = member.read(TIMEOUT).await.unwrap();
         assert_eq!(read.state.config().get("term").map(String::as_str), Some("now"));
     }
 }
 
 #[tokio::test]
-async fn everything_agreed_on_survives_a_restart_of_all() {
+async fn committed_commands_survive_a_restart_of_all_members() {
     let group = Group::start(3).await;
-    group.members[1].propose(&set("kept", "yes"), LIMIT).await.unwrap();
+    group.members[1].propose(&set("kept", "yes"), TIMEOUT).await.unwrap();
     for member in &group.members {
         member.shutdown().await;
     }
     for disk in &group.disks {
         disk.disk.crash(0);
     }
-    let mut restarted = Group { board: group.board.clone(), members: Vec::new(), disks: Vec::new() };
+    let mut restarted = Group { network: group.network.clone(), members: Vec::new(), disks: Vec::new() };
     for (at, disk) in group.disks.iter().enumerate() {
         restarted.members.push(restarted.member(at as u64 + 1, disk).await);
     }
     let leader = restarted.leader_among(&[0, 1, 2]).await;
-    let read = restarted.members[leader].read(LIMIT).await.unwrap();
+    let read = restarted.members[leader].read(TIMEOUT).await.unwrap();
     assert_eq!(read.state.config().get("kept").map(String::as_str), Some("yes"));
 }
 
 #[tokio::test]
-async fn one_that_led_leads_again_in_a_later_term_only() {
+async fn a_restarted_leader_does_not_resume_its_term() {
     for count in [1, 3] {
         let mut group = Group::start(count).await;
-        group.leads(0).await;
+        group.wait_until_leader(0).await;
         let before = group.members[0].leadership();
         group.members[0].shutdown().await;
         group.disks[0].disk.crash(0);
         group.members[0] = group.member(1, &group.disks[0]).await;
-        // In what it had not synced there may have been entries that the others committed in its term.
+        // The entries that it had not synced may include some that were committed in its term.
         let all: Vec<usize> = (0..group.members.len()).collect();
         let next = group.leader_among(&all).await;
         assert!(group.members[next].leadership().term > before.term, "of {count}");
-        let agreed = group.members[next].propose(&set("led", "by-now"), LIMIT).await.unwrap();
-        // Before it has heard of that it may know of no leader.
-        group.members[0].watch().wait_for(|published| published.index >= agreed.index).await.unwrap();
-        group.members[0].propose(&set("led", "again"), LIMIT).await.unwrap();
+        let committed = group.members[next].propose(&set("led", "by-now"), TIMEOUT).await.unwrap();
+        // Until the restarted member has received that entry, it may not know the leader.
+        group.members[0].watch().wait_for(|published| published.index >= committed.index).await.unwrap();
+        group.members[0].propose(&set("led", "again"), TIMEOUT).await.unwrap();
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn however_often_leaders_die_and_return_the_next_one_is_soon_elected() {
+async fn elections_stay_fast_after_repeated_leader_restarts() {
     let mut group = Group::start(3).await;
     let mut leader = 0;
     for death in 0..12 {
         group.members[leader].shutdown().await;
-        let (died, survivors) = (Instant::now(), [(leader + 1) % 3, (leader + 2) % 3]);
+        let died = Instant::now();
+        let survivors = [(leader + 1) % 3, (leader + 2) % 3];
         let next = group.leader_among(&survivors).await;
-        // They stood by the dead one for 400 ms, and then one of them stood within 400 ms.
+        // The voters stay loyal to the dead leader for 400 ms, and then one campaigns within another 400 ms.
         let took = died.elapsed();
         assert!(took < Duration::from_millis(1000), "death {death}: {took:?}");
-        let agreed = group.members[next].propose(&set("death", &death.to_string()), LIMIT).await.unwrap();
+        let committed =
+            group.members[next].propose(&set("death", &death.to_string()), TIMEOUT).await.unwrap();
         group.members[leader] = group.member(leader as u64 + 1, &group.disks[leader]).await;
         for member in &group.members {
-            member.watch().wait_for(|published| published.index >= agreed.index).await.unwrap();
+            member.watch().wait_for(|published| published.index >= committed.index).await.unwrap();
         }
         assert!(
             group.members[next].leadership().is_me,
-            "death {death}: the one that returned stood against it"
+            "death {death}: the restarted member deposed the leader"
         );
         leader = next;
     }
 }
 
 #[tokio::test]
-async fn a_silent_leader_is_replaced_whoever_asks_it_for_something() {
+async fn a_yielding_leader_is_replaced_despite_incoming_requests() {
     let group = Group::start(3).await;
-    group.leads(0).await;
+    group.wait_until_leader(0).await;
     let before = group.members[0].leadership();
-    let asking = async {
-        let limit = std::time::Duration::from_millis(100);
+    let requests = async {
+        let timeout = std::time::Duration::from_millis(100);
         loop {
             for member in &group.members {
-                let _ = member.propose(&set("asked", "again"), limit).await;
-                let _ = member.read(limit).await;
+                let _ = member.propose(&set("asked", "again"), timeout).await;
+                let _ = member.read(timeout).await;
             }
-            tokio::time::sleep(limit / 10).await;
+            tokio::time::sleep(timeout / 10).await;
         }
     };
     tokio::select! {
-        changed = group.members[0].let_others_lead(LIMIT) => assert!(changed, "those who ask keep it in office"),
-        () = asking => {}
+        changed = group.members[0].let_others_lead(TIMEOUT) => assert!(changed, "requests kept the leader from yielding"),
+        () = requests => {}
     }
     let next = group.leader_among(&[1, 2]).await;
     assert!(group.members[next].leadership().term > before.term);
 }
 
 #[tokio::test]
-async fn without_a_majority_nothing_is_agreed_or_read() {
+async fn without_a_majority_nothing_is_committed_or_read() {
     let group = Group::start(3).await;
-    group.leads(0).await;
+    group.wait_until_leader(0).await;
     group.members[1].shutdown().await;
     group.members[2].shutdown().await;
-    let limit = Duration::from_millis(500);
-    let proposed = group.members[0].propose(&set("lost", "x"), limit).await.unwrap_err();
+    let timeout = Duration::from_millis(500);
+    let proposed = group.members[0].propose(&set("lost", "x"), timeout).await.unwrap_err();
     assert!(matches!(proposed, ProposeError::Unknown(_)), "{proposed}");
-    let read = group.members[0].read(limit).await.unwrap_err();
+    let read = group.members[0].read(timeout).await.unwrap_err();
     assert!(matches!(read, ProposeError::Unavailable(_)), "{read}");
 }
 
 #[tokio::test]
-async fn a_voter_whose_answers_take_longer_than_heartbeats_are_apart_is_heard() {
+async fn replies_slower_than_the_heartbeat_interval_still_count() {
     let group = Group::start(3).await;
-    group.leads(0).await;
+    group.wait_until_leader(0).await;
     let before = group.members[0].leadership();
     group.members[2].shutdown().await;
-    group.board.slow_down(&name(2), Duration::from_millis(300));
+    group.network.slow_down(&name(2), Duration::from_millis(300));
     group.members[0].channels().forget_all();
     for round in 0..3 {
-        group.members[0].propose(&set("round", &round.to_string()), LIMIT).await.unwrap();
-        // A majority round begins anew each time, and has to be waited for as long.
+        group.members[0].propose(&set("round", &round.to_string()), TIMEOUT).await.unwrap();
+        // Each confirmation needs a new round of heartbeats, which must get the longer timeout too.
         group.members[0].confirm_leadership().await.unwrap();
     }
     assert_eq!(group.members[0].leadership(), before, "nobody else was elected");
@@ -189,18 +191,18 @@ async fn a_voter_whose_answers_take_longer_than_heartbeats_are_apart_is_heard() 
 #[tokio::test(start_paused = true)]
 async fn a_read_outlasts_one_late_round_of_heartbeats() {
     let group = Group::start(3).await;
-    group.leads(0).await;
+    group.wait_until_leader(0).await;
     group.members[2].shutdown().await;
-    group.board.slow_down(&name(2), Duration::from_millis(60));
+    group.network.slow_down(&name(2), Duration::from_millis(60));
     group.members[0].channels().forget_all();
-    group.members[0].read(LIMIT).await.unwrap();
+    group.members[0].read(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_leader_that_is_dropped_steps_down_and_may_follow_again() {
+async fn a_removed_leader_steps_down_and_can_rejoin_as_a_learner() {
     let group = Group::start(3).await;
     let before = group.members[0].leadership();
-    // Without a vote it leads on; without a place it does not. On a busy machine another may lead in between.
+    // A leader continues as a learner, and steps down once it is removed. On a busy machine, the leader may change in between.
     while group.members[group.leader_among(&[0, 1, 2]).await]
         .set_voters(&[2].map(NodeId).into())
         .await
@@ -210,113 +212,113 @@ async fn a_leader_that_is_dropped_steps_down_and_may_follow_again() {
     let leader = group.leader_among(&[1, 2]).await;
     assert_eq!(leader, 1, "the only voter");
     assert!(group.members[1].leadership().term > before.term);
-    group.members[1].propose(&set("led-by", "the other"), LIMIT).await.unwrap();
+    group.members[1].propose(&set("led-by", "the other"), TIMEOUT).await.unwrap();
     assert!(!group.members[0].leadership().is_me);
     assert_eq!(group.members[1].members().1, [2, 3].map(NodeId).into());
 
     group.members[1].add_learner(NodeId(1), &name(1)).await.unwrap();
-    let agreed = group.members[1].propose(&set("heard-by", "all"), LIMIT).await.unwrap();
+    let committed = group.members[1].propose(&set("heard-by", "all"), TIMEOUT).await.unwrap();
     for member in &group.members {
-        member.watch().wait_for(|published| published.index >= agreed.index).await.unwrap();
+        member.watch().wait_for(|published| published.index >= committed.index).await.unwrap();
         assert_eq!(member.leadership().leader, Some(NodeId(2)));
     }
 }
 
 #[tokio::test]
-async fn a_leader_that_stops_is_followed_at_once_by_one_that_has_all() {
+async fn leadership_is_transferred_in_one_election() {
     let group = Group::start(3).await;
-    group.leads(0).await;
-    // One that has just been elected stands by itself for as long as the others.
+    group.wait_until_leader(0).await;
+    // A newly elected leader denies votes for as long as its followers do.
     tokio::time::sleep(std::time::Duration::from_millis(450)).await;
     let before = group.members[0].leadership();
     let began = std::time::Instant::now();
-    assert!(group.members[0].pass_leadership_on(LIMIT).await);
+    assert!(group.members[0].pass_leadership_on(TIMEOUT).await);
     println!("passed on after {:?}", began.elapsed());
     let after = group.members[0].leadership();
     assert_eq!((after.term, after.is_me), (before.term + 1, false), "by the first election");
     group.members[0].shutdown().await;
-    group.members[1].propose(&set("led", "on"), LIMIT).await.unwrap();
+    group.members[1].propose(&set("led", "on"), TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_leader_does_not_resend_the_entries_that_its_followers_have() {
     let group = Group::start(3).await;
     for _ in 0..8 {
-        group.members[0].propose(&set("long", &"v".repeat(200)), LIMIT).await.unwrap();
+        group.members[0].propose(&set("long", &"v".repeat(200)), TIMEOUT).await.unwrap();
     }
-    tokio::time::sleep(LIMIT).await;
-    group.board.sent_bytes.lock().unwrap().clear();
-    assert!(group.members[0].pass_leadership_on(LIMIT).await);
-    group.members[1].propose(&set("led", "on"), LIMIT).await.unwrap();
-    let sent_bytes = group.board.sent_bytes.lock().unwrap();
+    tokio::time::sleep(TIMEOUT).await;
+    group.network.sent_bytes.lock().unwrap().clear();
+    assert!(group.members[0].pass_leadership_on(TIMEOUT).await);
+    group.members[1].propose(&set("led", "on"), TIMEOUT).await.unwrap();
+    let sent_bytes = group.network.sent_bytes.lock().unwrap();
     assert!(sent_bytes.iter().all(|bytes| *bytes < 1000), "{sent_bytes:?}");
 }
 
 #[tokio::test]
-async fn among_five_too_somebody_follows_a_leader_that_stops() {
+async fn leadership_is_transferred_among_five_voters() {
     let group = Group::start(5).await;
     let leader = &group.members[group.leader_among(&[0, 1, 2, 3, 4]).await];
     tokio::time::sleep(std::time::Duration::from_millis(450)).await;
-    // Less than they stand by a leader that is silent: that comes on top.
+    // This timeout is shorter than the 400 ms of leader stickiness, which the transfer must add to it.
     assert!(leader.pass_leadership_on(std::time::Duration::from_millis(390)).await);
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_comes_back_elsewhere_is_found() {
+async fn a_member_that_restarts_at_a_new_address_is_found() {
     let mut group = Group::start(3).await;
     group.members[2].shutdown().await;
-    group.board.cut(&name(3), true);
+    group.network.cut(&name(3), true);
     let moved = group.member_at("moved-3:1", 3, &group.disks[2], &[]).await;
     group.members[2] = moved;
-    let agreed = group.members[0].propose(&set("moved", "one"), LIMIT).await.unwrap();
-    group.members[2].watch().wait_for(|published| published.index >= agreed.index).await.unwrap();
-    group.members[2].propose(&set("moved", "heard"), LIMIT).await.unwrap();
+    let committed = group.members[0].propose(&set("moved", "one"), TIMEOUT).await.unwrap();
+    group.members[2].watch().wait_for(|published| published.index >= committed.index).await.unwrap();
+    group.members[2].propose(&set("moved", "heard"), TIMEOUT).await.unwrap();
 }
 
-/// All members stop, start elsewhere, know where the first one is, and agree on something.
-async fn all_move(mut group: Group) {
+/// Restarts all members at new addresses, knowing only that of the first, and checks that they can commit a command.
+async fn restart_all_at_new_addresses(mut group: Group) {
     for member in &group.members {
         member.shutdown().await;
     }
     let nodes = 1..=group.members.len() as u64;
-    nodes.clone().for_each(|node| group.board.cut(&name(node), true));
+    nodes.clone().for_each(|node| group.network.cut(&name(node), true));
     let moved = |node: u64| format!("moved-{node}:1");
     for (at, node) in nodes.enumerate() {
         group.members[at] = group.member_at(&moved(node), node, &group.disks[at], &[moved(1)]).await;
     }
-    let everybody: Vec<usize> = (0..group.members.len()).collect();
-    let leader = group.leader_among(&everybody).await;
-    let agreed = group.members[leader].propose(&set("moved", "all"), LIMIT).await.unwrap();
+    let all: Vec<usize> = (0..group.members.len()).collect();
+    let leader = group.leader_among(&all).await;
+    let committed = group.members[leader].propose(&set("moved", "all"), TIMEOUT).await.unwrap();
     for member in &group.members {
-        member.watch().wait_for(|published| published.index >= agreed.index).await.unwrap();
+        member.watch().wait_for(|published| published.index >= committed.index).await.unwrap();
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_that_all_moved_find_each_other_by_one_place() {
-    all_move(Group::start(3).await).await;
+async fn moved_members_find_each_other_through_one_address() {
+    restart_all_at_new_addresses(Group::start(3).await).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn they_do_where_the_one_that_all_know_lacks_what_was_agreed_on_last() {
+async fn moved_members_find_each_other_through_a_lagging_member() {
     let group = Group::start(5).await;
     group.members[0].shutdown().await;
     let leader = group.leader_among(&[1, 2, 3, 4]).await;
-    group.members[leader].propose(&set("without", "the first"), LIMIT).await.unwrap();
-    all_move(group).await;
+    group.members[leader].propose(&set("without", "the first"), TIMEOUT).await.unwrap();
+    restart_all_at_new_addresses(group).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_that_have_each_others_places_find_each_other() {
+async fn members_that_swapped_addresses_find_each_other() {
     let mut group = Group::start(3).await;
     for member in &group.members {
         member.shutdown().await;
     }
-    group.board.cut(&name(1), true);
-    for (node, place) in [(2, 3), (3, 2)] {
+    group.network.cut(&name(1), true);
+    for (node, address_of) in [(2, 3), (3, 2)] {
         let at = node as usize - 1;
-        group.members[at] = group.member_at(&name(place), node, &group.disks[at], &[]).await;
+        group.members[at] = group.member_at(&name(address_of), node, &group.disks[at], &[]).await;
     }
     let leader = group.leader_among(&[1, 2]).await;
-    group.members[leader].propose(&set("changed", "places"), LIMIT).await.unwrap();
+    group.members[leader].propose(&set("changed", "places"), TIMEOUT).await.unwrap();
 }

@@ -1,9 +1,9 @@
 //! Tests of the adapter as a whole: openraft's storage suite, a group of members, faults of their disks,
 //! members of two versions.
 
-mod courier;
 mod faulty_disk;
 mod group;
+mod interceptor;
 mod log_read_error;
 mod majority;
 mod members;

@@ -1,15 +1,14 @@
-//! Members of which some read no newer version than the oldest that is written: all must be able to read what all must
-//! read.
+//! Groups that mix two releases: every member must be able to read every log entry and snapshot.
 
 use super::{
     faulty_disk::{FaultyDisk, versions_in},
-    group::{Group, LIMIT, command, name, set},
+    group::{Group, TIMEOUT, command, name, set},
 };
 use crate::{
     SNAPSHOT_FILE,
     disk::{Disk, MemoryDisk, Space},
     error::ProposeError,
-    metadata::{Agreed, Step},
+    metadata::{Agreed, LeaderResult},
     snapshot::Applied,
     state_machine::StateMachine,
     types::{Entry, LogId, Proposal},
@@ -19,10 +18,10 @@ use predis_meta::{Action, Addresses, MetaCommand, NewMember, OLDEST_WRITTEN, VER
 use predis_types::{Incarnation, NodeId, probe::NoProbe};
 use std::{collections::BTreeSet, sync::Arc};
 
-/// What members read whose program was not replaced yet.
+/// The newest metadata version that members read before their upgrade.
 const OLD: u32 = OLDEST_WRITTEN;
 
-/// What the others read.
+/// The newest metadata version that upgraded members read.
 const NEW: u32 = VERSION;
 
 fn addresses(node: u64) -> Addresses {
@@ -55,23 +54,23 @@ fn boot(node: u64, incarnation: u64, metadata_version: u32) -> MetaCommand {
 }
 
 impl Group {
-    async fn agree(&self, member: usize, command: &MetaCommand) -> Agreed {
-        self.members[member].propose(command, LIMIT).await.unwrap()
+    async fn commit(&self, member: usize, command: &MetaCommand) -> Agreed {
+        self.members[member].propose(command, TIMEOUT).await.unwrap()
     }
 
-    /// Waits until all members have applied the log up to here, and compares what came of it.
+    /// Waits until all members have applied the log up to `index`, and asserts that their states are equal.
     async fn converge(&self, index: u64) {
         let mut digests = BTreeSet::new();
         for member in &self.members {
             let mut watch = member.watch();
-            let seen = tokio::time::timeout(LIMIT, watch.wait_for(|published| published.index >= index));
+            let seen = tokio::time::timeout(TIMEOUT, watch.wait_for(|published| published.index >= index));
             digests.insert(seen.await.expect("a member has stopped").unwrap().state.digest());
         }
         assert_eq!(digests.len(), 1, "at {index}");
     }
 
-    /// The versions of everything that a member's disk holds.
-    fn versions_kept(&self, member: usize) -> (BTreeSet<u32>, BTreeSet<u32>) {
+    /// Returns the metadata versions in a member's log, and those in its snapshot.
+    fn stored_versions(&self, member: usize) -> (BTreeSet<u32>, BTreeSet<u32>) {
         let disk = &self.disks[member].disk;
         let entries = disk.range(Space::Log, &[], &[0xff; 9]).unwrap();
         let snapshot = disk.get_file(SNAPSHOT_FILE).unwrap().unwrap_or_default();
@@ -79,13 +78,14 @@ impl Group {
         (log, versions_in(&snapshot).collect())
     }
 
-    /// Has one setting after another agreed on, until every disk holds log and snapshot in this version alone.
-    async fn write_until_all_is_of(&self, version: u32) -> u64 {
+    /// Commits settings until every member's log and snapshot contain only `version`. Returns the last index.
+    async fn write_until_only_version(&self, version: u32) -> u64 {
         for round in 0..1000 {
-            let index = self.agree(round % self.members.len(), &set("round", &round.to_string())).await.index;
+            let index =
+                self.commit(round % self.members.len(), &set("round", &round.to_string())).await.index;
             let only = BTreeSet::from([version]);
             if (0..self.members.len())
-                .all(|member| self.versions_kept(member) == (only.clone(), only.clone()))
+                .all(|member| self.stored_versions(member) == (only.clone(), only.clone()))
             {
                 return index;
             }
@@ -93,9 +93,9 @@ impl Group {
         panic!("something of another version than {version} stays");
     }
 
-    async fn add(&mut self, node: u64, reads: u32) {
+    async fn add(&mut self, node: u64, max_version: u32) {
         let disk = FaultyDisk::default();
-        disk.read_up_to(reads);
+        disk.read_up_to(max_version);
         let member = self.member(node, &disk).await;
         self.members[0].add_learner(NodeId(node), &name(node)).await.unwrap();
         self.members.push(member);
@@ -103,56 +103,56 @@ impl Group {
     }
 }
 
-/// Three members of the old version, of which the first two were replaced since.
-async fn two_of_three_replaced() -> Group {
+/// Starts three members with the old version, and upgrades the first two.
+async fn two_of_three_upgraded() -> Group {
     let group = Group::start_at(3, OLD).await;
     for node in 2..=3 {
-        group.agree(0, &issue(node)).await;
-        group.agree(0, &boot(node, 1, OLD)).await;
+        group.commit(0, &issue(node)).await;
+        group.commit(0, &boot(node, 1, OLD)).await;
     }
     for node in 1..=2 {
         group.disks[node as usize - 1].read_up_to(NEW);
-        group.agree(0, &boot(node, 2, NEW)).await;
+        group.commit(0, &boot(node, 2, NEW)).await;
     }
     group
 }
 
 #[tokio::test]
-async fn members_of_two_versions_stay_in_agreement_until_the_last_one_is_replaced() {
-    let mut group = two_of_three_replaced().await;
-    group.write_until_all_is_of(OLD).await;
+async fn members_of_two_versions_converge_throughout_an_upgrade() {
+    let mut group = two_of_three_upgraded().await;
+    group.write_until_only_version(OLD).await;
     group.add(4, OLD).await;
-    group.converge(group.write_until_all_is_of(OLD).await).await;
+    group.converge(group.write_until_only_version(OLD).await).await;
     assert_eq!(group.members[3].published().state.level(), OLD);
 
     group.disks.iter().for_each(|disk| disk.read_up_to(NEW));
-    group.agree(2, &boot(3, 2, NEW)).await;
+    group.commit(2, &boot(3, 2, NEW)).await;
     assert_eq!(group.members[2].published().state.level(), NEW);
-    group.converge(group.write_until_all_is_of(VERSION).await).await;
+    group.converge(group.write_until_only_version(VERSION).await).await;
 
-    // Whoever reads less is lost from here on, and shows that the disks above were watching.
+    // A member with an older version now fails, which also proves that the disks above were checking versions.
     group.add(5, VERSION - 1).await;
-    let failed = tokio::time::timeout(LIMIT, group.members[4].failed()).await.unwrap();
-    let words = format!("version {VERSION} for one that reads {}", VERSION - 1);
-    assert!(failed.contains(&words), "{failed}");
+    let failed = tokio::time::timeout(TIMEOUT, group.members[4].failed()).await.unwrap();
+    let message = format!("version {VERSION} for one that reads {}", VERSION - 1);
+    assert!(failed.contains(&message), "{failed}");
 }
 
 #[tokio::test]
-async fn a_leader_writes_what_all_read_whatever_it_was_given() {
+async fn the_leader_reencodes_a_command_so_that_all_can_read_it() {
     let group = Group::start(3).await;
-    // A founding in the words of the first release, which nobody writes any more.
+    // This is a bootstrap command in the first release's encoding, which is no longer written.
     let log = include_str!("../../meta/tests/golden/encoding/v4/log.jsonl");
-    let founding = log.lines().next().unwrap().to_owned();
-    assert!(founding.contains("\"version\":3"));
+    let bootstrap = log.lines().next().unwrap().to_owned();
+    assert!(bootstrap.contains("\"version\":3"));
     let leader = group.leader_among(&[0, 1, 2]).await;
-    let Step::Done((index, _)) =
-        group.members[leader].propose_here(Proposal { command: founding, term: None }).await.unwrap()
+    let LeaderResult::Done((index, _)) =
+        group.members[leader].propose_locally(Proposal { command: bootstrap, term: None }).await.unwrap()
     else {
         panic!("leadership was lost")
     };
     group.converge(index).await;
-    // What founds a cluster is written for whoever may join it.
-    assert_eq!(group.versions_kept(2).0, [OLD, VERSION].into());
+    // A bootstrap command is written in the oldest version, so that any member that joins can read it.
+    assert_eq!(group.stored_versions(2).0, [OLD, VERSION].into());
 }
 
 fn entry_of_version_9() -> Entry {
@@ -164,21 +164,23 @@ fn entry_of_version_9() -> Entry {
 }
 
 #[tokio::test]
-async fn what_is_too_new_stops_a_member_which_names_both_versions() {
+async fn a_version_that_is_too_new_fails_with_an_error_naming_both_versions() {
     let disk = Arc::new(MemoryDisk::new());
     let mut machine = StateMachine::open(NodeId(1), disk.clone(), Arc::new(NoProbe)).unwrap();
-    let words = "the data has metadata version 9, but this release reads versions up to 8: upgrade this node";
+    let message =
+        "the data has metadata version 9, but this release reads versions up to 8: upgrade this node";
     let error = machine.apply([entry_of_version_9()]).await.unwrap_err().to_string();
-    assert!(error.contains(&format!("entry 1: {words}")), "{error}");
+    assert!(error.contains(&format!("entry 1: {message}")), "{error}");
 
-    let (group, text) = (Group::start(1).await, r#"{"version":9,"body":{}}"#.to_owned());
-    let refused = group.members[0].propose_here(Proposal { command: text, term: None }).await;
-    assert!(matches!(refused, Err(ProposeError::Invalid(reason)) if reason == words));
+    let group = Group::start(1).await;
+    let text = r#"{"version":9,"body":{}}"#.to_owned();
+    let result = group.members[0].propose_locally(Proposal { command: text, term: None }).await;
+    assert!(matches!(result, Err(ProposeError::Invalid(reason)) if reason == message));
 
     let written = String::from_utf8(Applied::default().encode().unwrap()).unwrap();
     let newer = written[9..].replace("\\\"version\\\":4", "\\\"version\\\":9");
     let sum = crc::Crc::<u32>::new(&crc::CRC_32_ISCSI).checksum(newer.as_bytes());
     disk.put_file(SNAPSHOT_FILE, format!("{sum:08x}\n{newer}").into_bytes()).await.unwrap();
     let Err(error) = StateMachine::open(NodeId(1), disk, Arc::new(NoProbe)) else { panic!("it was read") };
-    assert_eq!(error.to_string(), format!("file snapshot: snapshot: {words}"));
+    assert_eq!(error.to_string(), format!("file snapshot: snapshot: {message}"));
 }

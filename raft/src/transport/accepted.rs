@@ -9,12 +9,11 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
-/// A connection that was accepted, whatever carries it, and what is known of whoever opened it: that becomes an
-/// extension of every request on it.
+/// An accepted connection of any transport, with information about its peer.
 pub struct Accepted<I> {
-    /// Its bytes.
+    /// The connection's byte stream.
     pub stream: BoxedStream,
-    /// Who opened it.
+    /// The information about the peer, which tonic adds to every request as an extension.
     pub info: I,
 }
 

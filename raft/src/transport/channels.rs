@@ -2,7 +2,7 @@
 
 use super::{
     Connector, RoundTrips,
-    courier::{Courier, Line},
+    interceptor::{Courier, Line},
 };
 use crate::generation::Fence;
 use hyper_util::rt::TokioIo;
@@ -19,62 +19,62 @@ use tokio::{
 };
 use tonic::transport::{Endpoint, Uri};
 
-/// How long opening a connection may take, unless something else is said.
+/// The default timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Why a call gave no answer.
+/// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// No answer in time: the receiver may or may not have acted.
+    /// No reply arrived in time. The receiver may or may not have executed the call.
     #[error("no reply from {addr} within {limit:?}")]
     TimedOut {
-        /// Who was called.
+        /// The receiver's address.
         addr: String,
         /// The time limit.
         limit: Duration,
     },
     /// The connection or the receiver failed.
-    #[error("{addr}: {}", told(status))]
+    #[error("{addr}: {}", describe_status(status))]
     Failed {
-        /// Who was called.
+        /// The receiver's address.
         addr: String,
-        /// What gRPC said.
+        /// The gRPC status.
         status: Box<tonic::Status>,
     },
-    /// The address cannot be one.
+    /// The address is malformed.
     #[error("{addr:?} is not host:port")]
     BadAddress {
-        /// What was given.
+        /// The malformed address.
         addr: String,
     },
 }
 
-/// What a status says, and the first cause of it where that says more.
-fn told(status: &tonic::Status) -> String {
-    let said = match status.message() {
+/// Returns a status's message, followed by its root cause unless the message already contains that.
+fn describe_status(status: &tonic::Status) -> String {
+    let message = match status.message() {
         "" => status.code().description(),
         message => message,
     };
     let mut causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
     match causes.by_ref().last().map(ToString::to_string) {
-        Some(cause) if !said.contains(&cause) => format!("{said}: {cause}"),
-        _ => said.to_owned(),
+        Some(cause) if !message.contains(&cause) => format!("{message}: {cause}"),
+        _ => message.to_owned(),
     }
 }
 
-/// Channels by address.
+/// A pool of gRPC channels, one for each address.
 pub struct Channels {
     connector: Arc<dyn Connector>,
-    courier: Option<Arc<dyn Courier>>,
+    interceptor: Option<Arc<dyn Courier>>,
     connect_timeout: Duration,
     fence: Option<Arc<Fence>>,
     open: Mutex<BTreeMap<String, Line>>,
     round_trips: Arc<RoundTrips>,
-    /// Where connections run; `None`: on the runtime of their first caller.
+    /// The runtime on which connections run. With `None`, each runs on that of its first caller.
     runtime: Option<Handle>,
 }
 
-/// Drops a channel whose first call is given up: its handshake would stay half made, and fail the next call.
+/// A guard that drops a channel if its first call is cancelled, because the unfinished handshake would fail the next call.
 struct Opening<'c>(Option<(&'c Channels, &'c str)>);
 
 impl Drop for Opening<'_> {
@@ -86,13 +86,14 @@ impl Drop for Opening<'_> {
 }
 
 impl Channels {
-    /// No channels yet; connections come from `connector`.
+    /// Creates an empty pool that opens its connections through `connector`.
     pub fn new(connector: Arc<dyn Connector>) -> Channels {
-        let (courier, open) = (connector.courier(), Mutex::new(BTreeMap::new()));
+        let interceptor = connector.courier();
+        let open = Mutex::new(BTreeMap::new());
         let round_trips = Arc::default();
         Channels {
             connector,
-            courier,
+            interceptor,
             connect_timeout: CONNECT_TIMEOUT,
             fence: None,
             open,
@@ -108,121 +109,122 @@ impl Channels {
         Channels { runtime: Some(Handle::current()), ..self }
     }
 
-    /// Has every call say of which generation of the cluster this member is.
+    /// Makes every call carry this member's cluster generation.
     #[must_use]
     pub(crate) fn fenced(self, fence: Arc<Fence>) -> Channels {
         Channels { fence: Some(fence), ..self }
     }
 
-    /// Others like these, with connections of their own; what is measured is one.
+    /// Returns a pool with connections of its own. It shares the connector, connect timeout, generation and round-trip times.
     pub fn anew(&self) -> Channels {
         let others = Channels::new(self.connector.clone()).connect_within(self.connect_timeout);
         Channels { fence: self.fence.clone(), round_trips: self.round_trips.clone(), ..others }
     }
 
-    /// What calls of a kind that is answered at once took. Whoever makes them says it.
+    /// Returns the measured round-trip times. Callers record the latency of calls to which the receiver replies at once.
     pub fn round_trips(&self) -> &RoundTrips {
         &self.round_trips
     }
 
-    /// Gives up opening a connection after another time.
+    /// Sets the timeout for opening a connection.
     #[must_use]
     pub fn connect_within(self, connect_timeout: Duration) -> Channels {
         Channels { connect_timeout, ..self }
     }
 
-    /// Calls the service at `addr`, within `limit`, and drops the channel unless the call succeeds or the
-    /// service itself refused it.
+    /// Calls the service at `addr`, and waits up to `timeout`. Drops the channel unless the call succeeds or the service itself
+    /// rejects it.
     ///
     /// # Errors
     /// See [`CallError`].
     pub async fn call<T, F>(
         &self,
         addr: &str,
-        limit: Duration,
+        timeout: Duration,
         call: impl FnOnce(Line) -> F,
     ) -> Result<T, CallError>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
         let mut opening = self.opening(addr);
-        let line = self.channel(addr)?;
-        let answer = async { call(line).await.map(tonic::Response::into_inner) };
-        let answer = self.answer(addr, limit, answer).await;
+        let peer_channel = self.channel(addr)?;
+        let reply = async { call(peer_channel).await.map(tonic::Response::into_inner) };
+        let reply = self.answer(addr, timeout, reply).await;
         opening.0.take();
-        answer
+        reply
     }
 
-    /// Waits for an answer on a stream that a call to `addr` opened, as [`Channels::call`] waits for one to a call.
+    /// Waits for a reply on an open stream to `addr`. Handles timeouts and failures like [`Channels::call`].
     ///
     /// # Errors
     /// See [`CallError`].
     pub async fn answer<T>(
         &self,
         addr: &str,
-        limit: Duration,
-        answer: impl Future<Output = Result<T, tonic::Status>>,
+        timeout: Duration,
+        reply: impl Future<Output = Result<T, tonic::Status>>,
     ) -> Result<T, CallError> {
-        self.settle(addr, limit, tokio::time::timeout(limit, answer).await)
+        self.finish_call(addr, timeout, tokio::time::timeout(timeout, reply).await)
     }
 
-    /// [`Channels::call`], but the answer is listened for until `latest` though the caller waits only for `limit`. One
-    /// that comes in between shows that the connection works, and how long answers take there: calls go over it
-    /// again, and `late` is told.
+    /// Like [`Channels::call`], but after `timeout` a background task keeps waiting, until `late_timeout` after the start. A late
+    /// reply shows that the connection works, so it returns to the pool, and `on_late_reply` receives the latency.
     ///
     /// # Errors
     /// See [`CallError`].
-    pub(super) async fn call_and_listen<T, F>(
+    pub(super) async fn call_with_late_reply<T, F>(
         self: &Arc<Self>,
         addr: &str,
-        (limit, latest): (Duration, Duration),
+        timeout: Duration,
+        late_timeout: Duration,
         call: impl FnOnce(Line) -> F,
-        late: impl FnOnce(Duration) + Send + 'static,
+        on_late_reply: impl FnOnce(Duration) + Send + 'static,
     ) -> Result<T, CallError>
     where
         T: Send,
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send + 'static,
     {
         let mut opening = self.opening(addr);
-        let line = self.channel(addr)?;
-        let began = Instant::now();
-        let mut answer = Box::pin(call(line.clone()));
-        let answered = tokio::time::timeout(limit, &mut answer).await;
+        let peer_channel = self.channel(addr)?;
+        let started = Instant::now();
+        let mut reply = Box::pin(call(peer_channel.clone()));
+        let result = tokio::time::timeout(timeout, &mut reply).await;
         opening.0.take();
-        let answered = answered.map(|answered| answered.map(tonic::Response::into_inner));
-        if answered.is_err() {
-            let (channels, addr) = (self.clone(), addr.to_owned());
+        let result = result.map(|result| result.map(tonic::Response::into_inner));
+        if result.is_err() {
+            let channels = self.clone();
+            let addr = addr.to_owned();
             tokio::spawn(async move {
-                if let Ok(Ok(_)) = tokio::time::timeout_at(began + latest, answer).await {
-                    late(began.elapsed());
-                    channels.lock().insert(addr, line);
+                if let Ok(Ok(_)) = tokio::time::timeout_at(started + late_timeout, reply).await {
+                    on_late_reply(started.elapsed());
+                    channels.lock().insert(addr, peer_channel);
                 }
             });
         }
-        self.settle(addr, limit, answered)
+        self.finish_call(addr, timeout, result)
     }
 
-    /// What became of a call, having dropped its channel if that may be the reason.
-    fn settle<T>(
+    /// Converts the result of a call, and drops the channel if the connection may have caused a failure.
+    fn finish_call<T>(
         &self,
         addr: &str,
-        limit: Duration,
-        answered: Result<Result<T, tonic::Status>, Elapsed>,
+        timeout: Duration,
+        result: Result<Result<T, tonic::Status>, Elapsed>,
     ) -> Result<T, CallError> {
-        match answered {
-            Ok(Ok(answer)) => Ok(answer),
+        match result {
+            Ok(Ok(reply)) => Ok(reply),
             Ok(Err(status)) => {
                 if let Some(fence) = &self.fence {
-                    fence.learn(&status);
+                    fence.observe_rejection(&status);
                 }
-                if !is_refusal(status.code()) {
+                if !is_rejection(status.code()) {
                     self.forget(addr);
                 }
                 Err(CallError::Failed { addr: addr.to_owned(), status: Box::new(status) })
             }
             Err(_) => {
                 self.forget(addr);
-                Err(CallError::TimedOut { addr: addr.to_owned(), limit })
+                Err(CallError::TimedOut { addr: addr.to_owned(), limit: timeout })
             }
         }
     }
@@ -233,25 +235,26 @@ impl Channels {
 
     fn channel(&self, addr: &str) -> Result<Line, CallError> {
         let mut open = self.lock();
-        if let Some(line) = open.get(addr) {
-            return Ok(line.clone());
+        if let Some(peer_channel) = open.get(addr) {
+            return Ok(peer_channel.clone());
         }
         let endpoint = Endpoint::from_shared(format!("http://{addr}"))
             .map_err(|_| CallError::BadAddress { addr: addr.to_owned() })?
             .connect_timeout(self.connect_timeout)
             .tcp_nodelay(true);
-        let (connector, target) = (self.connector.clone(), addr.to_owned());
+        let connector = self.connector.clone();
+        let target = addr.to_owned();
         let _entered = self.runtime.as_ref().map(Handle::enter);
         let channel = endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
             let connecting = connector.connect(&target);
             async move { connecting.await.map(TokioIo::new) }
         }));
-        let line = Line::new(channel, self.courier.clone(), self.fence.clone(), addr);
-        open.insert(addr.to_owned(), line.clone());
-        Ok(line)
+        let peer_channel = Line::new(channel, self.interceptor.clone(), self.fence.clone(), addr);
+        open.insert(addr.to_owned(), peer_channel.clone());
+        Ok(peer_channel)
     }
 
-    /// Drops every channel: later calls connect anew.
+    /// Drops every channel, so that later calls reconnect.
     pub fn forget_all(&self) {
         self.lock().clear();
     }
@@ -265,8 +268,8 @@ impl Channels {
     }
 }
 
-/// Codes with which a service answers on a connection that works.
-fn is_refusal(code: tonic::Code) -> bool {
+/// Returns true for the codes with which a service rejects a call on a working connection.
+fn is_rejection(code: tonic::Code) -> bool {
     use tonic::Code::{
         AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated,
         Unimplemented,

@@ -1,13 +1,13 @@
-//! Who opens connections: the seam between gRPC clients and the network.
+//! The interface through which gRPC clients open connections.
 //!
-//! Knows nothing of TLS or of what is sent.
+//! It is independent of TLS and of the protocol on the connection.
 
-use super::courier::Courier;
+use super::interceptor::Courier;
 use crate::disk::Pending;
 use std::{io, sync::Arc};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// A connection, whatever carries it.
+/// A bidirectional byte stream over any transport.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
@@ -20,7 +20,7 @@ pub trait Connector: Send + Sync + 'static {
     /// Connects to `host:port`. The caller sets the time limit.
     fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>>;
 
-    /// Who is given the calls that go over its connections: nobody, but in a simulation.
+    /// Returns the interceptor for the calls on this connector's connections. Only the simulator and tests have one.
     fn courier(&self) -> Option<Arc<dyn Courier>> {
         None
     }

@@ -1,28 +1,28 @@
-//! How members reach each other: gRPC over connections that someone else opens.
+//! The transport between members: gRPC over the connections that a [`Connector`] opens.
 //!
 //! ```text
-//! openraft -> Network -> Channels -> Line -> Connector (tokio TCP, turmoil TCP, or a pair of pipes in tests)
-//!                                               |
-//! openraft <- Service <- tonic server <---------+
+//! openraft -> Network -> Channels -> PeerChannel -> Connector (tokio TCP, turmoil TCP, or a pair of pipes in tests)
+//!                                                      |
+//! openraft <- Service <- tonic server <----------------+
 //! ```
-//! Every call has a deadline, and a call that fails or runs out of time drops its channel: a connection whose
-//! bytes were lost must not be waited on.
+//! Every call has a deadline. A call that fails or times out drops its channel, so that later calls do not wait on a dead
+//! connection.
 
 mod accepted;
+mod append_timeouts;
 mod channels;
 mod connector;
-mod courier;
+mod interceptor;
 mod network;
-mod patience;
 mod round_trips;
 mod service;
 
 pub use accepted::Accepted;
+pub(crate) use append_timeouts::{AppendTimeouts, MAX_APPEND_TIMEOUT};
 pub use channels::{CallError, Channels};
 pub use connector::{BoxedStream, Connector, Stream};
-pub use courier::{Courier, Fate, Line};
+pub use interceptor::{Courier, Fate, Line};
 pub(crate) use network::{Network, SnapshotMessage};
-pub(crate) use patience::{LATEST, Patience};
 pub use round_trips::RoundTrips;
 pub(crate) use service::Service;
 
@@ -41,15 +41,15 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, serde_json:
     serde_json::from_slice(bytes)
 }
 
-/// What a service answers when it failed by no fault of its caller.
+/// Returns the status for a failure that is not the caller's fault.
 pub(crate) fn internal(error: impl std::fmt::Display) -> tonic::Status {
     tonic::Status::internal(error.to_string())
 }
 
-/// Whether the entries of an append follow its previous log id without a gap and in order.
+/// Returns true if the request's entries follow `prev_log_id` in order and without a gap.
 ///
-/// A leader that failed to read its log could otherwise send a later run of entries as if it came first, and a
-/// follower would build a log that never was (openraft issue 1795). Checked before sending and on receipt.
+/// A leader that failed to read its log could otherwise send later entries as if they came first, and corrupt the follower's log
+/// (openraft issue 1795). Both the sender and the receiver check this.
 fn is_contiguous(request: &AppendEntriesRequest<crate::types::TypeConfig>) -> bool {
     let next = |previous: Option<LogId>| previous.map_or(0, |id| id.index + 1);
     let indexes = request.entries.iter().map(|entry: &Entry| entry.log_id.index);

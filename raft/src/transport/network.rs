@@ -1,8 +1,8 @@
 //! openraft's outgoing messages as gRPC calls.
 
-use super::{CallError, Channels, LATEST, Patience, decode, encode, is_contiguous};
+use super::{AppendTimeouts, CallError, Channels, MAX_APPEND_TIMEOUT, decode, encode, is_contiguous};
 use crate::{
-    metadata::Whereabouts,
+    metadata::AddressHints,
     options::Timing,
     state_machine::Published,
     types::{Snapshot, SnapshotMeta, TypeConfig, Vote},
@@ -24,7 +24,7 @@ use tokio::{sync::watch, time::Instant};
 
 type RpcError = RPCError<u64, BasicNode, RaftError<u64>>;
 
-/// A whole snapshot on its way.
+/// An InstallSnapshot request, which carries the whole snapshot.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SnapshotMessage {
     pub(crate) vote: Vote,
@@ -32,24 +32,24 @@ pub(crate) struct SnapshotMessage {
     pub(crate) data: String,
 }
 
-/// Makes a connection object per target; they share the channels.
+/// Creates a [`Link`] for each target. The links share the channels.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) me: NodeId,
     pub(crate) cluster: ClusterId,
     pub(crate) channels: Arc<Channels>,
     pub(crate) timing: Timing,
-    pub(crate) patience: Arc<Patience>,
-    pub(crate) known: watch::Receiver<Published>,
-    pub(crate) whereabouts: Arc<Whereabouts>,
+    pub(crate) append_timeouts: Arc<AppendTimeouts>,
+    pub(crate) published: watch::Receiver<Published>,
+    pub(crate) address_hints: Arc<AddressHints>,
     pub(crate) probe: Arc<dyn Probe>,
 }
 
-/// Messages to one target.
+/// Sends Raft messages to one member.
 pub(crate) struct Link {
     network: Network,
     target: u64,
-    // Where Raft's membership says it is; the metadata may know a newer address.
+    // The target's address in the Raft membership. The cluster metadata may have a newer one.
     addr: String,
     /// Whether the target has turned out to lack entries of earlier terms.
     is_behind: bool,
@@ -110,22 +110,24 @@ fn without_earlier_terms(
 
 impl Link {
     fn addr(&self) -> String {
-        let known = self.network.known.borrow();
-        let agreed = known.addresses.get(&self.target);
-        let said = self.network.whereabouts.of(self.target, agreed);
-        said.unwrap_or_else(|| agreed.unwrap_or(&self.addr).clone())
+        let published = self.network.published.borrow();
+        let committed = published.addresses.get(&self.target);
+        let announced = self.network.address_hints.get(self.target, committed);
+        announced.unwrap_or_else(|| committed.unwrap_or(&self.addr).clone())
     }
 
-    /// Sends a message to the target, and waits for the answer as long as answers take lately, `limit` at least.
+    /// Sends a message to the target, and waits up to `timeout` for the reply. An append waits longer if recent replies were
+    /// slow.
     async fn call<Q: Serialize, A: DeserializeOwned>(
         &self,
         method: Method,
         request: &Q,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<A, RpcError> {
         let message = encode(request).map_err(|error| unreachable(&error))?;
-        let Network { me, cluster, channels, patience, probe, .. } = &self.network;
-        let (target, action) = (self.target, method.action());
+        let Network { me, cluster, channels, append_timeouts, probe, .. } = &self.network;
+        let target = self.target;
+        let action = method.action();
         probe.event(Event::Sent { to: NodeId(target), kind: method.name(), size_bytes: message.len() });
         let envelope = Envelope { cluster: cluster.to_string(), message: message.into(), to: target };
         let addr = self.addr();
@@ -139,21 +141,23 @@ impl Link {
                 Method::Snapshot => client.install_snapshot(envelope).await,
             }
         };
-        let called = if matches!(action, RPCTypes::AppendEntries) {
-            let (began, late) = (Instant::now(), patience.clone());
-            let late = move |took| late.answered(target, took, began + took);
-            let limits = (patience.limit(target, limit), LATEST);
-            let called = channels.call_and_listen(&addr, limits, call, late).await;
-            if called.is_ok() {
-                patience.answered(target, began.elapsed(), Instant::now());
-                channels.round_trips().answered(&addr, began.elapsed());
+        let result = if matches!(action, RPCTypes::AppendEntries) {
+            let started = Instant::now();
+            let timeouts = append_timeouts.clone();
+            let on_late_reply = move |latency| timeouts.record(target, latency, started + latency);
+            let timeout = append_timeouts.timeout(target, timeout);
+            let result =
+                channels.call_with_late_reply(&addr, timeout, MAX_APPEND_TIMEOUT, call, on_late_reply).await;
+            if result.is_ok() {
+                append_timeouts.record(target, started.elapsed(), Instant::now());
+                channels.round_trips().answered(&addr, started.elapsed());
             }
-            called
+            result
         } else {
-            channels.call(&addr, limit, call).await
+            channels.call(&addr, timeout, call).await
         };
-        match called {
-            Ok(answer) => decode(&answer.message).map_err(|error| unreachable(&error)),
+        match result {
+            Ok(reply) => decode(&reply.message).map_err(|error| unreachable(&error)),
             Err(CallError::TimedOut { limit, .. }) => {
                 Err(RPCError::Timeout(Timeout { action, id: me.0, target, timeout: limit }))
             }
@@ -209,8 +213,7 @@ impl RaftNetwork<TypeConfig> for Link {
         })
     }
 
-    /// One that was not reached is tried again by the next heartbeat: a member that returns is to hear the leader before
-    /// it would stand for election itself.
+    /// Retries an unreachable member at every heartbeat, so that after a restart it hears from the leader before it campaigns.
     fn backoff(&self) -> Backoff {
         Backoff::new(std::iter::repeat(self.network.timing.heartbeat))
     }

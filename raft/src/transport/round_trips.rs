@@ -1,7 +1,7 @@
-//! How long a message to another member and its answer take, as calls that are made anyway show; pure.
+//! Estimates the round-trip time to each member from the latency of ordinary calls. Pure.
 //!
-//! A call takes the round trip and what the other side does meanwhile. That is next to nothing for some of them, so the
-//! quickest answer of some seconds comes near to the round trip, whatever the others wait for.
+//! A call's latency is the round trip plus the receiver's processing time. Some calls need almost no processing, so the minimum
+//! latency over several seconds is close to the round trip.
 
 use predis_types::lock;
 use std::{
@@ -11,56 +11,56 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Of the answers of how long the quickest counts.
-const SPAN: Duration = Duration::from_secs(10);
+/// The length of a window over which the minimum latency is taken.
+const WINDOW: Duration = Duration::from_secs(10);
 
-/// The quickest answers of each member lately, by its address.
+/// The recent minimum latency of each member, by address.
 #[derive(Default)]
-pub struct RoundTrips(Mutex<BTreeMap<String, Quickest>>);
+pub struct RoundTrips(Mutex<BTreeMap<String, MinLatency>>);
 
 #[derive(Clone, Copy)]
-struct Quickest {
-    began: Instant,
-    /// In the span that goes on.
-    now: Duration,
-    /// In the span before it.
-    before: Option<Duration>,
+struct MinLatency {
+    started: Instant,
+    /// The minimum in the current window.
+    current: Duration,
+    /// The minimum in the previous window.
+    previous: Option<Duration>,
 }
 
 impl RoundTrips {
-    /// A call to the member at `addr` was answered after so long.
-    pub fn answered(&self, addr: &str, took: Duration) {
-        self.answered_at(addr, took, Instant::now());
+    /// Records the latency of a call to the member at `addr`.
+    pub fn answered(&self, addr: &str, latency: Duration) {
+        self.record_at(addr, latency, Instant::now());
     }
 
-    /// The round trips to those who answered lately, by address.
+    /// Returns the round-trip time of each member that has replied recently, by address.
     pub fn all(&self) -> BTreeMap<String, Duration> {
         self.all_at(Instant::now())
     }
 
-    fn answered_at(&self, addr: &str, took: Duration, at: Instant) {
+    fn record_at(&self, addr: &str, latency: Duration, at: Instant) {
         let mut members = self.lock();
         match members.get_mut(addr) {
-            Some(quickest) if at.duration_since(quickest.began) < SPAN => {
-                quickest.now = quickest.now.min(took);
+            Some(minimum) if at.duration_since(minimum.started) < WINDOW => {
+                minimum.current = minimum.current.min(latency);
             }
             known => {
-                let before = known.filter(|quickest| at.duration_since(quickest.began) < 2 * SPAN);
-                let before = before.map(|quickest| quickest.now);
-                members.insert(addr.to_owned(), Quickest { began: at, now: took, before });
+                let previous = known.filter(|minimum| at.duration_since(minimum.started) < 2 * WINDOW);
+                let previous = previous.map(|minimum| minimum.current);
+                members.insert(addr.to_owned(), MinLatency { started: at, current: latency, previous });
             }
         }
     }
 
     fn all_at(&self, at: Instant) -> BTreeMap<String, Duration> {
         let mut members = self.lock();
-        members.retain(|_, quickest| at.duration_since(quickest.began) < 2 * SPAN);
+        members.retain(|_, minimum| at.duration_since(minimum.started) < 2 * WINDOW);
         let round_trip =
-            |quickest: &Quickest| quickest.before.map_or(quickest.now, |it| it.min(quickest.now));
-        members.iter().map(|(addr, quickest)| (addr.clone(), round_trip(quickest))).collect()
+            |minimum: &MinLatency| minimum.previous.map_or(minimum.current, |it| it.min(minimum.current));
+        members.iter().map(|(addr, minimum)| (addr.clone(), round_trip(minimum))).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Quickest>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, MinLatency>> {
         lock(&self.0)
     }
 }
@@ -70,21 +70,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_quickest_answer_counts_until_it_is_old() {
+    fn the_minimum_latency_counts_until_it_expires() {
         let ms = Duration::from_millis;
-        let (trips, began) = (RoundTrips::default(), Instant::now());
-        let of_a = |after| trips.all_at(began + after).get("a").copied();
-        for (after, took) in [(0, 90), (10, 31), (20, 400)] {
-            trips.answered_at("a", ms(took), began + ms(after));
+        let trips = RoundTrips::default();
+        let started = Instant::now();
+        let of_a = |after| trips.all_at(started + after).get("a").copied();
+        for (after, latency) in [(0, 90), (10, 31), (20, 400)] {
+            trips.record_at("a", ms(latency), started + ms(after));
         }
-        trips.answered_at("b", ms(1), began);
+        trips.record_at("b", ms(1), started);
         assert_eq!(of_a(ms(20)), Some(ms(31)));
-        // The link has become slower: known once nothing quicker was heard for a span.
-        trips.answered_at("a", ms(80), began + SPAN);
-        assert_eq!(of_a(SPAN), Some(ms(31)));
-        trips.answered_at("a", ms(85), began + 2 * SPAN);
-        assert_eq!(of_a(2 * SPAN), Some(ms(80)));
-        assert_eq!(trips.all_at(began + 2 * SPAN).len(), 1, "b is silent");
-        assert_eq!(of_a(4 * SPAN), None);
+        // A higher latency shows only after a whole window without a faster reply.
+        trips.record_at("a", ms(80), started + WINDOW);
+        assert_eq!(of_a(WINDOW), Some(ms(31)));
+        trips.record_at("a", ms(85), started + 2 * WINDOW);
+        assert_eq!(of_a(2 * WINDOW), Some(ms(80)));
+        assert_eq!(trips.all_at(started + 2 * WINDOW).len(), 1, "b is silent");
+        assert_eq!(of_a(4 * WINDOW), None);
     }
 }

@@ -1,9 +1,9 @@
-//! Incoming gRPC calls for openraft, and for those who want something committed or read.
+//! Handles incoming gRPC calls: Raft messages, forwarded proposals and reads, recovery orders and address announcements.
 
 use super::{SnapshotMessage, decode, encode, internal, is_contiguous};
 use crate::{
     error::ProposeError,
-    metadata::{MetaRaft, Order, Step},
+    metadata::{LeaderResult, MetaRaft, Order},
     types::{Proposal, Raft, Snapshot, TypeConfig},
 };
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
@@ -23,8 +23,8 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// To be checked before the generation: an address may have passed to another cluster, whose generations say nothing
-    /// of this one's.
+    /// Rejects a call for another cluster, which may have used this address before. Call it before checking the generation,
+    /// because the generations of different clusters are not comparable.
     fn check_cluster(&self, cluster: &str) -> Result<(), Status> {
         if cluster == self.cluster {
             return Ok(());
@@ -35,7 +35,8 @@ impl Service {
         )))
     }
 
-    /// An address may have passed to another member: who answers for somebody else votes twice.
+    /// Rejects a message for another member, which may have used this address before. Replying in its place would count as a
+    /// second vote.
     fn check_receiver(&self, to: u64) -> Result<(), Status> {
         if to == self.node {
             return Ok(());
@@ -44,14 +45,14 @@ impl Service {
         Err(Status::failed_precondition(text))
     }
 
-    fn open<T: serde::de::DeserializeOwned>(&self, envelope: &Envelope) -> Result<T, Status> {
+    fn decode_request<T: serde::de::DeserializeOwned>(&self, envelope: &Envelope) -> Result<T, Status> {
         self.check_cluster(&envelope.cluster)?;
         self.check_receiver(envelope.to)?;
         decode(&envelope.message).map_err(|error| Status::invalid_argument(error.to_string()))
     }
 
-    fn seal<T: serde::Serialize>(&self, answer: &T) -> Result<Response<Envelope>, Status> {
-        let message = encode(answer).map_err(internal)?.into();
+    fn encode_reply<T: serde::Serialize>(&self, reply: &T) -> Result<Response<Envelope>, Status> {
+        let message = encode(reply).map_err(internal)?.into();
         Ok(Response::new(Envelope { cluster: self.cluster.clone(), message, to: 0 }))
     }
 }
@@ -59,30 +60,30 @@ impl Service {
 #[tonic::async_trait]
 impl raft_server::Raft for Service {
     async fn append_entries(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
-        let message: AppendEntriesRequest<TypeConfig> = self.open(request.get_ref())?;
-        let _passing = self.metadata.pass(&request).await?;
+        let message: AppendEntriesRequest<TypeConfig> = self.decode_request(request.get_ref())?;
+        let _generation_guard = self.metadata.check_and_pin_generation(&request).await?;
         if !is_contiguous(&message) {
             return Err(Status::invalid_argument("entries do not follow the previous log id"));
         }
-        let answer = self.raft.append_entries(message).await.map_err(internal)?;
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.metadata.hear();
+        let reply = self.raft.append_entries(message).await.map_err(internal)?;
+        if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+            self.metadata.record_leader_contact();
         }
-        self.seal(&answer)
+        self.encode_reply(&reply)
     }
 
     async fn vote(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
-        let message = self.open(request.get_ref())?;
-        let _passing = self.metadata.pass(&request).await?;
-        self.seal(&self.raft.vote(message).await.map_err(internal)?)
+        let message = self.decode_request(request.get_ref())?;
+        let _generation_guard = self.metadata.check_and_pin_generation(&request).await?;
+        self.encode_reply(&self.raft.vote(message).await.map_err(internal)?)
     }
 
     async fn install_snapshot(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
-        let message: SnapshotMessage = self.open(request.get_ref())?;
-        let _passing = self.metadata.pass(&request).await?;
+        let message: SnapshotMessage = self.decode_request(request.get_ref())?;
+        let _generation_guard = self.metadata.check_and_pin_generation(&request).await?;
         let snapshot =
             Snapshot { meta: message.meta, snapshot: Box::new(Cursor::new(message.data.into_bytes())) };
-        self.seal(&self.raft.install_full_snapshot(message.vote, snapshot).await.map_err(internal)?)
+        self.encode_reply(&self.raft.install_full_snapshot(message.vote, snapshot).await.map_err(internal)?)
     }
 
     async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeReply>, Status> {
@@ -91,12 +92,12 @@ impl raft_server::Raft for Service {
         let request = request.into_inner();
         let command = String::from_utf8(request.command.to_vec())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let result = match self.metadata.propose_here(Proposal { command, term: None }).await {
-            Ok(Step::Done((index, response))) => {
+        let result = match self.metadata.propose_locally(Proposal { command, term: None }).await {
+            Ok(LeaderResult::Done((index, response))) => {
                 let response = encode(&response).map_err(internal)?.into();
                 propose_reply::Result::Committed(Committed { index, response })
             }
-            Ok(Step::NotLeader(leader)) => not_leader(leader, propose_reply::Result::NotLeader),
+            Ok(LeaderResult::NotLeader(leader)) => not_leader(leader, propose_reply::Result::NotLeader),
             Err(ProposeError::Invalid(reason)) => return Err(Status::invalid_argument(reason)),
             Err(ProposeError::NotYet(reason)) => return Err(Status::invalid_argument(reason.to_string())),
             Err(error) => return Err(internal(error)),
@@ -110,17 +111,17 @@ impl raft_server::Raft for Service {
     ) -> Result<Response<ReadIndexReply>, Status> {
         self.check_cluster(&request.get_ref().cluster)?;
         self.metadata.admit(&request)?;
-        let result = match self.metadata.read_index_here().await {
-            Ok(Step::Done(index)) => read_index_reply::Result::Index(index),
-            Ok(Step::NotLeader(leader)) => not_leader(leader, read_index_reply::Result::NotLeader),
+        let result = match self.metadata.read_index_locally().await {
+            Ok(LeaderResult::Done(index)) => read_index_reply::Result::Index(index),
+            Ok(LeaderResult::NotLeader(leader)) => not_leader(leader, read_index_reply::Result::NotLeader),
             Err(error) => return Err(internal(error)),
         };
         Ok(Response::new(ReadIndexReply { result: Some(result) }))
     }
 
     async fn recover(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
-        let order: Order = self.open(request.get_ref())?;
-        self.seal(&self.metadata.take(order).await?)
+        let order: Order = self.decode_request(request.get_ref())?;
+        self.encode_reply(&self.metadata.execute_order(order).await?)
     }
 
     async fn stand(&self, request: Request<StandRequest>) -> Result<Response<StandReply>, Status> {
@@ -128,14 +129,14 @@ impl raft_server::Raft for Service {
         self.check_cluster(&message.cluster)?;
         self.check_receiver(message.to)?;
         self.metadata.admit(&request)?;
-        self.metadata.stand(message.term).await;
+        self.metadata.campaign(message.term).await;
         Ok(Response::new(StandReply {}))
     }
 
     async fn knock(&self, request: Request<KnockRequest>) -> Result<Response<KnockReply>, Status> {
         self.check_cluster(&request.get_ref().cluster)?;
         self.metadata.admit(&request)?;
-        Ok(Response::new(self.metadata.open_to(request.into_inner())))
+        Ok(Response::new(self.metadata.handle_announcement(request.into_inner())))
     }
 }
 

@@ -1,29 +1,30 @@
-//! Going on without a majority of the voters that is lost for good.
+//! Majority recovery: lets the surviving members continue after a majority of the voters is permanently lost.
 //!
 //! ```text
-//! call the roll: who answers, how far is everybody, since when is there no leader?
-//!   -> every survivor begins a new generation: it refuses the lost, and who asks in their generation
-//!   -> the one with most of the log writes down that the survivors are the members -> they elect a leader, as ever
+//! 1. Survey the members: which are reachable, where their logs end, and when they last heard from a leader.
+//! 2. Every survivor enters a new generation, and so rejects calls from the lost members and the rest of the old one.
+//! 3. The survivor with the most up-to-date log appends a membership of only the survivors. A normal election follows.
 //! ```
-//! Cut short anywhere, it can be asked for again: whoever has begun a generation can begin the next. Nothing is restarted
-//! and nothing is taken back that any survivor knows to be agreed on. That the lost are off for good nobody here can know.
+//! An interrupted recovery can be run again, because a member that has entered one generation can enter the next. No process
+//! restarts, and no entry that a survivor knows to be committed is lost. The survivors cannot verify that the lost members have
+//! stopped permanently; the operator must ensure that.
 
 mod order;
-mod roll;
+mod survey;
 
 pub use order::GENERATION;
 pub(crate) use order::Order;
-pub use roll::{RollCall, Standing};
+pub use survey::{RollCall, Standing};
 
 use super::MetaRaft;
 use crate::{
     error::RecoverError,
     generation::Generation,
-    runtime::draw,
+    runtime::next_random,
     transport::{CallError, decode, encode, internal},
 };
 use futures_util::future::join_all;
-use order::GoOn;
+use order::RecoveryPlan;
 use predis_proto::raft::{Envelope, raft_client::RaftClient};
 use predis_types::NodeId;
 use std::{
@@ -32,181 +33,193 @@ use std::{
 };
 use tonic::{Code, Status};
 
-/// How long to wait for a change of leadership before it is looked again who leads.
-const LOOK: Duration = Duration::from_millis(100);
+/// How long to wait for a change of leadership before checking for a leader again.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Who decided that a cluster goes on without its majority, and when.
+/// An operator's decision to run a majority recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// In whose name it is written down.
+    /// The actor that the audit log records.
     pub actor: String,
-    /// In milliseconds since the Unix epoch.
+    /// The time of the decision, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// For how long nobody may have heard of a leader: as long as an election and a lease may take.
+    /// How long every survivor must have been without a leader. It must cover an election and a lease.
     pub patience: Duration,
 }
 
 impl MetaRaft {
-    /// Asks all members how they stand, none for longer than `limit`, and those who answer for the others.
+    /// Collects the Raft status of every member, waiting up to `timeout` for each. The members that reply are then asked whether
+    /// they can reach those that did not.
     ///
     /// # Errors
-    /// When somebody answers and cannot take part.
-    pub async fn call_roll(&self, limit: Duration) -> Result<RollCall, RecoverError> {
-        let mut roll = RollCall::default();
-        let mut known = self.members_at();
-        known.entry(self.node).or_default();
+    /// Fails if a member is reachable but cannot report its status.
+    pub async fn call_roll(&self, timeout: Duration) -> Result<RollCall, RecoverError> {
+        let mut survey = RollCall::default();
+        let mut addresses = self.member_addresses();
+        addresses.entry(self.node).or_default();
         loop {
-            let is_new = |node: &NodeId| !roll.standings.contains_key(node) && !roll.silent.contains(node);
-            let asked: BTreeSet<NodeId> = known.keys().copied().filter(is_new).collect();
-            if asked.is_empty() {
+            let is_new =
+                |node: &NodeId| !survey.standings.contains_key(node) && !survey.silent.contains(node);
+            let targets: BTreeSet<NodeId> = addresses.keys().copied().filter(is_new).collect();
+            if targets.is_empty() {
                 break;
             }
-            let stand = Order::Stand { others: BTreeSet::new(), limit_ms: 0 };
-            for (node, answer) in self.ask_all(&known, &asked, &stand, limit).await {
-                match answer {
-                    Ok(standing) => {
-                        for (node, addr) in &standing.members {
-                            known.entry(*node).or_insert_with(|| addr.clone());
+            let status_order = Order::Stand { others: BTreeSet::new(), limit_ms: 0 };
+            for (node, reply) in self.send_to_all(&addresses, &targets, &status_order, timeout).await {
+                match reply {
+                    Ok(status) => {
+                        for (node, addr) in &status.members {
+                            addresses.entry(*node).or_insert_with(|| addr.clone());
                         }
-                        let at = known.get(&node).cloned().unwrap_or_default();
-                        roll.places.insert(node, at);
-                        roll.standings.insert(node, standing);
+                        let addr = addresses.get(&node).cloned().unwrap_or_default();
+                        survey.addresses.insert(node, addr);
+                        survey.standings.insert(node, status);
                     }
-                    Err(error) if is_silence(&error) => {
-                        roll.silent.insert(node);
+                    Err(error) if is_unreachable(&error) => {
+                        survey.silent.insert(node);
                     }
                     Err(error) => return Err(RecoverError::Unable { node, reason: error.to_string() }),
                 }
             }
         }
-        if !roll.silent.is_empty() {
-            let stand = Order::Stand { others: roll.silent.clone(), limit_ms: limit.as_millis() as u64 };
-            for (node, answer) in self.ask_all(&known, &roll.survivors(), &stand, 2 * limit).await {
-                let standing =
-                    answer.map_err(|error| RecoverError::Unable { node, reason: error.to_string() })?;
-                roll.standings.insert(node, standing);
+        if !survey.silent.is_empty() {
+            let status_order =
+                Order::Stand { others: survey.silent.clone(), limit_ms: timeout.as_millis() as u64 };
+            for (node, reply) in
+                self.send_to_all(&addresses, &survey.survivors(), &status_order, 2 * timeout).await
+            {
+                let status =
+                    reply.map_err(|error| RecoverError::Unable { node, reason: error.to_string() })?;
+                survey.standings.insert(node, status);
             }
         }
-        Ok(roll)
+        Ok(survey)
     }
 
-    /// Has those who answered the roll call a moment ago go on without `lost`, if [`RollCall::check`] has nothing against
-    /// it, and gives the leader that they elect.
+    /// Recovers the cluster without the `lost` members, and returns the leader that the survivors elect. The survey must be
+    /// recent, and must pass [`MemberSurvey::check`].
     ///
     /// # Errors
-    /// [`RecoverError::CutShort`] when it was begun: then the lost are given up, and it has to be asked for again.
+    /// [`RecoverError::Interrupted`] means that the recovery has started and must be run again. The lost members must stay
+    /// stopped.
     pub async fn go_on_without(
         &self,
-        roll: &RollCall,
+        survey: &RollCall,
         lost: &BTreeSet<NodeId>,
         decision: &Decision,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<NodeId, RecoverError> {
-        roll.check(lost, decision.patience)?;
-        let survivors = roll.survivors();
-        let latest = roll.standings.values().map(|standing| standing.generation);
+        survey.check(lost, decision.patience)?;
+        let survivors = survey.survivors();
+        let latest = survey.standings.values().map(|status| status.generation);
         let latest = latest.max_by_key(|generation| generation.number()).unwrap_or_default();
-        let generation = latest.next(draw());
+        let generation = latest.next(next_random());
         let patience_ms = decision.patience.as_millis() as u64;
         let begin = Order::Begin { generation, survivors: survivors.clone(), patience_ms };
-        // From here on no log grows but by what one of them had: who has most is final.
-        let mut begun = RollCall::default();
-        for (node, answer) in self.ask_all(&roll.places, &survivors, &begin, limit).await {
-            match answer {
-                Ok(standing) => {
-                    begun.standings.insert(node, standing);
+        // In the new generation, a log can gain only entries that a survivor already has. So these replies determine the most
+        // up-to-date log for good.
+        let mut fenced = RollCall::default();
+        for (node, reply) in self.send_to_all(&survey.addresses, &survivors, &begin, timeout).await {
+            match reply {
+                Ok(status) => {
+                    fenced.standings.insert(node, status);
                 }
                 Err(error) => {
-                    // Nothing was written in it: nobody is to be left behind in a generation that the others are not of.
-                    let before = roll.standings.iter().map(|(node, standing)| (*node, standing.generation));
+                    // Nothing was appended in the new generation. Undo it, so that no survivor is fenced off from the others.
+                    let before = survey.standings.iter().map(|(node, status)| (*node, status.generation));
                     let undo = Order::Undo { generation, before: before.collect() };
-                    self.ask_all(&roll.places, &survivors, &undo, limit).await;
-                    return Err(cut_short(node, &error));
+                    self.send_to_all(&survey.addresses, &survivors, &undo, timeout).await;
+                    return Err(interrupted(node, &error));
                 }
             }
         }
-        let first = begun.most_advanced().unwrap_or(self.node);
-        let plan = GoOn {
+        let most_advanced = fenced.most_advanced().unwrap_or(self.node);
+        let plan = RecoveryPlan {
             generation,
             survivors,
             lost: lost.clone(),
             actor: decision.actor.clone(),
             at_ms: decision.at_ms,
-            term: begun.standings.values().map(|standing| standing.term).max().unwrap_or_default(),
+            term: fenced.standings.values().map(|status| status.term).max().unwrap_or_default(),
         };
-        let asked = BTreeSet::from([first]);
-        for (node, answer) in self.ask_all(&roll.places, &asked, &Order::GoOn(plan), limit).await {
-            answer.map_err(|error| cut_short(node, &error))?;
+        let targets = BTreeSet::from([most_advanced]);
+        for (node, reply) in self.send_to_all(&survey.addresses, &targets, &Order::GoOn(plan), timeout).await
+        {
+            reply.map_err(|error| interrupted(node, &error))?;
         }
-        // Some may have followed a leader that was left without a majority until now, and stand by it for a while.
-        let limit = limit + decision.patience;
-        let reason = format!("no leader was elected within {limit:?}");
-        self.elected(generation, limit).await.ok_or(RecoverError::CutShort { node: first, reason })
+        // Some survivors may have followed a leader without a majority until now, and deny other candidates their vote for a
+        // while.
+        let timeout = timeout + decision.patience;
+        let reason = format!("no leader was elected within {timeout:?}");
+        self.wait_for_leader(generation, timeout)
+            .await
+            .ok_or(RecoverError::CutShort { node: most_advanced, reason })
     }
 
-    /// Who leads once the generation has agreed on something, if that is soon.
-    async fn elected(&self, generation: Generation, limit: Duration) -> Option<NodeId> {
+    /// Waits until a leader of `generation` has committed an entry, and returns that leader. Returns `None` after `timeout`.
+    async fn wait_for_leader(&self, generation: Generation, timeout: Duration) -> Option<NodeId> {
         let work = async {
             loop {
                 let seen = self.leadership();
-                let read = self.read(limit).await;
+                let read = self.read(timeout).await;
                 if let (Ok(_), Some(leader)) = (read, self.leadership().leader)
                     && self.fence.own() == generation
                 {
                     return leader;
                 }
-                // There is no event for an election that comes to nothing.
-                let _ = tokio::time::timeout(LOOK, self.leadership_changed(seen)).await;
+                // A failed election causes no notification, so this also polls.
+                let _ = tokio::time::timeout(LEADER_POLL_INTERVAL, self.leadership_changed(seen)).await;
             }
         };
-        tokio::time::timeout(limit, work).await.ok()
+        tokio::time::timeout(timeout, work).await.ok()
     }
 
-    /// The members, and where they are by what is known.
-    fn members_at(&self) -> BTreeMap<NodeId, String> {
+    /// Returns the members in the metadata, each with its latest known gRPC address.
+    fn member_addresses(&self) -> BTreeMap<NodeId, String> {
         let members = order::members(&self.published().state);
-        members.into_iter().map(|(node, agreed)| (node, self.address(node).unwrap_or(agreed))).collect()
+        members.into_iter().map(|(node, committed)| (node, self.address(node).unwrap_or(committed))).collect()
     }
 
-    /// Who of these members answers this one at all.
-    async fn reaches(&self, others: &BTreeSet<NodeId>, limit: Duration) -> BTreeSet<NodeId> {
-        let known = self.members_at();
-        let stand = Order::Stand { others: BTreeSet::new(), limit_ms: 0 };
-        let ask = |node: NodeId| {
-            let (addr, stand) = (known.get(&node).map_or("", String::as_str), &stand);
-            async move { (node, self.call(node, addr, stand, limit).await) }
+    /// Returns those of `others` that this member can reach.
+    async fn reachable_among(&self, others: &BTreeSet<NodeId>, timeout: Duration) -> BTreeSet<NodeId> {
+        let addresses = self.member_addresses();
+        let status_order = Order::Stand { others: BTreeSet::new(), limit_ms: 0 };
+        let send = |node: NodeId| {
+            let addr = addresses.get(&node).map_or("", String::as_str);
+            let status_order = &status_order;
+            async move { (node, self.call(node, addr, status_order, timeout).await) }
         };
-        let answers = join_all(others.iter().copied().filter(|node| *node != self.node).map(ask)).await;
-        let there = answers.into_iter().filter(|(_, answer)| !answer.as_ref().is_err_and(is_silence));
-        there.map(|(node, _)| node).collect()
+        let replies = join_all(others.iter().copied().filter(|node| *node != self.node).map(send)).await;
+        let reachable = replies.into_iter().filter(|(_, reply)| !reply.as_ref().is_err_and(is_unreachable));
+        reachable.map(|(node, _)| node).collect()
     }
 
-    /// Asks some members for the same, at once.
-    async fn ask_all(
+    /// Sends the same order to all `targets` concurrently.
+    async fn send_to_all(
         &self,
-        known: &BTreeMap<NodeId, String>,
-        asked: &BTreeSet<NodeId>,
+        addresses: &BTreeMap<NodeId, String>,
+        targets: &BTreeSet<NodeId>,
         order: &Order,
-        limit: Duration,
+        timeout: Duration,
     ) -> Vec<(NodeId, Result<Standing, CallError>)> {
-        let ask = |node: NodeId| async move {
-            let addr = known.get(&node).map_or("", String::as_str);
-            (node, self.ask(node, addr, order, limit).await)
+        let send = |node: NodeId| async move {
+            let addr = addresses.get(&node).map_or("", String::as_str);
+            (node, self.send(node, addr, order, timeout).await)
         };
-        join_all(asked.iter().copied().map(ask)).await
+        join_all(targets.iter().copied().map(send)).await
     }
 
-    async fn ask(
+    async fn send(
         &self,
         node: NodeId,
         addr: &str,
         order: &Order,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Standing, CallError> {
         if node != self.node {
-            return self.call(node, addr, order, limit).await;
+            return self.call(node, addr, order, timeout).await;
         }
-        self.take(order.clone()).await.map_err(|status| failed(addr, status))
+        self.execute_order(order.clone()).await.map_err(|status| failed(addr, status))
     }
 
     async fn call(
@@ -214,15 +227,15 @@ impl MetaRaft {
         node: NodeId,
         addr: &str,
         order: &Order,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Standing, CallError> {
         let message = encode(order).map_err(|error| failed(addr, internal(error)))?;
         let envelope = Envelope { cluster: self.cluster.to_string(), message: message.into(), to: node.0 };
-        let called = self
+        let call = self
             .channels
-            .call(addr, limit, |channel| async move { RaftClient::new(channel).recover(envelope).await });
-        let answer = called.await?;
-        decode(&answer.message).map_err(|error| failed(addr, internal(error)))
+            .call(addr, timeout, |channel| async move { RaftClient::new(channel).recover(envelope).await });
+        let reply = call.await?;
+        decode(&reply.message).map_err(|error| failed(addr, internal(error)))
     }
 }
 
@@ -230,12 +243,12 @@ fn failed(addr: &str, status: Status) -> CallError {
     CallError::Failed { addr: addr.to_owned(), status: Box::new(status) }
 }
 
-fn cut_short(node: NodeId, error: &CallError) -> RecoverError {
+fn interrupted(node: NodeId, error: &CallError) -> RecoverError {
     RecoverError::CutShort { node, reason: error.to_string() }
 }
 
-/// Whether nobody was there, as far as the caller can tell. Somebody else at the address is nobody.
-fn is_silence(error: &CallError) -> bool {
+/// Returns true if the error suggests that the member is not running. That includes another node replying at its address.
+fn is_unreachable(error: &CallError) -> bool {
     let CallError::Failed { status, .. } = error else { return true };
     !matches!(
         status.code(),

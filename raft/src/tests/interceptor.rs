@@ -1,0 +1,93 @@
+//! Faults that an interceptor injects into calls: delays, duplicates and lost replies.
+
+use super::group::{Group, TIMEOUT, TestNetwork, name, set};
+use crate::{
+    disk::Pending,
+    transport::{BoxedStream, CallError, Channels, Connector, Courier, Fate},
+};
+use predis_meta::encode_command;
+use predis_proto::raft::{ProposeRequest, raft_client::RaftClient};
+use predis_types::ClusterId;
+use std::{
+    io,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+/// Injects the same faults into every call, and records the calls.
+struct FixedFaults {
+    faults: Fate,
+    seen: Mutex<Vec<String>>,
+}
+
+impl Courier for FixedFaults {
+    fn fate(&self, addr: &str, method: &str) -> Fate {
+        self.seen.lock().unwrap().push(format!("{addr}{method}"));
+        self.faults
+    }
+}
+
+struct InterceptedNetwork(TestNetwork, Arc<FixedFaults>);
+
+impl Connector for InterceptedNetwork {
+    fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>> {
+        self.0.connect(addr)
+    }
+
+    fn courier(&self) -> Option<Arc<dyn Courier>> {
+        Some(self.1.clone())
+    }
+}
+
+/// Proposes a setting in a call with these faults. Returns the call's result and the interceptor.
+async fn propose(
+    group: &Group,
+    faults: Fate,
+    timeout: Duration,
+) -> (Result<(), CallError>, Arc<FixedFaults>) {
+    let interceptor = Arc::new(FixedFaults { faults, seen: Mutex::default() });
+    let channels = Channels::new(Arc::new(InterceptedNetwork(group.network.clone(), interceptor.clone())));
+    let command = encode_command(&set("key", "value"));
+    let request = ProposeRequest { cluster: ClusterId(7).to_string(), command: command.into() };
+    let result = channels
+        .call(&name(1), timeout, |channel| async move { RaftClient::new(channel).propose(request).await })
+        .await;
+    (result.map(drop), interceptor)
+}
+
+async fn wait_applied(group: &Group, index: u64) {
+    let mut published = group.members[0].watch();
+    let applied = published.wait_for(|published| published.index >= index);
+    tokio::time::timeout(TIMEOUT, applied).await.expect("it is applied in time").unwrap();
+}
+
+#[tokio::test]
+async fn a_duplicated_call_is_executed_twice_with_one_reply() {
+    let group = Group::start(1).await;
+    let before = group.members[0].published().index;
+    let faults = Fate { again: Some(Duration::from_millis(1)), ..Fate::default() };
+    let (result, interceptor) = propose(&group, faults, TIMEOUT).await;
+    result.unwrap();
+    wait_applied(&group, before + 2).await;
+    assert_eq!(*interceptor.seen.lock().unwrap(), ["node-1:1/predis.raft.v1.Raft/Propose"]);
+}
+
+#[tokio::test]
+async fn a_call_whose_reply_is_lost_is_still_executed() {
+    let group = Group::start(1).await;
+    let before = group.members[0].published().index;
+    let faults = Fate { unanswered: true, ..Fate::default() };
+    let (result, _) = propose(&group, faults, Duration::from_millis(300)).await;
+    assert!(matches!(result, Err(CallError::TimedOut { .. })), "{result:?}");
+    wait_applied(&group, before + 1).await;
+}
+
+#[tokio::test]
+async fn a_call_delayed_beyond_its_timeout_is_never_sent() {
+    let group = Group::start(1).await;
+    let before = group.members[0].published().index;
+    let faults = Fate { late: Duration::from_secs(3600), ..Fate::default() };
+    let (result, _) = propose(&group, faults, Duration::from_millis(50)).await;
+    assert!(matches!(result, Err(CallError::TimedOut { .. })), "{result:?}");
+    assert_eq!(group.members[0].published().index, before);
+}

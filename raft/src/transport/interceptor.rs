@@ -1,0 +1,144 @@
+//! Intercepts outgoing calls, to add the cluster generation and to inject faults: delays, duplicates, lost replies and
+//! unimplemented methods.
+//!
+//! TCP neither duplicates nor reorders, so a simulated network of streams cannot test how receivers handle that. The simulator
+//! injects those faults here instead, for each call. Production has no interceptor, and pays one branch per call.
+
+use crate::generation::Fence;
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body_util::{BodyExt, Full};
+use std::{
+    future::Future,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+use tonic::{
+    Status,
+    body::Body,
+    transport::{Channel, Error, channel::ResponseFuture},
+};
+use tower::{Service, ServiceExt};
+
+/// The faults to inject into one call.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Fate {
+    /// How long the call is delayed. Later calls may overtake it.
+    pub late: Duration,
+    /// The time after which a duplicate is sent. The duplicate's reply is ignored.
+    pub again: Option<Duration>,
+    /// Whether the reply is dropped, so that the caller times out.
+    pub unanswered: bool,
+    /// Whether the call fails with `Unimplemented`, as if the receiver ran a release without the method.
+    pub unknown: bool,
+}
+
+/// Chooses the faults to inject into calls. Only unary calls may be duplicated.
+pub trait Courier: Send + Sync + 'static {
+    /// Returns the faults for the next call of `method` (`/package.Service/Method`) to the member at `addr`.
+    fn fate(&self, addr: &str, method: &str) -> Fate;
+}
+
+/// A gRPC channel to one member. It adds the generation to each call, and applies the interceptor if there is one.
+#[derive(Clone)]
+pub struct Line {
+    channel: Channel,
+    interceptor: Option<(Arc<dyn Courier>, Arc<str>)>,
+    fence: Option<Arc<Fence>>,
+}
+
+impl Line {
+    pub(super) fn new(
+        channel: Channel,
+        interceptor: Option<Arc<dyn Courier>>,
+        fence: Option<Arc<Fence>>,
+        addr: &str,
+    ) -> Line {
+        Line { channel, interceptor: interceptor.map(|interceptor| (interceptor, addr.into())), fence }
+    }
+}
+
+/// The pending reply to a call.
+pub enum ReplyFuture {
+    /// The call went directly to the channel.
+    Direct(ResponseFuture),
+    /// The call goes through the interceptor.
+    Intercepted(Pin<Box<dyn Future<Output = Result<Response<Body>, Error>> + Send>>),
+}
+
+impl Future for ReplyFuture {
+    type Output = Result<Response<Body>, Error>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        match &mut *self {
+            ReplyFuture::Direct(reply) => Pin::new(reply).poll(cx),
+            ReplyFuture::Intercepted(reply) => reply.as_mut().poll(cx),
+        }
+    }
+}
+
+impl Service<Request<Body>> for Line {
+    type Response = Response<Body>;
+    type Error = Error;
+    type Future = ReplyFuture;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        self.channel.poll_ready(cx)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> ReplyFuture {
+        if let Some(fence) = &self.fence {
+            fence.add_header(request.headers_mut());
+        }
+        match &self.interceptor {
+            None => ReplyFuture::Direct(self.channel.call(request)),
+            Some((interceptor, addr)) => {
+                let reply =
+                    call_with_faults(self.channel.clone(), request, interceptor.clone(), addr.clone());
+                ReplyFuture::Intercepted(Box::pin(reply))
+            }
+        }
+    }
+}
+
+async fn call_with_faults(
+    channel: Channel,
+    request: Request<Body>,
+    interceptor: Arc<dyn Courier>,
+    addr: Arc<str>,
+) -> Result<Response<Body>, Error> {
+    let faults = interceptor.fate(&addr, request.uri().path());
+    if faults.unknown {
+        return Ok(Status::unimplemented("this release does not implement the method").into_http());
+    }
+    if !faults.late.is_zero() {
+        tokio::time::sleep(faults.late).await;
+    }
+    let request = match faults.again {
+        None => request,
+        Some(after) => {
+            let (request, copy) = duplicate(request).await;
+            let channel = channel.clone();
+            tokio::spawn(async move {
+                tokio::time::sleep(after).await;
+                let _ = channel.oneshot(copy).await;
+            });
+            request
+        }
+    };
+    let reply = channel.oneshot(request).await;
+    if faults.unanswered {
+        return std::future::pending().await;
+    }
+    reply
+}
+
+/// Buffers a request and returns two copies of it. If reading the body fails, both have an empty body.
+async fn duplicate(request: Request<Body>) -> (Request<Body>, Request<Body>) {
+    let (parts, body) = request.into_parts();
+    let bytes = body.collect().await.map_or_else(|_| Bytes::new(), |body| body.to_bytes());
+    let copy = |bytes: Bytes| Request::from_parts(parts.clone(), Body::new(Full::new(bytes)));
+    (copy(bytes.clone()), copy(bytes))
+}
