@@ -140,6 +140,7 @@ impl LogStore {
             entries.push(decode(&value)?);
         }
         self.check_no_gap(from, to, &indexes)?;
+        debug_assert!(indexes.windows(2).all(|pair| pair[0] + 1 == pair[1]), "a read must have no gap");
         Ok(entries)
     }
 
@@ -305,6 +306,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 );
                 return Err(write_error(io::Error::other(text)));
             }
+            debug_assert!(snapshot.borrow().last >= Some(log_id), "a saved snapshot must cover the purge");
         }
         // Store the purge point first. Otherwise a crash could leave a log whose first entries are missing without explanation.
         self.store(PURGED, &log_id).map_err(write_error)?;

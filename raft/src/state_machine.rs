@@ -112,6 +112,7 @@ impl StateMachine {
             }
             self.saved.send_modify(|saved| saved.last = applied.last);
         }
+        debug_assert!(self.saved.borrow().last >= last, "a snapshot must not replace a newer one");
         Ok(())
     }
 

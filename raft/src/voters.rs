@@ -56,6 +56,8 @@ pub fn choose(current: &BTreeSet<NodeId>, candidates: &[Candidate], leader: Node
         let extra = extra.or_else(|| chosen.iter().rev().find(|node| **node != leader)).copied();
         chosen.retain(|node| Some(*node) != extra);
     }
+    debug_assert!(chosen.contains(&leader), "the leader must stay a voter");
+    debug_assert!(matches!(chosen.len(), 1 | 3 | 5), "there must be one, three or five voters");
     chosen
 }
 

@@ -107,7 +107,8 @@ impl MetadataDisk {
                 }
             }
             // The write stays in the queue until now, so that reads always find it.
-            lock(&self.deferred).as_mut().and_then(|deferred| deferred.writes.pop_front());
+            let flushed = lock(&self.deferred).as_mut().and_then(|deferred| deferred.writes.pop_front());
+            debug_assert!(flushed.is_some(), "a deferred write must stay queued until the disk has it");
         }
         Ok(())
     }
