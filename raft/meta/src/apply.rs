@@ -1,7 +1,7 @@
-//! How a command changes the state: the common steps, then one file for each group of actions.
+//! Applies commands to the cluster metadata. The common steps are here, and each group of actions has a submodule.
 //!
-//! Every action first validates everything, then changes; nothing fails half-way. No step reads a clock, draws
-//! a number or chooses between candidates.
+//! Every action is validated completely before it changes anything, so none fails half-way. To stay deterministic, no action
+//! reads a clock, uses randomness or makes a placement decision.
 
 mod cluster;
 mod config;
@@ -15,7 +15,10 @@ mod tenants;
 mod users;
 
 use crate::{Action, AuditEntry, ClusterState, MetaCommand, Outcome, Rejected, audit, limits};
-use predis_types::planted::{self, Bug};
+use predis_types::{
+    Replica,
+    planted::{self, Bug},
+};
 
 impl ClusterState {
     /// Applies the command at `index` of the replicated log.
@@ -29,8 +32,8 @@ impl ClusterState {
         self.applied_index = index;
         limits::actor(&command.actor)?;
         let subject = audit::subject(self, &command.action);
-        let outcome = self.act(command.at_ms, &command.action)?;
-        if let Some(subject) = subject.filter(|_| !self.forgets(&command.action)) {
+        let outcome = self.apply_action(command.at_ms, &command.action)?;
+        if let Some(subject) = subject.filter(|_| !self.bug_skips_audit(&command.action)) {
             let action = command.action.name().to_owned();
             let entry =
                 AuditEntry { index, at_ms: command.at_ms, actor: command.actor.clone(), action, subject };
@@ -39,16 +42,25 @@ impl ClusterState {
         Ok(outcome)
     }
 
-    /// Passes over every index up to `index`, for log entries that carry no command.
+    /// Advances the applied index to `index`, for log entries that carry no command.
     pub fn skip_to(&mut self, index: u64) {
         self.applied_index = self.applied_index.max(index);
     }
 
-    fn act(&mut self, at_ms: u64, action: &Action) -> Result<Outcome, Rejected> {
+    fn apply_action(&mut self, at_ms: u64, action: &Action) -> Result<Outcome, Rejected> {
         if let Action::CreateCluster { info, founder, incarnation, tenant, placement, config, users } = action
         {
-            let (founder, tenant) = ((founder, *incarnation), (tenant, users.as_slice()));
-            return cluster::create(self, at_ms, info, founder, tenant, placement, config);
+            return cluster::create(
+                self,
+                at_ms,
+                info,
+                founder,
+                *incarnation,
+                tenant,
+                users,
+                placement,
+                config,
+            );
         }
         if self.cluster.is_none() {
             return Err(Rejected::NoCluster);
@@ -57,8 +69,8 @@ impl ClusterState {
             Action::CreateCluster { .. } => Err(Rejected::ClusterExists),
             Action::IssueNode { member } => members::issue(self, at_ms, member),
             Action::Boot { node, incarnation, addrs, zone, region, metadata_version } => {
-                let boot = (*node, *incarnation, *metadata_version);
-                members::boot(self, at_ms, boot, addrs, (zone, region))
+                let replica = Replica { node: *node, incarnation: *incarnation };
+                members::boot(self, at_ms, replica, *metadata_version, addrs, zone, region)
             }
             Action::NodeDown { node, incarnation } => members::down(self, at_ms, *node, *incarnation),
             Action::Stopping { node, incarnation } => members::announce_stop(self, *node, *incarnation),
@@ -93,10 +105,10 @@ impl ClusterState {
                 models::add(self, at_ms, id, *tenant, document, source)
             }
             Action::TryModel { id, share, salt, ends_at_ms } => {
-                models::begin_trial(self, at_ms, id, (*share, *salt), *ends_at_ms)
+                models::start_experiment(self, at_ms, id, *share, *salt, *ends_at_ms)
             }
             Action::PromoteModel { id, reason } => models::promote(self, at_ms, id, reason),
-            Action::RefuseModel { id, reason } => models::refuse(self, at_ms, id, reason),
+            Action::RefuseModel { id, reason } => models::reject(self, at_ms, id, reason),
             Action::ChangeLibraries { tenant, version, texts } => {
                 libraries::change(self, *tenant, *version, texts)
             }
@@ -104,8 +116,8 @@ impl ClusterState {
         }
     }
 
-    /// The planted divergence: every other node leaves a change of configuration out of its audit.
-    fn forgets(&self, action: &Action) -> bool {
+    /// Implements the planted bug `DivergentApply`: nodes with even ids do not audit `SetConfig`, so their state diverges.
+    fn bug_skips_audit(&self, action: &Action) -> bool {
         planted::active(Bug::DivergentApply)
             && matches!(action, Action::SetConfig { .. })
             && self.local_node.is_some_and(|node| node.0 % 2 == 0)

@@ -1,33 +1,32 @@
-//! The audit log: who had what changed, and when.
+//! The audit log, which records who changed what in the cluster metadata, and when.
 //!
-//! Holds names and numbers only: no token hash, no configuration value. Rejected commands are not recorded,
-//! nor are the cluster's routine ones (a change of an in-sync set, the renewal of a role, a cache that fills up),
-//! which would push everything else out.
+//! Entries never contain token hashes or the values of settings. Rejected commands are not recorded. Neither are routine ones
+//! (in-sync set changes, role renewals, clean stops and caches filling up), which would push out all other entries.
 
 use crate::{Action, ClusterState, NewToken, PlacementChange, PlacementKind, UserRole};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// How many entries are kept; the oldest goes first.
+/// The maximum number of audit entries. The oldest is dropped first.
 pub const MAX_AUDIT_ENTRIES: usize = 1000;
 
 /// One accepted command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AuditEntry {
-    /// Its place in the replicated log.
+    /// The command's index in the Raft log.
     pub index: u64,
     /// When it was proposed, in milliseconds since the Unix epoch, by the proposer's clock.
     pub at_ms: u64,
-    /// Who asked for it.
+    /// The user or node that requested the change.
     pub actor: String,
-    /// The action's name, as in the encoding.
+    /// The action's serialised name.
     pub action: String,
-    /// What it was done to. The wording is replicated, so changing it needs a new version of the state.
+    /// A description of what was changed. The text is replicated state, so rewording it needs a new metadata version.
     pub subject: String,
 }
 
-/// Appends an entry and forgets the oldest beyond the bound.
+/// Appends an entry, and drops the oldest if the log is full.
 pub(crate) fn record(log: &mut VecDeque<AuditEntry>, entry: AuditEntry) {
     while log.len() >= MAX_AUDIT_ENTRIES {
         log.pop_front();
@@ -35,7 +34,7 @@ pub(crate) fn record(log: &mut VecDeque<AuditEntry>, entry: AuditEntry) {
     log.push_back(entry);
 }
 
-/// What an action is done to, or none when it is routine and not recorded. Read before the action is applied.
+/// Describes what an action changes, or returns `None` if it is not audited. Call it before applying the action.
 pub(crate) fn subject(state: &ClusterState, action: &Action) -> Option<String> {
     Some(match action {
         Action::CreateCluster { info, .. } => format!("cluster {}", info.id),
@@ -51,7 +50,7 @@ pub(crate) fn subject(state: &ClusterState, action: &Action) -> Option<String> {
         Action::SetMode { node, mode } => format!("node {node} {mode}"),
         Action::RemoveNode { node } => format!("node {node}"),
         Action::SetWeight { node, weight } => format!("node {node} {weight}"),
-        Action::Place { changes } => placed(changes),
+        Action::Place { changes } => describe_placement(changes),
         Action::ChangeInSync { .. } | Action::Stopping { .. } | Action::SetFullCache { .. } => return None,
         Action::CreateTenant { tenant } => format!("tenant {} {}", tenant.id, tenant.name),
         Action::RemoveTenant { tenant, with_users: true } => format!("tenant {tenant} and its users"),
@@ -59,7 +58,7 @@ pub(crate) fn subject(state: &ClusterState, action: &Action) -> Option<String> {
             format!("tenant {tenant}")
         }
         Action::CreateUser { user } => format!("user {} tenant {} {}", user.name, user.tenant, user.role),
-        Action::UpdateUser { name, role, enabled } => updated(name, *role, *enabled),
+        Action::UpdateUser { name, role, enabled } => describe_user_update(name, *role, *enabled),
         Action::RemoveUser { name } => format!("user {name}"),
         Action::AddToken { user, token: NewToken { id, .. }, others_expire_at_ms: Some(end) } => {
             format!("user {user} token {id}, others until {end}")
@@ -72,23 +71,23 @@ pub(crate) fn subject(state: &ClusterState, action: &Action) -> Option<String> {
         Action::AcquireRole { role, holder, .. } | Action::ReleaseRole { role, holder, .. } => {
             format!("role {role} {holder}")
         }
-        Action::AddModel { id, tenant, .. } => format!("model {} tenant {tenant}", short(id)),
-        Action::TryModel { id, share, .. } => format!("model {} for {share} of 10000 keys", short(id)),
+        Action::AddModel { id, tenant, .. } => format!("model {} tenant {tenant}", short_id(id)),
+        Action::TryModel { id, share, .. } => format!("model {} for {share} of 10000 keys", short_id(id)),
         Action::PromoteModel { id, reason }
         | Action::RefuseModel { id, reason }
-        | Action::RollBackModel { id, reason } => format!("model {}: {reason}", short(id)),
+        | Action::RollBackModel { id, reason } => format!("model {}: {reason}", short_id(id)),
         Action::ChangeLibraries { tenant, texts, .. } => {
             format!("{} of the libraries of tenant {tenant}", texts.len())
         }
     })
 }
 
-/// The first digits of a model's id, enough for people to tell models apart.
-fn short(id: &str) -> &str {
+/// Abbreviates a model id to a prefix that is long enough to tell models apart.
+fn short_id(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
 
-fn updated(name: &str, role: Option<UserRole>, enabled: Option<bool>) -> String {
+fn describe_user_update(name: &str, role: Option<UserRole>, enabled: Option<bool>) -> String {
     let mut text = format!("user {name}");
     if let Some(role) = role {
         text.push_str(&format!(" {role}"));
@@ -99,7 +98,7 @@ fn updated(name: &str, role: Option<UserRole>, enabled: Option<bool>) -> String 
     text
 }
 
-fn placed(changes: &[PlacementChange]) -> String {
+fn describe_placement(changes: &[PlacementChange]) -> String {
     let [mut promoted, mut restarted, mut handed_over] = [0; 3];
     for change in changes {
         match change.kind {

@@ -1,7 +1,7 @@
-//! The rules that every state keeps, whatever was applied to it.
+//! The invariants of the cluster metadata.
 //!
-//! Called on every state that is decoded and, in tests, after every command. Rules about how a state may differ
-//! from the one before it are not here: one state cannot show them.
+//! They are checked whenever a state is decoded and, in tests, after every command. Invariants of transitions are not checked
+//! here, because they involve two states.
 
 use crate::{
     ClusterInfo, ClusterState, MAX_AUDIT_ENTRIES, Model, ModelStatus, OLDEST_WRITTEN, PartitionState,
@@ -13,15 +13,15 @@ use predis_types::{
 };
 use std::collections::BTreeSet;
 
-type Checked = Result<(), String>;
+type CheckResult = Result<(), String>;
 
-fn rule(holds: bool, broken: impl FnOnce() -> String) -> Checked {
-    if holds { Ok(()) } else { Err(broken()) }
+fn rule(holds: bool, violation: impl FnOnce() -> String) -> CheckResult {
+    if holds { Ok(()) } else { Err(violation()) }
 }
 
 impl ClusterState {
-    /// Looks for a broken rule, and says which.
-    pub fn check(&self) -> Checked {
+    /// Checks all invariants, and returns a description of the first violation.
+    pub fn check(&self) -> CheckResult {
         self.check_audit()?;
         let Some(info) = &self.cluster else {
             let empty = self.nodes.is_empty() && self.partitions.is_empty() && self.tenants.is_empty();
@@ -38,27 +38,28 @@ impl ClusterState {
         rule(self.libraries.keys().all(|tenant| self.tenants.contains_key(tenant)), || {
             "function libraries belong to an unknown tenant".to_owned()
         })?;
-        for (id, partition) in self.numbered() {
-            self.check_partition(partition).map_err(|broken| format!("partition {id}: {broken}"))?;
+        for (id, partition) in self.partitions_with_ids() {
+            self.check_partition(partition).map_err(|violation| format!("partition {id}: {violation}"))?;
         }
         Ok(())
     }
 
-    fn check_cluster(&self, info: &ClusterInfo) -> Checked {
+    fn check_cluster(&self, info: &ClusterInfo) -> CheckResult {
         let copies = info.copies;
         rule((1..=MAX_COPIES).contains(&copies), || format!("invalid replication factor {copies}"))?;
-        let (count, due) = (self.partitions.len(), usize::from(info.partitions.get()));
-        rule(count == due, || format!("{count} partitions instead of {due}"))
+        let count = self.partitions.len();
+        let expected = usize::from(info.partitions.get());
+        rule(count == expected, || format!("{count} partitions instead of {expected}"))
     }
 
-    fn check_members(&self) -> Checked {
+    fn check_members(&self) -> CheckResult {
         let mut names = BTreeSet::new();
         for (&id, member) in &self.nodes {
             rule(member.id == id, || format!("node {id} is stored with id {}", member.id))?;
             rule(id < self.next_node_id, || format!("node {id} has an id that was not issued"))?;
-            let understood = member.metadata_version;
-            rule(understood >= OLDEST_WRITTEN, || {
-                format!("node {id} has the invalid metadata version {understood}")
+            let version = member.metadata_version;
+            rule(version >= OLDEST_WRITTEN, || {
+                format!("node {id} has the invalid metadata version {version}")
             })?;
             if member.is_up() {
                 rule(member.incarnation > Incarnation(0), || {
@@ -70,7 +71,7 @@ impl ClusterState {
         Ok(())
     }
 
-    fn check_partition(&self, partition: &PartitionState) -> Checked {
+    fn check_partition(&self, partition: &PartitionState) -> CheckResult {
         let PartitionState { epoch, primary, replicas, in_sync, version, lost, lost_at_ms, .. } = partition;
         rule(primary.is_none() || partition.last_holders.is_empty(), || {
             "it has both a primary and last holders".into()
@@ -79,16 +80,18 @@ impl ClusterState {
         {
             rule(self.nodes.contains_key(node), || format!("last holder {node} is not a member"))?;
         }
-        let seats: BTreeSet<_> = replicas.iter().collect();
-        rule(seats.len() == replicas.len(), || format!("assigned replicas {replicas:?} are not distinct"))?;
-        rule(seats.len() <= MAX_SEATS, || format!("too many assigned replicas: {}", seats.len()))?;
-        for &node in &seats {
+        let assigned: BTreeSet<_> = replicas.iter().collect();
+        rule(assigned.len() == replicas.len(), || {
+            format!("assigned replicas {replicas:?} are not distinct")
+        })?;
+        rule(assigned.len() <= MAX_SEATS, || format!("too many assigned replicas: {}", assigned.len()))?;
+        for &node in &assigned {
             rule(self.nodes.contains_key(node), || {
                 format!("a replica is assigned to node {node}, which is not a member")
             })?;
         }
         for &replica in in_sync {
-            rule(seats.contains(&replica.node), || {
+            rule(assigned.contains(&replica.node), || {
                 format!("{replica} is in sync, but is not an assigned replica")
             })?;
             rule(self.is_live(replica), || format!("{replica} is in sync, but not live"))?;
@@ -107,7 +110,7 @@ impl ClusterState {
         rule((*lost > 0) == lost_at_ms.is_some(), || "the loss count and the loss time disagree".into())
     }
 
-    fn check_tenants(&self) -> Checked {
+    fn check_tenants(&self) -> CheckResult {
         rule(self.tenants.contains_key(&TenantId::default()), || "there is no default tenant".into())?;
         let mut names = BTreeSet::new();
         for (&id, tenant) in &self.tenants {
@@ -118,11 +121,12 @@ impl ClusterState {
         Ok(())
     }
 
-    fn check_users(&self) -> Checked {
+    fn check_users(&self) -> CheckResult {
         let mut hashes = BTreeSet::new();
         for (name, user) in &self.users {
             rule(user.name == *name, || format!("user {name} is stored with name {}", user.name))?;
-            let (tenant, count) = (user.tenant, user.tokens.len());
+            let tenant = user.tenant;
+            let count = user.tokens.len();
             rule(self.tenants.contains_key(&tenant), || format!("user {name}: there is no tenant {tenant}"))?;
             rule(count <= MAX_TOKENS, || format!("user {name} has {count} tokens"))?;
             let mut ids = BTreeSet::new();
@@ -134,7 +138,7 @@ impl ClusterState {
         Ok(())
     }
 
-    fn check_roles(&self) -> Checked {
+    fn check_roles(&self) -> CheckResult {
         let mut tokens = BTreeSet::new();
         for (role, lease) in &self.roles {
             let token = lease.token;
@@ -146,8 +150,8 @@ impl ClusterState {
         Ok(())
     }
 
-    fn check_models(&self) -> Checked {
-        let mut deciding = BTreeSet::new();
+    fn check_models(&self) -> CheckResult {
+        let mut active = BTreeSet::new();
         for (id, Model { tenant, status, trial, document, .. }) in &self.models {
             let name = || format!("model {id}");
             rule(self.tenants.contains_key(tenant), || format!("{}: there is no tenant {tenant}", name()))?;
@@ -155,7 +159,7 @@ impl ClusterState {
             rule(trial.is_some() == is_trial, || format!("{} is {status}, and trial is {trial:?}", name()))?;
             if is_trial || *status == ModelStatus::Production {
                 rule(document.is_some(), || format!("{} is {status}, but has no document", name()))?;
-                rule(deciding.insert((tenant, status)), || {
+                rule(active.insert((tenant, status)), || {
                     format!("{}: another model of the tenant is also {status}", name())
                 })?;
             }
@@ -163,14 +167,14 @@ impl ClusterState {
         Ok(())
     }
 
-    fn check_audit(&self) -> Checked {
+    fn check_audit(&self) -> CheckResult {
         let count = self.audit.len();
         rule(count <= MAX_AUDIT_ENTRIES, || format!("{count} audit entries"))?;
-        let mut before = 0;
+        let mut previous = 0;
         for entry in &self.audit {
-            rule(entry.index > before, || format!("audit entry {} follows {before}", entry.index))?;
-            before = entry.index;
+            rule(entry.index > previous, || format!("audit entry {} follows {previous}", entry.index))?;
+            previous = entry.index;
         }
-        rule(before <= self.applied_index, || format!("audit entry {before} was not applied"))
+        rule(previous <= self.applied_index, || format!("audit entry {previous} was not applied"))
     }
 }

@@ -1,7 +1,7 @@
-//! The commands that change the cluster's state, as they are proposed and replicated.
+//! The commands that change the cluster metadata. Nodes propose them, and Raft replicates them.
 //!
-//! A command carries everything that was computed: ids, times, placement. Applying it decides nothing but
-//! whether it still fits, so that two versions of the code come to the same state.
+//! The proposer computes all ids, times and placements, and puts them in the command. The state machine only checks that the
+//! command is still valid, so different releases reach the same state.
 
 use crate::{
     Addresses, ClusterInfo, Mode, NewMember, NewTenant, NewToken, NewUser, TenantSettings, UserRole,
@@ -10,16 +10,15 @@ use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica, TenantId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One proposal.
+/// A proposed change to the cluster metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MetaCommand {
-    /// When it was proposed, in milliseconds since the Unix epoch, by the proposer's clock: the only time
-    /// that applying it ever sees.
+    /// The proposer's clock at the time of the proposal, in Unix milliseconds. The state machine uses it as the current time.
     pub at_ms: u64,
-    /// Who asked for it: 1 to 80 visible ASCII characters.
+    /// The user or node that requested the change: 1 to 80 visible ASCII characters.
     pub actor: String,
-    /// What is asked for.
+    /// The change to make.
     pub action: Action,
 }
 
@@ -37,58 +36,59 @@ impl MetaCommand {
     }
 }
 
-/// What a command asks for.
+/// The change that a [`MetaCommand`] makes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 #[allow(
     clippy::large_enum_variant,
-    reason = "commands come one by one, and the largest once in a cluster's life"
+    reason = "commands are handled one at a time, and the largest occurs only at bootstrap"
 )]
 pub enum Action {
-    /// Makes the cluster: the first command of its life, and only then. The founder is up at once.
+    /// Bootstraps the cluster. Only valid as the first command. The bootstrap node is up immediately.
     CreateCluster {
-        /// What is fixed for good.
+        /// The cluster's immutable parameters.
         info: ClusterInfo,
-        /// The first member, id 1.
+        /// The bootstrap node, with id 1.
         founder: NewMember,
-        /// The founder's boot, at least 1.
+        /// The bootstrap node's incarnation, at least 1.
         incarnation: Incarnation,
         /// The default tenant, id 0.
         tenant: NewTenant,
-        /// The seats of every partition, ascending. `[founder]` makes it primary, in epoch 1; `[]` leaves the
-        /// partition unplaced, in epoch 0.
+        /// The assigned replicas, indexed by partition. `[founder.id]` makes the bootstrap node the primary in epoch 1, and
+        /// `[]` leaves the partition unassigned in epoch 0.
         placement: Vec<Vec<NodeId>>,
-        /// The dynamic settings to begin with.
+        /// The initial cluster settings.
         config: BTreeMap<String, String>,
-        /// The users to begin with, all of the default tenant: up to [`crate::limits::MAX_FOUNDING_USERS`].
+        /// The initial users, at most [`crate::limits::MAX_INITIAL_USERS`]. All belong to the default tenant.
         users: Vec<NewUser>,
     },
-    /// Makes a node a member. It is down, without an incarnation, until it boots.
+    /// Adds a member. It is down and has no incarnation until its first [`Action::Boot`].
     IssueNode {
         /// The node, with the state's `next_node_id` as its id.
         member: NewMember,
     },
-    /// Commits a boot: whatever an earlier boot of the node held, it holds no more.
+    /// Starts a new incarnation of a node. The previous one loses its primaries and leaves all in-sync sets.
     Boot {
         /// The node.
         node: NodeId,
-        /// Greater than the stored one.
+        /// The new incarnation, which must be greater than the stored one.
         incarnation: Incarnation,
-        /// Where it is now reached.
+        /// The node's current advertised addresses.
         addrs: Addresses,
-        /// Its zone, as of now.
+        /// The node's current zone.
         zone: String,
-        /// Its region, as of now.
+        /// The node's current region.
         region: String,
-        /// The newest version of the metadata that this boot understands, not below the cluster's
-        /// [`crate::ClusterState::level`].
+        /// The newest metadata version that this incarnation supports. It must be at least
+        /// [`crate::ClusterState::metadata_version`].
         metadata_version: u32,
     },
-    /// Judges a boot of a node dead; it holds nothing any more. Only another boot brings the node up.
+    /// Declares an incarnation dead: it loses its primaries and leaves all in-sync sets. The node stays down until its next
+    /// [`Action::Boot`].
     NodeDown {
         /// The node.
         node: NodeId,
-        /// The boot that is judged; refused when the node has booted since.
+        /// The dead incarnation. The command is rejected if the node has started a newer one.
         incarnation: Incarnation,
     },
     /// Announces a clean stop. The node keeps its roles until it is down; partitions then wait longer for it.
@@ -98,8 +98,8 @@ pub enum Action {
         /// The incarnation that stops; rejected when the node has booted since.
         incarnation: Incarnation,
     },
-    /// The incarnation acknowledges nothing more, so its partitions lose their primary. The node stays up, and stays in the
-    /// in-sync sets of other partitions.
+    /// Removes an incarnation as the primary of its partitions, once it can no longer acknowledge writes. The node stays up,
+    /// and stays in the in-sync sets of other partitions.
     Depose {
         /// The node.
         node: NodeId,
@@ -115,14 +115,14 @@ pub enum Action {
         /// The new value of [`crate::Member::disk_failing`].
         failing: bool,
     },
-    /// Drains a member (`Draining`), has it leave (`Leaving`), or calls either off (`Active`).
+    /// Starts draining a member (`Draining`) or removing it (`Leaving`), or cancels either (`Active`).
     SetMode {
         /// The member.
         node: NodeId,
-        /// What is wanted of it.
+        /// The new mode.
         mode: Mode,
     },
-    /// Ends a membership. The member must be leaving or down, and have no seat.
+    /// Removes a member. It must be leaving or down, and have no assigned replicas.
     RemoveNode {
         /// The member.
         node: NodeId,
@@ -131,22 +131,22 @@ pub enum Action {
     SetWeight {
         /// The member.
         node: NodeId,
-        /// 1 to 10000.
+        /// The new weight, from 1 to 10000.
         weight: u32,
     },
-    /// Changes seats and primaries: all of the changes or, when one does not fit, none.
+    /// Changes assigned replicas and primaries atomically. If one change is invalid, none is applied.
     Place {
-        /// 1 to [`crate::limits::MAX_PLACEMENT_CHANGES`], each for another partition.
+        /// 1 to [`crate::limits::MAX_PLACEMENT_CHANGES`] changes, each for a different partition.
         changes: Vec<PlacementChange>,
     },
-    /// Replaces in-sync sets, each by itself: those that fit are replaced, whatever becomes of the others. Rejected
-    /// only when none fits.
+    /// Replaces in-sync sets. Valid changes are applied even if others are invalid, and the command is rejected only if all are
+    /// invalid.
     ChangeInSync {
-        /// 1 to [`crate::limits::MAX_PLACEMENT_CHANGES`], each for another partition. So many with sets of more than
-        /// five replicas may be too long for an entry of the log.
+        /// 1 to [`crate::limits::MAX_PLACEMENT_CHANGES`] changes, each for a different partition. A full batch may exceed the
+        /// size limit of a Raft log entry if its sets have more than five replicas.
         changes: Vec<InSyncChange>,
     },
-    /// Makes a tenant.
+    /// Creates a tenant.
     CreateTenant {
         /// The tenant, with the state's `next_tenant_id` as its id.
         tenant: NewTenant,
@@ -155,9 +155,9 @@ pub enum Action {
     UpdateTenant {
         /// The tenant.
         tenant: TenantId,
-        /// All of its settings.
+        /// The complete new settings.
         settings: TenantSettings,
-        /// What the proposer takes them to be now; none for whatever they are.
+        /// The expected current settings, for a compare-and-set. `None` makes the update unconditional.
         expect: Option<TenantSettings>,
     },
     /// Records that a tenant has become a full cache, or is no longer one.
@@ -167,174 +167,173 @@ pub enum Action {
         /// The new value of [`crate::Tenant::full_cache`].
         full: bool,
     },
-    /// Ends a tenant, any but the default one.
+    /// Removes a tenant. The default tenant cannot be removed.
     RemoveTenant {
         /// The tenant.
         tenant: TenantId,
-        /// Whether its users end with it; otherwise it must have none.
+        /// Whether to remove the tenant's users too. If false, it must have no users.
         with_users: bool,
     },
-    /// Makes a user.
+    /// Creates a user.
     CreateUser {
         /// The user, with a name that is not taken.
         user: NewUser,
     },
-    /// Changes what a user may do. What is none stays as it is, so that two who change a user at once, one the role
-    /// and one whether it is enabled, do not undo each other.
+    /// Changes a user's permissions. Fields that are `None` stay unchanged, so concurrent updates of different fields do not
+    /// overwrite each other.
     UpdateUser {
         /// The user's name.
         name: String,
-        /// What it may do from now on.
+        /// The new role.
         role: Option<UserRole>,
-        /// Whether it may do anything at all.
+        /// Whether the user is enabled.
         enabled: Option<bool>,
     },
-    /// Ends a user and its tokens.
+    /// Removes a user and its tokens.
     RemoveUser {
         /// The user's name.
         name: String,
     },
-    /// Gives a user another token, and forgets those of its tokens that are useless by now.
+    /// Adds a token to a user, and removes the user's expired tokens.
     AddToken {
         /// The user's name.
         user: String,
         /// The token, with a name that none of the user's tokens has.
         token: NewToken,
-        /// From when on the user's other tokens are useless, unless they are earlier, in milliseconds since the
-        /// Unix epoch; none leaves them as they are.
+        /// The time by which the user's other tokens expire, in Unix milliseconds. Earlier expiry times are kept, and `None`
+        /// changes none.
         others_expire_at_ms: Option<u64>,
     },
-    /// Takes a token from a user.
+    /// Revokes one of a user's tokens.
     RevokeToken {
         /// The user's name.
         user: String,
         /// The token's name.
         id: String,
     },
-    /// Sets or removes a dynamic setting.
+    /// Sets or removes a cluster setting.
     SetConfig {
-        /// Its name.
+        /// The setting's name.
         key: String,
-        /// Its value, or none to remove it.
+        /// The new value, or `None` to remove the setting.
         value: Option<String>,
-        /// What the proposer takes it to be now.
+        /// The expected current value, for a compare-and-set.
         expect: Expect,
     },
-    /// Takes a role, or renews it when holder and token are those of the lease.
+    /// Acquires the lease on a singleton role, such as the trainer. Renews it if `holder` and `token` match the current lease.
     AcquireRole {
         /// The role's name.
         role: String,
-        /// Who wants it: a member's current incarnation.
+        /// The requester, which must be a member's live incarnation.
         holder: Replica,
-        /// The state's `next_fencing_token`; for a renewal the lease's own.
+        /// The fencing token: the state's `next_fencing_token` for a new lease, or the lease's token for a renewal.
         token: u64,
-        /// Until when, in milliseconds since the Unix epoch: after `at_ms`.
+        /// The lease's expiry time in Unix milliseconds. It must be after `at_ms`.
         until_ms: u64,
     },
-    /// Gives a role back.
+    /// Releases the lease on a singleton role.
     ReleaseRole {
         /// The role's name.
         role: String,
-        /// Who holds it.
+        /// The lease's current holder.
         holder: Replica,
         /// The lease's token.
         token: u64,
     },
-    /// Makes a model known, as a candidate.
+    /// Adds an eviction model as a candidate.
     AddModel {
         /// The model's SHA-256, 64 lower-case hexadecimal digits.
         id: String,
-        /// Whose keys it is for.
+        /// The tenant that the model is for.
         tenant: TenantId,
-        /// The model, as nodes read it.
+        /// The serialised model.
         document: String,
-        /// What it was trained on, according to the document.
+        /// The description of the training data, copied from the document.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         source: String,
     },
-    /// Has a candidate decide for a share of the keys, or for another share than before.
+    /// Starts an experiment in which a candidate model evicts for a share of the keys, or updates its share and deadline.
     TryModel {
         /// The model.
         id: String,
-        /// For how many of 10,000 keys: 1 to 5000.
+        /// The size of the treatment arm: 1 to 5000 of every 10,000 keys.
         share: u16,
-        /// By what they are drawn; counts when the trial begins.
+        /// The hash salt that selects the treatment keys. It is ignored if the experiment is already running.
         salt: u64,
-        /// When the trial is over at the latest, in milliseconds since the Unix epoch: after `at_ms`.
+        /// The experiment's deadline in Unix milliseconds. It must be after `at_ms`.
         ends_at_ms: u64,
     },
-    /// Has a model that is on trial decide for all keys.
+    /// Promotes a model from its experiment to production, where it applies to all of the tenant's keys.
     PromoteModel {
         /// The model.
         id: String,
-        /// Why, in up to 200 characters.
+        /// The reason, in up to 200 characters.
         reason: String,
     },
-    /// Ends a trial, or a candidate that is not worth one.
+    /// Rejects a candidate model, and ends its experiment if it has one.
     RefuseModel {
         /// The model.
         id: String,
-        /// Why, in up to 200 characters.
+        /// The reason, in up to 200 characters.
         reason: String,
     },
-    /// Takes a model back from production; the one before it, if it is known still, comes back.
+    /// Rolls back the production model. The previous one returns to production if its document is still stored.
     RollBackModel {
         /// The model.
         id: String,
-        /// Why, in up to 200 characters.
+        /// The reason, in up to 200 characters.
         reason: String,
     },
     /// Loads, replaces and removes libraries of functions.
     ChangeLibraries {
-        /// Whose.
+        /// The tenant that owns the libraries.
         tenant: TenantId,
         /// [`crate::Libraries::version`], as the proposer saw it.
         version: u64,
-        /// By name; none removes one.
+        /// The new source code by library name. `None` removes the library.
         texts: BTreeMap<String, Option<String>>,
     },
 }
 
-/// What a setting must be for a change of it to be accepted.
+/// The precondition for changing a cluster setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Expect {
-    /// Anything.
+    /// The change is unconditional.
     Any,
-    /// Not set.
+    /// The setting must be unset.
     Absent,
-    /// Set to exactly this.
+    /// The setting must have exactly this value.
     Value(String),
 }
 
-/// The replacement of one partition's in-sync set, if neither epoch nor set version has moved on.
+/// A replacement of one partition's in-sync set. It applies only if the epoch and the in-sync set version are unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InSyncChange {
     /// The partition.
     pub partition: PartitionId,
-    /// Its epoch, as the proposer saw it.
+    /// The expected current epoch.
     pub epoch: Epoch,
-    /// Its set version, as the proposer saw it.
+    /// The expected current version of the in-sync set.
     pub version: u64,
-    /// The new set: the primary and any seated replicas of current incarnations.
+    /// The new set. It must include the primary, and may contain only live incarnations of assigned replicas.
     pub in_sync: BTreeSet<Replica>,
 }
 
-/// A change of one partition's seats, and perhaps of its primary.
+/// A change of one partition's assigned replicas, and optionally of its primary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PlacementChange {
     /// The partition.
     pub partition: PartitionId,
-    /// Its epoch, as the proposer saw it.
+    /// The expected current epoch.
     pub epoch: Epoch,
-    /// Its set version, as the proposer saw it.
+    /// The expected current version of the in-sync set.
     pub version: u64,
-    /// All seats from now on, distinct members, the primary's first. A replica that loses its seat leaves the
-    /// in-sync set.
+    /// All assigned replicas after the change: distinct members, primary first. An unassigned replica leaves the in-sync set.
     pub replicas: Vec<NodeId>,
-    /// What becomes of the primary.
+    /// The effect on the primary.
     pub kind: PlacementKind,
 }
 
@@ -342,39 +341,41 @@ pub struct PlacementChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum PlacementKind {
-    /// An in-sync replica becomes primary, in a new epoch; the in-sync set stays, but for those that lose their
-    /// seats. In place of none, after the primary was lost; of itself, which fences whatever was proposed under the
-    /// old epoch; or of another, which proposes it once it has stopped and all in-sync replicas have everything: the
-    /// graceful change of primary, after which the old one is a replica in sync.
+    /// Makes an in-sync replica the primary in a new epoch. Replicas that remain assigned stay in sync. It has three uses:
+    ///
+    /// 1. Failover, when the partition has lost its primary.
+    /// 2. Fencing: promoting the current primary invalidates all proposals from the old epoch.
+    /// 3. Switchover: the old primary proposes it after it has stopped serving and all in-sync replicas have caught up. It then
+    ///    continues as an in-sync replica.
     Promote {
         /// The new primary.
         to: Replica,
     },
-    /// The partition starts empty: it had neither primary nor in-sync replica. It counts as lost unless it was
-    /// never served.
+    /// Restarts a partition empty when it has no primary and no in-sync replica. This counts as data loss, unless the partition
+    /// was never served.
     Restart {
         /// The new primary.
         to: Replica,
     },
-    /// The same from the copy that a node saved when it stopped, so that nothing is lost.
+    /// Like `Restart`, but the partition continues from data that the node has retained or saved, so no loss is counted.
     Resume {
         /// The new primary.
         to: Replica,
     },
-    /// The primary, which knows the partition to be empty and has stopped serving it, gives it away to a node that
-    /// need not be in sync. Met in old logs only: partitions that may have keys change hands by a promotion.
+    /// Transfers an empty partition, which its primary has stopped serving, to a node that need not be in sync. It occurs only
+    /// in old logs: a partition that may have keys changes its primary with `Promote`.
     HandOver {
         /// The primary.
         from: Replica,
         /// The new primary.
         to: Replica,
     },
-    /// The primary, if there is one, stays, and so does its seat; some in-sync replica keeps its own.
+    /// Changes only the assigned replicas. The primary, if any, must stay assigned, and the in-sync set must not become empty.
     Seats,
 }
 
 impl Action {
-    /// The action's name, as in the encoding.
+    /// Returns the action's serialised name.
     pub fn name(&self) -> &'static str {
         match self {
             Action::CreateCluster { .. } => "create_cluster",

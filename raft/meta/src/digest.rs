@@ -1,7 +1,7 @@
-//! A fingerprint of what was agreed, to see whether two nodes agree.
+//! A digest of the cluster metadata, for detecting divergence between nodes.
 //!
-//! FNV-1a (Fowler, Noll, Vo; 64 bits) over the canonical encoding: struct fields in declared order, maps by
-//! key, no white space. It is no defence against somebody who wants a collision.
+//! It is 64-bit FNV-1a over the canonical encoding: struct fields in declaration order, maps sorted by key, and no whitespace.
+//! It does not resist deliberate collisions.
 
 use crate::ClusterState;
 use predis_types::mix64;
@@ -23,9 +23,9 @@ impl io::Write for Fnv {
 }
 
 impl ClusterState {
-    /// The fingerprint of everything but the applied index: a rejected command leaves it as it was.
+    /// Returns a hash of the replicated state. The applied index is excluded, so a rejected command does not change it.
     pub fn digest(&self) -> u64 {
-        // Spelt out, so that a new field cannot be forgotten here.
+        // The pattern is exhaustive so that a new field cannot be forgotten here.
         let ClusterState {
             cluster,
             nodes,
@@ -43,13 +43,14 @@ impl ClusterState {
             applied_index: _,
             local_node: _,
         } = self;
-        let agreed = (
+        let replicated = (
             (cluster, nodes, next_node_id, partitions),
             (tenants, next_tenant_id, users, config, roles, next_fencing_token, audit),
         );
         let mut hash = Fnv(0xcbf2_9ce4_8422_2325);
-        serde_json::to_writer(&mut hash, &agreed).expect("maps have plain keys and the writer never fails");
-        // Members that know of no models agree with the others as long as there are none.
+        serde_json::to_writer(&mut hash, &replicated)
+            .expect("maps have plain keys and the writer never fails");
+        // Empty maps are skipped, so the digest matches that of older releases, which lack these fields.
         if !models.is_empty() {
             serde_json::to_writer(&mut hash, models).expect("as above");
         }
@@ -66,7 +67,7 @@ mod tests {
     use predis_types::NodeId;
 
     #[test]
-    fn digest_sees_what_was_agreed_and_nothing_else() {
+    fn digest_ignores_the_applied_index_and_the_local_node() {
         let empty = ClusterState::new();
         let mut other = empty.clone();
         other.applied_index = 7;

@@ -1,13 +1,12 @@
-//! States and commands as bytes: JSON in an envelope that names the version.
+//! The encoding of the cluster metadata and its commands: JSON in a versioned envelope.
 //!
 //! ```text
 //! {"version":4,"body":{...}}
 //! ```
-//! Members of two versions run side by side while a cluster is upgraded: what all of them must read is written in the
-//! lower one, with `encode_at` and [`ClusterState::level`].
+//! During a rolling upgrade, anything that all members must read is written in the older version, by passing
+//! [`ClusterState::metadata_version`] to `encode_at`.
 //!
-//! Fields that are not known are refused: to skip them would be to apply something else than was agreed. Knows
-//! nothing of where the bytes are kept.
+//! Unknown fields are rejected, because a member that skipped them would apply a different command from the committed one.
 
 use crate::{
     ClusterState, MetaCommand,
@@ -15,7 +14,7 @@ use crate::{
 };
 use thiserror::Error;
 
-/// Why bytes are not a state or command that this code can use.
+/// An error from decoding a state or a command.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -28,7 +27,7 @@ pub enum DecodeError {
          this node"
     )]
     TooNew {
-        /// The version it names.
+        /// The version in the envelope.
         found: u32,
         /// The newest version this code reads.
         newest: u32,
@@ -36,49 +35,49 @@ pub enum DecodeError {
     /// No release wrote that version.
     #[error("metadata version {0} was never written by any release")]
     NoSuchVersion(u32),
-    /// It is not what its version says it should be.
+    /// The data does not match the schema of its version.
     #[error("malformed version {version}: {source}")]
     Malformed {
-        /// The version it names.
+        /// The version in the envelope.
         version: u32,
-        /// What is wrong, and where.
+        /// The parse error, with its position.
         source: serde_json::Error,
     },
-    /// It reads well, but breaks a rule that every state keeps.
+    /// The state was parsed, but violates an invariant.
     #[error("inconsistent state: {0}")]
     Inconsistent(String),
 }
 
-/// A command cannot be written in the version that all members read.
+/// A command or state cannot be encoded in the metadata version that all members support.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "metadata version {level} cannot record {what}, and some members of this cluster read no newer version: \
      upgrade them"
 )]
 pub struct NotYet {
-    /// What it cannot say.
+    /// The feature that the version cannot represent.
     pub what: &'static str,
-    /// The version asked for.
+    /// The requested metadata version.
     pub level: u32,
 }
 
-/// A command as bytes, in the current version.
+/// Encodes a command in the current version.
 pub fn encode_command(command: &MetaCommand) -> Vec<u8> {
     write(command)
 }
 
-/// A command from bytes of this or an earlier version.
+/// Decodes a command of the current or an earlier version.
 pub fn decode_command(bytes: &[u8]) -> Result<MetaCommand, DecodeError> {
     read(bytes)
 }
 
-/// A state as bytes, in the current version. Equal states give equal bytes.
+/// Encodes a state in the current version. Equal states give equal bytes.
 pub fn encode_state(state: &ClusterState) -> Vec<u8> {
     write(state)
 }
 
-/// A state from bytes of this or an earlier version, checked. Whose copy it is has to be said anew with
-/// [`ClusterState::set_local_node`].
+/// Decodes a state of the current or an earlier version, and checks its invariants. The local node is not encoded, so the
+/// caller must restore it with [`ClusterState::set_local_node`].
 pub fn decode_state(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
     let state: ClusterState = read(bytes)?;
     state.check().map_err(DecodeError::Inconsistent)?;
@@ -86,21 +85,21 @@ pub fn decode_state(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
 }
 
 impl MetaCommand {
-    /// The command as bytes that whoever reads version `level` can read. It means the same in every version.
+    /// Encodes the command for members that support versions up to `version`. Its meaning is the same in every version.
     ///
     /// # Errors
-    /// [`NotYet`] when that version has no words for it.
-    pub fn encode_at(&self, level: u32) -> Result<Vec<u8>, NotYet> {
-        write_at(self, level)
+    /// [`VersionTooOld`] if that version cannot represent the command.
+    pub fn encode_at(&self, version: u32) -> Result<Vec<u8>, NotYet> {
+        write_at(self, version)
     }
 }
 
 impl ClusterState {
-    /// The state as bytes that whoever reads version `level` can read. Loses nothing.
+    /// Encodes the state, without loss, for members that support versions up to `version`.
     ///
     /// # Errors
-    /// [`NotYet`] when `level` is below that of the state.
-    pub fn encode_at(&self, level: u32) -> Result<Vec<u8>, NotYet> {
-        write_at(self, level)
+    /// [`VersionTooOld`] if that version cannot represent the state.
+    pub fn encode_at(&self, version: u32) -> Result<Vec<u8>, NotYet> {
+        write_at(self, version)
     }
 }

@@ -1,11 +1,10 @@
-//! ClusterState and MetaCommand: what the whole cluster agrees on; pure.
+//! The cluster metadata ([`ClusterState`]) and the commands that change it ([`MetaCommand`]): Raft's state machine.
 //!
 //! ```text
 //! proposer --MetaCommand--> replicated log --apply--> ClusterState --> Outcome | Rejected
 //! ```
-//! Owns the state, the commands, the rules by which a command fits or not, and the versioned encoding of both.
-//! Deliberately knows nothing of consensus, clocks, sockets or storage: whatever applies the same commands in
-//! the same order, on any node and in any version, comes to the same state.
+//! This crate defines the state, the commands, their validation and their versioned encoding. It is pure, with no consensus,
+//! clocks, sockets or storage, so the same commands in the same order give the same state on every node and in every release.
 
 mod apply;
 mod audit;
@@ -23,10 +22,10 @@ mod partition;
 mod rejected;
 mod role;
 mod state;
+mod string_enum;
 mod tenant;
 mod user;
 mod version;
-mod worded;
 
 pub use audit::{AuditEntry, MAX_AUDIT_ENTRIES};
 pub use cluster::ClusterInfo;

@@ -1,4 +1,4 @@
-//! A tenant's libraries of functions, as texts. What they register is for the nodes to find out.
+//! The source code of a tenant's function libraries (FUNCTION LOAD). Each node loads it to discover the functions.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Libraries {
-    /// How often they were changed.
+    /// The number of changes so far, which is used for compare-and-set.
     pub version: u64,
-    /// By name.
+    /// The source code by library name.
     pub texts: BTreeMap<String, String>,
 }
 

@@ -1,54 +1,53 @@
-//! What the values in a command must look like, and how many of anything there may be.
+//! Size limits, and validation of the values in a command.
 //!
-//! Knows values alone, not the state they are to fit. A proposer may call these checks early; applying a
-//! command calls them in any case.
+//! These checks do not depend on the current state. A proposer may call them to fail early, and `apply` always calls them.
 
 use crate::{Addresses, NewMember, NewTenant, OLDEST_WRITTEN, Rejected, TenantSettings};
 use predis_types::limits::{MAX_COPIES, MAX_NAME_BYTES};
 
-/// The most tenants a cluster may have.
+/// The maximum number of tenants in a cluster.
 pub const MAX_TENANTS: usize = 1024;
 
-/// The most users a cluster may have.
+/// The maximum number of users in a cluster.
 pub const MAX_USERS: usize = 1024;
 
-/// The most users a cluster may be created with, so that the command still fits into an entry of the log.
-pub const MAX_FOUNDING_USERS: usize = 16;
+/// The maximum number of users in the bootstrap command, which must fit into one Raft log entry.
+pub const MAX_INITIAL_USERS: usize = 16;
 
-/// The most users a tenant may have, but for the default one.
+/// The maximum number of users of a tenant other than the default tenant.
 pub const MAX_TENANT_USERS: usize = 64;
 
-/// How many of the cluster's users can be of the default tenant alone.
+/// The part of [`MAX_USERS`] that is reserved for the default tenant.
 pub const RESERVED_USERS: usize = 128;
 
-/// The longest name of who proposes, in bytes: a user's, and what says that it is one.
+/// The maximum length of a command's actor, which is enough for a user name and the prefix that marks it as one.
 pub const MAX_ACTOR_BYTES: usize = 80;
 
-/// The most dynamic settings a cluster may have.
+/// The maximum number of cluster settings.
 pub const MAX_CONFIG_KEYS: usize = 1024;
 
-/// The longest value of a dynamic setting, in bytes.
+/// The maximum length of a cluster setting's value.
 pub const MAX_CONFIG_VALUE_BYTES: usize = 4096;
 
-/// The most roles that may be held at a time.
+/// The maximum number of role leases.
 pub const MAX_ROLES: usize = 64;
 
-/// The most models that are known at a time.
+/// The maximum number of stored models.
 pub const MAX_MODELS: usize = 256;
 
-/// The longest model, in bytes, so that it fits into an entry of the log.
+/// The maximum size of a serialised model, which must fit into one Raft log entry.
 pub const MAX_MODEL_BYTES: usize = 64 * 1024;
 
 /// The maximum length of a model's source.
 pub const MAX_SOURCE_CHARS: usize = 200;
 
-/// What the libraries of functions may take in a cluster, in bytes.
+/// The maximum total size of a cluster's function libraries.
 pub const MAX_LIBRARY_BYTES: usize = 8 << 20;
 
-/// What those of one tenant may.
+/// The maximum total size of one tenant's function libraries.
 pub const MAX_TENANT_LIBRARY_BYTES: usize = 1 << 20;
 
-/// The most of 10,000 keys that a model on trial may decide for.
+/// The maximum size of an experiment's treatment arm, in keys per 10,000.
 pub const MAX_SHARE: u16 = 5_000;
 
 /// The longest address, in bytes: a DNS name, a colon, a port.
@@ -60,74 +59,74 @@ pub const MAX_WEIGHT: u32 = 10_000;
 /// The most changes one placement command may carry, so that its encoding stays below 128 KiB.
 pub const MAX_PLACEMENT_CHANGES: usize = 256;
 
-/// How many partitions whoever has many to change puts into one command.
+/// The batch size that proposers use when they change many partitions.
 pub const CHANGES_PER_COMMAND: usize = 64;
 
-/// The most seats a partition may have: a full set of copies on its way from old nodes to new ones.
+/// The maximum number of assigned replicas of a partition. It allows all replicas to move to new nodes at once.
 pub const MAX_SEATS: usize = 2 * MAX_COPIES as usize;
 
 fn invalid(field: &'static str, value: impl ToString, rule: &'static str) -> Rejected {
-    // A refused value comes back in a message, so a huge one is cut.
+    // The value is echoed in the error message, so truncate it.
     let value = value.to_string().chars().take(80).collect();
     Rejected::Invalid { field: field.into(), value, rule: rule.into() }
 }
 
-/// Refuses whatever does not hold, naming field, value and rule.
+/// Returns [`Rejected::Invalid`] with the field, value and rule, unless `is_valid` is true.
 pub(crate) fn ensure(
-    holds: bool,
+    is_valid: bool,
     field: &'static str,
     value: impl ToString,
     rule: &'static str,
 ) -> Result<(), Rejected> {
-    if holds { Ok(()) } else { Err(invalid(field, value, rule)) }
+    if is_valid { Ok(()) } else { Err(invalid(field, value, rule)) }
 }
 
-/// Refuses one more when there are `limit` already.
-pub(crate) fn ensure_room(what: &'static str, count: usize, limit: usize) -> Result<(), Rejected> {
+/// Returns [`Rejected::Full`] if `count` has already reached `limit`.
+pub(crate) fn ensure_below_limit(what: &'static str, count: usize, limit: usize) -> Result<(), Rejected> {
     if count < limit { Ok(()) } else { Err(Rejected::Full { what: what.into(), limit }) }
 }
 
-/// A name: 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
+/// Checks that a name has 1 to 64 ASCII letters, digits, `.`, `_` or `-`.
 pub fn name(field: &'static str, text: &str) -> Result<(), Rejected> {
     let plain = text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
-    let fits = (1..=MAX_NAME_BYTES).contains(&text.len()) && plain;
-    ensure(fits, field, text, "must be 1 to 64 letters, digits, '.', '_' or '-'")
+    let is_valid = (1..=MAX_NAME_BYTES).contains(&text.len()) && plain;
+    ensure(is_valid, field, text, "must be 1 to 64 letters, digits, '.', '_' or '-'")
 }
 
-/// A zone or region: a name, or empty for none.
+/// Checks that a zone or region is a valid name, or empty.
 pub fn location(field: &'static str, text: &str) -> Result<(), Rejected> {
     if text.is_empty() { Ok(()) } else { name(field, text) }
 }
 
-/// Who proposes: 1 to 80 visible ASCII characters.
+/// Checks that a command's actor has 1 to 80 visible ASCII characters.
 pub fn actor(text: &str) -> Result<(), Rejected> {
-    let fits = (1..=MAX_ACTOR_BYTES).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_graphic());
-    ensure(fits, "actor", text, "must be 1 to 80 visible ASCII characters")
+    let is_valid = (1..=MAX_ACTOR_BYTES).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_graphic());
+    ensure(is_valid, "actor", text, "must be 1 to 80 visible ASCII characters")
 }
 
-/// All addresses are given, and none could break a line of a reply or a log.
+/// Checks that every address is present and has only visible ASCII characters, so it cannot break a reply or a log line.
 pub fn addresses(addrs: &Addresses) -> Result<(), Rejected> {
     for (field, text) in
         [("addrs.resp", &addrs.resp), ("addrs.grpc", &addrs.grpc), ("addrs.metrics", &addrs.metrics)]
     {
-        let fits =
+        let is_valid =
             (1..=MAX_ADDRESS_BYTES).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_graphic());
-        ensure(fits, field, text, "must be 1 to 261 visible ASCII characters")?;
+        ensure(is_valid, field, text, "must be 1 to 261 visible ASCII characters")?;
     }
     Ok(())
 }
 
-/// A member's weight.
+/// Checks that a member's weight is in range.
 pub fn weight(weight: u32) -> Result<(), Rejected> {
     ensure((1..=MAX_WEIGHT).contains(&weight), "weight", weight, "must be 1 to 10000")
 }
 
-/// What a member understands of the metadata.
+/// Checks that a member's metadata version is at least the oldest that this release can write.
 pub fn metadata_version(version: u32) -> Result<(), Rejected> {
     ensure(version >= OLDEST_WRITTEN, "metadata_version", version, "must be at least 4")
 }
 
-/// Everything a new member states but its id.
+/// Validates every field of a new member except its id.
 pub fn member(member: &NewMember) -> Result<(), Rejected> {
     name("name", &member.name)?;
     addresses(&member.addrs)?;
@@ -137,7 +136,7 @@ pub fn member(member: &NewMember) -> Result<(), Rejected> {
     metadata_version(member.metadata_version)
 }
 
-/// A tenant's settings. Which policies exist is for the nodes to say.
+/// Validates a tenant's settings. Whether the eviction policy exists is checked by the nodes.
 pub fn settings(settings: &TenantSettings) -> Result<(), Rejected> {
     name("policy", &settings.policy)?;
     let lower = settings.policy.bytes().all(|b| !b.is_ascii_uppercase());
@@ -152,29 +151,29 @@ pub fn settings(settings: &TenantSettings) -> Result<(), Rejected> {
     Ok(())
 }
 
-/// Everything a new tenant states but its id.
+/// Validates every field of a new tenant except its id.
 pub fn tenant(tenant: &NewTenant) -> Result<(), Rejected> {
     name("name", &tenant.name)?;
     settings(&tenant.settings)
 }
 
-/// A token's hash: SHA-256 in lower-case hexadecimal digits. The value itself is kept out of the message.
+/// Checks that a token hash is a lower-case hexadecimal SHA-256. The error omits the value, which might be a secret.
 pub fn token_hash(hash: &str) -> Result<(), Rejected> {
-    let fits = hash.len() == 64 && hash.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
+    let is_valid = hash.len() == 64 && hash.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
     let seen = format!("{} bytes", hash.len());
-    ensure(fits, "hash", seen, "must be 64 lower-case hexadecimal digits")
+    ensure(is_valid, "hash", seen, "must be 64 lower-case hexadecimal digits")
 }
 
-/// A model's id: SHA-256 in lower-case hexadecimal digits.
+/// Checks that a model id is a lower-case hexadecimal SHA-256.
 pub fn model_id(id: &str) -> Result<(), Rejected> {
-    let fits = id.len() == 64 && id.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
-    ensure(fits, "id", id, "must be 64 lower-case hexadecimal digits")
+    let is_valid = id.len() == 64 && id.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
+    ensure(is_valid, "id", id, "must be 64 lower-case hexadecimal digits")
 }
 
-/// A model itself.
+/// Checks the size of a serialised model.
 pub fn model_document(document: &str) -> Result<(), Rejected> {
-    let fits = (1..=MAX_MODEL_BYTES).contains(&document.len());
-    ensure(fits, "document", format!("{} bytes", document.len()), "must be 1 to 65536 bytes")
+    let is_valid = (1..=MAX_MODEL_BYTES).contains(&document.len());
+    ensure(is_valid, "document", format!("{} bytes", document.len()), "must be 1 to 65536 bytes")
 }
 
 /// Checks the description of what a model was trained on.
@@ -182,18 +181,18 @@ pub(crate) fn model_source(source: &str) -> Result<(), Rejected> {
     ensure(source.chars().count() <= MAX_SOURCE_CHARS, "source", source, "must be at most 200 characters")
 }
 
-/// For how many of 10,000 keys a model on trial decides.
+/// Checks the size of an experiment's treatment arm, in keys per 10,000.
 pub fn share(share: u16) -> Result<(), Rejected> {
     ensure((1..=MAX_SHARE).contains(&share), "share", share, "must be 1 to 5000 of 10000 keys")
 }
 
-/// Why somebody decided something.
+/// Checks that the reason for a model's status change is one line of 1 to 200 characters.
 pub fn reason(text: &str) -> Result<(), Rejected> {
-    let fits = (1..=200).contains(&text.chars().count()) && !text.chars().any(char::is_control);
-    ensure(fits, "reason", text, "must be 1 to 200 characters in one line")
+    let is_valid = (1..=200).contains(&text.chars().count()) && !text.chars().any(char::is_control);
+    ensure(is_valid, "reason", text, "must be 1 to 200 characters in one line")
 }
 
-/// The value of a dynamic setting.
+/// Checks the length of a cluster setting's value.
 pub fn config_value(value: &str) -> Result<(), Rejected> {
     ensure(value.len() <= MAX_CONFIG_VALUE_BYTES, "value", value, "must be at most 4096 bytes")
 }
@@ -217,13 +216,13 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_value_is_cut_in_the_message() {
+    fn a_rejected_value_is_truncated_in_the_error() {
         let error = config_value(&"v".repeat(5000)).unwrap_err().to_string();
         assert!(error.len() < 200, "{error}");
     }
 
     #[test]
-    fn a_refused_hash_is_not_repeated() {
+    fn a_rejected_hash_is_not_echoed() {
         let error = token_hash("my-secret-token").unwrap_err().to_string();
         assert!(!error.contains("secret"), "{error}");
         assert!(token_hash(&"0a".repeat(32)).is_ok() && token_hash(&"0A".repeat(32)).is_err());

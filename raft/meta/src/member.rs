@@ -1,27 +1,27 @@
-//! A member of the cluster as every node sees it.
+//! The metadata of a cluster member.
 //!
-//! Knows what was committed about a node, not whether it answers at this moment.
+//! It reflects what Raft has committed about the node, not whether the node is reachable right now.
 
 use predis_types::{Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The weight of a member that asked for no other.
+/// The weight of a member that has none configured.
 pub const DEFAULT_WEIGHT: u32 = 100;
 
-/// Where a member is reached: each `host:port`, as other nodes and clients should dial it.
+/// A member's advertised addresses, each as `host:port`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Addresses {
-    /// Where clients speak RESP.
+    /// The RESP address, for clients.
     pub resp: String,
-    /// Where other nodes and operators speak gRPC.
+    /// The gRPC address, for other nodes and the admin API.
     pub grpc: String,
-    /// Where metrics and health are served over HTTP.
+    /// The HTTP address, for metrics and health checks.
     pub metrics: String,
 }
 
-/// What the operators want of a member.
+/// Whether a member should hold partitions, as set by an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
@@ -44,13 +44,13 @@ impl fmt::Display for Mode {
     }
 }
 
-/// What the cluster last agreed on about a member's liveness.
+/// A member's liveness, as last committed through Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
-    /// It booted and was not judged dead since.
+    /// The node has started, and has not been declared dead since.
     Up,
-    /// It never booted, or was judged dead. Only a boot with a new incarnation brings it up.
+    /// The node has never started, or was declared dead. Only a new incarnation brings it up.
     Down,
 }
 
@@ -61,7 +61,7 @@ impl fmt::Display for Status {
     }
 }
 
-/// One member.
+/// A node that belongs to the cluster, whether it is up or down.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
@@ -69,22 +69,21 @@ pub struct Member {
     pub id: NodeId,
     /// Its name, unique among members that are up.
     pub name: String,
-    /// Where it is reached.
+    /// The advertised addresses.
     pub addrs: Addresses,
-    /// The failure zone it runs in; empty when none was stated.
+    /// The failure zone it runs in; empty if none is configured.
     pub zone: String,
-    /// The region it runs in; empty when none was stated.
+    /// The region it runs in; empty if none is configured.
     pub region: String,
     /// Its share of the partitions relative to other members: 1 to 10000.
     pub weight: u32,
-    /// What the operators want of it.
+    /// Whether the member is active, draining or leaving.
     pub mode: Mode,
-    /// Whether it is taken to be alive.
+    /// Whether the member is up or down.
     pub status: Status,
-    /// Its latest boot; 0 until the first one.
+    /// The latest incarnation, or 0 before the first one.
     pub incarnation: Incarnation,
-    /// The newest version of the metadata that its latest boot understands; before the first one, that the node
-    /// understood when it joined.
+    /// The newest metadata version that the node supports, as reported by its latest incarnation or else when it joined.
     pub metadata_version: u32,
     /// When its id was issued, in milliseconds since the Unix epoch.
     pub joined_at_ms: u64,
@@ -99,34 +98,34 @@ pub struct Member {
 }
 
 impl Member {
-    /// Whether it is taken to be alive.
+    /// Returns true if the member's committed status is up.
     pub fn is_up(&self) -> bool {
         self.status == Status::Up
     }
 }
 
-/// What a node states about itself when it becomes a member. The proposer fills in the id.
+/// The parameters that a node reports when it joins. The proposer fills in the id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewMember {
     /// The id it gets: the state's `next_node_id`.
     pub id: NodeId,
-    /// 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
+    /// The name: 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
     pub name: String,
-    /// Where it is reached.
+    /// The advertised addresses.
     pub addrs: Addresses,
     /// Its failure zone, a name or empty.
     pub zone: String,
     /// Its region, a name or empty.
     pub region: String,
-    /// 1 to 10000; [`DEFAULT_WEIGHT`] when nobody cares.
+    /// The placement weight, from 1 to 10000. The default is [`DEFAULT_WEIGHT`].
     pub weight: u32,
-    /// The newest version of the metadata that it understands.
+    /// The newest metadata version that the node supports.
     pub metadata_version: u32,
 }
 
 impl NewMember {
-    /// The member at the moment its id is issued: active, not yet up, without an incarnation.
+    /// Returns the stored form of a member that joins at `at_ms`. It is active and down, and has no incarnation yet.
     pub(crate) fn into_member(self, at_ms: u64) -> Member {
         Member {
             id: self.id,

@@ -1,63 +1,64 @@
-//! Models of the eviction policy `learned` that the cluster knows, and what became of each.
+//! The models of the `learned` eviction policy, and their lifecycle. The status `trial` means that an experiment is running.
 //!
 //! ```text
 //! candidate --try--> trial --promote--> production --another is promoted--> retired
 //!     '---refuse---> refused <--refuse--'    '--roll back--> rolled back; the one before is in production again
 //! ```
-//! Knows neither what is in a model nor whose signature counts: that is for nodes, before they propose one and again before
-//! one decides anything.
+//! This crate neither parses models nor verifies their signatures. Nodes do both before they propose a model, and again before
+//! they use it.
 
-use crate::worded::worded;
+use crate::string_enum::string_enum;
 use predis_types::TenantId;
 use serde::{Deserialize, Serialize};
 
-worded! {
-    /// What has become of a model.
+string_enum! {
+    /// The stage of a model's lifecycle.
     ModelStatus: "status" {
-        /// It was never tried.
+        /// The model has not been in an experiment yet.
         Candidate = "candidate",
-        /// It decides for a share of the keys.
+        /// The model is in an experiment, and evicts for a share of the keys.
         Trial = "trial",
-        /// It decides for all keys.
+        /// The model evicts for all keys.
         Production = "production",
-        /// A better one has replaced it.
+        /// A better model has replaced this one in production.
         Retired = "retired",
-        /// It was not better than the one in production.
+        /// The model was rejected as no better than the production model.
         Refused = "refused",
-        /// It was in production, and was taken back.
+        /// The model was rolled back from production.
         RolledBack = "rolled_back",
     }
 }
 
-/// How a model is tried.
+/// The parameters of an experiment, which tests a model on a share of the keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Trial {
-    /// For how many of 10,000 keys it decides.
+    /// The size of the treatment arm, in keys per 10,000.
     pub share: u16,
-    /// Which ones: they are drawn by this word and their hashes.
+    /// The salt that is combined with a key's hash to select the treatment keys.
     pub salt: u64,
-    /// When it began, in milliseconds since the Unix epoch.
+    /// The start time, in Unix milliseconds.
     pub began_at_ms: u64,
-    /// When it is to be over, whatever was found.
+    /// The deadline in Unix milliseconds, which applies even if the result is inconclusive.
     pub ends_at_ms: u64,
 }
 
-/// One model.
+/// An eviction model and its status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Model {
-    /// Whose keys it is for. That of the default tenant serves all who have none.
+    /// The tenant that the model is for. Tenants without a model use the default tenant's.
     pub tenant: TenantId,
-    /// What has become of it.
+    /// The stage of the model's lifecycle.
     pub status: ModelStatus,
-    /// How it is tried, while it is.
+    /// The running experiment, if any.
     pub trial: Option<Trial>,
-    /// Why it is what it is, in words.
+    /// The human-readable reason for the current status.
     pub reason: String,
-    /// The model itself; none when it will not be needed again.
+    /// The serialised model, or `None` once it can no longer be used.
     pub document: Option<String>,
-    /// What it was trained on, which outlives the document. Empty if it was added below [`crate::MODEL_SOURCE_VERSION`].
+    /// The description of the training data, which is kept after the document is dropped. It is empty if the model was added
+    /// before [`crate::MODEL_SOURCE_VERSION`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub source: String,
     /// When it was added, in milliseconds since the Unix epoch.

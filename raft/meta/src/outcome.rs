@@ -1,36 +1,37 @@
-//! What an accepted command did that its proposer could not know beforehand.
+//! The results of accepted commands.
 //!
-//! Not part of the state: answers go to whoever waits for the commit.
+//! A result is returned to the proposer that waits for the commit, and is not stored in the cluster metadata.
 
 use predis_types::{NodeId, PartitionId, TenantId};
 use serde::{Deserialize, Serialize};
 
-/// The answer to an accepted command.
+/// The result of an accepted command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Outcome {
-    /// It is done; there is nothing to add.
+    /// The command succeeded and has no further result.
     Done,
     /// A node id was issued.
     NodeIssued {
         /// The id.
         node: NodeId,
     },
-    /// A boot or a death took a node out of what it held.
+    /// An incarnation was removed from in-sync sets, because it was replaced, declared dead or deposed.
     Vacated {
         /// Partitions that lost their primary, ascending.
         without_primary: Vec<PartitionId>,
-        /// Partitions that lost their last in-sync replica, ascending: only a restart, empty, brings them back.
+        /// Partitions that lost their last in-sync replica, ascending. They are unavailable until they are resumed or
+        /// restarted.
         without_survivor: Vec<PartitionId>,
     },
-    /// Seats and primaries were changed.
+    /// Assigned replicas or primaries were changed.
     Placed {
         /// Partitions that were started empty after having been served, ascending.
         lost: Vec<PartitionId>,
     },
     /// In-sync sets were replaced.
     InSync {
-        /// Partitions whose change did not fit, ascending: their sets are as they were.
+        /// Partitions whose change was rejected, ascending. Their in-sync sets are unchanged.
         refused: Vec<PartitionId>,
     },
     /// A tenant was created.
@@ -38,9 +39,9 @@ pub enum Outcome {
         /// Its id.
         tenant: TenantId,
     },
-    /// A role was taken or renewed.
+    /// A role lease was acquired or renewed.
     RoleHeld {
-        /// The fencing token to act under.
+        /// The lease's fencing token.
         token: u64,
     },
 }

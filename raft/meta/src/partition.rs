@@ -1,35 +1,33 @@
-//! Who holds one partition: seats, primary, in-sync set, and the numbers that order their changes.
-//!
-//! Knows nothing of the data, nor of which slots the partition covers.
+//! The metadata of one partition: its assigned replicas, in-sync set and primary, and the counters that order their changes.
 //!
 //! ```text
-//! seats (where copies should be)  >=  in-sync set (whose copies count)  >=  primary (who writes)
+//! assigned replicas (should have the data)  >=  in-sync set (have every committed write)  >=  primary (accepts writes)
 //! ```
 
 use predis_types::{Epoch, NodeId, Replica};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The agreed holders of one partition.
+/// The committed replica configuration of one partition.
 ///
-/// Invariants: seats are distinct members; every in-sync replica is seated, up, and of its node's current
-/// incarnation; the primary is in sync and its seat comes first; epoch 0 means never served.
+/// Assigned replicas are distinct members. Every in-sync replica is assigned, up, and its node's current incarnation. The
+/// primary is in sync, and is the first assigned replica. Epoch 0 means that the partition has never been served.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionState {
-    /// Grows by exactly one whenever `primary` changes, also to or from none, or is promoted anew.
+    /// A counter that increases by one when `primary` changes, including to or from `None`, or is promoted again.
     pub epoch: Epoch,
-    /// Who may serve, given a lease; none while nobody was chosen after the last one was lost.
+    /// The replica that may serve the partition while it has a lease. It is `None` until a lost primary is replaced.
     pub primary: Option<Replica>,
-    /// Where copies should be, the primary's seat first.
+    /// The assigned replicas, primary first. They may not have the data yet.
     pub replicas: Vec<NodeId>,
-    /// Whose copies hold every acknowledged write.
+    /// The replicas that have every committed write, including the primary.
     pub in_sync: BTreeSet<Replica>,
-    /// The set version: grows by one with every command that changes `replicas` or `in_sync`.
+    /// The in-sync set version, which increases by one with every command that changes `replicas` or `in_sync`.
     pub version: u64,
-    /// How often it was restarted empty after it had been served.
+    /// The number of times that the partition has lost its data by restarting.
     pub lost: u64,
-    /// When that last happened, in milliseconds since the Unix epoch.
+    /// The time of the last data loss, in Unix milliseconds.
     pub lost_at_ms: Option<u64>,
     /// While there is no primary: the last primary, and every replica that has left the in-sync set since. Nothing is committed
     /// without a primary, so each of them had every committed write when its incarnation ended.
@@ -42,7 +40,7 @@ pub struct PartitionState {
 }
 
 impl PartitionState {
-    /// Whether the node has a seat.
+    /// Returns true if `node` is an assigned replica.
     pub fn is_seated(&self, node: NodeId) -> bool {
         self.replicas.contains(&node)
     }
@@ -57,27 +55,27 @@ impl PartitionState {
         self.last_holders.iter().any(|holder| holder.node == node)
     }
 
-    /// Replaces the in-sync set and records who has left it. The primary must be up to date already.
+    /// Replaces the in-sync set and records the replicas that have left it. The caller must update `primary` first.
     pub(crate) fn set_in_sync(&mut self, in_sync: BTreeSet<Replica>, history: History) {
         let before = std::mem::replace(&mut self.in_sync, in_sync);
-        let History::Kept { copies } = history else { return };
-        let left = || before.difference(&self.in_sync);
+        let History::Recorded { replication_factor } = history else { return };
+        let removed = || before.difference(&self.in_sync);
         if self.primary.is_some() {
             self.last_holders.clear();
         } else {
-            self.last_holders.extend(left());
+            self.last_holders.extend(removed());
         }
-        self.former_replicas.extend(left().map(|replica| replica.node));
+        self.former_replicas.extend(removed().map(|replica| replica.node));
         let is_back = |node: &NodeId| self.in_sync.iter().any(|replica| replica.node == *node);
-        self.former_replicas.retain(|node| self.in_sync.len() < copies && !is_back(node));
+        self.former_replicas.retain(|node| self.in_sync.len() < replication_factor && !is_back(node));
     }
 }
 
-/// Whether partitions record who has left their in-sync sets.
+/// Whether partitions record `last_holders` and `former_replicas`.
 #[derive(Clone, Copy)]
 pub(crate) enum History {
-    /// Some member's version of the metadata has no fields for it.
-    NotKept,
-    /// They do; `copies` is the replication factor.
-    Kept { copies: usize },
+    /// Some member's metadata version lacks these fields.
+    NotRecorded,
+    /// Every member supports these fields.
+    Recorded { replication_factor: usize },
 }

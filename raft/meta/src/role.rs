@@ -1,19 +1,19 @@
-//! Role leases: who may act as one of the cluster's singletons.
+//! Leases on singleton roles, such as the trainer, which only one process may perform at a time.
 //!
-//! Knows who holds a role until when by the proposers' clocks. Clocks differ, so the fencing token, not the
-//! time, is what keeps an old holder from doing harm.
+//! Expiry times come from the proposers' clocks, which may differ. Safety against a stale holder therefore depends on the
+//! fencing token, not on time.
 
 use predis_types::Replica;
 use serde::{Deserialize, Serialize};
 
-/// One role as it is held.
+/// The lease on one singleton role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoleLease {
-    /// Who holds it.
+    /// The node incarnation that holds the lease.
     pub holder: Replica,
-    /// Grows with every new grant of any role; whatever the holder changes must carry it.
+    /// The fencing token, which increases with every new lease on any role. The holder must send it with every change.
     pub token: u64,
-    /// Until when others keep away, in milliseconds since the Unix epoch.
+    /// The expiry time, in Unix milliseconds.
     pub until_ms: u64,
 }

@@ -1,6 +1,6 @@
-//! The one value the cluster agrees on, and how it is read.
+//! The cluster metadata and its accessors.
 //!
-//! Changed by [`ClusterState::apply`] alone. Knows nothing of the log it is replicated by.
+//! Only [`ClusterState::apply`] changes the metadata. This module does not depend on the Raft log that replicates it.
 
 use crate::{
     AuditEntry, ClusterInfo, HOLDERS_VERSION, Libraries, Member, Model, ModelStatus, OLDEST_WRITTEN,
@@ -10,9 +10,9 @@ use predis_types::{Incarnation, NodeId, PartitionId, Replica, TenantId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Everything the cluster agrees on. Two nodes that applied the same commands hold equal states.
+/// The cluster metadata: Raft's state machine. Nodes that have applied the same commands have equal states.
 ///
-/// What must hold at any time is written down in [`ClusterState::check`].
+/// [`ClusterState::check`] lists its invariants.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterState {
@@ -31,13 +31,13 @@ pub struct ClusterState {
     pub(crate) libraries: BTreeMap<TenantId, Libraries>,
     pub(crate) audit: VecDeque<AuditEntry>,
     pub(crate) applied_index: u64,
-    /// Whose copy this is; not agreed on, so in neither encoding nor digest.
+    /// The node that owns this instance. It is not replicated, so the encoding and the digest omit it.
     #[serde(skip)]
     pub(crate) local_node: Option<NodeId>,
 }
 
 impl Default for ClusterState {
-    /// The state before the first command: no cluster.
+    /// Returns the empty state that precedes bootstrap.
     fn default() -> Self {
         ClusterState {
             cluster: None,
@@ -60,129 +60,130 @@ impl Default for ClusterState {
 }
 
 impl ClusterState {
-    /// The state before the first command: no cluster.
+    /// Returns the empty state that precedes bootstrap.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// What was fixed at creation, or none before it.
+    /// Returns the cluster's immutable parameters, or `None` before bootstrap.
     pub fn cluster(&self) -> Option<&ClusterInfo> {
         self.cluster.as_ref()
     }
 
-    /// All members by id.
+    /// Returns all members by id.
     pub fn nodes(&self) -> &BTreeMap<NodeId, Member> {
         &self.nodes
     }
 
-    /// One member.
+    /// Returns the member with this id.
     pub fn node(&self, id: NodeId) -> Option<&Member> {
         self.nodes.get(&id)
     }
 
-    /// The member of this name: the one that is up, else the one that joined last.
+    /// Returns the member with this name. If there are several, prefers the one that is up, then the one that joined last.
     pub fn node_named(&self, name: &str) -> Option<&Member> {
         let mut named = self.nodes.values().rev().filter(|member| member.name == name);
         let last = named.next()?;
         if last.is_up() { Some(last) } else { named.find(|member| member.is_up()).or(Some(last)) }
     }
 
-    /// The id the next member gets.
+    /// Returns the id that the next member will get.
     pub fn next_node_id(&self) -> NodeId {
         self.next_node_id
     }
 
-    /// All partitions, ascending; empty before the cluster is created.
+    /// Returns all partitions, indexed by id. There are none before bootstrap.
     pub fn partitions(&self) -> &[PartitionState] {
         &self.partitions
     }
 
-    /// One partition.
+    /// Returns the partition with this id.
     pub fn partition(&self, id: PartitionId) -> Option<&PartitionState> {
         self.partitions.get(usize::from(id.0))
     }
 
-    /// The partitions in which a node has a seat, ascending.
+    /// Returns the partitions of which `node` is an assigned replica, in ascending order.
     pub fn seats_of(&self, node: NodeId) -> impl Iterator<Item = PartitionId> + '_ {
-        self.numbered().filter(move |(_, partition)| partition.is_seated(node)).map(|(id, _)| id)
+        self.partitions_with_ids().filter(move |(_, partition)| partition.is_seated(node)).map(|(id, _)| id)
     }
 
-    /// The partitions whose primary this replica is, ascending.
+    /// Returns the partitions whose primary is `replica`, in ascending order.
     pub fn primaries_of(&self, replica: Replica) -> impl Iterator<Item = PartitionId> + '_ {
-        self.numbered().filter(move |(_, partition)| partition.primary == Some(replica)).map(|(id, _)| id)
+        self.partitions_with_ids()
+            .filter(move |(_, partition)| partition.primary == Some(replica))
+            .map(|(id, _)| id)
     }
 
-    /// Whether the replica is its node's current boot and the node is up: only then may it hold anything.
+    /// Returns true if the node is up and `replica` is its current incarnation. Only then may it be a primary or in sync.
     pub fn is_live(&self, replica: Replica) -> bool {
         self.node(replica.node).is_some_and(|m| m.is_up() && m.incarnation == replica.incarnation)
     }
 
-    /// All tenants by id.
+    /// Returns all tenants by id.
     pub fn tenants(&self) -> &BTreeMap<TenantId, Tenant> {
         &self.tenants
     }
 
-    /// The tenant of this name.
+    /// Returns the tenant with this name.
     pub fn tenant_named(&self, name: &str) -> Option<&Tenant> {
         self.tenants.values().find(|tenant| tenant.name == name)
     }
 
-    /// All users by name.
+    /// Returns all users by name.
     pub fn users(&self) -> &BTreeMap<String, User> {
         &self.users
     }
 
-    /// The users of a tenant, by name.
+    /// Returns a tenant's users, sorted by name.
     pub fn users_of(&self, tenant: TenantId) -> impl Iterator<Item = &User> + '_ {
         self.users.values().filter(move |user| user.tenant == tenant)
     }
 
-    /// The id the next tenant gets.
+    /// Returns the id that the next tenant will get.
     pub fn next_tenant_id(&self) -> TenantId {
         self.next_tenant_id
     }
 
-    /// All dynamic settings.
+    /// Returns all cluster settings.
     pub fn config(&self) -> &BTreeMap<String, String> {
         &self.config
     }
 
-    /// All roles that are held or were not given back.
+    /// Returns the leases on singleton roles, including expired ones that were never released.
     pub fn roles(&self) -> &BTreeMap<String, RoleLease> {
         &self.roles
     }
 
-    /// The token the next grant of a role gets.
+    /// Returns the fencing token that the next role lease will get.
     pub fn next_fencing_token(&self) -> u64 {
         self.next_fencing_token
     }
 
-    /// A tenant's libraries of functions, if it ever had one.
+    /// Returns a tenant's function libraries, or `None` if it has never had any.
     pub fn libraries(&self, tenant: TenantId) -> Option<&Libraries> {
         self.libraries.get(&tenant)
     }
 
-    /// All models that are known, by their ids.
+    /// Returns all eviction models by id.
     pub fn models(&self) -> &BTreeMap<String, Model> {
         &self.models
     }
 
-    /// The tenant's model of this status: of those in production and on trial there is one at most.
+    /// Returns the tenant's first model with this status. At most one is in production, and at most one in an experiment.
     pub fn model_of(&self, tenant: TenantId, status: ModelStatus) -> Option<(&str, &Model)> {
         let mut models = self.models.iter().map(|(id, model)| (id.as_str(), model));
         models.find(|(_, model)| model.tenant == tenant && model.status == status)
     }
 
-    /// The newest accepted commands, oldest first.
+    /// Returns the audit log, oldest entry first.
     pub fn audit(&self) -> &VecDeque<AuditEntry> {
         &self.audit
     }
 
-    /// The version in which commands and snapshots must be written so that every member can read them: the lowest
-    /// that members which have booted understand. Does not fall while one of those is left, because no node that
-    /// understands less is let in.
+    /// Returns the version in which commands and snapshots must be written so that every member can read them.
     ///
-    /// A state without a cluster knows no member, and so takes them to read no more than [`OLDEST_WRITTEN`].
+    /// This is the minimum over all members that have ever started. It cannot decrease while one of them remains, because nodes
+    /// with an older version are rejected. Without such members, it is [`OLDEST_WRITTEN`].
     pub fn level(&self) -> u32 {
         let booted = self.nodes.values().filter(|member| member.incarnation > Incarnation(0));
         booted.map(|member| member.metadata_version).min().unwrap_or(OLDEST_WRITTEN)
@@ -191,23 +192,23 @@ impl ClusterState {
     pub(crate) fn history(&self) -> History {
         match &self.cluster {
             Some(cluster) if self.level() >= HOLDERS_VERSION => {
-                History::Kept { copies: cluster.copies.into() }
+                History::Recorded { replication_factor: cluster.copies.into() }
             }
-            _ => History::NotKept,
+            _ => History::NotRecorded,
         }
     }
 
-    /// The log index up to which this state is the result.
+    /// Returns the index of the last applied Raft log entry.
     pub fn applied_index(&self) -> u64 {
         self.applied_index
     }
 
-    /// Says whose copy this is. Nothing agreed on depends on it; it is lost in encoding.
+    /// Records which node owns this instance. The value is neither replicated nor encoded.
     pub fn set_local_node(&mut self, node: Option<NodeId>) {
         self.local_node = node;
     }
 
-    pub(crate) fn numbered(&self) -> impl Iterator<Item = (PartitionId, &PartitionState)> {
+    pub(crate) fn partitions_with_ids(&self) -> impl Iterator<Item = (PartitionId, &PartitionState)> {
         (0..=u16::MAX).map(PartitionId).zip(&self.partitions)
     }
 }

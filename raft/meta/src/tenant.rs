@@ -1,57 +1,56 @@
-//! A tenant: a namespace and its settings.
+//! Tenants, which are namespaces of keys, and their settings.
 //!
-//! Whether a policy name means anything is for the node to say, because two versions of the code may know
-//! different policies. Who may use a tenant is for its users.
+//! The nodes check whether an eviction policy exists, because different releases may support different policies.
 
-use crate::worded::worded;
+use crate::string_enum::string_enum;
 use predis_types::TenantId;
 use serde::{Deserialize, Serialize};
 
-worded! {
-    /// How a tenant's keys are laid over partitions. Fixed when the tenant is created.
+string_enum! {
+    /// How a tenant's keys are distributed over partitions. It is fixed when the tenant is created.
     TenantPlacement: "placement" {
-        /// By slot, over all partitions.
+        /// Keys are distributed over all partitions by hash slot.
         Spread = "spread",
-        /// All in one partition, for programs that use multi-key transactions and scripts.
+        /// All keys are in one partition, for applications that use multi-key transactions and scripts.
         Colocated = "colocated",
     }
 }
 
-worded! {
+string_enum! {
     /// When a write is acknowledged.
     Ack: "ack" {
         /// As soon as the primary executed it.
         Async = "async",
-        /// When it is committed in the in-sync set.
+        /// Once every in-sync replica has it.
         Quorum = "quorum",
     }
 }
 
-/// What may be changed about a tenant; always replaced as a whole.
+/// A tenant's mutable settings. An update replaces all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TenantSettings {
     /// When its writes are acknowledged.
     pub ack: Ack,
-    /// Its eviction policy's name, lower case, as nodes know it.
+    /// The lower-case name of the eviction policy.
     pub policy: String,
-    /// Its memory budget on each node in bytes; none means it shares what the node has left.
+    /// The memory budget on each node, in bytes. With `None`, the tenant shares the node's unreserved memory.
     pub memory_bytes: Option<u64>,
-    /// How many commands a second its users may have executed on each node; none means no limit.
+    /// The maximum number of commands per second on each node, or `None` for no limit.
     pub max_ops_per_second: Option<u64>,
-    /// How many connections its users may have on each node; none means no limit but the node's.
+    /// The maximum number of connections to each node. With `None`, only the node's own limit applies.
     pub max_connections: Option<u64>,
 }
 
 impl TenantSettings {
-    /// Settings without a budget or a quota.
+    /// Returns settings without a memory budget or quotas.
     pub fn unlimited(ack: Ack, policy: &str) -> TenantSettings {
         let policy = policy.to_owned();
         TenantSettings { ack, policy, memory_bytes: None, max_ops_per_second: None, max_connections: None }
     }
 }
 
-/// One namespace.
+/// A namespace of keys, with its own settings and users.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tenant {
@@ -59,9 +58,9 @@ pub struct Tenant {
     pub id: TenantId,
     /// Its name, unique in the cluster.
     pub name: String,
-    /// How its keys are laid over partitions.
+    /// How its keys are distributed over partitions.
     pub placement: TenantPlacement,
-    /// What may be changed about it.
+    /// The mutable settings.
     pub settings: TenantSettings,
     /// When it was created, in milliseconds since the Unix epoch.
     pub created_at_ms: u64,
@@ -71,22 +70,22 @@ pub struct Tenant {
     pub full_cache: bool,
 }
 
-/// What a proposer states to create a tenant.
+/// The parameters for creating a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewTenant {
     /// The id it gets: the state's `next_tenant_id`, 0 for the default tenant of a new cluster.
     pub id: TenantId,
-    /// 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
+    /// The name: 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
     pub name: String,
-    /// How its keys are laid over partitions.
+    /// How its keys are distributed over partitions.
     pub placement: TenantPlacement,
-    /// Its settings to begin with.
+    /// The initial settings.
     pub settings: TenantSettings,
 }
 
 impl NewTenant {
-    /// The tenant at the moment it is created.
+    /// Returns the stored form of a tenant that is created at `at_ms`.
     pub(crate) fn into_tenant(self, at_ms: u64) -> Tenant {
         Tenant {
             id: self.id,
@@ -104,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_round_trip_and_name_the_rule_when_wrong() {
+    fn ack_round_trips_and_a_parse_error_lists_the_valid_values() {
         for ack in [Ack::Async, Ack::Quorum] {
             assert_eq!(ack.to_string().parse::<Ack>().unwrap(), ack);
         }

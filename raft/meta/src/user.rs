@@ -1,27 +1,26 @@
-//! A user: who it is, what it may do, and the hashes of its tokens.
+//! Users, their roles and the hashes of their tokens.
 //!
-//! Knows no secret: a token's hash is all that is ever replicated. Whether a token has expired is for whoever asks,
-//! by a clock of its own.
+//! Only a token's hash is replicated, never the secret. The node that authenticates a user checks expiry by its own clock.
 
-use crate::worded::worded;
+use crate::string_enum::string_enum;
 use predis_types::TenantId;
 use serde::{Deserialize, Serialize};
 
-worded! {
-    /// What a user may do.
+string_enum! {
+    /// A user's permissions.
     UserRole: "role" {
         /// Read keys.
         ReadOnly = "read_only",
         /// Read and write keys.
         ReadWrite = "read_write",
-        /// Also see and tune what runs.
+        /// Also inspect and tune the running cluster.
         Operator = "operator",
-        /// Also say who is who.
+        /// Also manage users and their access.
         Admin = "admin",
     }
 }
 
-/// A token as the cluster remembers it.
+/// The stored record of an authentication token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Token {
@@ -31,63 +30,63 @@ pub struct Token {
     pub hash: String,
     /// When it was added, in milliseconds since the Unix epoch.
     pub created_at_ms: u64,
-    /// From when on it is useless, in milliseconds since the Unix epoch; none means never.
+    /// The expiry time in Unix milliseconds, or `None` if the token never expires.
     pub expires_at_ms: Option<u64>,
 }
 
-/// Somebody who authenticates. Belongs to one tenant for good.
+/// An account that clients authenticate as. Its tenant never changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct User {
     /// Its name, unique in the cluster.
     pub name: String,
-    /// Whose keys its commands mean.
+    /// The tenant whose keys the user accesses.
     pub tenant: TenantId,
-    /// What it may do.
+    /// The user's permissions.
     pub role: UserRole,
-    /// Whether it may do anything at all.
+    /// Whether the user is enabled. A disabled user is denied all access.
     pub enabled: bool,
-    /// Its tokens, in the order they were added; any of them proves who it is.
+    /// The user's tokens, oldest first. Any of them authenticates the user.
     pub tokens: Vec<Token>,
     /// When it was created, in milliseconds since the Unix epoch.
     pub created_at_ms: u64,
 }
 
-/// What a proposer states to add a token.
+/// The parameters for adding a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewToken {
-    /// 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
+    /// The name: 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
     pub id: String,
     /// SHA-256 of the token, 64 lower-case hexadecimal digits, not used by any other token.
     pub hash: String,
-    /// From when on it is useless: after the command's time.
+    /// The optional expiry time in Unix milliseconds. It must be after the command's `at_ms`.
     pub expires_at_ms: Option<u64>,
 }
 
-/// What a proposer states to create a user. It is enabled.
+/// The parameters for creating a user. A new user is enabled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewUser {
-    /// 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
+    /// The name: 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
     pub name: String,
     /// Its tenant.
     pub tenant: TenantId,
-    /// What it may do.
+    /// The user's permissions.
     pub role: UserRole,
-    /// The tokens to begin with.
+    /// The initial tokens.
     pub tokens: Vec<NewToken>,
 }
 
 impl NewToken {
-    /// The token at the moment it is added.
+    /// Returns the stored form of a token that is added at `at_ms`.
     pub(crate) fn into_token(self, at_ms: u64) -> Token {
         Token { id: self.id, hash: self.hash, created_at_ms: at_ms, expires_at_ms: self.expires_at_ms }
     }
 }
 
 impl NewUser {
-    /// The user at the moment it is created.
+    /// Returns the stored form of a user that is created at `at_ms`.
     pub(crate) fn into_user(self, at_ms: u64) -> User {
         User {
             name: self.name,

@@ -1,19 +1,20 @@
-//! The versions of everything that is kept: each kept type knows its number and its predecessor.
+//! Metadata versions. Each stored type declares its version number and its predecessor.
 //!
 //! ```text
-//! read:     4 --migrate--> 5 --migrate--> 6 --migrate--> 7 --migrate--> 8: ClusterState, MetaCommand
-//! written:  4 <-backward-- 5 <-backward-- 6 <-backward-- 7 <-backward-- 8
+//! read:   4 ---migrate--> 5 ---migrate--> 6 ---migrate--> 7 ---migrate--> 8: ClusterState, MetaCommand
+//! write:  4 <-downgrade-- 5 <-downgrade-- 6 <-downgrade-- 7 <-downgrade-- 8
 //! ```
-//! A cluster is upgraded while it runs, so members of two versions apply the same commands: what all of them must read
-//! is written in the lower one ([`ClusterState::level`]), and a command does at that level what it does in that version.
+//! During a rolling upgrade, members of two releases apply the same commands. Anything that all members must read is written in
+//! the older version ([`ClusterState::metadata_version`]), and a command must have the same effect as in that version.
 //!
-//! **To change a kept type** after version 8 is released, which makes version 9:
+//! **To change a stored type** after version 8 is released, add version 9:
 //!
-//! 1. Keep version 8 in `version/v8.rs`, with the `impl`s from below. Where 9 only adds what can be left out, that is a wrapper
-//!    as `v6` is. Otherwise it is a self-contained copy of the shapes as `v4` is, which `v5` then wraps.
-//! 2. Change the living types. [`VERSION`] becomes 9, and `write_at` gets one more step.
-//! 3. Below, `migrate` says what the old is in the new, and `backward` what the new is in the old, if that has words for it.
-//! 4. `tests/golden/encoding/v8` stays as it is, for ever, held by `tests/versions.rs`; version 9 gets a folder of its own.
+//! 1. Move the `impl`s below to `version/v8.rs`. If version 9 only adds optional data, version 8 is a wrapper like `v6`.
+//!    Otherwise it needs its own copy of the types, like `v4`, which the older wrappers then wrap.
+//! 2. Change the current types, set [`VERSION`] to 9, and add a step to `write_at`.
+//! 3. Implement `migrate` from 8 to 9 and `downgrade` from 9 to 8. The latter fails for data that version 8 cannot represent.
+//! 4. Give version 9 its own golden files. Never change `tests/golden/encoding/v8`; check it in
+//!    `tests/integration/versions.rs`.
 
 mod chain;
 mod v4;
@@ -24,7 +25,7 @@ mod v7;
 pub(crate) use chain::{read, write};
 
 use crate::{Action, ClusterState, MetaCommand, NotYet};
-use chain::{Backward, Unsayable, Versioned};
+use chain::{Downgrade, Unsupported, Versioned};
 use v7::V7;
 
 /// The newest version this code writes. It reads this one and all before it.
@@ -48,25 +49,25 @@ pub const FULL_CACHE_VERSION: u32 = 8;
 /// The first version that records [`crate::Model::source`].
 pub const MODEL_SOURCE_VERSION: u32 = 8;
 
-/// Bytes that a member which reads version `level` can read.
-pub(crate) fn write_at<T>(body: &T, level: u32) -> Result<Vec<u8>, NotYet>
+/// Encodes `body` for members that support metadata versions up to `version`.
+pub(crate) fn write_at<T>(body: &T, version: u32) -> Result<Vec<u8>, NotYet>
 where
-    T: Backward<Past: Backward<Past: Backward<Past: Backward>>>,
+    T: Downgrade<Older: Downgrade<Older: Downgrade<Older: Downgrade>>>,
 {
     // `chain::write_at` goes back by at most one version.
-    if level >= 7 {
-        return chain::write_at(body, level);
+    if version >= 7 {
+        return chain::write_at(body, version);
     }
-    let not_yet = |Unsayable(what)| NotYet { what, level };
-    let v7 = body.backward().map_err(not_yet)?;
-    if level == 6 {
-        return chain::write_at(&v7, level);
+    let too_old = |Unsupported(what)| NotYet { what, level: version };
+    let v7 = body.downgrade().map_err(too_old)?;
+    if version == 6 {
+        return chain::write_at(&v7, version);
     }
-    let v6 = v7.backward().map_err(not_yet)?;
-    if level == 5 {
-        return chain::write_at(&v6, level);
+    let v6 = v7.downgrade().map_err(too_old)?;
+    if version == 5 {
+        return chain::write_at(&v6, version);
     }
-    chain::write_at(&v6.backward().map_err(not_yet)?, level)
+    chain::write_at(&v6.downgrade().map_err(too_old)?, version)
 }
 
 impl Versioned for ClusterState {
@@ -78,18 +79,18 @@ impl Versioned for ClusterState {
     }
 }
 
-impl Backward for ClusterState {
-    type Past = V7<ClusterState>;
+impl Downgrade for ClusterState {
+    type Older = V7<ClusterState>;
 
-    fn backward(&self) -> Result<V7<ClusterState>, Unsayable> {
+    fn downgrade(&self) -> Result<V7<ClusterState>, Unsupported> {
         if self.nodes.values().any(|member| member.disk_failing) {
-            return Err(Unsayable("that a node's disk is failing"));
+            return Err(Unsupported("that a node's disk is failing"));
         }
         if self.tenants.values().any(|tenant| tenant.full_cache) {
-            return Err(Unsayable("that a tenant is a full cache"));
+            return Err(Unsupported("that a tenant is a full cache"));
         }
         if self.models.values().any(|model| !model.source.is_empty()) {
-            return Err(Unsayable("the source of a model"));
+            return Err(Unsupported("the source of a model"));
         }
         Ok(V7(self.clone()))
     }
@@ -104,15 +105,17 @@ impl Versioned for MetaCommand {
     }
 }
 
-impl Backward for MetaCommand {
-    type Past = V7<MetaCommand>;
+impl Downgrade for MetaCommand {
+    type Older = V7<MetaCommand>;
 
-    fn backward(&self) -> Result<V7<MetaCommand>, Unsayable> {
+    fn downgrade(&self) -> Result<V7<MetaCommand>, Unsupported> {
         match &self.action {
-            Action::Depose { .. } => Err(Unsayable("that a primary is deposed")),
-            Action::SetDiskFailing { .. } => Err(Unsayable("that a node's disk is failing")),
-            Action::SetFullCache { .. } => Err(Unsayable("that a tenant is a full cache")),
-            Action::AddModel { source, .. } if !source.is_empty() => Err(Unsayable("the source of a model")),
+            Action::Depose { .. } => Err(Unsupported("that a primary is deposed")),
+            Action::SetDiskFailing { .. } => Err(Unsupported("that a node's disk is failing")),
+            Action::SetFullCache { .. } => Err(Unsupported("that a tenant is a full cache")),
+            Action::AddModel { source, .. } if !source.is_empty() => {
+                Err(Unsupported("the source of a model"))
+            }
             _ => Ok(V7(self.clone())),
         }
     }

@@ -1,22 +1,25 @@
-//! The creation of the cluster, with the settings and users it begins with.
+//! Applies the bootstrap command, which creates the cluster with its initial settings and users.
 //!
-//! Happens once; everything else needs it to have happened.
+//! It succeeds only once, and every other command is rejected until then.
 
 use super::{config, users};
 use crate::{
     ClusterInfo, ClusterState, Expect, NewMember, NewTenant, NewUser, Outcome, PartitionState, Rejected,
     Status,
-    limits::{self, MAX_FOUNDING_USERS, ensure},
+    limits::{self, MAX_INITIAL_USERS, ensure},
 };
 use predis_types::{Epoch, Incarnation, NodeId, Replica, TenantId, limits::MAX_COPIES};
 use std::collections::{BTreeMap, BTreeSet};
 
+#[allow(clippy::too_many_arguments, reason = "takes the fields of `Action::CreateCluster`")]
 pub(super) fn create(
     state: &mut ClusterState,
     at_ms: u64,
     info: &ClusterInfo,
-    (founder, incarnation): (&NewMember, Incarnation),
-    (tenant, users): (&NewTenant, &[NewUser]),
+    first_node: &NewMember,
+    incarnation: Incarnation,
+    tenant: &NewTenant,
+    users: &[NewUser],
     placement: &[Vec<NodeId>],
     config: &BTreeMap<String, String>,
 ) -> Result<Outcome, Rejected> {
@@ -24,59 +27,64 @@ pub(super) fn create(
         return Err(Rejected::ClusterExists);
     }
     ensure((1..=MAX_COPIES).contains(&info.copies), "copies", info.copies, "must be 1 to 5")?;
-    if founder.id != state.next_node_id {
-        return Err(Rejected::NodeIdMoved { given: founder.id, next: state.next_node_id });
+    if first_node.id != state.next_node_id {
+        return Err(Rejected::NodeIdMoved { given: first_node.id, next: state.next_node_id });
     }
-    limits::member(founder)?;
+    limits::member(first_node)?;
     ensure(incarnation > Incarnation(0), "incarnation", incarnation, "must be above 0")?;
     if tenant.id != state.next_tenant_id {
         return Err(Rejected::TenantIdMoved { given: tenant.id, next: state.next_tenant_id });
     }
     limits::tenant(tenant)?;
-    let all = placement.len() == usize::from(info.partitions.get());
-    ensure(all, "placement", placement.len(), "must have an entry for every partition")?;
-    let known = placement.iter().all(|seats| seats.is_empty() || seats[..] == [founder.id]);
-    ensure(known, "placement", "another node", "must assign replicas only to the bootstrap node")?;
-    let begun = begun_with(at_ms, (tenant, users), config)?;
+    let is_complete = placement.len() == usize::from(info.partitions.get());
+    ensure(is_complete, "placement", placement.len(), "must have an entry for every partition")?;
+    let only_first_node =
+        placement.iter().all(|replicas| replicas.is_empty() || replicas[..] == [first_node.id]);
+    ensure(only_first_node, "placement", "another node", "must assign replicas only to the bootstrap node")?;
+    let initial = initial_state(at_ms, tenant, users, config)?;
 
-    let primary = Replica { node: founder.id, incarnation };
-    state.partitions = placement.iter().map(|seats| first_holders(seats, primary)).collect();
-    let mut member = founder.clone().into_member(at_ms);
-    (member.status, member.incarnation) = (Status::Up, incarnation);
-    state.next_node_id = NodeId(founder.id.0.saturating_add(1));
+    let primary = Replica { node: first_node.id, incarnation };
+    state.partitions = placement.iter().map(|replicas| initial_partition(replicas, primary)).collect();
+    let mut member = first_node.clone().into_member(at_ms);
+    member.status = Status::Up;
+    member.incarnation = incarnation;
+    state.next_node_id = NodeId(first_node.id.0.saturating_add(1));
     state.nodes.insert(member.id, member);
     state.next_tenant_id = TenantId(tenant.id.0.saturating_add(1));
-    (state.tenants, state.users, state.config) = (begun.tenants, begun.users, begun.config);
+    state.tenants = initial.tenants;
+    state.users = initial.users;
+    state.config = initial.config;
     state.cluster = Some(info.clone());
     Ok(Outcome::Done)
 }
 
-/// Tenant, users and settings alone, in a state of their own: one that does not fit leaves nothing behind.
-fn begun_with(
+/// Builds the initial tenant, users and settings in a scratch state, so that a rejection leaves the real state unchanged.
+fn initial_state(
     at_ms: u64,
-    (tenant, users): (&NewTenant, &[NewUser]),
+    tenant: &NewTenant,
+    users: &[NewUser],
     config: &BTreeMap<String, String>,
 ) -> Result<ClusterState, Rejected> {
-    ensure(users.len() <= MAX_FOUNDING_USERS, "users", users.len(), "must be at most 16")?;
-    let mut begun = ClusterState::default();
-    begun.tenants.insert(tenant.id, tenant.clone().into_tenant(at_ms));
+    ensure(users.len() <= MAX_INITIAL_USERS, "users", users.len(), "must be at most 16")?;
+    let mut initial = ClusterState::default();
+    initial.tenants.insert(tenant.id, tenant.clone().into_tenant(at_ms));
     for user in users {
-        users::create(&mut begun, at_ms, user)?;
+        users::create(&mut initial, at_ms, user)?;
     }
     for (key, value) in config {
-        config::set(&mut begun, key, Some(value), &Expect::Absent)?;
+        config::set(&mut initial, key, Some(value), &Expect::Absent)?;
     }
-    Ok(begun)
+    Ok(initial)
 }
 
-fn first_holders(seats: &[NodeId], primary: Replica) -> PartitionState {
-    if seats.is_empty() {
+fn initial_partition(replicas: &[NodeId], primary: Replica) -> PartitionState {
+    if replicas.is_empty() {
         return PartitionState::default();
     }
     PartitionState {
         epoch: Epoch(1),
         primary: Some(primary),
-        replicas: seats.to_vec(),
+        replicas: replicas.to_vec(),
         in_sync: BTreeSet::from([primary]),
         version: 1,
         ..PartitionState::default()

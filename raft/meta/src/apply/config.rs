@@ -1,10 +1,10 @@
-//! Dynamic settings: what nodes must agree on and operators may change while they run.
+//! Applies changes to cluster settings, which operators can make at run time.
 //!
-//! Knows no setting: which exist, and what their values mean, is for the nodes.
+//! Names and values are opaque here. The nodes define which settings exist and what they mean.
 
 use crate::{
     ClusterState, Expect, Outcome, Rejected,
-    limits::{self, MAX_CONFIG_KEYS, ensure_room},
+    limits::{self, MAX_CONFIG_KEYS, ensure_below_limit},
 };
 
 pub(super) fn set(
@@ -29,7 +29,7 @@ pub(super) fn set(
     };
     limits::config_value(value)?;
     if present.is_none() {
-        ensure_room("setting", state.config.len(), MAX_CONFIG_KEYS)?;
+        ensure_below_limit("setting", state.config.len(), MAX_CONFIG_KEYS)?;
     }
     state.config.insert(key.to_owned(), value.to_owned());
     Ok(Outcome::Done)

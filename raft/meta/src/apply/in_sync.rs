@@ -1,9 +1,9 @@
-//! Changes of in-sync sets: who joined one with a full copy, who was dropped for falling behind.
+//! Applies changes to in-sync sets: replicas join when they have caught up, and are removed when they fall behind.
 //!
-//! Proposed by the primary. A compare-and-set on epoch and set version, so that a deposed primary cannot. Changes of
-//! several partitions share a command only to spare the log: none waits for another.
+//! The primary proposes each change as a compare-and-set on the epoch and in-sync set version, so a deposed primary's change
+//! fails. Changes share a command only to save Raft log entries, and each succeeds or fails independently.
 
-use super::{members::ensure_live, placement::unmoved};
+use super::{members::ensure_live, placement::ensure_unchanged};
 use crate::{
     ClusterState, InSyncChange, Outcome, Rejected,
     limits::{MAX_PLACEMENT_CHANGES, ensure},
@@ -14,31 +14,32 @@ use std::collections::BTreeSet;
 pub(super) fn change(state: &mut ClusterState, changes: &[InSyncChange]) -> Result<Outcome, Rejected> {
     let bounded = (1..=MAX_PLACEMENT_CHANGES).contains(&changes.len());
     ensure(bounded, "changes", changes.len(), "must be 1 to 256")?;
-    let mut named = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for change in changes {
-        ensure(named.insert(change.partition), "changes", change.partition, "must name a partition once")?;
+        ensure(seen.insert(change.partition), "changes", change.partition, "must name a partition once")?;
     }
-    let (mut refused, mut first) = (BTreeSet::new(), None);
+    let mut rejected = BTreeSet::new();
+    let mut first_error = None;
     let history = state.history();
     for change in changes {
         match validate(state, change) {
             Ok(()) => commit(state, change, history),
             Err(reason) => {
-                refused.insert(change.partition);
-                first.get_or_insert(reason);
+                rejected.insert(change.partition);
+                first_error.get_or_insert(reason);
             }
         }
     }
-    match first {
-        // A rejected command has changed nothing.
-        Some(reason) if refused.len() == changes.len() => Err(reason),
-        _ => Ok(Outcome::InSync { refused: refused.into_iter().collect() }),
+    match first_error {
+        // A rejected command must have no effect, so reject it only if every change failed.
+        Some(reason) if rejected.len() == changes.len() => Err(reason),
+        _ => Ok(Outcome::InSync { refused: rejected.into_iter().collect() }),
     }
 }
 
 fn validate(state: &ClusterState, change: &InSyncChange) -> Result<(), Rejected> {
     let id = change.partition;
-    let partition = unmoved(state, id, (change.epoch, change.version))?;
+    let partition = ensure_unchanged(state, id, change.epoch, change.version)?;
     let primary = partition.primary.ok_or(Rejected::NoPrimary { partition: id })?;
     if !change.in_sync.contains(&primary) {
         return Err(Rejected::NotInSync { partition: id, replica: primary });
@@ -52,7 +53,7 @@ fn validate(state: &ClusterState, change: &InSyncChange) -> Result<(), Rejected>
     Ok(())
 }
 
-/// Makes a validated change.
+/// Applies a validated change.
 fn commit(state: &mut ClusterState, change: &InSyncChange, history: History) {
     if let Some(partition) = state.partitions.get_mut(usize::from(change.partition.0))
         && partition.in_sync != change.in_sync

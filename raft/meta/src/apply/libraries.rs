@@ -1,4 +1,4 @@
-//! Libraries of functions are loaded and removed.
+//! Applies changes to a tenant's function libraries.
 
 use crate::{
     ClusterState, Libraries, Outcome, Rejected,

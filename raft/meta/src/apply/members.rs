@@ -1,10 +1,11 @@
-//! Members: issued, booted, judged dead, drained, weighed, removed.
+//! Applies membership changes: joins, new incarnations, failures, modes, weights and removals.
 //!
-//! A boot and a death take a node out of everything it held; who takes over is a placement, another command.
+//! When an incarnation ends, it loses its primaries and leaves all in-sync sets. A separate `Place` command picks new
+//! primaries.
 
 use crate::{
     Addresses, ClusterState, Member, Mode, NewMember, Outcome, PartitionState, Rejected, Status,
-    limits::{self, ensure_room},
+    limits::{self, ensure_below_limit},
 };
 use predis_types::{Epoch, Incarnation, NodeId, Replica, limits::MAX_NODES};
 
@@ -13,8 +14,8 @@ pub(super) fn issue(state: &mut ClusterState, at_ms: u64, member: &NewMember) ->
         return Err(Rejected::NodeIdMoved { given: member.id, next: state.next_node_id });
     }
     limits::member(member)?;
-    ensure_understands(state, member.metadata_version)?;
-    ensure_room("node", state.nodes.len(), MAX_NODES)?;
+    ensure_compatible(state, member.metadata_version)?;
+    ensure_below_limit("node", state.nodes.len(), MAX_NODES)?;
     ensure_name_free(state, member.id, &member.name)?;
     state.next_node_id = NodeId(member.id.0.saturating_add(1));
     state.nodes.insert(member.id, member.clone().into_member(at_ms));
@@ -24,10 +25,13 @@ pub(super) fn issue(state: &mut ClusterState, at_ms: u64, member: &NewMember) ->
 pub(super) fn boot(
     state: &mut ClusterState,
     at_ms: u64,
-    (node, incarnation, metadata_version): (NodeId, Incarnation, u32),
+    replica: Replica,
+    metadata_version: u32,
     addrs: &Addresses,
-    (zone, region): (&str, &str),
+    zone: &str,
+    region: &str,
 ) -> Result<Outcome, Rejected> {
+    let Replica { node, incarnation } = replica;
     let member = find(state, node)?;
     if incarnation <= member.incarnation {
         return Err(Rejected::IncarnationMoved { node, given: incarnation, stored: member.incarnation });
@@ -36,11 +40,14 @@ pub(super) fn boot(
     limits::location("zone", zone)?;
     limits::location("region", region)?;
     limits::metadata_version(metadata_version)?;
-    ensure_understands(state, metadata_version)?;
+    ensure_compatible(state, metadata_version)?;
     ensure_name_free(state, node, &member.name)?;
-    change(state, node, at_ms, |member| {
-        (member.incarnation, member.status) = (incarnation, Status::Up);
-        (member.addrs, member.zone, member.region) = (addrs.clone(), zone.to_owned(), region.to_owned());
+    update(state, node, at_ms, |member| {
+        member.incarnation = incarnation;
+        member.status = Status::Up;
+        member.addrs = addrs.clone();
+        member.zone = zone.to_owned();
+        member.region = region.to_owned();
         member.metadata_version = metadata_version;
         member.stopping = false;
         member.disk_failing = false;
@@ -55,7 +62,7 @@ pub(super) fn down(
     incarnation: Incarnation,
 ) -> Result<Outcome, Rejected> {
     ensure_live(state, Replica { node, incarnation })?;
-    change(state, node, at_ms, |member| member.status = Status::Down);
+    update(state, node, at_ms, |member| member.status = Status::Down);
     Ok(vacate(state, node, |_| true))
 }
 
@@ -101,7 +108,7 @@ pub(super) fn set_mode(
     mode: Mode,
 ) -> Result<Outcome, Rejected> {
     find(state, node)?;
-    change(state, node, at_ms, |member| member.mode = mode);
+    update(state, node, at_ms, |member| member.mode = mode);
     Ok(Outcome::Done)
 }
 
@@ -113,7 +120,7 @@ pub(super) fn set_weight(
 ) -> Result<Outcome, Rejected> {
     find(state, node)?;
     limits::weight(weight)?;
-    change(state, node, at_ms, |member| member.weight = weight);
+    update(state, node, at_ms, |member| member.weight = weight);
     Ok(Outcome::Done)
 }
 
@@ -136,7 +143,8 @@ pub(super) fn remove(state: &mut ClusterState, node: NodeId) -> Result<Outcome, 
 
 /// Takes a node out of the in-sync set of every affected partition. Where it is the primary, a new epoch begins.
 fn vacate(state: &mut ClusterState, node: NodeId, is_affected: impl Fn(&PartitionState) -> bool) -> Outcome {
-    let (mut without_primary, mut without_survivor) = (Vec::new(), Vec::new());
+    let mut without_primary = Vec::new();
+    let mut without_survivor = Vec::new();
     let history = state.history();
     for (id, partition) in (0..=u16::MAX).map(predis_types::PartitionId).zip(&mut state.partitions) {
         if !is_affected(partition) || partition.in_sync.iter().all(|replica| replica.node != node) {
@@ -157,7 +165,7 @@ fn vacate(state: &mut ClusterState, node: NodeId, is_affected: impl Fn(&Partitio
     Outcome::Vacated { without_primary, without_survivor }
 }
 
-/// Refuses a replica that is not its node's current boot, or whose node is down.
+/// Rejects a replica that is not its node's current incarnation, or whose node is down.
 pub(super) fn ensure_live(state: &ClusterState, replica: Replica) -> Result<(), Rejected> {
     let Replica { node, incarnation } = replica;
     let member = find(state, node)?;
@@ -167,18 +175,19 @@ pub(super) fn ensure_live(state: &ClusterState, replica: Replica) -> Result<(), 
     if member.is_up() { Ok(()) } else { Err(Rejected::NodeIsDown { node }) }
 }
 
-/// Refuses a node to which the cluster's metadata would be unreadable. In words that members of every version read.
-fn ensure_understands(state: &ClusterState, version: u32) -> Result<(), Rejected> {
-    let level = state.level();
-    if version >= level {
+/// Rejects a node that is too old to read the cluster metadata. Uses `Rejected::Invalid` because every release can decode it.
+fn ensure_compatible(state: &ClusterState, version: u32) -> Result<(), Rejected> {
+    let required = state.level();
+    if version >= required {
         return Ok(());
     }
-    let rule = format!("must be at least {level}, the version of the cluster's metadata: upgrade the node");
+    let rule =
+        format!("must be at least {required}, the version of the cluster's metadata: upgrade the node");
     Err(Rejected::Invalid { field: "metadata_version".into(), value: version.to_string(), rule: rule.into() })
 }
 
-/// Names are unique among members that are up: a wiped node may come back, under a new id, with the name of
-/// its dead self.
+/// Rejects a name that another member that is up already has. Members that are down are ignored, so a node whose data directory
+/// was wiped can rejoin with its old name and a new id.
 fn ensure_name_free(state: &ClusterState, node: NodeId, name: &str) -> Result<(), Rejected> {
     let taken = state.nodes.values().any(|other| other.id != node && other.is_up() && other.name == name);
     if taken { Err(Rejected::Taken { what: "node name".into(), name: name.to_owned() }) } else { Ok(()) }
@@ -188,7 +197,7 @@ fn find(state: &ClusterState, node: NodeId) -> Result<&Member, Rejected> {
     state.node(node).ok_or(Rejected::UnknownNode { node })
 }
 
-fn change(state: &mut ClusterState, node: NodeId, at_ms: u64, edit: impl FnOnce(&mut Member)) {
+fn update(state: &mut ClusterState, node: NodeId, at_ms: u64, edit: impl FnOnce(&mut Member)) {
     if let Some(member) = state.nodes.get_mut(&node) {
         edit(member);
         member.changed_at_ms = at_ms;

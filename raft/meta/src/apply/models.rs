@@ -1,10 +1,10 @@
-//! Models: added, tried, promoted, refused, rolled back.
+//! Applies the lifecycle of eviction models: add, experiment, promote, reject and roll back.
 //!
-//! A tenant has one in production and one on trial at most. Which is better is the proposer's word.
+//! A tenant has at most one model in production and one in an experiment. The proposer decides which model is better.
 
 use crate::{
     ClusterState, Model, ModelStatus, Outcome, Rejected, Trial,
-    limits::{self, MAX_MODELS, ensure, ensure_room},
+    limits::{self, MAX_MODELS, ensure, ensure_below_limit},
 };
 use ModelStatus::{Candidate, Production, Refused, Retired, RolledBack};
 use predis_types::{
@@ -29,7 +29,7 @@ pub(super) fn add(
     if state.models.contains_key(id) {
         return Err(Rejected::Taken { what: "model".into(), name: id.to_owned() });
     }
-    make_room(state)?;
+    prune_if_full(state)?;
     let model = Model {
         tenant,
         status: Candidate,
@@ -44,44 +44,46 @@ pub(super) fn add(
     Ok(Outcome::Done)
 }
 
-/// Forgets the model that was done with first, if there are too many.
-fn make_room(state: &mut ClusterState) -> Result<(), Rejected> {
+/// If the model limit is reached, removes the least recently changed model that no longer has a document.
+fn prune_if_full(state: &mut ClusterState) -> Result<(), Rejected> {
     if state.models.len() < MAX_MODELS {
         return Ok(());
     }
-    let done = state.models.iter().filter(|(_, model)| model.document.is_none());
-    match done.min_by_key(|(id, model)| (model.changed_at_ms, *id)).map(|(id, _)| id.clone()) {
+    let obsolete = state.models.iter().filter(|(_, model)| model.document.is_none());
+    match obsolete.min_by_key(|(id, model)| (model.changed_at_ms, *id)).map(|(id, _)| id.clone()) {
         Some(id) => drop(state.models.remove(&id)),
-        None => ensure_room("model", state.models.len(), MAX_MODELS)?,
+        None => ensure_below_limit("model", state.models.len(), MAX_MODELS)?,
     }
     Ok(())
 }
 
-pub(super) fn begin_trial(
+pub(super) fn start_experiment(
     state: &mut ClusterState,
     at_ms: u64,
     id: &str,
-    (share, salt): (u16, u64),
+    share: u16,
+    salt: u64,
     ends_at_ms: u64,
 ) -> Result<Outcome, Rejected> {
     limits::share(share)?;
     ensure(ends_at_ms > at_ms, "ends_at_ms", ends_at_ms, "must be after at_ms")?;
     let model = find(state, id)?;
-    // One that is on trial may get another share; its keys are drawn as before.
+    // A running experiment keeps its salt when its share changes, so that keys are not reshuffled between the arms.
     let (began_at_ms, salt) = match (&model.trial, model.status) {
         (Some(trial), _) => (trial.began_at_ms, trial.salt),
         (None, Candidate) => (at_ms, salt),
         (None, Production | Retired) if planted::active(Bug::ModelRevived) => (at_ms, salt),
-        (None, status) => return Err(moved(id, status)),
+        (None, status) => return Err(wrong_status(id, status)),
     };
-    let others = state.models.iter().find(|(other, model)| {
+    let conflict = state.models.iter().find(|(other, model)| {
         *other != id && model.trial.is_some() && Some(model.tenant) == state.models.get(id).map(|m| m.tenant)
     });
-    if let Some((other, _)) = others {
+    if let Some((other, _)) = conflict {
         return Err(Rejected::Taken { what: "experiment slot held by model".into(), name: other.clone() });
     }
     let model = find(state, id)?;
-    (model.status, model.changed_at_ms) = (ModelStatus::Trial, at_ms);
+    model.status = ModelStatus::Trial;
+    model.changed_at_ms = at_ms;
     model.trial = Some(Trial { share, salt, began_at_ms, ends_at_ms });
     Ok(Outcome::Done)
 }
@@ -95,22 +97,22 @@ pub(super) fn promote(
     limits::reason(reason)?;
     let model = find(state, id)?;
     if model.trial.is_none() {
-        return Err(moved(id, model.status));
+        return Err(wrong_status(id, model.status));
     }
     let tenant = model.tenant;
     for other in state.models.values_mut().filter(|other| other.tenant == tenant) {
         match other.status {
-            // It may have to come back.
-            Production => settle(other, at_ms, Retired, "a better one has replaced it"),
+            // The retired model keeps its document, because a rollback would restore it.
+            Production => set_status(other, at_ms, Retired, "a better one has replaced it"),
             Retired => other.document = None,
             _ => {}
         }
     }
-    settle(find(state, id)?, at_ms, Production, reason);
+    set_status(find(state, id)?, at_ms, Production, reason);
     Ok(Outcome::Done)
 }
 
-pub(super) fn refuse(
+pub(super) fn reject(
     state: &mut ClusterState,
     at_ms: u64,
     id: &str,
@@ -119,9 +121,9 @@ pub(super) fn refuse(
     limits::reason(reason)?;
     let model = find(state, id)?;
     if !matches!(model.status, Candidate | ModelStatus::Trial) {
-        return Err(moved(id, model.status));
+        return Err(wrong_status(id, model.status));
     }
-    settle(model, at_ms, Refused, reason);
+    set_status(model, at_ms, Refused, reason);
     model.document = None;
     Ok(Outcome::Done)
 }
@@ -135,21 +137,23 @@ pub(super) fn roll_back(
     limits::reason(reason)?;
     let model = find(state, id)?;
     if model.status != Production {
-        return Err(moved(id, model.status));
+        return Err(wrong_status(id, model.status));
     }
     let tenant = model.tenant;
-    settle(model, at_ms, RolledBack, reason);
+    set_status(model, at_ms, RolledBack, reason);
     model.document = None;
-    let before =
+    let is_previous =
         |model: &&mut Model| model.tenant == tenant && model.status == Retired && model.document.is_some();
-    if let Some(before) = state.models.values_mut().find(before) {
-        settle(before, at_ms, Production, "the one after it was rolled back");
+    if let Some(previous) = state.models.values_mut().find(is_previous) {
+        set_status(previous, at_ms, Production, "the one after it was rolled back");
     }
     Ok(Outcome::Done)
 }
 
-fn settle(model: &mut Model, at_ms: u64, status: ModelStatus, reason: &str) {
-    (model.status, model.changed_at_ms, model.trial) = (status, at_ms, None);
+fn set_status(model: &mut Model, at_ms: u64, status: ModelStatus, reason: &str) {
+    model.status = status;
+    model.changed_at_ms = at_ms;
+    model.trial = None;
     reason.clone_into(&mut model.reason);
 }
 
@@ -157,6 +161,6 @@ fn find<'a>(state: &'a mut ClusterState, id: &str) -> Result<&'a mut Model, Reje
     state.models.get_mut(id).ok_or_else(|| Rejected::UnknownModel { id: id.chars().take(64).collect() })
 }
 
-fn moved(id: &str, status: ModelStatus) -> Rejected {
+fn wrong_status(id: &str, status: ModelStatus) -> Rejected {
     Rejected::ModelMoved { id: id.to_owned(), status }
 }

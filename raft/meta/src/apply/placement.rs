@@ -1,7 +1,7 @@
-//! Placement: seats, and which of the seated is primary.
+//! Applies changes to the assigned replicas and primaries of partitions.
 //!
-//! Every change names the epoch and set version it was computed from. Whether a placement is a good one is for
-//! the proposer; here it only has to be safe. That a partition handed over is empty is the primary's word.
+//! Every change names the epoch and in-sync set version that it was computed from. This module checks only that a change is
+//! safe; balance is the proposer's job. For `HandOver`, it trusts the primary that the partition is empty.
 
 use super::members::ensure_live;
 use crate::{
@@ -19,9 +19,9 @@ pub(super) fn place(
 ) -> Result<Outcome, Rejected> {
     let bounded = (1..=MAX_PLACEMENT_CHANGES).contains(&changes.len());
     ensure(bounded, "changes", changes.len(), "must be 1 to 256")?;
-    let mut named = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for change in changes {
-        ensure(named.insert(change.partition), "changes", change.partition, "must name a partition once")?;
+        ensure(seen.insert(change.partition), "changes", change.partition, "must name a partition once")?;
         validate(state, change)?;
     }
     let mut lost = BTreeSet::new();
@@ -38,11 +38,12 @@ pub(super) fn place(
     Ok(Outcome::Placed { lost: lost.into_iter().collect() })
 }
 
-/// The partition, provided that neither its epoch nor its set version has moved on.
-pub(super) fn unmoved(
+/// Returns the partition if its epoch and in-sync set version are still the expected ones.
+pub(super) fn ensure_unchanged(
     state: &ClusterState,
     id: PartitionId,
-    (epoch, version): (Epoch, u64),
+    epoch: Epoch,
+    version: u64,
 ) -> Result<&PartitionState, Rejected> {
     let partition = state.partition(id).ok_or(Rejected::UnknownPartition { partition: id })?;
     if (partition.epoch, partition.version) == (epoch, version) {
@@ -53,8 +54,8 @@ pub(super) fn unmoved(
 
 fn validate(state: &ClusterState, change: &PlacementChange) -> Result<(), Rejected> {
     let id = change.partition;
-    let partition = unmoved(state, id, (change.epoch, change.version))?;
-    ensure_seats(state, &change.replicas)?;
+    let partition = ensure_unchanged(state, id, change.epoch, change.version)?;
+    validate_replicas(state, &change.replicas)?;
     let first = change.replicas.first().copied();
     let must_be_first = match change.kind {
         PlacementKind::Promote { to } => {
@@ -86,22 +87,22 @@ fn validate(state: &ClusterState, change: &PlacementChange) -> Result<(), Reject
             partition.primary.map(|primary| primary.node)
         }
     };
-    let seated = must_be_first.is_none() || must_be_first == first;
-    ensure(seated, "replicas", listed(&change.replicas), "must begin with the primary's node")
+    let is_primary_first = must_be_first.is_none() || must_be_first == first;
+    ensure(is_primary_first, "replicas", join_ids(&change.replicas), "must begin with the primary's node")
 }
 
-fn ensure_seats(state: &ClusterState, seats: &[NodeId]) -> Result<(), Rejected> {
-    ensure((1..=MAX_SEATS).contains(&seats.len()), "replicas", seats.len(), "must list 1 to 10 nodes")?;
-    let distinct: BTreeSet<&NodeId> = seats.iter().collect();
-    ensure(distinct.len() == seats.len(), "replicas", listed(seats), "must be distinct nodes")?;
-    match seats.iter().find(|&&node| state.node(node).is_none()) {
+fn validate_replicas(state: &ClusterState, replicas: &[NodeId]) -> Result<(), Rejected> {
+    ensure((1..=MAX_SEATS).contains(&replicas.len()), "replicas", replicas.len(), "must list 1 to 10 nodes")?;
+    let distinct: BTreeSet<&NodeId> = replicas.iter().collect();
+    ensure(distinct.len() == replicas.len(), "replicas", join_ids(replicas), "must be distinct nodes")?;
+    match replicas.iter().find(|&&node| state.node(node).is_none()) {
         Some(&node) => Err(Rejected::UnknownNode { node }),
         None => Ok(()),
     }
 }
 
-fn listed(seats: &[NodeId]) -> String {
-    seats.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",")
+fn join_ids(replicas: &[NodeId]) -> String {
+    replicas.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",")
 }
 
 fn ensure_not_primary(partition: &PartitionState, id: PartitionId, to: Replica) -> Result<(), Rejected> {
@@ -111,23 +112,23 @@ fn ensure_not_primary(partition: &PartitionState, id: PartitionId, to: Replica) 
     Ok(())
 }
 
-/// Makes a validated change.
+/// Applies a validated change.
 fn commit(partition: &mut PartitionState, at_ms: u64, change: &PlacementChange, history: History) {
-    let seated: BTreeSet<Replica> =
+    let still_in_sync: BTreeSet<Replica> =
         partition.in_sync.iter().filter(|replica| change.replicas.contains(&replica.node)).copied().collect();
     let (primary, in_sync) = match change.kind {
-        PlacementKind::Promote { to } => (Some(to), seated),
+        PlacementKind::Promote { to } => (Some(to), still_in_sync),
         PlacementKind::Restart { to } | PlacementKind::Resume { to } | PlacementKind::HandOver { to, .. } => {
             (Some(to), BTreeSet::from([to]))
         }
-        PlacementKind::Seats => (partition.primary, seated),
+        PlacementKind::Seats => (partition.primary, still_in_sync),
     };
     if matches!(change.kind, PlacementKind::Restart { .. }) && partition.epoch > Epoch(0) {
         partition.lost = partition.lost.saturating_add(1);
         partition.lost_at_ms = Some(at_ms);
         partition.former_replicas.clear();
     }
-    // Promoting the primary itself is a fence: what was proposed under the old epoch can no longer commit.
+    // Promoting the current primary acts as a fence: proposals from the old epoch are rejected from now on.
     if partition.primary != primary || matches!(change.kind, PlacementKind::Promote { .. }) {
         partition.epoch = Epoch(partition.epoch.0.saturating_add(1));
         partition.primary = primary;

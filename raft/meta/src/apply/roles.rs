@@ -1,12 +1,12 @@
-//! Role leases: taken, renewed, given back.
+//! Applies the acquisition, renewal and release of leases on singleton roles.
 //!
-//! Times are the proposers' and may disagree; a lease taken too early costs the old holder its work, never the
-//! cluster its safety, because the fencing token moves on.
+//! Proposers' clocks may disagree, so a lease can be taken over too early. The old holder then loses its work, but safety is
+//! preserved, because the new lease has a higher fencing token.
 
 use super::members::ensure_live;
 use crate::{
     ClusterState, Outcome, Rejected, RoleLease,
-    limits::{self, MAX_ROLES, ensure, ensure_room},
+    limits::{self, MAX_ROLES, ensure, ensure_below_limit},
 };
 use predis_types::Replica;
 
@@ -26,11 +26,12 @@ pub(super) fn acquire(
         return Ok(Outcome::RoleHeld { token });
     }
     match state.roles.get(role) {
-        None => ensure_room("role", state.roles.len(), MAX_ROLES)?,
+        None => ensure_below_limit("role", state.roles.len(), MAX_ROLES)?,
         Some(lease) => {
-            let foreign = lease.holder != holder && state.is_live(lease.holder);
-            if foreign && lease.until_ms > at_ms {
-                let (holder, until_ms) = (lease.holder, lease.until_ms);
+            let has_other_holder = lease.holder != holder && state.is_live(lease.holder);
+            if has_other_holder && lease.until_ms > at_ms {
+                let holder = lease.holder;
+                let until_ms = lease.until_ms;
                 return Err(Rejected::RoleHeld { role: role.to_owned(), holder, until_ms });
             }
         }

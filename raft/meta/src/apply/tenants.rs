@@ -1,10 +1,10 @@
-//! Tenants: created, changed, removed, with or without their users.
+//! Applies the creation, update and removal of tenants.
 //!
-//! What becomes of a removed tenant's data is for the nodes, which see it gone.
+//! Each node deletes a removed tenant's keys when it sees that the tenant is gone from the metadata.
 
 use crate::{
     ClusterState, NewTenant, Outcome, Rejected, Tenant, TenantSettings,
-    limits::{self, MAX_TENANTS, ensure_room},
+    limits::{self, MAX_TENANTS, ensure_below_limit},
 };
 use predis_types::TenantId;
 
@@ -13,7 +13,7 @@ pub(super) fn create(state: &mut ClusterState, at_ms: u64, tenant: &NewTenant) -
         return Err(Rejected::TenantIdMoved { given: tenant.id, next: state.next_tenant_id });
     }
     limits::tenant(tenant)?;
-    ensure_room("tenant", state.tenants.len(), MAX_TENANTS)?;
+    ensure_below_limit("tenant", state.tenants.len(), MAX_TENANTS)?;
     if state.tenant_named(&tenant.name).is_some() {
         return Err(Rejected::Taken { what: "tenant name".into(), name: tenant.name.clone() });
     }

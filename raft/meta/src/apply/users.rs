@@ -1,10 +1,10 @@
-//! Users and their tokens: created, changed, removed.
+//! Applies changes to users and their tokens.
 //!
-//! A token that is taken away is forgotten: it works nowhere, until somebody adds its very hash again.
+//! There is no revocation list: a revoked token is deleted, and works again only if the same hash is added again.
 
 use crate::{
     ClusterState, NewToken, NewUser, Outcome, Rejected, User, UserRole,
-    limits::{self, MAX_TENANT_USERS, MAX_USERS, RESERVED_USERS, ensure, ensure_room},
+    limits::{self, MAX_TENANT_USERS, MAX_USERS, RESERVED_USERS, ensure, ensure_below_limit},
 };
 use predis_types::{TenantId, limits::MAX_TOKENS};
 use std::collections::BTreeSet;
@@ -14,17 +14,18 @@ pub(super) fn create(state: &mut ClusterState, at_ms: u64, user: &NewUser) -> Re
     if !state.tenants.contains_key(&user.tenant) {
         return Err(Rejected::UnknownTenant { tenant: user.tenant });
     }
-    ensure_room("user", state.users.len(), MAX_USERS)?;
+    ensure_below_limit("user", state.users.len(), MAX_USERS)?;
     if user.tenant != TenantId::default() {
-        // No tenant may keep another, nor those who look after the cluster, from having users.
-        ensure_room("user of that tenant", state.users_of(user.tenant).count(), MAX_TENANT_USERS)?;
-        ensure_room("user", state.users.len(), MAX_USERS - RESERVED_USERS)?;
+        // These limits stop one tenant from using up the user capacity of other tenants or of the cluster's administrators.
+        ensure_below_limit("user of that tenant", state.users_of(user.tenant).count(), MAX_TENANT_USERS)?;
+        ensure_below_limit("user", state.users.len(), MAX_USERS - RESERVED_USERS)?;
     }
     if state.users.contains_key(&user.name) {
         return Err(Rejected::Taken { what: "user name".into(), name: user.name.clone() });
     }
     ensure(user.tokens.len() <= MAX_TOKENS, "tokens", user.tokens.len(), "must be at most 8")?;
-    let (mut ids, mut hashes) = (BTreeSet::new(), BTreeSet::new());
+    let mut ids = BTreeSet::new();
+    let mut hashes = BTreeSet::new();
     for token in &user.tokens {
         check_token(state, at_ms, token)?;
         if !ids.insert(&token.id) {
@@ -45,7 +46,8 @@ pub(super) fn update(
     enabled: Option<bool>,
 ) -> Result<Outcome, Rejected> {
     let user = find(state, name)?;
-    (user.role, user.enabled) = (role.unwrap_or(user.role), enabled.unwrap_or(user.enabled));
+    user.role = role.unwrap_or(user.role);
+    user.enabled = enabled.unwrap_or(user.enabled);
     Ok(Outcome::Done)
 }
 
@@ -68,12 +70,12 @@ pub(super) fn add_token(
     for other in &mut tokens {
         other.expires_at_ms = other.expires_at_ms.into_iter().chain(others_expire_at_ms).min();
     }
-    // Whoever replaces its token again and again must not run out of room.
+    // Drop expired tokens, so that repeated rotation does not reach the token limit.
     tokens.retain(|other| other.expires_at_ms.is_none_or(|end| end > at_ms));
     if tokens.iter().any(|other| other.id == token.id) {
         return Err(Rejected::Taken { what: "token name".into(), name: token.id.clone() });
     }
-    ensure_room("token", tokens.len(), MAX_TOKENS)?;
+    ensure_below_limit("token", tokens.len(), MAX_TOKENS)?;
     tokens.push(token.clone().into_token(at_ms));
     user.tokens = tokens;
     Ok(Outcome::Done)
@@ -81,14 +83,14 @@ pub(super) fn add_token(
 
 pub(super) fn revoke_token(state: &mut ClusterState, name: &str, id: &str) -> Result<Outcome, Rejected> {
     let user = find(state, name)?;
-    let Some(at) = user.tokens.iter().position(|token| token.id == id) else {
+    let Some(index) = user.tokens.iter().position(|token| token.id == id) else {
         return Err(Rejected::UnknownToken { user: name.to_owned(), id: id.to_owned() });
     };
-    user.tokens.remove(at);
+    user.tokens.remove(index);
     Ok(Outcome::Done)
 }
 
-/// A token's hash must lead to one user.
+/// Validates a new token. Its hash must be unique in the cluster, because the hash identifies the user.
 fn check_token(state: &ClusterState, at_ms: u64, token: &NewToken) -> Result<(), Rejected> {
     limits::name("id", &token.id)?;
     limits::token_hash(&token.hash)?;

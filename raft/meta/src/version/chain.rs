@@ -1,34 +1,32 @@
-//! How bytes of any version are read, and how the present one is written for members that read only the one before.
-//!
-//! Knows nothing of what is in there.
+//! The generic migration chain: decodes any earlier version of a stored type, and encodes a type in its previous version.
 
 use crate::{DecodeError, NotYet};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-/// A kept type in one of its versions.
+/// One version of a stored type.
 pub(crate) trait Versioned: DeserializeOwned {
-    /// Which version this is.
+    /// The version number.
     const VERSION: u32;
-    /// The version before; [`Nothing`] for the first one.
+    /// The type of the previous version, or [`Nothing`] for the first one.
     type Previous: Versioned;
 
-    /// What the version before becomes in this one. Total: whatever was kept can be read.
+    /// Converts a value from the previous version. It cannot fail, because all stored data must stay readable.
     fn migrate(previous: Self::Previous) -> Self;
 }
 
-/// A kept type in its present version.
-pub(crate) trait Backward: Versioned + Serialize {
-    /// The version before, as it is written for members that read no newer one; [`Nothing`] if there are none.
-    type Past: Versioned + Serialize;
+/// A stored type that can also be written in its previous version.
+pub(crate) trait Downgrade: Versioned + Serialize {
+    /// The type that is written for members that support only the previous version, or [`Nothing`] if there is none.
+    type Older: Versioned + Serialize;
 
-    /// The same in the version before.
-    fn backward(&self) -> Result<Self::Past, Unsayable>;
+    /// Converts the value to the previous version, or fails if that version cannot represent it.
+    fn downgrade(&self) -> Result<Self::Older, Unsupported>;
 }
 
-/// What the version before has no words for.
-pub(crate) struct Unsayable(pub(crate) &'static str);
+/// A feature that the previous version cannot represent.
+pub(crate) struct Unsupported(pub(crate) &'static str);
 
-/// What came before the first version: there is no value of it.
+/// An uninhabited type that precedes the first version, and so ends the chain.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Nothing {}
 
@@ -48,25 +46,25 @@ struct Envelope<T> {
     body: T,
 }
 
-/// The version alone; what else there is depends on it.
+/// The envelope's version field. It is parsed first, because the schema of the rest depends on it.
 #[derive(Deserialize)]
 struct Label {
     version: u32,
 }
 
-/// The present version from bytes of it, or of one before.
+/// Decodes a `T` from its own or an earlier version.
 pub(crate) fn read<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
     let Label { version } = serde_json::from_slice(bytes).map_err(DecodeError::NoEnvelope)?;
     if version > T::VERSION {
         return Err(DecodeError::TooNew { found: version, newest: T::VERSION });
     }
-    climb(bytes, version)
+    decode_and_migrate(bytes, version)
 }
 
-/// Reads the version that the bytes are in, then climbs the chain back up to `T`.
-fn climb<T: Versioned>(bytes: &[u8], version: u32) -> Result<T, DecodeError> {
+/// Decodes the bytes as `version`, then migrates the value up to `T` one version at a time.
+fn decode_and_migrate<T: Versioned>(bytes: &[u8], version: u32) -> Result<T, DecodeError> {
     if version < T::VERSION {
-        return climb(bytes, version).map(T::migrate);
+        return decode_and_migrate(bytes, version).map(T::migrate);
     }
     if version > T::VERSION || version == Nothing::VERSION {
         return Err(DecodeError::NoSuchVersion(version));
@@ -76,22 +74,22 @@ fn climb<T: Versioned>(bytes: &[u8], version: u32) -> Result<T, DecodeError> {
     Ok(envelope.body)
 }
 
-/// Bytes of the present version.
+/// Encodes `body` in its own version.
 pub(crate) fn write<T: Versioned + Serialize>(body: &T) -> Vec<u8> {
     serde_json::to_vec(&Envelope { version: T::VERSION, body }).expect("maps have plain keys")
 }
 
-/// Bytes that whoever reads version `level` can read: of the present version, or of the one before.
-pub(crate) fn write_at<T: Backward>(body: &T, level: u32) -> Result<Vec<u8>, NotYet> {
-    if level >= T::VERSION {
+/// Encodes `body` in its own version if `max_version` allows, and otherwise in the previous one.
+pub(crate) fn write_at<T: Downgrade>(body: &T, max_version: u32) -> Result<Vec<u8>, NotYet> {
+    if max_version >= T::VERSION {
         return Ok(write(body));
     }
-    if level < T::Past::VERSION {
-        return Err(NotYet { what: "anything", level });
+    if max_version < T::Older::VERSION {
+        return Err(NotYet { what: "anything", level: max_version });
     }
-    match body.backward() {
-        Ok(past) => Ok(write(&past)),
-        Err(Unsayable(what)) => Err(NotYet { what, level }),
+    match body.downgrade() {
+        Ok(older) => Ok(write(&older)),
+        Err(Unsupported(what)) => Err(NotYet { what, level: max_version }),
     }
 }
 
@@ -99,7 +97,7 @@ pub(crate) fn write_at<T: Backward>(body: &T, level: u32) -> Result<Vec<u8>, Not
 mod tests {
     use super::*;
 
-    /// Something kept that had one name in its first version, 7, and has any number of them in the next.
+    /// Version 8 of a sample type. It has a list of names, where version 7 had exactly one.
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Named {
@@ -130,13 +128,13 @@ mod tests {
         }
     }
 
-    impl Backward for Named {
-        type Past = NamedOnce;
+    impl Downgrade for Named {
+        type Older = NamedOnce;
 
-        fn backward(&self) -> Result<NamedOnce, Unsayable> {
+        fn downgrade(&self) -> Result<NamedOnce, Unsupported> {
             match &self.names[..] {
                 [name] => Ok(NamedOnce { name: name.clone() }),
-                _ => Err(Unsayable("other than one name")),
+                _ => Err(Unsupported("other than one name")),
             }
         }
     }
@@ -149,35 +147,35 @@ mod tests {
     const NEW: &str = r#"{"version":8,"body":{"names":["a"]}}"#;
 
     #[test]
-    fn either_version_is_read_and_written_for_those_who_read_no_newer_one() {
-        for (level, text) in [(7, OLD), (8, NEW), (9, NEW)] {
-            assert_eq!(String::from_utf8(write_at(&named(&["a"]), level).unwrap()).unwrap(), text);
+    fn both_versions_round_trip() {
+        for (max_version, text) in [(7, OLD), (8, NEW), (9, NEW)] {
+            assert_eq!(String::from_utf8(write_at(&named(&["a"]), max_version).unwrap()).unwrap(), text);
             assert_eq!(read::<Named>(text.as_bytes()).unwrap(), named(&["a"]));
         }
     }
 
     #[test]
-    fn what_the_version_before_has_no_words_for_waits() {
+    fn downgrade_fails_for_unsupported_data() {
         let two = named(&["a", "b"]);
-        let not_yet = write_at(&two, 7).unwrap_err();
-        assert_eq!(not_yet, NotYet { what: "other than one name", level: 7 });
+        let error = write_at(&two, 7).unwrap_err();
+        assert_eq!(error, NotYet { what: "other than one name", level: 7 });
         assert_eq!(read::<Named>(&write_at(&two, 8).unwrap()).unwrap(), two);
     }
 
     #[test]
-    fn versions_beyond_either_end_of_the_chain_are_refused() {
-        let refused = |text: &str| read::<Named>(text.as_bytes()).unwrap_err();
-        // Even when a newer version has put something else beside the body.
-        let newer = refused(r#"{"version":9,"checksum":1,"body":{}}"#);
+    fn versions_outside_the_chain_are_rejected() {
+        let decode_error = |text: &str| read::<Named>(text.as_bytes()).unwrap_err();
+        // The error is `TooNew` even if the newer version has added fields to the envelope.
+        let newer = decode_error(r#"{"version":9,"checksum":1,"body":{}}"#);
         assert!(matches!(newer, DecodeError::TooNew { found: 9, newest: 8 }), "{newer}");
         for version in [0, 1, 6] {
-            let older = refused(&OLD.replace('7', &version.to_string()));
+            let older = decode_error(&OLD.replace('7', &version.to_string()));
             assert!(matches!(older, DecodeError::NoSuchVersion(found) if found == version), "{older}");
         }
     }
 
     #[test]
-    fn each_version_knows_its_own_fields_alone() {
+    fn fields_of_another_version_are_rejected() {
         for text in [OLD.replace('7', "8"), NEW.replace('8', "7")] {
             let error = read::<Named>(text.as_bytes()).unwrap_err();
             assert!(matches!(error, DecodeError::Malformed { .. }), "{error}");

@@ -1,28 +1,28 @@
-//! Version 4, the first release's: how it wrote states and commands. It had no models.
+//! Version 4: the states and commands of the first release, which had no eviction models.
 //!
-//! Never edit, but for how its shapes become the next ones, which is version 5. Those that are the same there become them by
-//! way of their text.
+//! The types are frozen: change only the conversions to and from version 5 (`next`). Types with the same encoding in both
+//! versions are converted through JSON.
 
-mod founding;
+mod bootstrap;
 
-use super::chain::{Unsayable, Versioned};
+use super::chain::{Unsupported, Versioned};
 use crate as next;
 use predis_types::{ClusterId, Epoch, Incarnation, NodeId, PartitionCount, PartitionId, Replica, TenantId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// What is written the same in both versions.
-fn same<A: Serialize, B: DeserializeOwned>(one: &A) -> serde_json::Result<B> {
-    serde_json::from_slice(&serde_json::to_vec(one)?)
+/// Converts between two types that have the same JSON encoding.
+fn transcode<A: Serialize, B: DeserializeOwned>(value: &A) -> serde_json::Result<B> {
+    serde_json::from_slice(&serde_json::to_vec(value)?)
 }
 
-/// Everything of version 4 is written the same in version 5.
-fn up<A: Serialize, B: DeserializeOwned>(one: &A) -> B {
-    same(one).expect("version 5 has all words of version 4")
+/// Converts a value to version 5. This cannot fail, because version 5 is a superset of version 4.
+fn upgrade<A: Serialize, B: DeserializeOwned>(value: &A) -> B {
+    transcode(value).expect("version 5 has all words of version 4")
 }
 
-/// Enums without data.
-macro_rules! words {
+/// Declares serialisable enums without fields.
+macro_rules! stored_enums {
     ($($name:ident { $($variant:ident)+ })+) => {
         $(
             #[derive(Serialize, Deserialize)]
@@ -32,7 +32,7 @@ macro_rules! words {
     };
 }
 
-words! {
+stored_enums! {
     Mode { Active Draining Leaving }
     Status { Up Down }
     TenantPlacement { Spread Colocated }
@@ -40,8 +40,8 @@ words! {
     UserRole { ReadOnly ReadWrite Operator Admin }
 }
 
-/// Structs that are kept, whose fields are their text.
-macro_rules! shapes {
+/// Declares serialisable structs that reject unknown fields.
+macro_rules! stored_structs {
     ($($name:ident { $($field:ident: $type:ty,)+ })+) => {
         $(
             #[derive(Serialize, Deserialize)]
@@ -51,7 +51,7 @@ macro_rules! shapes {
     };
 }
 
-shapes! {
+stored_structs! {
     ClusterState {
         cluster: Option<ClusterInfo>,
         nodes: BTreeMap<NodeId, Member>,
@@ -206,7 +206,7 @@ enum PlacementKind {
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-#[allow(clippy::large_enum_variant, reason = "commands come one by one")]
+#[allow(clippy::large_enum_variant, reason = "commands are handled one at a time")]
 enum Action {
     CreateCluster {
         info: ClusterInfo,
@@ -310,9 +310,9 @@ impl Versioned for ClusterState {
 
 impl Versioned for MetaCommand {
     const VERSION: u32 = 4;
-    type Previous = founding::MetaCommand;
+    type Previous = bootstrap::MetaCommand;
 
-    fn migrate(previous: founding::MetaCommand) -> Self {
+    fn migrate(previous: bootstrap::MetaCommand) -> Self {
         previous.into_next()
     }
 }
@@ -320,54 +320,54 @@ impl Versioned for MetaCommand {
 impl ClusterState {
     pub(super) fn into_next(self) -> next::ClusterState {
         next::ClusterState {
-            cluster: up(&self.cluster),
-            nodes: up(&self.nodes),
+            cluster: upgrade(&self.cluster),
+            nodes: upgrade(&self.nodes),
             next_node_id: self.next_node_id,
-            partitions: up(&self.partitions),
-            tenants: up(&self.tenants),
+            partitions: upgrade(&self.partitions),
+            tenants: upgrade(&self.tenants),
             next_tenant_id: self.next_tenant_id,
-            users: up(&self.users),
+            users: upgrade(&self.users),
             config: self.config,
-            roles: up(&self.roles),
+            roles: upgrade(&self.roles),
             next_fencing_token: self.next_fencing_token,
             models: BTreeMap::new(),
             libraries: BTreeMap::new(),
-            audit: up(&self.audit),
+            audit: upgrade(&self.audit),
             applied_index: self.applied_index,
             local_node: None,
         }
     }
 
-    pub(super) fn of_next(next: &next::ClusterState) -> Result<ClusterState, Unsayable> {
+    pub(super) fn from_next(next: &next::ClusterState) -> Result<ClusterState, Unsupported> {
         if !next.models.is_empty() {
-            return Err(Unsayable("models"));
+            return Err(Unsupported("models"));
         }
-        let down = || -> serde_json::Result<ClusterState> {
+        let convert = || -> serde_json::Result<ClusterState> {
             Ok(ClusterState {
-                cluster: same(&next.cluster)?,
-                nodes: same(&next.nodes)?,
+                cluster: transcode(&next.cluster)?,
+                nodes: transcode(&next.nodes)?,
                 next_node_id: next.next_node_id,
-                partitions: same(&next.partitions)?,
-                tenants: same(&next.tenants)?,
+                partitions: transcode(&next.partitions)?,
+                tenants: transcode(&next.tenants)?,
                 next_tenant_id: next.next_tenant_id,
-                users: same(&next.users)?,
+                users: transcode(&next.users)?,
                 config: next.config.clone(),
-                roles: same(&next.roles)?,
+                roles: transcode(&next.roles)?,
                 next_fencing_token: next.next_fencing_token,
-                audit: same(&next.audit)?,
+                audit: transcode(&next.audit)?,
                 applied_index: next.applied_index,
             })
         };
-        down().map_err(|_| Unsayable("this state"))
+        convert().map_err(|_| Unsupported("this state"))
     }
 }
 
 impl MetaCommand {
     pub(super) fn into_next(self) -> next::MetaCommand {
-        up(&self)
+        upgrade(&self)
     }
 
-    pub(super) fn of_next(next: &next::MetaCommand) -> Result<MetaCommand, Unsayable> {
-        same(next).map_err(|_| Unsayable("changes to models"))
+    pub(super) fn from_next(next: &next::MetaCommand) -> Result<MetaCommand, Unsupported> {
+        transcode(next).map_err(|_| Unsupported("changes to models"))
     }
 }

@@ -1,6 +1,6 @@
-//! Version 5 is version 6 without libraries and resumed partitions, byte for byte: `tests/versions.rs` holds it to that.
+//! Version 5: the same encoding as version 6, without function libraries and resumed partitions. Golden files pin the bytes.
 
-use super::chain::{Backward, Unsayable, Versioned};
+use super::chain::{Downgrade, Unsupported, Versioned};
 use super::v4;
 use crate::{ClusterState, MetaCommand};
 use serde::{Deserialize, Serialize};
@@ -18,11 +18,11 @@ impl Versioned for V5<ClusterState> {
     }
 }
 
-impl Backward for V5<ClusterState> {
-    type Past = v4::ClusterState;
+impl Downgrade for V5<ClusterState> {
+    type Older = v4::ClusterState;
 
-    fn backward(&self) -> Result<v4::ClusterState, Unsayable> {
-        v4::ClusterState::of_next(&self.0)
+    fn downgrade(&self) -> Result<v4::ClusterState, Unsupported> {
+        v4::ClusterState::from_next(&self.0)
     }
 }
 
@@ -35,10 +35,10 @@ impl Versioned for V5<MetaCommand> {
     }
 }
 
-impl Backward for V5<MetaCommand> {
-    type Past = v4::MetaCommand;
+impl Downgrade for V5<MetaCommand> {
+    type Older = v4::MetaCommand;
 
-    fn backward(&self) -> Result<v4::MetaCommand, Unsayable> {
-        v4::MetaCommand::of_next(&self.0)
+    fn downgrade(&self) -> Result<v4::MetaCommand, Unsupported> {
+        v4::MetaCommand::from_next(&self.0)
     }
 }

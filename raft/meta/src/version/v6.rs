@@ -1,6 +1,6 @@
-//! Version 6 is version 7 without last holders and announced stops, byte for byte: `tests/versions.rs` holds it to that.
+//! Version 6: the same encoding as version 7, without last holders and announced stops. Golden files pin the bytes.
 
-use super::chain::{Backward, Unsayable, Versioned};
+use super::chain::{Downgrade, Unsupported, Versioned};
 use super::v5::V5;
 use crate::{Action, ClusterState, MetaCommand, PlacementKind};
 use serde::{Deserialize, Serialize};
@@ -18,12 +18,12 @@ impl Versioned for V6<ClusterState> {
     }
 }
 
-impl Backward for V6<ClusterState> {
-    type Past = V5<ClusterState>;
+impl Downgrade for V6<ClusterState> {
+    type Older = V5<ClusterState>;
 
-    fn backward(&self) -> Result<V5<ClusterState>, Unsayable> {
+    fn downgrade(&self) -> Result<V5<ClusterState>, Unsupported> {
         if !self.0.libraries.is_empty() {
-            return Err(Unsayable("functions"));
+            return Err(Unsupported("functions"));
         }
         Ok(V5(self.0.clone()))
     }
@@ -38,16 +38,16 @@ impl Versioned for V6<MetaCommand> {
     }
 }
 
-impl Backward for V6<MetaCommand> {
-    type Past = V5<MetaCommand>;
+impl Downgrade for V6<MetaCommand> {
+    type Older = V5<MetaCommand>;
 
-    fn backward(&self) -> Result<V5<MetaCommand>, Unsayable> {
+    fn downgrade(&self) -> Result<V5<MetaCommand>, Unsupported> {
         match &self.0.action {
-            Action::ChangeLibraries { .. } => Err(Unsayable("functions")),
+            Action::ChangeLibraries { .. } => Err(Unsupported("functions")),
             Action::Place { changes }
                 if changes.iter().any(|change| matches!(change.kind, PlacementKind::Resume { .. })) =>
             {
-                Err(Unsayable("that a partition is resumed"))
+                Err(Unsupported("that a partition is resumed"))
             }
             _ => Ok(V5(self.0.clone())),
         }

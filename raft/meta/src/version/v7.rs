@@ -1,7 +1,7 @@
-//! Version 7 is version 8 without failing disks, deposed primaries, full caches and the sources of models, byte for byte:
-//! `tests/versions.rs` holds it to that.
+//! Version 7: the same encoding as version 8, without failing disks, deposed primaries, full caches and the sources of models.
+//! Golden files pin the bytes.
 
-use super::chain::{Backward, Unsayable, Versioned};
+use super::chain::{Downgrade, Unsupported, Versioned};
 use super::v6::V6;
 use crate::{Action, ClusterState, MetaCommand, PartitionState};
 use serde::{Deserialize, Serialize};
@@ -19,18 +19,18 @@ impl Versioned for V7<ClusterState> {
     }
 }
 
-impl Backward for V7<ClusterState> {
-    type Past = V6<ClusterState>;
+impl Downgrade for V7<ClusterState> {
+    type Older = V6<ClusterState>;
 
-    fn backward(&self) -> Result<V6<ClusterState>, Unsayable> {
+    fn downgrade(&self) -> Result<V6<ClusterState>, Unsupported> {
         let has_history = |partition: &PartitionState| {
             !partition.last_holders.is_empty() || !partition.former_replicas.is_empty()
         };
         if self.0.partitions.iter().any(has_history) {
-            return Err(Unsayable("which nodes last held a partition"));
+            return Err(Unsupported("which nodes last held a partition"));
         }
         if self.0.nodes.values().any(|member| member.stopping) {
-            return Err(Unsayable("that a node is stopping"));
+            return Err(Unsupported("that a node is stopping"));
         }
         Ok(V6(self.0.clone()))
     }
@@ -45,12 +45,12 @@ impl Versioned for V7<MetaCommand> {
     }
 }
 
-impl Backward for V7<MetaCommand> {
-    type Past = V6<MetaCommand>;
+impl Downgrade for V7<MetaCommand> {
+    type Older = V6<MetaCommand>;
 
-    fn backward(&self) -> Result<V6<MetaCommand>, Unsayable> {
+    fn downgrade(&self) -> Result<V6<MetaCommand>, Unsupported> {
         match &self.0.action {
-            Action::Stopping { .. } => Err(Unsayable("that a node is stopping")),
+            Action::Stopping { .. } => Err(Unsupported("that a node is stopping")),
             _ => Ok(V6(self.0.clone())),
         }
     }

@@ -1,14 +1,14 @@
-//! Holds the encoding of the present version against files: `encoding/v8/{state,commands/NAME}.json`.
+//! Compares the current version's encoding with the golden files `encoding/v8/{state,commands/NAME}.json`.
 //!
-//! `PREDIS_BLESS=1` writes them anew, which is for a version that was not released yet. After that, what changes its files
-//! makes a new one, which gets its own (see `src/version.rs`).
+//! `PREDIS_BLESS=1` rewrites them, which is allowed only until the version is released. After that, a change of the encoding
+//! needs a new version with its own files (see `src/version.rs`).
 
 use crate::files::compare;
-use crate::samples::{FULL, actions, command, create, replica, state_after, user};
+use crate::samples::{POPULATED, actions, command, create, replica, state_after, user};
 use predis_meta::{
     Action, ClusterState, DecodeError, InSyncChange, NewToken, OLDEST_WRITTEN, PlacementChange,
     PlacementKind, UserRole, VERSION, decode_command, decode_state, encode_command, encode_state,
-    limits::{MAX_FOUNDING_USERS, MAX_PLACEMENT_CHANGES, MAX_SEATS},
+    limits::{MAX_INITIAL_USERS, MAX_PLACEMENT_CHANGES, MAX_SEATS},
 };
 use predis_types::{
     Epoch, Incarnation, NodeId, PartitionId, Replica,
@@ -16,7 +16,7 @@ use predis_types::{
 };
 use std::collections::BTreeSet;
 
-/// The names of all actions there are, as the decoder lists them when it meets one it does not know.
+/// Returns the names of all actions, taken from serde's error message for an unknown variant.
 fn known_actions() -> BTreeSet<String> {
     let error = serde_json::from_str::<Action>(r#"{"no_such_action":{}}"#).unwrap_err().to_string();
     let (_, list) = error.split_once("expected one of").expect("a list of variants");
@@ -34,7 +34,7 @@ fn every_command_is_written_as_in_its_file() {
         let sample = command(action);
         let bytes = encode_command(&sample);
         assert_eq!(decode_command(&bytes).unwrap(), sample);
-        // The second placement is there to make the sequence acceptable; the first one is the sample.
+        // Some actions occur twice to keep the sequence valid. Only the first has a golden file.
         if written.insert(name) {
             compare(&format!("v8/commands/{name}.json"), &bytes);
         }
@@ -49,26 +49,27 @@ fn a_state_is_written_as_in_its_file_and_read_back_equal() {
         assert_eq!(encode_state(&again), encode_state(&state));
         assert_eq!((again.digest(), again.applied_index()), (state.digest(), state.applied_index()));
     }
-    // Before things are given back and removed, so that there is something of everything.
-    compare("v8/state.json", &encode_state(&state_after(FULL)));
+    // Use the state before the removals, which has an entry of every kind.
+    compare("v8/state.json", &encode_state(&state_after(POPULATED)));
 }
 
 #[test]
-fn a_newer_version_is_refused_by_name() {
+fn a_newer_version_is_rejected_with_its_number() {
     let body = String::from_utf8(encode_state(&ClusterState::new())).unwrap();
     let newer = body.replace(&format!("\"version\":{VERSION}"), "\"version\":9");
     assert_ne!(body, newer);
     let error = decode_state(newer.as_bytes()).unwrap_err();
     assert!(matches!(error, DecodeError::TooNew { found: 9, newest: VERSION }));
-    let words = "the data has metadata version 9, but this release reads versions up to 8: upgrade this node";
-    assert_eq!(error.to_string(), words);
+    let message =
+        "the data has metadata version 9, but this release reads versions up to 8: upgrade this node";
+    assert_eq!(error.to_string(), message);
     let error = decode_command(br#"{"version":10,"body":{}}"#).unwrap_err();
     assert!(matches!(error, DecodeError::TooNew { found: 10, newest: VERSION }));
 }
 
 #[test]
-fn unknown_fields_are_refused_wherever_they_are() {
-    let bytes = encode_state(&state_after(FULL));
+fn unknown_fields_are_rejected_at_every_depth() {
+    let bytes = encode_state(&state_after(POPULATED));
     let value: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
     let places = [
         "",
@@ -104,9 +105,9 @@ fn unknown_fields_are_refused_wherever_they_are() {
 }
 
 #[test]
-fn a_state_that_breaks_a_rule_is_refused() {
-    let bytes = String::from_utf8(encode_state(&state_after(FULL))).unwrap();
-    for (from, to, broken) in [
+fn a_state_that_violates_an_invariant_is_rejected() {
+    let bytes = String::from_utf8(encode_state(&state_after(POPULATED))).unwrap();
+    for (from, to, violation) in [
         ("\"incarnation\":3},\"replicas\"", "\"incarnation\":2},\"replicas\"", "partition 0: primary 2/2"),
         ("\"next_node_id\":3", "\"next_node_id\":2", "node 2 has an id that was not issued"),
         ("\"replicas\":[1,2]", "\"replicas\":[1,1]", "partition 3: assigned replicas"),
@@ -129,12 +130,12 @@ fn a_state_that_breaks_a_rule_is_refused() {
         let changed = bytes.replacen(from, to, 1);
         assert_ne!(changed, bytes, "{from} is not there");
         let error = decode_state(changed.as_bytes()).unwrap_err().to_string();
-        assert!(error.starts_with("inconsistent state: ") && error.contains(broken), "{to}: {error}");
+        assert!(error.starts_with("inconsistent state: ") && error.contains(violation), "{to}: {error}");
     }
 }
 
 #[test]
-fn users_without_a_cluster_are_refused() {
+fn users_without_a_cluster_are_rejected() {
     let body = String::from_utf8(encode_state(&ClusterState::new())).unwrap();
     let user = r#""users":{"a":{"name":"a","tenant":0,"role":"admin","enabled":true,"tokens":[],"created_at_ms":1}}"#;
     let changed = body.replace("\"users\":{}", user);
@@ -142,43 +143,44 @@ fn users_without_a_cluster_are_refused() {
     assert_eq!(error, "inconsistent state: the metadata has entries but no cluster");
 }
 
-/// An entry of the log holds the command as a text within JSON, in 116 KiB.
-fn bytes_of_entry(action: Action) -> usize {
+/// Returns a command's size in a Raft log entry, which embeds it as a JSON string and is limited to 116 KiB.
+fn entry_size(action: Action) -> usize {
     let text = String::from_utf8(encode_command(&command(action))).unwrap();
     serde_json::to_string(&text).unwrap().len()
 }
 
 #[test]
 fn as_many_in_sync_changes_as_allowed_fit_into_an_entry() {
-    let copies = 9001..=9000 + u64::from(MAX_COPIES);
+    let nodes = 9001..=9000 + u64::from(MAX_COPIES);
     let change = |partition| InSyncChange {
         partition: PartitionId(partition),
         epoch: Epoch(1_000_000_000),
         version: 1_000_000_000,
-        in_sync: copies.clone().map(|node| replica(node, 1_000_000_000)).collect(),
+        in_sync: nodes.clone().map(|node| replica(node, 1_000_000_000)).collect(),
     };
     let changes = (0..MAX_PLACEMENT_CHANGES as u16).map(change).collect();
-    let bytes = bytes_of_entry(Action::ChangeInSync { changes });
+    let bytes = entry_size(Action::ChangeInSync { changes });
     assert!(bytes < 112 * 1024, "{bytes}");
 }
 
 #[test]
-fn nothing_is_written_for_those_who_read_no_release() {
+fn encoding_fails_below_the_oldest_released_version() {
     // Before there are models and former replicas, which the oldest version cannot express.
-    let (state, founding) = (state_after(5), command(create(4)));
+    let state = state_after(5);
+    let bootstrap = command(create(4));
     assert_eq!(state_after(15).encode_at(6).unwrap_err().what, "which nodes last held a partition");
     for level in [OLDEST_WRITTEN, VERSION + 1] {
         assert!(decode_state(&state.encode_at(level).unwrap()).is_ok());
-        assert_eq!(decode_command(&founding.encode_at(level).unwrap()).unwrap(), founding);
+        assert_eq!(decode_command(&bootstrap.encode_at(level).unwrap()).unwrap(), bootstrap);
     }
-    let words = "metadata version 3 cannot record anything, and some members of this cluster read no newer \
+    let message = "metadata version 3 cannot record anything, and some members of this cluster read no newer \
                  version: upgrade them";
-    assert_eq!(founding.encode_at(3).unwrap_err().to_string(), words);
-    assert_eq!(state.encode_at(3).unwrap_err().to_string(), words);
+    assert_eq!(bootstrap.encode_at(3).unwrap_err().to_string(), message);
+    assert_eq!(state.encode_at(3).unwrap_err().to_string(), message);
 }
 
 #[test]
-fn the_largest_placement_and_the_largest_founding_fit_into_an_entry() {
+fn the_largest_placement_and_bootstrap_commands_fit_into_an_entry() {
     let to = Replica { node: NodeId(u64::MAX), incarnation: Incarnation(u64::MAX) };
     let change = PlacementChange {
         partition: PartitionId(16383),
@@ -189,15 +191,15 @@ fn the_largest_placement_and_the_largest_founding_fit_into_an_entry() {
     };
     let largest = Action::Place { changes: vec![change; MAX_PLACEMENT_CHANGES] };
     assert!(encode_command(&command(largest)).len() < 128 * 1024);
-    let mut founding = create(16384);
-    if let Action::CreateCluster { users, .. } = &mut founding {
+    let mut bootstrap = create(16384);
+    if let Action::CreateCluster { users, .. } = &mut bootstrap {
         let long = |number: usize| format!("{number:064}");
         let token = |number| NewToken { id: long(number), hash: long(number), expires_at_ms: Some(u64::MAX) };
         let tokens = |of: usize| (0..MAX_TOKENS).map(|number| token(of * MAX_TOKENS + number)).collect();
-        let founded = |number| user(&long(number), 0, UserRole::ReadWrite, tokens(number));
-        *users = (0..MAX_FOUNDING_USERS).map(founded).collect();
+        let initial_user = |number| user(&long(number), 0, UserRole::ReadWrite, tokens(number));
+        *users = (0..MAX_INITIAL_USERS).map(initial_user).collect();
     }
-    ClusterState::new().apply(1, &command(founding.clone())).unwrap();
-    let bytes = bytes_of_entry(founding);
+    ClusterState::new().apply(1, &command(bootstrap.clone())).unwrap();
+    let bytes = entry_size(bootstrap);
     assert!(bytes < 112 * 1024, "{bytes} leave no room for settings");
 }

@@ -1,7 +1,7 @@
-//! Whatever is applied, in whatever order: the rules hold, copies agree, the encoding loses nothing.
+//! Property tests: for any sequence of commands, the invariants hold, all nodes reach the same state, and encoding is lossless.
 
 use crate::samples;
-use crate::samples::FULL;
+use crate::samples::POPULATED;
 use crate::walk;
 use predis_meta::{
     Action, ClusterState, MAX_AUDIT_ENTRIES, MetaCommand, ModelStatus, Outcome, PartitionState,
@@ -11,19 +11,19 @@ use predis_types::{Incarnation, PartitionId, Rng, SplitMix64};
 use proptest::{prelude::*, test_runner::RngSeed};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Applies the command that the seed stands for, and holds the step against every rule.
+/// Applies the command generated from `seed`, and checks the invariants of the state and of the transition.
 fn step(state: &mut ClusterState, index: u64, seed: u64) -> (&'static str, Result<Outcome, Rejected>) {
     let command = walk::command(state, seed);
     assert_eq!(decode_command(&encode_command(&command)).unwrap(), command);
     if seed.is_multiple_of(4) {
-        check_levels(state, &command);
+        check_round_trip(state, &command);
     }
     let before = state.clone();
     let outcome = state.apply(index, &command);
-    state.check().unwrap_or_else(|broken| panic!("{broken}\nafter {command:?}\nin {before:?}"));
+    state.check().unwrap_or_else(|violation| panic!("{violation}\nafter {command:?}\nin {before:?}"));
     assert_eq!(state.applied_index(), index);
-    let inhabited = state.nodes().values().any(|member| member.incarnation > Incarnation(0));
-    assert!(!inhabited || state.level() >= before.level(), "a level that was reached is kept\n{command:?}");
+    let has_member = state.nodes().values().any(|member| member.incarnation > Incarnation(0));
+    assert!(!has_member || state.level() >= before.level(), "the metadata version decreased\n{command:?}");
     if outcome.is_err() {
         assert_eq!(state.digest(), before.digest(), "{outcome:?} changed something");
     }
@@ -48,21 +48,22 @@ fn step(state: &mut ClusterState, index: u64, seed: u64) -> (&'static str, Resul
     (command.action.name(), outcome)
 }
 
-/// Once the last member that had booted is removed, the level falls, and no node is left to write or read the state.
+/// Returns true if the state has models, but every member that ever started has been removed. The metadata version then drops
+/// too low to encode the models, but no node is left to write or read them.
 fn is_abandoned(state: &ClusterState) -> bool {
     let has_member = state.nodes().values().any(|member| member.incarnation > Incarnation(0));
     !has_member && !state.models().is_empty()
 }
 
-/// What is written so that every member can read it loses nothing.
-fn check_levels(state: &ClusterState, command: &MetaCommand) {
+/// Checks that the state and the command survive a round trip through the cluster's metadata version.
+fn check_round_trip(state: &ClusterState, command: &MetaCommand) {
     let level = state.level();
     let written = state.encode_at(if is_abandoned(state) { predis_meta::VERSION } else { level }).unwrap();
     assert_eq!(encode_state(&decode_state(&written).unwrap()), encode_state(state));
     assert_eq!(decode_command(&command.encode_at(level).unwrap()).unwrap(), *command);
 }
 
-/// What one command may make of a partition; a fence promotes the primary itself.
+/// Checks how one command has changed a partition. `fence` is true if it promoted the current primary again.
 fn check_transition(old: &PartitionState, new: &PartitionState, fence: bool) {
     let moved = u64::from(old.primary != new.primary || fence);
     assert_eq!(new.epoch.0, old.epoch.0 + moved, "the epoch counts changes of primary\n{old:?}\n{new:?}");
@@ -78,25 +79,26 @@ fn check_transition(old: &PartitionState, new: &PartitionState, fence: bool) {
     assert_eq!(new.lost, old.lost + u64::from(restarted), "a loss is a restart\n{old:?}\n{new:?}");
 }
 
-/// A model only goes on from what it was, but for one that comes back because the one after it was rolled back.
+/// Checks that a model's status only advances, except when a rollback returns a retired model to production.
 fn check_models(before: &ClusterState, after: &ClusterState, command: &MetaCommand) {
-    let is_back = matches!(&command.action, Action::RollBackModel { .. });
+    let is_rollback = matches!(&command.action, Action::RollBackModel { .. });
     for (id, now) in after.models() {
         let was = before.models().get(id).map_or(ModelStatus::Candidate, |model| model.status);
-        let goes_back = (was, now.status) == (ModelStatus::Retired, ModelStatus::Production);
-        assert!(now.status >= was || goes_back && is_back, "{was} became {}: {command:?}", now.status);
+        let is_restored = (was, now.status) == (ModelStatus::Retired, ModelStatus::Production);
+        assert!(now.status >= was || is_restored && is_rollback, "{was} became {}: {command:?}", now.status);
     }
 }
 
-/// Whose token each hash is.
+/// Returns every token with its user, by hash.
 fn tokens(state: &ClusterState) -> BTreeMap<&str, (&User, &Token)> {
     let all = state.users().values().flat_map(|user| user.tokens.iter().map(move |token| (user, token)));
     all.map(|(user, token)| (token.hash.as_str(), (user, token))).collect()
 }
 
-/// What one command may make of who is who: only what it says may open a door, or close one.
+/// Checks that a command grants or revokes only the access that it names.
 fn check_users(before: &ClusterState, after: &ClusterState, command: &MetaCommand) {
-    let (old, new) = (tokens(before), tokens(after));
+    let old = tokens(before);
+    let new = tokens(after);
     let added: Vec<&str> = match &command.action {
         Action::CreateCluster { users, .. } => {
             users.iter().flat_map(|user| &user.tokens).map(|token| token.hash.as_str()).collect()
@@ -106,22 +108,25 @@ fn check_users(before: &ClusterState, after: &ClusterState, command: &MetaComman
         _ => vec![],
     };
     for (hash, (user, token)) in &new {
-        let Some((owner, then)) = old.get(hash) else {
-            assert!(added.contains(hash), "a token came to work unasked: {command:?}");
+        let Some((owner, previous)) = old.get(hash) else {
+            assert!(added.contains(hash), "a token appeared that the command did not add: {command:?}");
             let end = token.expires_at_ms;
-            assert!(end.is_none_or(|end| end > command.at_ms), "a token was born useless: {command:?}");
+            assert!(
+                end.is_none_or(|end| end > command.at_ms),
+                "a new token has already expired: {command:?}"
+            );
             continue;
         };
         assert_eq!(
             (&user.name, user.tenant),
             (&owner.name, owner.tenant),
-            "a token changed hands: {command:?}"
+            "a token changed its user: {command:?}"
         );
         let ends = |token: &Token| token.expires_at_ms.unwrap_or(u64::MAX);
-        assert!(ends(token) <= ends(then), "a token lives longer than it was to: {command:?}");
+        assert!(ends(token) <= ends(previous), "a token's expiry was extended: {command:?}");
     }
     for (hash, (user, token)) in &old {
-        let meant = match &command.action {
+        let is_intended = match &command.action {
             Action::RevokeToken { user: name, id } => *name == user.name && *id == token.id,
             Action::RemoveUser { name } => *name == user.name,
             Action::RemoveTenant { tenant, with_users } => *with_users && *tenant == user.tenant,
@@ -131,12 +136,12 @@ fn check_users(before: &ClusterState, after: &ClusterState, command: &MetaComman
             }
             _ => false,
         };
-        assert!(new.contains_key(hash) || meant, "a token that works was taken away: {command:?}");
+        assert!(new.contains_key(hash) || is_intended, "a valid token was removed: {command:?}");
     }
     for (name, now) in after.users() {
         let updated = matches!(&command.action, Action::UpdateUser { name: of, .. } if of == name);
-        let may = |user: &User| (user.tenant, user.role, user.enabled);
-        let same = before.users().get(name).is_none_or(|then| may(then) == may(now));
+        let permissions = |user: &User| (user.tenant, user.role, user.enabled);
+        let same = before.users().get(name).is_none_or(|previous| permissions(previous) == permissions(now));
         assert!(same || updated, "what {name} may do changed: {command:?}");
     }
 }
@@ -188,32 +193,33 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn rules_hold_and_copies_agree(seeds in proptest::collection::vec(any::<u64>(), 1..150), reload in 0usize..150) {
-        let (mut state, mut twin) = (ClusterState::new(), ClusterState::new());
+    fn invariants_hold_and_nodes_agree(seeds in proptest::collection::vec(any::<u64>(), 1..150), reload in 0usize..150) {
+        let mut state = ClusterState::new();
+        let mut follower = ClusterState::new();
         for (at, &seed) in seeds.iter().enumerate() {
             let index = at as u64 + 1;
             let command = walk::command(&state, seed);
             let (_, outcome) = step(&mut state, index, seed);
             if at == reload {
-                twin = decode_state(&encode_state(&twin)).unwrap();
+                follower = decode_state(&encode_state(&follower)).unwrap();
             }
-            prop_assert_eq!(twin.apply(index, &command), outcome);
-            prop_assert_eq!(twin.digest(), state.digest());
+            prop_assert_eq!(follower.apply(index, &command), outcome);
+            prop_assert_eq!(follower.digest(), state.digest());
             // No node is left to commit the boot of an older release, which could not read the models.
             if is_abandoned(&state) {
                 break;
             }
         }
-        prop_assert_eq!(encode_state(&twin), encode_state(&state));
+        prop_assert_eq!(encode_state(&follower), encode_state(&state));
     }
 
     #[test]
-    fn no_bytes_panic_the_decoder(seed: u64, cuts in proptest::collection::vec((any::<u32>(), any::<u8>()), 0..4)) {
-        let mut bytes = encode_state(&samples::state_after(FULL));
+    fn no_bytes_panic_the_decoder(seed: u64, corruptions in proptest::collection::vec((any::<u32>(), any::<u8>()), 0..4)) {
+        let mut bytes = encode_state(&samples::state_after(POPULATED));
         if seed % 2 == 0 {
-            bytes = encode_command(&walk::command(&samples::state_after(FULL), seed));
+            bytes = encode_command(&walk::command(&samples::state_after(POPULATED), seed));
         }
-        for (at, byte) in cuts {
+        for (at, byte) in corruptions {
             let at = at as usize % bytes.len();
             bytes[at] = byte;
         }
@@ -221,18 +227,19 @@ proptest! {
             prop_assert!(state.check().is_ok());
         }
         if let Ok(command) = decode_command(&bytes) {
-            let mut state = samples::state_after(FULL);
-            let _ = state.apply(FULL as u64 + 1, &command);
+            let mut state = samples::state_after(POPULATED);
+            let _ = state.apply(POPULATED as u64 + 1, &command);
             prop_assert!(state.check().is_ok());
         }
     }
 }
 
 #[test]
-fn random_walks_reach_every_action_both_ways() {
+fn random_walks_accept_and_reject_every_action() {
     let mut reached: BTreeMap<&str, [u32; 2]> = BTreeMap::new();
     let mut rng = SplitMix64::new(1);
-    let (mut lost, mut audited) = (0, 0);
+    let mut lost = 0;
+    let mut audited = 0;
     for _ in 0..20 {
         let mut state = ClusterState::new();
         for index in 1..=300 {
@@ -250,7 +257,8 @@ fn random_walks_reach_every_action_both_ways() {
 #[test]
 fn an_index_is_applied_once() {
     let mut state = samples::state_after(3);
-    let (digest, command) = (state.digest(), walk::command(&state, 1));
+    let digest = state.digest();
+    let command = walk::command(&state, 1);
     for index in 0..=3 {
         assert_eq!(state.apply(index, &command), Err(Rejected::AlreadyApplied { index, applied: 3 }));
     }

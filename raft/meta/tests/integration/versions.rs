@@ -1,9 +1,9 @@
-//! Holds what was released against files: what was ever written must be read the same for ever.
+//! Compatibility tests: data that any release has written must always decode to the same values.
 //!
 //! ```text
-//! encoding/vN/log.jsonl    what a cluster of the first program of version N agreed on, one command a line
+//! encoding/vN/log.jsonl    the commands that a cluster of the first release with version N committed, one per line
 //! ```
-//! Nothing writes a log anew.
+//! These logs are never regenerated.
 
 use crate::files;
 use crate::files::read;
@@ -15,22 +15,24 @@ fn log(version: &str) -> Vec<(String, MetaCommand)> {
     text.lines().map(|line| (line.to_owned(), decode_command(line.as_bytes()).unwrap())).collect()
 }
 
-/// A third node came and left, the second one died and came back; a tenant and its user had a short life.
+/// In this log, node 3 joins and leaves, node 2 fails and returns, and a tenant and its user are created and removed.
 #[test]
-fn the_log_of_version_4_comes_to_what_its_cluster_came_to() {
+fn replaying_the_version_4_log_reproduces_its_cluster() {
     let mut state = ClusterState::new();
     for (index, (_, command)) in (1..).zip(&log("v4")) {
-        // One primary of them was late, and refused.
+        // The log contains a stale proposal from a primary, which is rejected.
         let _ = state.apply(index, command);
         state.check().unwrap();
     }
-    // As `predis ctl cluster status` said then.
+    // The expected values are what `predis ctl cluster status` reported on the original cluster.
     let members = state.nodes().values().map(|member| {
-        let (id, incarnation, metrics) = (member.id.0, member.incarnation.0, member.addrs.metrics.as_str());
+        let id = member.id.0;
+        let incarnation = member.incarnation.0;
+        let metrics = member.addrs.metrics.as_str();
         (id, incarnation, metrics, member.weight, member.metadata_version)
     });
-    let said = [(1, 1, "127.0.0.1:28671", 100, 4), (2, 2, "127.0.0.1:28672", 200, 4)];
-    assert_eq!(members.collect::<Vec<_>>(), said);
+    let expected = [(1, 1, "127.0.0.1:28671", 100, 4), (2, 2, "127.0.0.1:28672", 200, 4)];
+    assert_eq!(members.collect::<Vec<_>>(), expected);
     let partitions = state.partitions().iter().map(|partition| {
         (partition.epoch.0, partition.primary.unwrap().node.0, partition.in_sync.len(), partition.lost)
     });
@@ -38,9 +40,9 @@ fn the_log_of_version_4_comes_to_what_its_cluster_came_to() {
     assert_eq!((state.tenants().len(), state.users().len(), state.level()), (1, 1, 4));
 }
 
-/// The first release took nobody to read version 4 as long as there was no cluster, and wrote accordingly.
+/// The first release wrote its bootstrap command as version 3 (see `src/version/v4/bootstrap.rs`).
 #[test]
-fn the_log_of_version_4_is_written_the_same_again_but_for_its_first_command() {
+fn the_version_4_log_round_trips_except_for_its_bootstrap_command() {
     for (number, (line, command)) in log("v4").into_iter().enumerate() {
         let written = String::from_utf8(command.encode_at(4).unwrap()).unwrap();
         if number > 0 {
@@ -53,9 +55,9 @@ fn the_log_of_version_4_is_written_the_same_again_but_for_its_first_command() {
     }
 }
 
-/// What releases wrote of every kind is read, and written the same for members that read no newer version.
+/// Every golden command and state of an earlier version decodes, and encodes to the same bytes in that version.
 #[test]
-fn everything_of_earlier_versions_is_read_and_written_again() {
+fn earlier_versions_round_trip() {
     for level in [4, 5, 6, 7] {
         for file in fs::read_dir(files::path(&format!("v{level}/commands"))).unwrap() {
             let text = fs::read_to_string(file.unwrap().path()).unwrap();
@@ -67,11 +69,11 @@ fn everything_of_earlier_versions_is_read_and_written_again() {
         assert_eq!(state.models().is_empty(), level == 4);
         assert_eq!(String::from_utf8(state.encode_at(level).unwrap()).unwrap() + "\n", text);
         let libraries = decode_command(&read("v6/commands/change_libraries.json")).unwrap();
-        let unsayable = libraries.encode_at(level).err().map(|not_yet| not_yet.what);
-        assert_eq!(unsayable, (level < 6).then_some("functions"));
+        let unsupported = libraries.encode_at(level).err().map(|error| error.what);
+        assert_eq!(unsupported, (level < 6).then_some("functions"));
         let stopping = decode_command(&read("v7/commands/stopping.json")).unwrap();
-        let unsayable = stopping.encode_at(level).err().map(|not_yet| not_yet.what);
-        assert_eq!(unsayable, (level < 7).then_some("that a node is stopping"));
+        let unsupported = stopping.encode_at(level).err().map(|error| error.what);
+        assert_eq!(unsupported, (level < 7).then_some("that a node is stopping"));
         let depose = decode_command(&read("v8/commands/depose.json")).unwrap();
         assert_eq!(depose.encode_at(level).unwrap_err().what, "that a primary is deposed");
     }
@@ -118,16 +120,16 @@ fn the_source_of_a_model_waits_for_version_8_and_outlives_the_document() {
 }
 
 #[test]
-fn models_wait_until_all_members_know_of_them() {
+fn models_require_version_5() {
     let action = Action::PromoteModel { id: "0a".repeat(32), reason: "it is better".into() };
     let command = MetaCommand { at_ms: 1, actor: "cli".into(), action };
-    let not_yet = command.encode_at(4).unwrap_err().to_string();
-    assert!(not_yet.contains("cannot record changes to models"), "{not_yet}");
+    let error = command.encode_at(4).unwrap_err().to_string();
+    assert!(error.contains("cannot record changes to models"), "{error}");
     assert_eq!(decode_command(&command.encode_at(5).unwrap()).unwrap(), command);
 }
 
 #[test]
-fn what_was_never_released_is_refused_by_name() {
+fn unreleased_versions_are_rejected() {
     let state = String::from_utf8(read("v4/state.json")).unwrap();
     for version in 0..4 {
         let older = state.replacen("\"version\":4", &format!("\"version\":{version}"), 1);

@@ -1,4 +1,4 @@
-//! The files under `tests/golden/encoding`, read and compared.
+//! Reads and compares the golden files in `tests/golden/encoding`.
 
 use std::{fs, path::PathBuf};
 
@@ -11,7 +11,7 @@ pub fn read(name: &str) -> Vec<u8> {
     fs::read(path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
-/// The bytes must be those of the file but for its final newline. `PREDIS_BLESS=1` writes the file anew.
+/// Asserts that `bytes` equal the file without its final newline. `PREDIS_BLESS=1` rewrites the file instead.
 #[allow(dead_code, reason = "not every test binary uses it")]
 pub fn compare(name: &str, bytes: &[u8]) {
     let mut line = bytes.to_vec();

@@ -1,4 +1,4 @@
-//! One command of every kind, and a state with something of everything in it.
+//! Test fixtures: a command of every kind, and the states that they produce.
 
 use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, ClusterState, Expect, InSyncChange, MetaCommand, Mode, NewMember,
@@ -8,9 +8,9 @@ use predis_meta::{
 use predis_types::{ClusterId, Epoch, Incarnation, NodeId, PartitionCount, PartitionId, Replica, TenantId};
 use std::collections::BTreeMap;
 
-/// How many of [`actions`] it takes until there is something of everything, and nothing was given back yet.
+/// The number of [`actions`] after which the state has members, tenants, users, a setting, a role lease and a model.
 #[allow(dead_code, reason = "not every test binary uses it")]
-pub const FULL: usize = 17;
+pub const POPULATED: usize = 17;
 
 pub fn replica(node: u64, incarnation: u64) -> Replica {
     Replica { node: NodeId(node), incarnation: Incarnation(incarnation) }
@@ -47,12 +47,12 @@ pub fn tenant(id: u32, name: &str) -> NewTenant {
     NewTenant { id: TenantId(id), name: name.into(), placement: TenantPlacement::Colocated, settings }
 }
 
-/// A token whose hash is the byte, 32 times.
+/// Returns a token whose hash is `byte` repeated 32 times.
 pub fn token(id: &str, byte: u8, expires_at_ms: Option<u64>) -> NewToken {
     NewToken { id: id.into(), hash: format!("{byte:02x}").repeat(32), expires_at_ms }
 }
 
-/// The id of a model: the byte, 32 times.
+/// Returns a model id that is `byte` repeated 32 times.
 #[allow(dead_code, reason = "not every test binary uses it")]
 pub fn model(byte: u8) -> String {
     format!("{byte:02x}").repeat(32)
@@ -85,11 +85,14 @@ fn change(partition: u16, replicas: &[u64], kind: PlacementKind) -> PlacementCha
     PlacementChange { partition: PartitionId(partition), epoch: Epoch(1), version: 1, replicas, kind }
 }
 
-/// One of every action. Applied in this order, each of them is accepted.
+/// Returns at least one action of every kind, in an order in which all are accepted.
 #[allow(dead_code, reason = "not every test binary uses it")]
 pub fn actions() -> Vec<Action> {
-    let (first, second) = (replica(1, 1), replica(2, 3));
-    let (shop, ann, role) = (TenantId(1), "ann".to_owned(), "trainer".to_owned());
+    let first = replica(1, 1);
+    let second = replica(2, 3);
+    let shop = TenantId(1);
+    let ann = "ann".to_owned();
+    let role = "trainer".to_owned();
     vec![
         create(4),
         Action::IssueNode { member: member(2, "n2") },
@@ -155,38 +158,39 @@ pub fn actions() -> Vec<Action> {
         Action::ReleaseRole { role, holder: first, token: 1 },
         Action::RemoveUser { name: ann },
         Action::RemoveTenant { tenant: shop, with_users: false },
-        Action::Place { changes: restarted() },
+        Action::Place { changes: unassign_node_2() },
         Action::RemoveNode { node: NodeId(2) },
     ]
 }
 
-/// Brings home what node 2 held.
-fn restarted() -> Vec<PlacementChange> {
+/// Returns the changes that assign node 2's partitions to node 1 alone.
+fn unassign_node_2() -> Vec<PlacementChange> {
     let to = replica(1, 1);
     let mut lost = change(0, &[1], PlacementKind::Restart { to });
-    (lost.epoch, lost.version) = (Epoch(3), 3);
-    let mut left = change(3, &[1], PlacementKind::Seats);
-    left.version = 4;
-    vec![lost, left]
+    lost.epoch = Epoch(3);
+    lost.version = 3;
+    let mut shrunk = change(3, &[1], PlacementKind::Seats);
+    shrunk.version = 4;
+    vec![lost, shrunk]
 }
 
-/// The state after the first `count` of [`actions`].
+/// Returns the state after the first `count` of [`actions`].
 #[allow(dead_code, reason = "not every test binary uses it")]
 pub fn state_after(count: usize) -> ClusterState {
     let mut state = ClusterState::new();
     for (index, action) in (1..).zip(actions().into_iter().take(count)) {
         let name = action.name();
         state.apply(index, &command(action)).unwrap_or_else(|rejected| panic!("{name}: {rejected}"));
-        state.check().unwrap_or_else(|broken| panic!("{name}: {broken}"));
+        state.check().unwrap_or_else(|violation| panic!("{name}: {violation}"));
     }
     state
 }
 
-fn in_sync(partition: u16, version: u64, of: &[Replica]) -> InSyncChange {
+fn in_sync(partition: u16, version: u64, replicas: &[Replica]) -> InSyncChange {
     InSyncChange {
         partition: PartitionId(partition),
         epoch: Epoch(1),
         version,
-        in_sync: of.iter().copied().collect(),
+        in_sync: replicas.iter().copied().collect(),
     }
 }

@@ -1,14 +1,13 @@
-//! Runs a script of commands and writes down what became of each: the language of the files in
-//! `tests/golden/scripts`.
+//! Runs the scripts in `tests/golden/scripts`, and prints the result of each command.
 //!
 //! ```text
 //! # a comment is kept                      > at 5000          sets the time of the next command
-//! > boot 2/1                               > actor alice      sets who proposes from now on
-//! = ok done                                > show [audit]     writes the state down
-//!                                          > level            writes down what all members can read
-//!                                          > reload           encodes the state and goes on with the copy
+//! > boot 2/1                               > actor alice      sets the actor of later commands
+//! = ok done                                > show [audit]     prints the state or the audit log
+//!                                          > level            prints the cluster's metadata version
+//!                                          > reload           encodes and decodes the state
 //! ```
-//! Lines that begin with neither `#` nor `>` are output, and are written anew on every run.
+//! Lines that begin with neither `#` nor `>` are output, and are regenerated on every run.
 
 mod parse;
 mod show;
@@ -16,16 +15,16 @@ mod show;
 use predis_meta::{ClusterState, MetaCommand, Outcome, decode_state, encode_state};
 use std::fmt::Write;
 
-/// The script with its output as it should be.
+/// Runs a script, and returns it with the actual output after each command.
 pub fn run(script: &str) -> String {
-    let mut player = Player { state: ClusterState::new(), index: 0, at_ms: 1000, actor: "cli".to_owned() };
+    let mut runner = Runner { state: ClusterState::new(), index: 0, at_ms: 1000, actor: "cli".to_owned() };
     let mut text = String::new();
     for line in script.lines() {
         match line.strip_prefix("> ") {
             Some(step) => {
                 text += line;
                 text += "\n";
-                text += &player.step(step);
+                text += &runner.step(step);
             }
             None if line.starts_with('#') || line.is_empty() => {
                 text += line;
@@ -37,14 +36,14 @@ pub fn run(script: &str) -> String {
     text
 }
 
-struct Player {
+struct Runner {
     state: ClusterState,
     index: u64,
     at_ms: u64,
     actor: String,
 }
 
-impl Player {
+impl Runner {
     fn step(&mut self, step: &str) -> String {
         let words: Vec<&str> = step.split_whitespace().collect();
         match words[..] {
@@ -68,22 +67,22 @@ impl Player {
         self.at_ms += 10;
         let digest = self.state.digest();
         let outcome = self.state.apply(self.index, &command);
-        self.state.check().unwrap_or_else(|broken| panic!("after {words:?}: {broken}"));
+        self.state.check().unwrap_or_else(|violation| panic!("after {words:?}: {violation}"));
         assert_eq!(self.state.applied_index(), self.index);
         let mut text = String::new();
         match outcome {
-            Ok(outcome) => writeln!(text, "= ok {}", told(&outcome)).unwrap(),
+            Ok(outcome) => writeln!(text, "= ok {}", format_outcome(&outcome)).unwrap(),
             Err(rejected) => {
                 assert_eq!(self.state.digest(), digest, "{words:?} was rejected and changed something");
-                let again = if rejected.may_retry() { " (may retry)" } else { "" };
-                writeln!(text, "= rejected: {rejected}{again}").unwrap();
+                let retry_hint = if rejected.may_retry() { " (may retry)" } else { "" };
+                writeln!(text, "= rejected: {rejected}{retry_hint}").unwrap();
             }
         }
         text
     }
 }
 
-fn told(outcome: &Outcome) -> String {
+fn format_outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Done => "done".to_owned(),
         Outcome::NodeIssued { node } => format!("node {node}"),

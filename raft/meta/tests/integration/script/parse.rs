@@ -1,4 +1,4 @@
-//! The words of a script's commands.
+//! Parses the commands of a golden script. `R` stands for `NODE/INCARNATION`, and `understands` for a node's metadata version.
 //!
 //! ```text
 //! create [partitions=4] [copies=2] [unplaced] [incarnation=1] [config=KEY:VALUE,...] [users=NAME:BYTE,...] [of=0]
@@ -6,7 +6,7 @@
 //! issue ID NAME [weight=] [zone=] [region=] [addr=] [understands=]
 //! boot NODE/INCARNATION [zone=] [region=] [addr=] [understands=]    down NODE/INCARNATION
 //! mode NODE active|draining|leaving    weight NODE N    remove NODE
-//! place P@EPOCHvVERSION SEAT,SEAT promote R | restart R | hand_over R R | seats   [; another]...
+//! place P@EPOCHvVERSION NODE,NODE promote R | restart R | hand_over R R | seats   [; another]...
 //! in_sync P@EPOCHvVERSION R,R [; another]...
 //! tenant ID NAME [placement=] [ack=] [policy=] [memory=] [ops=] [connections=]
 //! update ID [ack=] [policy=] [memory=] [ops=] [connections=]    remove_tenant ID [with_users]
@@ -43,14 +43,14 @@ fn replicas<T: FromIterator<Replica>>(text: &str) -> T {
     text.split(',').map(replica).collect()
 }
 
-/// `P@EPOCHvVERSION`.
-fn seen(text: &str) -> (PartitionId, Epoch, u64) {
+/// Parses `P@EPOCHvVERSION`: a partition with its expected epoch and in-sync set version.
+fn versioned_partition(text: &str) -> (PartitionId, Epoch, u64) {
     let (partition, at) = text.split_once('@').unwrap_or_else(|| panic!("{text}: P@EPOCHvVERSION"));
     let (epoch, version) = at.split_once('v').unwrap_or_else(|| panic!("{text}: P@EPOCHvVERSION"));
     (PartitionId(number(partition)), Epoch(number(epoch)), number(version))
 }
 
-/// The value of `name=value` among the words.
+/// Returns the value of the option `name=value`.
 fn option<'a>(words: &[&'a str], name: &str) -> Option<&'a str> {
     words.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
 }
@@ -67,7 +67,7 @@ fn text(words: &[&str], name: &str) -> String {
     option(words, name).unwrap_or_default().to_owned()
 }
 
-fn understands(words: &[&str]) -> u32 {
+fn supported_version(words: &[&str]) -> u32 {
     option(words, "understands").map_or(VERSION, number)
 }
 
@@ -79,7 +79,7 @@ fn member(words: &[&str], id: NodeId, name: &str) -> NewMember {
         zone: text(words, "zone"),
         region: text(words, "region"),
         weight: option(words, "weight").map_or(DEFAULT_WEIGHT, number),
-        metadata_version: understands(words),
+        metadata_version: supported_version(words),
     }
 }
 
@@ -101,19 +101,19 @@ fn new_tenant(words: &[&str], id: TenantId, name: &str) -> NewTenant {
 fn create(words: &[&str]) -> Action {
     let partitions = PartitionCount::new(option(words, "partitions").map_or(4, number)).unwrap();
     let copies = option(words, "copies").map_or(2, number);
-    let seats = if words.contains(&"unplaced") { vec![] } else { vec![NodeId(1)] };
+    let assigned = if words.contains(&"unplaced") { vec![] } else { vec![NodeId(1)] };
     Action::CreateCluster {
         info: ClusterInfo { id: ClusterId(7), created_at_ms: 1000, partitions, copies, hash_key: [1, 2] },
         founder: member(words, NodeId(1), "n1"),
         incarnation: Incarnation(option(words, "incarnation").map_or(1, number)),
         tenant: new_tenant(words, TenantId(0), "default"),
-        placement: vec![seats; usize::from(partitions.get())],
+        placement: vec![assigned; usize::from(partitions.get())],
         config: list(words, "config").map(pair).map(|(key, value)| (key.into(), value.into())).collect(),
-        users: list(words, "users").map(|founded| founded_user(words, founded)).collect(),
+        users: list(words, "users").map(|spec| initial_user(words, spec)).collect(),
     }
 }
 
-/// The items of `name=item,item` among the words.
+/// Returns the items of the option `name=item,item`.
 fn list<'a>(words: &[&'a str], name: &str) -> impl Iterator<Item = &'a str> {
     option(words, name).into_iter().flat_map(|items| items.split(','))
 }
@@ -122,10 +122,10 @@ fn pair(text: &str) -> (&str, &str) {
     text.split_once(':').unwrap_or_else(|| panic!("{text}: two words with a colon between"))
 }
 
-fn founded_user(words: &[&str], text: &str) -> NewUser {
+fn initial_user(words: &[&str], text: &str) -> NewUser {
     let (name, byte) = pair(text);
-    let (tenant, tokens) =
-        (TenantId(option(words, "of").map_or(0, number)), vec![token("first", byte, None)]);
+    let tenant = TenantId(option(words, "of").map_or(0, number));
+    let tokens = vec![token("first", byte, None)];
     NewUser { name: name.to_owned(), tenant, role: UserRole::Admin, tokens }
 }
 
@@ -144,8 +144,8 @@ fn new_user(words: &[&str], name: &str, tenant: TenantId) -> NewUser {
 }
 
 fn change(words: &[&str]) -> PlacementChange {
-    let [at, seats, kind, rest @ ..] = words else { panic!("{words:?}: P@EPOCHvVERSION SEATS KIND") };
-    let (partition, epoch, version) = seen(at);
+    let [at, assigned, kind, rest @ ..] = words else { panic!("{words:?}: P@EPOCHvVERSION NODES KIND") };
+    let (partition, epoch, version) = versioned_partition(at);
     let kind = match (*kind, rest) {
         ("promote", [to]) => PlacementKind::Promote { to: replica(to) },
         ("restart", [to]) => PlacementKind::Restart { to: replica(to) },
@@ -154,13 +154,13 @@ fn change(words: &[&str]) -> PlacementChange {
         ("seats", []) => PlacementKind::Seats,
         _ => panic!("{words:?}: not a kind of change"),
     };
-    let replicas = seats.split(',').filter(|seat| *seat != "-").map(node).collect();
+    let replicas = assigned.split(',').filter(|id| *id != "-").map(node).collect();
     PlacementChange { partition, epoch, version, replicas, kind }
 }
 
 fn in_sync(words: &[&str]) -> InSyncChange {
     let [at, set] = words else { panic!("{words:?}: P@EPOCHvVERSION R,R") };
-    let (partition, epoch, version) = seen(at);
+    let (partition, epoch, version) = versioned_partition(at);
     InSyncChange { partition, epoch, version, in_sync: replicas(set) }
 }
 
@@ -172,15 +172,17 @@ fn expect(words: &[&str]) -> Expect {
     }
 }
 
-/// The action that the words ask for. Panics on a word it does not know: the script is wrong.
+/// Parses a command. Panics on an unknown one, which is a mistake in the script.
 pub fn action(words: &[&str]) -> Action {
     match *words {
         ["create", ..] => create(words),
         ["issue", id, name, ..] => Action::IssueNode { member: member(words, node(id), name) },
         ["boot", boot, ..] => {
             let Replica { node, incarnation } = replica(boot);
-            let (zone, region) = (text(words, "zone"), text(words, "region"));
-            let (addrs, metadata_version) = (addresses(words, node), understands(words));
+            let zone = text(words, "zone");
+            let region = text(words, "region");
+            let addrs = addresses(words, node);
+            let metadata_version = supported_version(words);
             Action::Boot { node, incarnation, addrs, zone, region, metadata_version }
         }
         ["down", boot] => {
@@ -220,8 +222,8 @@ pub fn action(words: &[&str]) -> Action {
     }
 }
 
-/// Actions on tenants and users, if it is one.
-fn who(words: &[&str]) -> Option<Action> {
+/// Parses a command on tenants or users. Returns `None` for any other command.
+fn tenant_or_user(words: &[&str]) -> Option<Action> {
     let tenant = |id: &str| TenantId(number(id));
     Some(match *words {
         ["tenant", id, name, ..] => Action::CreateTenant { tenant: new_tenant(words, tenant(id), name) },
@@ -249,7 +251,7 @@ fn who(words: &[&str]) -> Option<Action> {
     })
 }
 
-/// Actions on models, if it is one.
+/// Parses a command on models. Returns `None` for any other command.
 fn model(words: &[&str]) -> Option<Action> {
     let id = |byte: &str| byte.repeat(32);
     Some(match *words {
@@ -265,16 +267,16 @@ fn model(words: &[&str]) -> Option<Action> {
             salt: option(words, "salt").map_or(0, number),
             ends_at_ms: option(words, "until").map_or(0, number),
         },
-        ["promote", byte, why] => Action::PromoteModel { id: id(byte), reason: why.to_owned() },
-        ["refuse", byte, why] => Action::RefuseModel { id: id(byte), reason: why.to_owned() },
-        ["roll_back", byte, why] => Action::RollBackModel { id: id(byte), reason: why.to_owned() },
+        ["promote", byte, reason] => Action::PromoteModel { id: id(byte), reason: reason.to_owned() },
+        ["refuse", byte, reason] => Action::RefuseModel { id: id(byte), reason: reason.to_owned() },
+        ["roll_back", byte, reason] => Action::RollBackModel { id: id(byte), reason: reason.to_owned() },
         _ => return None,
     })
 }
 
-/// Actions on tenants, users, models, settings and roles.
+/// Parses a command on tenants, users, models, settings or roles.
 fn other(words: &[&str]) -> Action {
-    if let Some(action) = who(words).or_else(|| model(words)) {
+    if let Some(action) = tenant_or_user(words).or_else(|| model(words)) {
         return action;
     }
     let required = |name: &str| number(option(words, name).unwrap_or_else(|| panic!("{words:?}: no {name}")));

@@ -1,9 +1,9 @@
-//! A state in words, for people to review.
+//! Formats the cluster metadata as readable text for the golden scripts.
 
 use predis_meta::{ClusterState, Member, Model, PartitionState, Tenant, Trial, User};
 use std::fmt::{Display, Write};
 
-/// Items with commas between.
+/// Joins items with commas.
 pub fn list<T: Display>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")
 }
@@ -12,18 +12,18 @@ fn or_dash(value: Option<impl Display>) -> String {
     value.map_or("-".to_owned(), |value| value.to_string())
 }
 
-/// Everything but the audit log.
+/// Formats the state without its audit log.
 pub fn state(state: &ClusterState) -> String {
     let mut text = String::new();
     let Some(info) = state.cluster() else { return "  no cluster\n".to_owned() };
     let partitions = info.partitions.get();
     writeln!(text, "  cluster {} partitions {partitions} copies {}", info.id, info.copies).unwrap();
     state.nodes().values().for_each(|member| text += &node(member));
-    for (id, held) in state.partitions().iter().enumerate() {
-        text += &partition(id, held);
+    for (id, entry) in state.partitions().iter().enumerate() {
+        text += &partition(id, entry);
     }
-    state.tenants().values().for_each(|held| text += &tenant(held));
-    state.users().values().for_each(|held| text += &user(held));
+    state.tenants().values().for_each(|entry| text += &tenant(entry));
+    state.users().values().for_each(|entry| text += &user(entry));
     for (key, value) in state.config() {
         writeln!(text, "  config {key} = {value}").unwrap();
     }
@@ -42,7 +42,8 @@ pub fn state(state: &ClusterState) -> String {
         writeln!(text, "  model {}.. tenant {tenant} {status}{gone}{trial} {times} {reason:?}", &id[..4])
             .unwrap();
     }
-    let (node, tenant) = (state.next_node_id(), state.next_tenant_id());
+    let node = state.next_node_id();
+    let tenant = state.next_tenant_id();
     writeln!(text, "  next node {node} tenant {tenant} token {}", state.next_fencing_token()).unwrap();
     text
 }
@@ -73,7 +74,7 @@ fn node(member: &Member) -> String {
     )
 }
 
-fn partition(id: usize, held: &PartitionState) -> String {
+fn partition(id: usize, entry: &PartitionState) -> String {
     let PartitionState {
         epoch,
         primary,
@@ -84,7 +85,7 @@ fn partition(id: usize, held: &PartitionState) -> String {
         lost_at_ms,
         last_holders,
         former_replicas,
-    } = held;
+    } = entry;
     let history = [("last holders", list(last_holders)), ("former", list(former_replicas))];
     let history = history.iter().filter(|(_, nodes)| !nodes.is_empty());
     let history: String = history.map(|(name, nodes)| format!(" {name} [{nodes}]")).collect();
@@ -98,8 +99,10 @@ fn partition(id: usize, held: &PartitionState) -> String {
 }
 
 fn tenant(tenant: &Tenant) -> String {
-    let (settings, placement) = (&tenant.settings, tenant.placement);
-    let quota = |name: &str, most: Option<u64>| most.map_or(String::new(), |most| format!(" {name} {most}"));
+    let settings = &tenant.settings;
+    let placement = tenant.placement;
+    let quota =
+        |name: &str, limit: Option<u64>| limit.map_or(String::new(), |limit| format!(" {name} {limit}"));
     format!(
         "  tenant {} {} {placement} {} {} memory {}{}{} created {}\n",
         tenant.id,
@@ -119,17 +122,19 @@ fn user(user: &User) -> String {
     let mut text = format!("  user {name} tenant {tenant} {role}{disabled} created {created_at_ms}\n");
     for token in tokens {
         let until = token.expires_at_ms.map_or(String::new(), |end| format!(" until {end}"));
-        let (id, hash) = (&token.id, &token.hash[..8]);
+        let id = &token.id;
+        let hash = &token.hash[..8];
         writeln!(text, "    token {id} {hash}.. created {}{until}", token.created_at_ms).unwrap();
     }
     text
 }
 
-/// The audit log.
+/// Formats the audit log.
 pub fn audit(state: &ClusterState) -> String {
     let mut text = String::new();
     for entry in state.audit() {
-        let (index, at_ms) = (entry.index, entry.at_ms);
+        let index = entry.index;
+        let at_ms = entry.at_ms;
         writeln!(text, "  {index} at {at_ms} {}: {} {}", entry.actor, entry.action, entry.subject).unwrap();
     }
     text

@@ -1,24 +1,25 @@
-//! Random users and tokens; few names and few hashes, so that they meet.
+//! Generates random commands on users and tokens. Names and hashes come from small sets, so that they often collide.
 
-use super::Draw;
+use super::Generator;
 use crate::samples::user;
 use predis_meta::{Action, NewToken, NewUser, UserRole};
 
 const ROLES: [UserRole; 4] = [UserRole::ReadOnly, UserRole::ReadWrite, UserRole::Operator, UserRole::Admin];
 
-fn role(draw: &mut Draw<'_>) -> UserRole {
-    draw.pick(&ROLES).unwrap()
+fn role(random: &mut Generator<'_>) -> UserRole {
+    random.pick(&ROLES).unwrap()
 }
 
-fn token(draw: &mut Draw<'_>, at_ms: u64) -> NewToken {
-    let end = (at_ms + draw.below(30_000)).saturating_sub(2000);
-    let (id, hash) = (draw.name("k"), format!("{:064x}", draw.below(40)));
-    NewToken { id, hash, expires_at_ms: Some(end).filter(|_| draw.rarely(2)) }
+fn token(random: &mut Generator<'_>, at_ms: u64) -> NewToken {
+    let end = (at_ms + random.below(30_000)).saturating_sub(2000);
+    let id = random.name("k");
+    let hash = format!("{:064x}", random.below(40));
+    NewToken { id, hash, expires_at_ms: Some(end).filter(|_| random.one_in(2)) }
 }
 
-/// Makes a cluster's first users such as must be refused, now and then.
-pub fn spoil(draw: &mut Draw<'_>, users: &mut Vec<NewUser>) {
-    match draw.below(12) {
+/// Occasionally makes a cluster's initial users invalid.
+pub fn maybe_invalidate(random: &mut Generator<'_>, users: &mut Vec<NewUser>) {
+    match random.below(12) {
         0 => users.extend(users.clone()),
         1 => users[0].tenant.0 = 1,
         2 => users.extend((0..16).map(|number| user(&format!("u{number}"), 0, UserRole::ReadOnly, vec![]))),
@@ -26,24 +27,26 @@ pub fn spoil(draw: &mut Draw<'_>, users: &mut Vec<NewUser>) {
     }
 }
 
-pub fn users(draw: &mut Draw<'_>, at_ms: u64) -> Action {
-    let name = draw.name("u");
-    match draw.below(9) {
+pub fn users(random: &mut Generator<'_>, at_ms: u64) -> Action {
+    let name = random.name("u");
+    match random.below(9) {
         0..=2 => {
-            let (tenant, role, count) = (draw.tenant(), role(draw), draw.below(3));
-            let tokens = (0..count).map(|_| token(draw, at_ms)).collect();
+            let tenant = random.tenant();
+            let role = role(random);
+            let count = random.below(3);
+            let tokens = (0..count).map(|_| token(random, at_ms)).collect();
             Action::CreateUser { user: NewUser { name, tenant, role, tokens } }
         }
         3 => {
-            let role = Some(role(draw)).filter(|_| draw.rarely(2));
-            Action::UpdateUser { name, role, enabled: Some(draw.rarely(2)).filter(|_| draw.rarely(2)) }
+            let role = Some(role(random)).filter(|_| random.one_in(2));
+            Action::UpdateUser { name, role, enabled: Some(random.one_in(2)).filter(|_| random.one_in(2)) }
         }
         4 => Action::RemoveUser { name },
         5..=7 => {
-            let others = (at_ms + draw.below(30_000)).saturating_sub(2000);
-            let others_expire_at_ms = Some(others).filter(|_| draw.rarely(2));
-            Action::AddToken { user: name, token: token(draw, at_ms), others_expire_at_ms }
+            let others = (at_ms + random.below(30_000)).saturating_sub(2000);
+            let others_expire_at_ms = Some(others).filter(|_| random.one_in(2));
+            Action::AddToken { user: name, token: token(random, at_ms), others_expire_at_ms }
         }
-        _ => Action::RevokeToken { user: name, id: draw.name("k") },
+        _ => Action::RevokeToken { user: name, id: random.name("k") },
     }
 }

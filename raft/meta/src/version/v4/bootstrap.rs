@@ -1,8 +1,8 @@
-//! How the first release wrote the command that founds a cluster: labelled version 3, which was never released.
+//! Decodes the bootstrap command of the first release, which labelled it as the unreleased version 3.
 //!
-//! As long as there was no cluster it took nobody to read version 4. What the founder reads has no field here: it stands
-//! behind the address of its metrics, `HOST:PORT;4`. Every log of that release that reaches back to the founding begins
-//! with this, and nothing else is written so. Never edit, but for `next`, which is version 4.
+//! That release assumed no support for version 4 until a cluster existed. Version 3 has no field for the bootstrap node's
+//! metadata version, so it is appended to the metrics address: `HOST:PORT;4`. Every uncompacted log of that release begins with
+//! this command, and nothing else uses the format. The types are frozen: change only the conversion to version 4 (`next`).
 
 use super::{self as next};
 use crate::version::chain::{Nothing, Versioned};

@@ -1,7 +1,7 @@
-//! Enums without data that are written as words, in text and in the encoding alike.
+//! A macro for enums without fields that are displayed, parsed and serialised as strings.
 
-/// Gives an enum without data its lower-case text form in `Display`, `FromStr` and the encoding.
-macro_rules! worded {
+/// Declares an enum whose variants use the given strings in `Display`, `FromStr` and serde.
+macro_rules! string_enum {
     ($(#[$doc:meta])* $name:ident: $what:literal { $($(#[$vdoc:meta])* $variant:ident = $word:literal,)+ }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -28,4 +28,4 @@ macro_rules! worded {
     };
 }
 
-pub(crate) use worded;
+pub(crate) use string_enum;
