@@ -1,11 +1,11 @@
-//! Where partitions live and where a request goes: ring preference, placement, `Topology` and routing.
+//! The placement of partitions on nodes, and the routing of requests to them.
 //!
 //! ```text
 //! weights -> ring (preference) --\
-//! current seats ------------------> placement (the leader proposes it, Raft commits it) -> Topology -> route
+//! current placement --------------> placement (the leader proposes it, Raft commits it) -> Topology -> route
 //! ```
-//! Pure. Deliberately knows nothing of the network, of Raft or of time: a placement is a function of its
-//! arguments, computed once by whoever proposes it and then carried as data.
+//! This crate is pure: it uses no network, Raft or clock. The proposer computes a placement once, and Raft replicates the
+//! result.
 
 mod placement;
 mod ring;

@@ -1,11 +1,11 @@
-//! The consistent-hash ring: which nodes a partition would rather live on, best first.
+//! The consistent-hash ring, which gives each partition an order of preference over the nodes.
 //!
 //! ```text
 //! node -> 200 points for every 100 of weight --\
 //! partition -> one point ----------------------> clockwise walk, each node counted once
 //! ```
-//! Preference only: it balances nothing and knows no zones. The placement bounds it, and the placement that
-//! was agreed on is the truth. Karger et al., "Consistent Hashing and Random Trees", STOC 1997.
+//! The ring ignores balance and zones. The placement algorithm adds those constraints, and requests are routed by the committed
+//! placement, never by the ring. See Karger et al., "Consistent Hashing and Random Trees", STOC 1997.
 
 use hashring::HashRing;
 use predis_types::{NodeId, PartitionId, mix64};
@@ -15,23 +15,22 @@ use std::hash::{BuildHasher, Hash, Hasher};
 /// Points on the ring for a node of weight 100.
 pub const VIRTUAL_NODES: u32 = 200;
 
-/// More points than this a node would only cost memory: preference needs no finer grain.
-const MOST_POINTS: u64 = 4000;
+/// The maximum number of points per node. More would cost memory without improving the order of preference.
+const MAX_POINTS: u64 = 4000;
 
 /// The ring of one set of nodes and weights.
 pub struct Ring {
     ring: HashRing<Point, StableHash>,
-    /// The points in ring order, each as an index into `nodes`, for walking.
-    walk: Vec<u32>,
+    /// The owner of each point in ring order, as an index into `nodes`.
+    owners: Vec<u32>,
     /// The points' hashes, in the same order.
     hashes: Vec<u64>,
-    /// Ascending.
+    /// The node ids, in ascending order.
     nodes: Vec<NodeId>,
 }
 
 impl Ring {
-    /// A ring of these nodes and weights (100 is an ordinary node; 0 keeps a node off the ring). The order of
-    /// the arguments does not matter.
+    /// Builds a ring from nodes and their weights, in any order. The default weight is 100, and 0 excludes a node.
     pub fn new(weights: impl IntoIterator<Item = (NodeId, u32)>) -> Ring {
         let weights: BTreeMap<NodeId, u32> = weights.into_iter().filter(|&(_, weight)| weight > 0).collect();
         let mut points: Vec<Point> = weights
@@ -40,28 +39,28 @@ impl Ring {
             .collect();
         let mut ring = HashRing::with_hasher(StableHash);
         ring.batch_add(points.clone());
-        // The library finds a point but does not walk on from it; this is its order, ties included.
+        // `hashring` can look up a point but cannot iterate from it, so keep a copy in the same order, including ties.
         points.sort_by_cached_key(|point| StableHash.hash_one(point));
         let nodes: Vec<NodeId> = weights.into_keys().collect();
         let index = |point: &Point| nodes.partition_point(|&node| node < point.node) as u32;
-        let walk = points.iter().map(index).collect();
+        let owners = points.iter().map(index).collect();
         let hashes = points.iter().map(|point| StableHash.hash_one(point)).collect();
-        Ring { ring, walk, hashes, nodes }
+        Ring { ring, owners, hashes, nodes }
     }
 
-    /// Every node on the ring, each once, in the order in which a partition prefers them.
+    /// Returns every node on the ring once, in the partition's order of preference.
     pub fn preference(&self, partition: PartitionId) -> Vec<NodeId> {
         let Some(first) = self.ring.get(&Key(partition)) else { return Vec::new() };
         let first = StableHash.hash_one(first);
         let start = self.hashes.partition_point(|&hash| hash < first);
         let mut order = Vec::with_capacity(self.nodes.len());
         let mut seen = vec![false; self.nodes.len()];
-        for &at in self.walk[start..].iter().chain(&self.walk[..start]) {
+        for &owner in self.owners[start..].iter().chain(&self.owners[..start]) {
             if order.len() == self.nodes.len() {
                 break;
             }
-            if !std::mem::replace(&mut seen[at as usize], true) {
-                order.push(self.nodes[at as usize]);
+            if !std::mem::replace(&mut seen[owner as usize], true) {
+                order.push(self.nodes[owner as usize]);
             }
         }
         order
@@ -69,7 +68,7 @@ impl Ring {
 }
 
 fn points(weight: u32) -> u32 {
-    (u64::from(weight) * u64::from(VIRTUAL_NODES)).div_ceil(100).min(MOST_POINTS) as u32
+    (u64::from(weight) * u64::from(VIRTUAL_NODES)).div_ceil(100).min(MAX_POINTS) as u32
 }
 
 /// One virtual node.
@@ -86,7 +85,7 @@ impl Hash for Point {
     }
 }
 
-/// A partition as a ring key; the tag keeps it from hashing like a point.
+/// A partition as a ring key. Its hash input begins with `u64::MAX`, to differ from that of a [`Point`].
 struct Key(PartitionId);
 
 impl Hash for Key {
@@ -96,7 +95,7 @@ impl Hash for Key {
     }
 }
 
-/// Builds [`StableHasher`]s, all alike.
+/// Builds [`StableHasher`]s with a fixed seed.
 #[derive(Clone)]
 struct StableHash;
 
@@ -108,8 +107,8 @@ impl BuildHasher for StableHash {
     }
 }
 
-/// SplitMix64's finaliser over 64-bit words. The ring's keys write only words, so neither byte order nor a
-/// standard library's way of hashing tuples can change where they fall.
+/// A hasher that applies SplitMix64's finaliser to 64-bit words. Ring keys write only whole words, so their positions depend
+/// neither on byte order nor on how the standard library hashes tuples.
 struct StableHasher(u64);
 
 impl Hasher for StableHasher {
@@ -134,11 +133,11 @@ impl Hasher for StableHasher {
 mod tests {
     use super::*;
 
-    fn equal(nodes: u64) -> Ring {
+    fn uniform_ring(nodes: u64) -> Ring {
         Ring::new((1..=nodes).map(|n| (NodeId(n), 100)))
     }
 
-    fn firsts(ring: &Ring) -> BTreeMap<NodeId, usize> {
+    fn first_choice_counts(ring: &Ring) -> BTreeMap<NodeId, usize> {
         let mut counts = BTreeMap::new();
         for p in 0..16384 {
             *counts.entry(ring.preference(PartitionId(p))[0]).or_default() += 1;
@@ -148,7 +147,7 @@ mod tests {
 
     #[test]
     fn positions_are_the_same_on_every_machine() {
-        let ring = equal(5);
+        let ring = uniform_ring(5);
         let order = |p| ring.preference(PartitionId(p)).iter().map(|n| n.0).collect::<Vec<_>>();
         assert_eq!([order(0), order(1), order(255)], GOLDEN.map(|o| o.to_vec()));
     }
@@ -157,7 +156,8 @@ mod tests {
 
     #[test]
     fn every_node_is_listed_once_and_argument_order_does_not_matter() {
-        let (a, b) = (equal(10), Ring::new((1..=10).rev().map(|n| (NodeId(n), 100))));
+        let a = uniform_ring(10);
+        let b = Ring::new((1..=10).rev().map(|n| (NodeId(n), 100)));
         for p in 0..256 {
             let order = a.preference(PartitionId(p));
             assert_eq!(order, b.preference(PartitionId(p)));
@@ -169,15 +169,16 @@ mod tests {
 
     #[test]
     fn weight_sets_the_share_of_first_preferences() {
-        let counts = firsts(&Ring::new([(NodeId(1), 100), (NodeId(2), 300), (NodeId(3), 0)]));
+        let counts = first_choice_counts(&Ring::new([(NodeId(1), 100), (NodeId(2), 300), (NodeId(3), 0)]));
         let share = counts[&NodeId(2)] as f64 / 16384.0;
         assert!((0.65..0.85).contains(&share), "{share}");
         assert!(!counts.contains_key(&NodeId(3)));
     }
 
     #[test]
-    fn a_new_node_only_takes() {
-        let (before, after) = (equal(10), equal(11));
+    fn a_new_node_does_not_reorder_the_others() {
+        let before = uniform_ring(10);
+        let after = uniform_ring(11);
         for p in 0..1024 {
             let mut order = after.preference(PartitionId(p));
             order.retain(|n| n.0 != 11);
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_ring_prefers_nobody() {
+    fn an_empty_ring_returns_no_nodes() {
         assert!(Ring::new([]).preference(PartitionId(0)).is_empty());
     }
 }

@@ -1,6 +1,6 @@
-//! The slot that a command's keys agree on.
+//! Maps a command's keys to their common hash slot, and a colocated tenant to its partition.
 //!
-//! Knows nothing of who serves that slot: that is `Topology::route`.
+//! `Topology::route` then finds the node that serves the slot.
 
 use predis_types::{PartitionCount, PartitionId, Slot, TenantId, mix64};
 
@@ -11,20 +11,20 @@ use predis_types::{PartitionCount, PartitionId, Slot, TenantId, mix64};
 )]
 pub struct CrossSlot;
 
-/// The one slot of a command's keys, or `None` for a command without keys.
+/// Returns the common slot of a command's keys, or `None` for a command without keys.
 ///
-/// Two slots are refused even when one partition holds both, as in Redis: whether a command is allowed must
-/// not depend on how many partitions a cluster happens to have.
+/// As in Redis, different slots are rejected even if they are in the same partition. Whether a command is allowed must not
+/// depend on the number of partitions.
 pub fn route_keys(slots: impl IntoIterator<Item = Slot>) -> Result<Option<Slot>, CrossSlot> {
     let mut slots = slots.into_iter();
     let Some(first) = slots.next() else { return Ok(None) };
     if slots.all(|slot| slot == first) { Ok(Some(first)) } else { Err(CrossSlot) }
 }
 
-/// The one partition of a tenant whose keys are kept together, for good: the tenant's id, spread by a mixer.
+/// Returns the partition that holds all keys of a colocated tenant. It is a hash of the tenant's id, and must never change.
 pub fn colocated_partition(tenant: TenantId, partitions: PartitionCount) -> PartitionId {
-    let drawn = mix64(u64::from(tenant.0)) % u64::from(partitions.get());
-    PartitionId(u16::try_from(drawn).unwrap_or_default())
+    let index = mix64(u64::from(tenant.0)) % u64::from(partitions.get());
+    PartitionId(u16::try_from(index).unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -43,18 +43,19 @@ mod tests {
     }
 
     #[test]
-    fn tenants_kept_together_are_spread_over_the_partitions() {
+    fn colocated_tenants_are_spread_over_the_partitions() {
         let partitions = PartitionCount::new(16).unwrap();
         let homes: Vec<u16> = (0..160).map(|id| colocated_partition(TenantId(id), partitions).0).collect();
-        let most = (0..16).map(|p| homes.iter().filter(|home| **home == p).count()).max();
-        assert!(homes.iter().all(|home| *home < 16) && most < Some(25), "{homes:?}");
-        // Agreed on for good: another answer would lose the keys.
+        let max_tenants = (0..16).map(|p| homes.iter().filter(|home| **home == p).count()).max();
+        assert!(homes.iter().all(|home| *home < 16) && max_tenants < Some(25), "{homes:?}");
+        // These values must never change, or existing tenants would lose their keys.
         assert_eq!(homes[..4], [15, 1, 14, 13]);
     }
 
     #[test]
-    fn neighbouring_slots_of_one_partition_are_still_refused() {
-        let (a, b) = (Slot::new(0).unwrap(), Slot::new(1).unwrap());
+    fn different_slots_of_one_partition_are_rejected() {
+        let a = Slot::new(0).unwrap();
+        let b = Slot::new(1).unwrap();
         assert_eq!(route_keys([a, b]), Err(CrossSlot));
     }
 }

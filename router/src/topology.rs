@@ -1,17 +1,17 @@
-//! `Topology`: the immutable picture of the cluster that every request is routed by.
+//! [`Topology`]: the immutable snapshot of the cluster that is used to route requests.
 //!
 //! ```text
 //! slot -> partition -> Owner { primary, epoch, in-sync replicas } -> NodeInfo { addresses, zone }
 //! ```
-//! Built by whoever watches the agreed state and published whole; never changed in place. Knows nothing of
-//! leases: whether the node it names may answer is decided on that node.
+//! A topology is built from the cluster metadata and replaced as a whole. It has no information on leases: the node that
+//! receives a request checks whether it may serve it.
 
 use predis_types::{ClusterId, Epoch, NodeId, PartitionCount, PartitionId, SLOTS, Slot};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Where something listens.
+/// The host and port of a listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Endpoint {
     /// A host name or an IP address; an IPv6 address without brackets.
@@ -21,7 +21,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// An endpoint from its two parts.
+    /// Creates an endpoint.
     pub fn new(host: impl Into<String>, port: u16) -> Self {
         Endpoint { host: host.into(), port }
     }
@@ -34,49 +34,49 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// What others need to know of a member.
+/// The addresses, location and status of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeInfo {
-    /// Where its RESP front listens, as clients are told.
+    /// The RESP address that is advertised to clients.
     pub resp: Endpoint,
-    /// Where its gRPC front listens.
+    /// The gRPC address.
     pub grpc: Endpoint,
     /// Its zone, unique within its region; empty when zones are not used.
     pub zone: String,
     /// Its region; empty when regions are not used.
     pub region: String,
-    /// Whether the agreed state holds it to be alive.
+    /// Whether the cluster metadata lists the node as up.
     pub up: bool,
 }
 
-/// Who serves one partition.
+/// The primary and replicas of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Owner {
-    /// The node that may write, when there is one.
+    /// The primary, if there is one.
     pub primary: Option<NodeId>,
-    /// The partition's generation.
+    /// The partition's epoch, which increases with every change of primary.
     pub epoch: Epoch,
     /// The in-sync replicas besides the primary.
     pub replicas: Vec<NodeId>,
-    /// Other nodes that hold a copy, or are to.
+    /// The assigned replicas that are not in sync.
     pub others: Vec<NodeId>,
 }
 
-/// Where a slot's requests go.
+/// The destination of requests for a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// To this node, the partition's primary in `epoch`.
+    /// Requests go to the partition's primary.
     Primary {
-        /// The partition that the slot lies in.
+        /// The partition that contains the slot.
         partition: PartitionId,
         /// Its primary.
         node: NodeId,
-        /// Its generation.
+        /// The partition's epoch.
         epoch: Epoch,
     },
-    /// Nowhere: the partition has no primary, or its primary is not a member any more.
+    /// The partition has no primary, or its primary is no longer a member.
     Unserved {
-        /// The partition that the slot lies in.
+        /// The partition that contains the slot.
         partition: PartitionId,
     },
 }
@@ -94,7 +94,7 @@ pub struct SlotRange {
     pub replicas: Vec<NodeId>,
 }
 
-/// Every range that one set of owners serves.
+/// All slot ranges that have the same primary and replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardRanges {
     /// The node that serves writes.
@@ -105,28 +105,28 @@ pub struct ShardRanges {
     pub ranges: Vec<(u16, u16)>,
 }
 
-/// The picture itself. `owners` has one element a partition; a shorter list leaves the rest unserved.
+/// A snapshot of the members and of the partitions that they serve. Partitions beyond the end of `owners` are unserved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topology {
-    /// Grows with every change of the agreed state it was built from.
+    /// A version that increases with every change of the cluster metadata.
     pub version: u64,
-    /// Which cluster this is.
+    /// The cluster's id.
     pub cluster: ClusterId,
-    /// How many partitions the slots are cut into.
+    /// The number of partitions into which the hash slots are divided.
     pub partitions: PartitionCount,
     /// The members.
     pub nodes: BTreeMap<NodeId, NodeInfo>,
-    /// Who serves each partition, by its number.
+    /// The primary and replicas of each partition, indexed by partition id.
     pub owners: Vec<Owner>,
 }
 
 impl Topology {
-    /// The picture before anything is known: no members, every slot unserved.
+    /// Returns a topology without members, in which every slot is unserved.
     pub fn empty(cluster: ClusterId, partitions: PartitionCount) -> Self {
         Topology { version: 0, cluster, partitions, nodes: BTreeMap::new(), owners: Vec::new() }
     }
 
-    /// Who owns a partition, or `None` when nothing is known of it.
+    /// Returns a partition's primary and replicas, or `None` if the topology has no entry for it.
     pub fn owner(&self, partition: PartitionId) -> Option<&Owner> {
         self.owners.get(usize::from(partition.0))
     }
@@ -136,17 +136,17 @@ impl Topology {
         self.owner(partition)?.primary
     }
 
-    /// A member's addresses.
+    /// Returns a member's addresses, location and status.
     pub fn node(&self, node: NodeId) -> Option<&NodeInfo> {
         self.nodes.get(&node)
     }
 
-    /// Where a slot's requests go. No allocation, no search but one map look-up.
+    /// Returns the route for a slot. It costs one map lookup and does not allocate.
     pub fn route(&self, slot: Slot) -> Route {
         self.route_partition(self.partitions.partition_of(slot))
     }
 
-    /// Where a partition's requests go.
+    /// Returns the route for a partition.
     pub fn route_partition(&self, partition: PartitionId) -> Route {
         match self.owner(partition).and_then(|owner| Some((owner.primary?, owner.epoch))) {
             Some((node, epoch)) if self.nodes.contains_key(&node) => {
@@ -156,15 +156,15 @@ impl Topology {
         }
     }
 
-    /// The same cluster as it looks to a tenant all of whose keys live in `home`: that partition's owner has every
+    /// Returns the topology for a colocated tenant, whose keys are all in partition `home`. That partition's nodes own every
     /// slot.
     pub fn seen_from(&self, home: PartitionId) -> Topology {
         let owner = self.owner(home).cloned().unwrap_or_default();
         Topology { owners: vec![owner; self.owners.len()], ..self.clone() }
     }
 
-    /// The served slots as the fewest ranges, ascending: adjacent partitions with the same primary and the
-    /// same set of replicas are one range. Unserved slots are in none. For CLUSTER SLOTS.
+    /// Returns the served slot ranges in ascending order, for CLUSTER SLOTS. Adjacent partitions with the same primary and
+    /// replicas are merged into one range.
     pub fn slot_ranges(&self) -> Vec<SlotRange> {
         let mut ranges: Vec<SlotRange> = Vec::new();
         for partition in self.partitions.iter() {
@@ -184,7 +184,7 @@ impl Topology {
         ranges
     }
 
-    /// The ranges grouped by who serves them, ordered by primary and then by replicas. For CLUSTER SHARDS.
+    /// Returns the slot ranges grouped and sorted by primary and replicas, for CLUSTER SHARDS.
     pub fn shards(&self) -> Vec<ShardRanges> {
         type Owners = (NodeId, Vec<NodeId>);
         let mut shards: BTreeMap<Owners, Vec<(u16, u16)>> = BTreeMap::new();
@@ -195,37 +195,38 @@ impl Topology {
         shards.into_iter().map(shard).collect()
     }
 
-    /// The slots that each node is primary of, as the fewest ranges; members without any have an empty list.
-    /// For CLUSTER NODES.
+    /// Returns the merged slot ranges of which each member is the primary, for CLUSTER NODES. A member's list may be empty.
     pub fn primary_ranges(&self) -> BTreeMap<NodeId, Vec<(u16, u16)>> {
-        let mut of: BTreeMap<NodeId, Vec<(u16, u16)>> = self.nodes.keys().map(|&n| (n, Vec::new())).collect();
+        let mut by_node: BTreeMap<NodeId, Vec<(u16, u16)>> =
+            self.nodes.keys().map(|&n| (n, Vec::new())).collect();
         for range in self.slot_ranges() {
-            let ranges = of.entry(range.primary).or_default();
+            let ranges = by_node.entry(range.primary).or_default();
             match ranges.last_mut() {
                 Some(last) if last.1 + 1 == range.start => last.1 = range.end,
                 _ => ranges.push((range.start, range.end)),
             }
         }
-        of
+        by_node
     }
 
-    /// How many slots have a primary. For CLUSTER INFO.
+    /// Returns the number of slots that have a primary, for CLUSTER INFO.
     pub fn served_slots(&self) -> u16 {
         let width = SLOTS / self.partitions.get();
         let served = self.partitions.iter().filter(|&partition| self.serving(partition).is_some()).count();
         width * served as u16
     }
 
-    /// The epochs of all partitions together: more whenever one of them changes hands. For CLUSTER INFO.
+    /// Returns the sum of all partitions' epochs, for CLUSTER INFO. It increases whenever a primary changes.
     pub fn epochs(&self) -> u64 {
         self.owners.iter().map(|owner| owner.epoch.0).sum()
     }
 
-    /// Whether a node is the primary of a partition that it was not the primary of before, in that epoch.
+    /// Returns true if `node` has become the primary of any partition since `before`, or is its primary in a different epoch.
     pub fn brings(&self, node: NodeId, before: &Topology) -> bool {
-        let led = |owner: &Owner| (owner.primary == Some(node)).then_some(owner.epoch);
+        let primary_epoch = |owner: &Owner| (owner.primary == Some(node)).then_some(owner.epoch);
         (0..).zip(&self.owners).any(|(id, owner)| {
-            led(owner).is_some_and(|epoch| before.owner(PartitionId(id)).and_then(led) != Some(epoch))
+            primary_epoch(owner)
+                .is_some_and(|epoch| before.owner(PartitionId(id)).and_then(primary_epoch) != Some(epoch))
         })
     }
 
@@ -267,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_to_a_node_is_noticed_and_what_goes_is_not() {
+    fn gained_primaries_are_detected_and_lost_ones_are_ignored() {
         let before = topology(4, &[Some(1), Some(2), Some(2), None]);
         let mut after = topology(4, &[Some(1), Some(1), None, None]);
         assert_eq!([1, 2, 3].map(|node| after.brings(NodeId(node), &before)), [true, false, false]);

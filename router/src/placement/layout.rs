@@ -1,6 +1,4 @@
-//! The nodes of one placement as indices, with their zones, regions and bounds.
-//!
-//! Knows no partition's seats.
+//! The fixed inputs of a placement: the eligible nodes by index, with their zones, regions and bounds.
 
 use super::PlacementNode;
 use super::quota::{self, Bounds};
@@ -17,24 +15,24 @@ pub(super) struct Member {
     pub(super) region: usize,
 }
 
-/// What every step of a placement needs to know of the nodes.
+/// The nodes and constraints that all phases of the placement share.
 pub(super) struct Layout {
     /// Eligible nodes, ascending by id.
     pub(super) nodes: Vec<Member>,
-    /// Seats a partition gets.
-    pub(super) copies: usize,
-    /// Distinct zones that a partition's seats must lie in.
+    /// The number of replicas per partition, capped at the number of eligible nodes.
+    pub(super) replication_factor: usize,
+    /// The number of zones that a partition's replicas must span.
     pub(super) zones_required: usize,
-    /// Distinct regions that a partition's seats must lie in.
+    /// The number of regions that a partition's replicas must span.
     pub(super) regions_required: usize,
-    /// Seats that each node may have.
-    pub(super) seats: Vec<Bounds>,
-    /// Primaries that each node may have.
+    /// The bounds on each node's number of replicas.
+    pub(super) replicas: Vec<Bounds>,
+    /// The bounds on each node's number of primaries.
     pub(super) primaries: Vec<Bounds>,
 }
 
 impl Layout {
-    pub(super) fn new(nodes: &[PlacementNode], copies: usize, partitions: usize) -> Layout {
+    pub(super) fn new(nodes: &[PlacementNode], replication_factor: usize, partitions: usize) -> Layout {
         let mut eligible: BTreeMap<NodeId, &PlacementNode> = BTreeMap::new();
         for node in nodes {
             eligible.entry(node.id).or_insert(node);
@@ -52,50 +50,51 @@ impl Layout {
             })
             .collect();
 
-        let copies = copies.min(nodes.len());
+        let replication_factor = replication_factor.min(nodes.len());
         let weights: Vec<u32> = nodes.iter().map(|node| node.weight).collect();
         let zone_of: Vec<usize> = nodes.iter().map(|node| node.zone).collect();
-        let shares = quota::seat_shares(&weights, &zone_of, zones.len(), copies, partitions);
-        // Distinct regions are required where the even shares already permit them.
+        let shares = quota::replica_shares(&weights, &zone_of, zones.len(), replication_factor, partitions);
+        // Require distinct regions only if that is possible without unbalancing the nodes.
         let mut by_region = vec![0.0; regions.len()];
         for (node, share) in nodes.iter().zip(&shares) {
             by_region[node.region] += share;
         }
-        let regions_fit = quota::spread_fits(&by_region, copies, partitions);
+        let regions_fit = quota::spread_fits(&by_region, replication_factor, partitions);
         Layout {
-            copies,
-            zones_required: copies.min(zones.len()),
-            regions_required: if regions_fit { copies.min(regions.len()) } else { 0 },
-            seats: shares.into_iter().map(Bounds::around).collect(),
+            replication_factor,
+            zones_required: replication_factor.min(zones.len()),
+            regions_required: if regions_fit { replication_factor.min(regions.len()) } else { 0 },
+            replicas: shares.into_iter().map(Bounds::around).collect(),
             primaries: quota::primary_bounds(&weights, partitions),
             nodes,
         }
     }
 
-    /// The index of a node, if it is eligible.
+    /// Returns the index of a node, if it is eligible.
     pub(super) fn index(&self, id: NodeId) -> Option<usize> {
         self.nodes.binary_search_by_key(&id, |node| node.id).ok()
     }
 
-    /// How many seats in `held` would have to be given up for the rest to be able to be completed with the
-    /// distinct zones and regions required: 0 when nothing is wrong.
-    pub(super) fn shortfall(&self, held: impl Iterator<Item = usize> + Clone) -> usize {
-        let size = held.clone().count();
-        let lacking =
-            |required: usize, distinct: usize| (required + size).saturating_sub(distinct + self.copies);
-        let zones = distinct(held.clone().map(|at| self.nodes[at].zone));
-        let regions = distinct(held.map(|at| self.nodes[at].region));
+    /// Returns the number of required zones and regions that a partition would still lack if its missing replicas were added to
+    /// `assigned` in the best way. Zero means that no replica has to be dropped.
+    pub(super) fn shortfall(&self, assigned: impl Iterator<Item = usize> + Clone) -> usize {
+        let size = assigned.clone().count();
+        let lacking = |required: usize, distinct: usize| {
+            (required + size).saturating_sub(distinct + self.replication_factor)
+        };
+        let zones = distinct(assigned.clone().map(|i| self.nodes[i].zone));
+        let regions = distinct(assigned.map(|i| self.nodes[i].region));
         lacking(self.zones_required, zones) + lacking(self.regions_required, regions)
     }
 }
 
 fn indices<T: Ord>(names: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
     let mut indices: BTreeMap<T, usize> = names.map(|name| (name, 0)).collect();
-    indices.values_mut().enumerate().for_each(|(at, index)| *index = at);
+    indices.values_mut().enumerate().for_each(|(i, index)| *index = i);
     indices
 }
 
-/// Copies are few, so comparing each with those before it beats any set.
+/// Counts the distinct values. A partition has few replicas, so a quadratic scan is faster than a set.
 fn distinct(values: impl Iterator<Item = usize> + Clone) -> usize {
-    values.clone().enumerate().filter(|&(at, value)| !values.clone().take(at).any(|v| v == value)).count()
+    values.clone().enumerate().filter(|&(i, value)| !values.clone().take(i).any(|v| v == value)).count()
 }

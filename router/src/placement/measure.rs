@@ -1,52 +1,57 @@
-//! How good a placement is, and how much one changes another: for benches, tests and status displays.
-//!
-//! Decides nothing.
+//! Measures the balance of a placement and the difference between two placements, for benchmarks and tests.
 
 use super::PlacementNode;
 use predis_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How evenly and how far apart a placement puts things.
+/// How evenly a placement loads the nodes, and how well it spreads replicas over failure domains.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Balance {
-    /// Primaries of the fullest node relative to its weighted share; 1.0 is perfectly even.
+    /// The highest ratio of a node's primary count to its weighted share. 1.0 is perfectly even.
     pub primaries_max_over_mean: f64,
-    /// The same for all seats.
-    pub seats_max_over_mean: f64,
-    /// Partitions whose seats lie in fewer distinct zones than they could.
+    /// The highest ratio of a node's replica count, including primaries, to its weighted share.
+    pub replicas_max_over_mean: f64,
+    /// The number of partitions whose replicas span fewer zones than they could.
     pub zone_violations: usize,
-    /// Partitions whose seats lie in fewer distinct regions than they could.
+    /// The number of partitions whose replicas span fewer regions than they could.
     pub region_violations: usize,
-    /// Partitions with a node twice, an ineligible node, or fewer seats than there could be.
-    pub seat_violations: usize,
+    /// The number of partitions with a duplicate node, an ineligible node or the wrong number of replicas.
+    pub replica_violations: usize,
 }
 
 impl Balance {
-    /// Measures `seats`, primary first, against the eligible of `nodes`. Partitions are equally many slots, so
-    /// counting partitions and counting slots give the same ratios.
-    pub fn of(nodes: &[PlacementNode], copies: u8, seats: &[Vec<NodeId>]) -> Balance {
+    /// Measures a placement against the eligible `nodes`. `replicas` lists each partition's nodes, primary first. All
+    /// partitions have the same number of slots, so the ratios also hold for slots.
+    pub fn of(nodes: &[PlacementNode], replication_factor: u8, replicas: &[Vec<NodeId>]) -> Balance {
         let eligible: BTreeMap<NodeId, &PlacementNode> =
             nodes.iter().filter(|n| n.eligible && n.weight > 0).map(|n| (n.id, n)).collect();
-        let copies = usize::from(copies).min(eligible.len());
+        let replication_factor = usize::from(replication_factor).min(eligible.len());
         let zone = |node: &PlacementNode| (node.region.clone(), node.zone.clone());
-        let zones = copies.min(eligible.values().map(|n| zone(n)).collect::<BTreeSet<_>>().len());
-        let regions = copies.min(eligible.values().map(|n| &n.region).collect::<BTreeSet<_>>().len());
-        let (mut zone_violations, mut region_violations, mut seat_violations) = (0, 0, 0);
-        for held in seats {
+        let zones = replication_factor.min(eligible.values().map(|n| zone(n)).collect::<BTreeSet<_>>().len());
+        let regions =
+            replication_factor.min(eligible.values().map(|n| &n.region).collect::<BTreeSet<_>>().len());
+        let mut zone_violations = 0;
+        let mut region_violations = 0;
+        let mut replica_violations = 0;
+        for assigned in replicas {
             let known: BTreeMap<NodeId, &PlacementNode> =
-                held.iter().filter_map(|id| Some((*id, *eligible.get(id)?))).collect();
-            seat_violations += usize::from(known.len() != copies || held.len() != copies);
+                assigned.iter().filter_map(|id| Some((*id, *eligible.get(id)?))).collect();
+            replica_violations +=
+                usize::from(known.len() != replication_factor || assigned.len() != replication_factor);
             zone_violations +=
                 usize::from(known.values().map(|n| zone(n)).collect::<BTreeSet<_>>().len() < zones);
             region_violations +=
                 usize::from(known.values().map(|n| &n.region).collect::<BTreeSet<_>>().len() < regions);
         }
         Balance {
-            primaries_max_over_mean: max_over_mean(&eligible, seats.iter().filter_map(|held| held.first())),
-            seats_max_over_mean: max_over_mean(&eligible, seats.iter().flatten()),
+            primaries_max_over_mean: max_over_mean(
+                &eligible,
+                replicas.iter().filter_map(|assigned| assigned.first()),
+            ),
+            replicas_max_over_mean: max_over_mean(&eligible, replicas.iter().flatten()),
             zone_violations,
             region_violations,
-            seat_violations,
+            replica_violations,
         }
     }
 }
@@ -69,9 +74,9 @@ fn max_over_mean<'a>(
 /// What changes from one placement to the next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Moves {
-    /// Seats given to nodes that did not hold one in that partition: data to copy.
+    /// The number of newly assigned replicas, each of which needs a full sync.
     pub seats: usize,
-    /// Partitions whose primary becomes another node.
+    /// The number of partitions whose primary changes.
     pub primaries: usize,
 }
 

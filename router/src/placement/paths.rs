@@ -1,21 +1,22 @@
-//! Shortest augmenting paths between nodes that have too much and nodes that have too little.
+//! Finds augmenting paths from overloaded to underloaded nodes.
 //!
 //! ```text
-//! node --gives partition p to--> node --gives q to--> node      as few steps as possible
+//! overloaded node --move partition p--> node --move partition q--> underloaded node
 //! ```
-//! `shortest` takes the fewest steps (Edmonds and Karp, JACM 1972); `cheapest` the least cost, so that paths
-//! taken one after the other add up to a flow of least cost (Busacker and Gowen, 1961). What may be given is
-//! asked of the caller, so seats and primaries share it. Knows neither.
+//! `shortest` minimises the number of moves (Edmonds and Karp, JACM 1972). `cheapest` minimises their cost, so that successive
+//! paths add up to a minimum-cost flow (Busacker and Gowen, 1961). The caller supplies the possible moves, so the same code
+//! balances both replicas and primaries.
 
 use super::quota::Bounds;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-/// How good a step is, smaller being better: first by what it changes, then by what is only preferred. The last part is
-/// the partition.
+/// The cost of a move, compared lexicographically; lower is better. The fields are: the change in distance from the previous
+/// placement, the effect on the primary, whether two replicas would share a region, the target's preference rank, and the
+/// partition.
 pub(super) type Cost = (i8, i8, bool, u16, usize);
 
-/// One partition changes from one node to another.
+/// A move of a partition's replica or primary role from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) partition: usize,
@@ -23,63 +24,62 @@ pub(super) struct Step {
     pub(super) to: usize,
 }
 
-/// Who can give what to whom.
-pub(super) trait Gives {
-    /// For every wanted node that `from` can give a partition to, the best one to give, leaving out those in
-    /// `used`.
-    fn gives(&mut self, from: usize, wanted: &[bool], used: &[usize]) -> BTreeMap<usize, Cost>;
+/// The graph of possible moves between nodes.
+pub(super) trait MoveGraph {
+    /// Returns the cheapest move from `from` to each node marked in `wanted` that has one, excluding the partitions in `used`.
+    fn best_moves(&mut self, from: usize, wanted: &[bool], used: &[usize]) -> BTreeMap<usize, Cost>;
 }
 
-/// The steps of a shortest path from a source to a target, or `None`. Sources are tried in the order given.
-/// No partition is in two steps, so each is as permissible after the others as before them.
-pub(super) fn shortest(gives: &mut impl Gives, sources: &[usize], targets: &[bool]) -> Option<Vec<Step>> {
+/// Returns a shortest path from any source to any target, if one exists. Sources are tried in the given order. No partition
+/// appears in two steps, so applying one step cannot invalidate another.
+pub(super) fn shortest(graph: &mut impl MoveGraph, sources: &[usize], targets: &[bool]) -> Option<Vec<Step>> {
     let mut unseen: Vec<bool> = vec![true; targets.len()];
     sources.iter().for_each(|&source| unseen[source] = false);
-    let mut arrived: BTreeMap<usize, Step> = BTreeMap::new();
+    let mut incoming: BTreeMap<usize, Step> = BTreeMap::new();
     let mut queue: VecDeque<usize> = sources.iter().copied().collect();
     while let Some(from) = queue.pop_front() {
-        let path = walk_back(&arrived, from);
+        let path = walk_back(&incoming, from);
         let used: Vec<usize> = path.iter().map(|step| step.partition).collect();
-        let best = gives.gives(from, targets, &used).into_iter().min_by_key(|&(_, cost)| cost);
+        let best = graph.best_moves(from, targets, &used).into_iter().min_by_key(|&(_, cost)| cost);
         if let Some((to, (.., partition))) = best {
             return Some(path.into_iter().chain([Step { partition, from, to }]).collect());
         }
-        for (to, (.., partition)) in gives.gives(from, &unseen, &used) {
+        for (to, (.., partition)) in graph.best_moves(from, &unseen, &used) {
             unseen[to] = false;
-            arrived.insert(to, Step { partition, from, to });
+            incoming.insert(to, Step { partition, from, to });
             queue.push_back(to);
         }
     }
     None
 }
 
-fn walk_back(arrived: &BTreeMap<usize, Step>, at: usize) -> Vec<Step> {
-    let back = std::iter::successors(arrived.get(&at), |step| arrived.get(&step.from));
-    // No path visits a node twice, so it has fewer steps than there are nodes to arrive at.
-    let mut path: Vec<Step> = back.take(arrived.len()).copied().collect();
+fn walk_back(incoming: &BTreeMap<usize, Step>, node: usize) -> Vec<Step> {
+    let back = std::iter::successors(incoming.get(&node), |step| incoming.get(&step.from));
+    // A path visits no node twice, so the number of reached nodes bounds its length.
+    let mut path: Vec<Step> = back.take(incoming.len()).copied().collect();
     path.reverse();
     path
 }
 
-/// The steps of a cheapest path from a source to a target by the first part of each step's cost, of those a
-/// shortest; or `None`. For givers that have each partition at one node only, so that no path can use one twice.
-pub(super) fn cheapest(gives: &mut impl Gives, sources: &[usize], targets: &[bool]) -> Option<Vec<Step>> {
+/// Returns a cheapest path from any source to any target, if one exists. Only the first field of [`Cost`] counts, and the
+/// shorter path wins a tie. Each partition must be on only one node of the graph, so that no path can use it twice.
+pub(super) fn cheapest(graph: &mut impl MoveGraph, sources: &[usize], targets: &[bool]) -> Option<Vec<Step>> {
     let nodes = targets.len();
-    let mut to_source: Vec<Option<(i64, usize)>> = vec![None; nodes];
-    sources.iter().for_each(|&source| to_source[source] = Some((0, 0)));
+    let mut distances: Vec<Option<(i64, usize)>> = vec![None; nodes];
+    sources.iter().for_each(|&source| distances[source] = Some((0, 0)));
     let all = vec![true; nodes];
-    let edges: Vec<_> = (0..nodes).map(|from| gives.gives(from, &all, &[])).collect();
-    let mut arrived: BTreeMap<usize, Step> = BTreeMap::new();
-    // Bellman and Ford: as many rounds as a path can have steps.
+    let edges: Vec<_> = (0..nodes).map(|from| graph.best_moves(from, &all, &[])).collect();
+    let mut incoming: BTreeMap<usize, Step> = BTreeMap::new();
+    // Bellman-Ford: a path has fewer steps than there are nodes, so this many passes are enough.
     for _ in 0..nodes {
         let mut changed = false;
         for (from, edges) in edges.iter().enumerate() {
-            let Some((spent, steps)) = to_source[from] else { continue };
+            let Some((spent, steps)) = distances[from] else { continue };
             for (&to, &(cost, .., partition)) in edges {
                 let found = (spent + i64::from(cost), steps + 1);
-                if to_source[to].is_none_or(|known| found < known) {
-                    to_source[to] = Some(found);
-                    arrived.insert(to, Step { partition, from, to });
+                if distances[to].is_none_or(|known| found < known) {
+                    distances[to] = Some(found);
+                    incoming.insert(to, Step { partition, from, to });
                     changed = true;
                 }
             }
@@ -88,13 +88,17 @@ pub(super) fn cheapest(gives: &mut impl Gives, sources: &[usize], targets: &[boo
             break;
         }
     }
-    let reached = (0..nodes).filter(|&at| targets[at]).filter_map(|at| Some((to_source[at]?, at)));
-    reached.min().map(|(_, at)| walk_back(&arrived, at))
+    let reached = (0..nodes).filter(|&node| targets[node]).filter_map(|node| Some((distances[node]?, node)));
+    reached.min().map(|(_, node)| walk_back(&incoming, node))
 }
 
-/// The next path of steps that brings nodes closer to their bounds, as `search` finds it: from the fullest
-/// above its most, first to one below its least, else to one below its most; and when none is above, from one
-/// above its least to one below it. `None` when all are within bounds, or nothing can be done about it.
+/// Uses `search` to find the next path that brings nodes closer to their bounds. Tries these in order, fullest source first:
+///
+/// 1. From a node above its maximum to one below its minimum.
+/// 2. From a node above its maximum to one below its maximum.
+/// 3. From a node above its minimum to one below its minimum.
+///
+/// Returns `None` if all nodes are within their bounds, or if no path exists.
 pub(super) fn rebalancing(
     bounds: &[Bounds],
     counts: &[usize],
@@ -103,22 +107,22 @@ pub(super) fn rebalancing(
     let nodes = 0..bounds.len();
     let mark = |test: &dyn Fn(usize) -> bool| nodes.clone().map(test).collect::<Vec<bool>>();
     let fullest_first = |test: &dyn Fn(usize) -> bool| {
-        let mut sources: Vec<usize> = nodes.clone().filter(|&at| test(at)).collect();
-        sources.sort_by_key(|&at| (Reverse(counts[at] as isize - bounds[at].most as isize), at));
+        let mut sources: Vec<usize> = nodes.clone().filter(|&node| test(node)).collect();
+        sources.sort_by_key(|&node| (Reverse(counts[node] as isize - bounds[node].max as isize), node));
         sources
     };
-    let lacking = mark(&|at| counts[at] < bounds[at].least);
-    let roomy = mark(&|at| counts[at] < bounds[at].most);
-    let over = fullest_first(&|at| counts[at] > bounds[at].most);
-    if !over.is_empty() {
-        let path = search(&over, &lacking).or_else(|| search(&over, &roomy));
+    let below_min = mark(&|node| counts[node] < bounds[node].min);
+    let below_max = mark(&|node| counts[node] < bounds[node].max);
+    let above_max = fullest_first(&|node| counts[node] > bounds[node].max);
+    if !above_max.is_empty() {
+        let path = search(&above_max, &below_min).or_else(|| search(&above_max, &below_max));
         if path.is_some() {
             return path;
         }
     }
-    if !lacking.contains(&true) {
+    if !below_min.contains(&true) {
         return None;
     }
-    let spare = fullest_first(&|at| counts[at] > bounds[at].least);
-    search(&spare, &lacking)
+    let above_min = fullest_first(&|node| counts[node] > bounds[node].min);
+    search(&above_min, &below_min)
 }

@@ -1,120 +1,124 @@
-//! Which of a partition's seats is its primary: kept where it is, otherwise a survivor, evened out.
+//! Chooses each partition's primary among its assigned replicas, and balances the nodes' primary counts.
 //!
-//! Moves no seat; knows nothing of zones.
+//! It prefers the current primary, and then a replica that already has the data. It moves no replicas, so it can ignore zones.
 
 use super::layout::Layout;
-use super::offers::Offers;
-use super::paths::{self, Cost, Gives, Step};
-use super::seats::Seats;
+use super::move_cache::MoveCache;
+use super::paths::{self, Cost, MoveGraph, Step};
+use super::replicas::Replicas;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The primaries while they are worked on. Nodes and partitions are indices.
+/// The working state of the choice of primaries. Nodes and partitions are identified by index.
 pub(super) struct Primaries<'a> {
     layout: &'a Layout,
     ranks: &'a [Vec<u16>],
-    seats: &'a Seats<'a>,
-    was: &'a [Option<usize>],
+    replicas: &'a Replicas<'a>,
+    old_primaries: &'a [Option<usize>],
     chosen: Vec<usize>,
-    of: Vec<BTreeSet<usize>>,
-    offers: Offers,
+    by_node: Vec<BTreeSet<usize>>,
+    move_cache: MoveCache,
 }
 
 impl<'a> Primaries<'a> {
-    /// Everyone's primary as it was where that seat is still there or was passed on; elsewhere a survivor with
-    /// room, or failing that the preferred new seat.
+    /// Starts from the provisional primaries of `replicas`. A partition without one gets a surviving replica on a node below
+    /// its maximum number of primaries, or else the preferred new replica.
     pub(super) fn new(
         layout: &'a Layout,
         ranks: &'a [Vec<u16>],
-        seats: &'a Seats<'a>,
-        was: &'a [Option<usize>],
+        replicas: &'a Replicas<'a>,
+        old_primaries: &'a [Option<usize>],
     ) -> Self {
-        let mut of = vec![BTreeSet::new(); layout.nodes.len()];
-        let mut kept: Vec<Option<usize>> = Vec::with_capacity(was.len());
-        for partition in 0..was.len() {
-            let primary = seats.leader(partition);
-            primary.into_iter().for_each(|at| _ = of[at].insert(partition));
+        let mut by_node = vec![BTreeSet::new(); layout.nodes.len()];
+        let mut kept: Vec<Option<usize>> = Vec::with_capacity(old_primaries.len());
+        for partition in 0..old_primaries.len() {
+            let primary = replicas.primary(partition);
+            primary.into_iter().for_each(|node| _ = by_node[node].insert(partition));
             kept.push(primary);
         }
-        let offers = Offers::new(layout.nodes.len(), 1);
-        let mut primaries = Primaries { layout, ranks, seats, was, chosen: Vec::new(), of, offers };
+        let move_cache = MoveCache::new(layout.nodes.len(), 1);
+        let mut primaries =
+            Primaries { layout, ranks, replicas, old_primaries, chosen: Vec::new(), by_node, move_cache };
         for (partition, primary) in kept.into_iter().enumerate() {
-            let primary = primary.unwrap_or_else(|| primaries.elect(partition));
-            primaries.of[primary].insert(partition);
+            let primary = primary.unwrap_or_else(|| primaries.choose(partition));
+            primaries.by_node[primary].insert(partition);
             primaries.chosen.push(primary);
         }
         primaries
     }
 
-    /// Changes primaries until every node is within its bounds, the fewest that will do.
+    /// Changes as few primaries as possible until every node is within its bounds.
     pub(super) fn balance(&mut self) {
         while let Some(path) = self.next_path() {
             for Step { partition, from, to } in path {
-                self.of[from].remove(&partition);
-                self.of[to].insert(partition);
+                self.by_node[from].remove(&partition);
+                self.by_node[to].insert(partition);
                 self.chosen[partition] = to;
-                self.offer(partition, to);
+                self.cache_moves(partition, to);
             }
         }
     }
 
-    /// Every partition's seats, its primary first, the others in the order they were held, then preferred.
+    /// Returns each partition's replicas: the primary, then existing replicas in their old order, then new ones by preference.
     pub(super) fn ordered(&self) -> impl Iterator<Item = Vec<usize>> {
         self.chosen.iter().enumerate().map(|(partition, &primary)| {
-            let mut seats = self.seats.held(partition).to_vec();
-            seats.sort_by_key(|&at| {
-                let new = !self.seats.was_held(partition, at);
-                (at != primary, new, if new { self.ranks[partition][at] } else { 0 })
+            let mut replicas = self.replicas.assigned(partition).to_vec();
+            replicas.sort_by_key(|&node| {
+                let new = !self.replicas.was_assigned(partition, node);
+                (node != primary, new, if new { self.ranks[partition][node] } else { 0 })
             });
-            seats
+            replicas
         })
     }
 
     fn next_path(&mut self) -> Option<Vec<Step>> {
-        let counts: Vec<usize> = self.of.iter().map(BTreeSet::len).collect();
+        let counts: Vec<usize> = self.by_node.iter().map(BTreeSet::len).collect();
         let bounds = &self.layout.primaries;
         paths::rebalancing(bounds, &counts, |sources, targets| paths::cheapest(self, sources, targets))
     }
 
-    /// Notes to whom a partition's primary could give it.
-    fn offer(&mut self, partition: usize, from: usize) {
-        for &to in self.seats.held(partition).iter().filter(|&&to| to != from) {
-            let was = |at| i8::from(self.was[partition] == Some(at));
-            // Among equals a seat with data: one without can take over only once it has been copied.
-            let new = i8::from(!self.seats.was_held(partition, to));
-            let cost = (was(from) - was(to), new, false, self.ranks[partition][to], partition);
-            self.offers.note(from, to, 0, cost);
+    /// Caches the moves of the primary role from `from` to each other replica of the partition.
+    fn cache_moves(&mut self, partition: usize, from: usize) {
+        for &to in self.replicas.assigned(partition).iter().filter(|&&to| to != from) {
+            let was_primary = |node| i8::from(self.old_primaries[partition] == Some(node));
+            // Break ties in favour of an existing replica, because a new one needs a full sync before it can take over.
+            let new = i8::from(!self.replicas.was_assigned(partition, to));
+            let cost =
+                (was_primary(from) - was_primary(to), new, false, self.ranks[partition][to], partition);
+            self.move_cache.insert(from, to, 0, cost);
         }
     }
 
-    fn elect(&self, partition: usize) -> usize {
-        let seats = self.seats.held(partition);
-        let best = seats.iter().enumerate().min_by_key(|&(order, &at)| {
-            let count = self.of[at].len();
-            let bounds = self.layout.primaries[at];
-            // By how much does not count: seats that are full would take turns, partition by partition.
-            let beyond = count >= bounds.most;
-            let new = !self.seats.was_held(partition, at);
+    fn choose(&self, partition: usize) -> usize {
+        let replicas = self.replicas.assigned(partition);
+        let best = replicas.iter().enumerate().min_by_key(|&(order, &node)| {
+            let count = self.by_node[node].len();
+            let bounds = self.layout.primaries[node];
+            // Ignore how far a node exceeds its bound. Otherwise full nodes would alternate by partition, and fragment the slot
+            // ranges.
+            let is_full = count >= bounds.max;
+            let new = !self.replicas.was_assigned(partition, node);
             (
-                beyond,
+                is_full,
                 new,
-                count >= bounds.least,
-                if new { usize::from(self.ranks[partition][at]) } else { order },
+                count >= bounds.min,
+                if new { usize::from(self.ranks[partition][node]) } else { order },
             )
         });
         *best.expect("a placement with eligible nodes gives every partition a seat").1
     }
 }
 
-impl Gives for Primaries<'_> {
-    fn gives(&mut self, from: usize, wanted: &[bool], used: &[usize]) -> BTreeMap<usize, Cost> {
-        if !self.offers.knows(from) {
-            self.offers.begin(from);
-            let led: Vec<usize> = self.of[from].iter().copied().collect();
-            led.into_iter().for_each(|partition| self.offer(partition, from));
+impl MoveGraph for Primaries<'_> {
+    fn best_moves(&mut self, from: usize, wanted: &[bool], used: &[usize]) -> BTreeMap<usize, Cost> {
+        if !self.move_cache.is_tracked(from) {
+            self.move_cache.track(from);
+            let partitions: Vec<usize> = self.by_node[from].iter().copied().collect();
+            partitions.into_iter().for_each(|partition| self.cache_moves(partition, from));
         }
-        // Seats do not change here, so an offer holds for as long as the partition is the giver's.
-        let (chosen, offers) = (&self.chosen, &mut self.offers);
-        let mut best = |to| offers.best((from, to, 0), used, |(.., partition)| chosen[partition] == from);
+        // Assignments do not change here, so a cached move is valid as long as `from` is the partition's primary.
+        let chosen = &self.chosen;
+        let move_cache = &mut self.move_cache;
+        let mut best = |to| move_cache.best(from, to, 0, used, |(.., partition)| chosen[partition] == from);
         (0..wanted.len()).filter(|&to| wanted[to]).filter_map(|to| Some((to, best(to)?))).collect()
     }
 }

@@ -1,14 +1,14 @@
-//! Scripted histories of small clusters and the placements they lead to, one file each in `tests/golden`.
+//! Golden tests of placement. Each file in `tests/golden` is a script of membership changes with the expected placements.
 //!
 //! ```text
-//! partitions 8                        how many; once, first
-//! copies 2
-//! join 1 zone=a region=x weight=50    everything after the id may be left out
+//! partitions 8                        sets the partition count; must come first, and only once
+//! copies 2                            sets the replication factor
+//! join 1 zone=a region=x weight=50    adds a node; everything after the id is optional
 //! drain 1 | leave 1 | weigh 1 200
-//! place                               what follows, indented, is the expected outcome
+//! place                               computes a placement; the indented lines below it are the expected output
 //! ```
-//! With `UPDATE_GOLDEN=1` the expected outcomes are written anew instead of compared. The files pin the ring's
-//! hash and every tie-break: two versions of the code that disagree here would move data for nothing.
+//! `UPDATE_GOLDEN=1` rewrites the expected output. The files pin the ring's hash and every tie-break, because releases that
+//! disagreed on them would move data needlessly.
 
 use predis_router::{Balance, Moves, PlacementNode, place};
 use predis_types::NodeId;
@@ -17,8 +17,8 @@ use std::fmt::Write;
 #[derive(Default)]
 struct Script {
     nodes: Vec<PlacementNode>,
-    copies: u8,
-    seats: Vec<Vec<NodeId>>,
+    replication_factor: u8,
+    replicas: Vec<Vec<NodeId>>,
 }
 
 impl Script {
@@ -27,12 +27,12 @@ impl Script {
         self.nodes.iter_mut().find(|node| node.id == id).expect("the script names a member")
     }
 
-    /// Carries one line out; what it shows, if anything.
+    /// Executes one line of the script, and returns its output.
     fn run(&mut self, line: &str) -> String {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
-            ["partitions", count] => self.seats = vec![Vec::new(); count.parse().unwrap()],
-            ["copies", copies] => self.copies = copies.parse().unwrap(),
+            ["partitions", count] => self.replicas = vec![Vec::new(); count.parse().unwrap()],
+            ["copies", replication_factor] => self.replication_factor = replication_factor.parse().unwrap(),
             ["join", id, ref rest @ ..] => self.join(id, rest),
             ["drain", id] => self.node(id).eligible = false,
             ["leave", id] => self.nodes.retain(|node| node.id.to_string() != id),
@@ -63,27 +63,27 @@ impl Script {
     }
 
     fn place(&mut self) -> String {
-        let after = place(&self.nodes, self.copies, &self.seats);
-        let moves = Moves::between(&self.seats, &after);
-        let balance = Balance::of(&self.nodes, self.copies, &after);
-        self.seats = after;
-        let mut shown = String::new();
-        for (partition, held) in self.seats.iter().enumerate() {
-            let ids: Vec<String> = held.iter().map(NodeId::to_string).collect();
-            writeln!(shown, "    {partition}: {}", ids.join(" ")).unwrap();
+        let after = place(&self.nodes, self.replication_factor, &self.replicas);
+        let moves = Moves::between(&self.replicas, &after);
+        let balance = Balance::of(&self.nodes, self.replication_factor, &after);
+        self.replicas = after;
+        let mut output = String::new();
+        for (partition, assigned) in self.replicas.iter().enumerate() {
+            let ids: Vec<String> = assigned.iter().map(NodeId::to_string).collect();
+            writeln!(output, "    {partition}: {}", ids.join(" ")).unwrap();
         }
-        writeln!(shown, "    moved: {} seats, {} primaries", moves.seats, moves.primaries).unwrap();
-        let Balance { zone_violations, region_violations, seat_violations, .. } = balance;
+        writeln!(output, "    moved: {} seats, {} primaries", moves.seats, moves.primaries).unwrap();
+        let Balance { zone_violations, region_violations, replica_violations, .. } = balance;
         writeln!(
-            shown,
-            "    wrong: {seat_violations} seats, {zone_violations} zones, {region_violations} regions"
+            output,
+            "    wrong: {replica_violations} seats, {zone_violations} zones, {region_violations} regions"
         )
         .unwrap();
-        shown
+        output
     }
 }
 
-fn outcome_of(text: &str) -> String {
+fn run_script(text: &str) -> String {
     let mut script = Script::default();
     let mut outcome = String::new();
     for line in text.lines().filter(|line| !line.starts_with("    ")) {
@@ -103,7 +103,7 @@ fn placements_are_as_recorded() {
     assert!(files.len() >= 4, "golden files are missing");
     for file in files {
         let recorded = std::fs::read_to_string(&file).unwrap();
-        let outcome = outcome_of(&recorded);
+        let outcome = run_script(&recorded);
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             std::fs::write(&file, outcome).unwrap();
         } else {
