@@ -8,7 +8,7 @@ use crate::{
     limits::MAX_SEATS,
 };
 use predis_types::{
-    Epoch, Incarnation, TenantId,
+    Epoch, Incarnation, PartitionId, TenantId,
     limits::{MAX_COPIES, MAX_TOKENS},
 };
 use std::collections::BTreeSet;
@@ -42,6 +42,22 @@ impl ClusterState {
             self.check_partition(partition).map_err(|violation| format!("partition {id}: {violation}"))?;
         }
         Ok(())
+    }
+
+    /// Asserts in debug builds that a partition's in-sync set has its primary, and only live, assigned replicas.
+    pub(crate) fn debug_assert_in_sync(&self, id: PartitionId) {
+        let Some(partition) = self.partition(id) else { return };
+        debug_assert!(
+            partition
+                .in_sync
+                .iter()
+                .all(|&replica| partition.is_seated(replica.node) && self.is_live(replica)),
+            "partition {id}: an in-sync replica must be assigned and live"
+        );
+        debug_assert!(
+            partition.primary.is_none_or(|primary| partition.in_sync.contains(&primary)),
+            "partition {id}: the primary must be in sync"
+        );
     }
 
     fn check_cluster(&self, info: &ClusterInfo) -> CheckResult {

@@ -62,6 +62,8 @@ impl<'a> Primaries<'a> {
     pub(super) fn ordered(&self) -> impl Iterator<Item = Vec<usize>> {
         self.chosen.iter().enumerate().map(|(partition, &primary)| {
             let mut replicas = self.replicas.assigned(partition).to_vec();
+            debug_assert_eq!(replicas.len(), self.layout.replication_factor, "wrong number of replicas");
+            debug_assert!(replicas.contains(&primary), "the primary must be an assigned replica");
             replicas.sort_by_key(|&node| {
                 let new = !self.replicas.was_assigned(partition, node);
                 (node != primary, new, if new { self.ranks[partition][node] } else { 0 })

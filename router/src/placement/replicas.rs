@@ -138,6 +138,7 @@ impl<'a> Replicas<'a> {
     }
 
     fn apply_step(&mut self, step: Step) {
+        debug_assert!(self.can_move(step.partition, step.from, step.to), "a move must keep replicas apart");
         let moves_primary =
             self.primaries[step.partition] == Some(step.from) && self.should_move_primary(step.from, step.to);
         self.remove(step.partition, step.from);

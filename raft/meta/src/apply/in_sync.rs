@@ -61,4 +61,5 @@ fn commit(state: &mut ClusterState, change: &InSyncChange, history: History) {
         partition.version = partition.version.saturating_add(1);
         partition.set_in_sync(change.in_sync.clone(), history);
     }
+    state.debug_assert_in_sync(change.partition);
 }

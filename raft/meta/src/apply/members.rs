@@ -162,6 +162,7 @@ fn vacate(state: &mut ClusterState, node: NodeId, is_affected: impl Fn(&Partitio
             without_survivor.push(id);
         }
     }
+    state.partitions_with_ids().for_each(|(id, _)| state.debug_assert_in_sync(id));
     Outcome::Vacated { without_primary, without_survivor }
 }
 

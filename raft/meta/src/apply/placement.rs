@@ -34,6 +34,7 @@ pub(super) fn place(
                 lost.insert(change.partition);
             }
         }
+        state.debug_assert_in_sync(change.partition);
     }
     Ok(Outcome::Placed { lost: lost.into_iter().collect() })
 }
