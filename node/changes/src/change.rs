@@ -1,9 +1,9 @@
-//! Changes as bytes: what one step did to a tenant's keys, as it lies in a log and travels to replicas.
+//! Encodes and decodes a change: the effects of one operation on one tenant's keys.
 //!
-//! Protocol buffers, so that a member of another version reads what it knows and notices what it does not; written and
-//! read by hand, as a `Change` of `replica.proto` has them. Knows no partition and no sequence.
+//! The format is the protobuf message `Change` of `replica.proto`. A node of another release can therefore skip unknown fields,
+//! and detect effects that it does not support.
 
-use crate::fields::{Field, begin, message_len};
+use crate::fields::{Field, message_len, put_header};
 use bytes::Bytes;
 use predis_shard::{DeleteReason, Effect, Effects, Kind, Value};
 use predis_types::{
@@ -13,12 +13,12 @@ use predis_types::{
 use smallvec::SmallVec;
 use std::mem;
 
-/// The tags of a change.
+/// The field numbers of the `Change` message.
 const TENANT: u8 = 1;
 const AT_MS: u8 = 2;
 const EFFECTS: u8 = 3;
 
-/// The tags of an effect, by its kind.
+/// The field numbers of the `Effect` message, one for each kind of effect.
 const SET: u8 = 1;
 const WRITE: u8 = 2;
 const EXPIRE: u8 = 3;
@@ -26,55 +26,55 @@ const DELETE: u8 = 4;
 const FLUSH: u8 = 5;
 const EDIT: u8 = 6;
 
-/// The tag of the value in a set.
+/// The field number of the value in a `Set` effect.
 const SET_VALUE: u8 = 2;
 
-/// A change, read.
+/// A decoded change, which borrows from its encoding.
 #[derive(Debug, PartialEq)]
 pub struct Change<'a> {
-    /// Whose keys.
+    /// The tenant that owns the keys.
     pub tenant: TenantId,
     /// The partition's time at the primary, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// What was done to them, in order.
+    /// The effects, in the order in which they must be applied.
     pub effects: SmallVec<[Effect<&'a [u8]>; 1]>,
 }
 
-/// Why bytes are no change.
+/// The reason why a change cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// They are damaged.
+    /// The bytes are corrupt.
     #[error("cannot decode a replicated change: the data is corrupt")]
     Damaged,
-    /// They are of a version that knows more than this one.
+    /// The change contains an effect from a newer release.
     #[error("a replicated change contains an effect that this release does not support")]
     Unknown,
 }
 
-/// The effects of a change as they are added, written.
+/// Encodes the effects of one change as they are added.
 #[derive(Default)]
 pub struct Draft {
     bytes: Vec<u8>,
-    /// Long values, which are not copied, and before which of the bytes each belongs.
+    /// Long values, which are shared instead of copied, each with the offset in `bytes` at which it belongs.
     owned: Vec<(usize, Bytes)>,
 }
 
 impl Draft {
-    /// Of none.
+    /// Creates an empty encoder.
     pub const fn new() -> Draft {
         Draft { bytes: Vec::new(), owned: Vec::new() }
     }
 
-    /// Adds one; `owned` is the value of a set, if that is long and has memory of its own.
+    /// Appends an effect. For a `Set` whose value is long and has its own buffer, pass that buffer as `owned` to avoid a copy.
     pub fn add(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         let (kind, fields) = fields_of(effect);
         let len = fields.iter().map(|field| field.len()).sum();
-        begin(EFFECTS, message_len(len), &mut self.bytes);
-        begin(kind, len, &mut self.bytes);
+        put_header(EFFECTS, message_len(len), &mut self.bytes);
+        put_header(kind, len, &mut self.bytes);
         for (tag, field) in (1..).zip(fields) {
             match owned {
                 Some(value) if (kind, tag) == (SET, SET_VALUE) => {
-                    begin(tag, value.len(), &mut self.bytes);
+                    put_header(tag, value.len(), &mut self.bytes);
                     self.owned.push((self.bytes.len(), value.clone()));
                 }
                 _ => field.put(tag, &mut self.bytes),
@@ -82,12 +82,12 @@ impl Draft {
         }
     }
 
-    /// How long what was added is, written.
+    /// Returns the encoded size of the effects added so far.
     pub fn size_bytes(&self) -> usize {
         self.bytes.len() + owned_bytes(&self.owned)
     }
 
-    /// Forgets all, and keeps the room.
+    /// Removes all effects, and keeps the allocated capacity.
     pub fn clear(&mut self) {
         self.bytes.clear();
         if !self.owned.is_empty() {
@@ -95,9 +95,10 @@ impl Draft {
         }
     }
 
-    /// The change that they are, of this tenant at this time.
+    /// Returns the effects added so far as a change of `tenant` at time `at_ms`.
     pub fn of(&self, tenant: TenantId, at_ms: u64) -> Written<'_> {
-        let (tenant, at_ms) = (Field::number(tenant.0.into()), Field::number(at_ms));
+        let tenant = Field::number(tenant.0.into());
+        let at_ms = Field::number(at_ms);
         Written { tenant, at_ms, effects: &self.bytes, owned: &self.owned }
     }
 }
@@ -106,7 +107,7 @@ fn owned_bytes(owned: &[(usize, Bytes)]) -> usize {
     owned.iter().map(|(_, value)| value.len()).sum()
 }
 
-/// A change, ready to be written down.
+/// A complete change that borrows its effects from a [`ChangeEncoder`], ready to be written to a buffer.
 #[derive(Clone, Copy)]
 pub struct Written<'a> {
     tenant: Field<'a>,
@@ -116,22 +117,23 @@ pub struct Written<'a> {
 }
 
 impl Written<'_> {
-    /// How long it is.
+    /// Returns the encoded size.
     pub fn size_bytes(&self) -> usize {
         self.tenant.len() + self.at_ms.len() + self.effects.len() + owned_bytes(self.owned)
     }
 
-    /// Writes it down.
+    /// Appends the encoded change to `out`.
     pub fn put(&self, out: &mut Vec<u8>) {
         self.put_with(out, |out, value| out.extend_from_slice(value));
     }
 
-    /// Writes it down as the field of this tag, in pieces: long values are not copied.
+    /// Encodes the change as protobuf field `tag`. Each long value is a separate piece, so that it is not copied.
     pub fn to_pieces(self, tag: u8) -> SmallVec<[Bytes; 1]> {
-        // Beside long values there is little.
+        // The pieces between long values are small, so no capacity is reserved for them.
         let size_bytes = if self.owned.is_empty() { message_len(self.size_bytes()) } else { 0 };
-        let (mut out, mut pieces) = (Vec::with_capacity(size_bytes), SmallVec::new());
-        begin(tag, self.size_bytes(), &mut out);
+        let mut out = Vec::with_capacity(size_bytes);
+        let mut pieces = SmallVec::new();
+        put_header(tag, self.size_bytes(), &mut out);
         self.put_with(&mut out, |out, value| pieces.extend([mem::take(out).into(), value.clone()]));
         if !out.is_empty() {
             pieces.push(out.into());
@@ -142,54 +144,54 @@ impl Written<'_> {
     fn put_with(&self, out: &mut Vec<u8>, mut put_long: impl FnMut(&mut Vec<u8>, &Bytes)) {
         self.tenant.put(TENANT, out);
         self.at_ms.put(AT_MS, out);
-        let mut begun = 0;
+        let mut start = 0;
         for (at, value) in self.owned {
-            out.extend_from_slice(&self.effects[begun..*at]);
+            out.extend_from_slice(&self.effects[start..*at]);
             put_long(out, value);
-            begun = *at;
+            start = *at;
         }
-        out.extend_from_slice(&self.effects[begun..]);
+        out.extend_from_slice(&self.effects[start..]);
     }
 }
 
-/// The keys of a page, as the change that sets them; empty when there are none.
+/// Encodes the change that sets the keys of a page. Returns no bytes if the page is empty.
 pub fn of_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Bytes {
     if effects.is_empty() {
         return Bytes::new();
     }
-    let mut draft = Draft::default();
-    effects.as_slice().iter().for_each(|effect| draft.add(&effect.borrowed(), None));
-    written(&draft.of(tenant, at_ms))
+    let mut encoder = Draft::default();
+    effects.as_slice().iter().for_each(|effect| encoder.add(&effect.borrowed(), None));
+    to_bytes(&encoder.of(tenant, at_ms))
 }
 
-fn written(change: &Written<'_>) -> Bytes {
+fn to_bytes(change: &Written<'_>) -> Bytes {
     let mut bytes = Vec::with_capacity(change.size_bytes());
     change.put(&mut bytes);
     bytes.into()
 }
 
-/// A change whose keys expire by so much later, in milliseconds.
+/// Adds `by_ms` to the expiry times of an encoded change. A change that cannot be decoded is returned as it is.
 pub fn later(bytes: Bytes, by_ms: i64) -> Bytes {
     if by_ms == 0 {
         return bytes;
     }
     let Ok(mut change) = read(&bytes, 0) else { return bytes };
-    written(&shift_expiry(&mut change, by_ms).of(change.tenant, change.at_ms))
+    to_bytes(&shift_expiry(&mut change, by_ms).of(change.tenant, change.at_ms))
 }
 
 /// Adds `by_ms` to the expiry times of a change, and encodes its effects.
 pub(crate) fn shift_expiry(change: &mut Change<'_>, by_ms: i64) -> Draft {
-    let mut draft = Draft::default();
+    let mut encoder = Draft::default();
     for effect in &mut change.effects {
         if let Some(at) = expiry(effect) {
             *at = at.saturating_add_signed(by_ms);
         }
-        draft.add(effect, None);
+        encoder.add(effect, None);
     }
-    draft
+    encoder
 }
 
-/// The change in `bytes`, to be carried out at `now_ms`.
+/// Decodes a change. `now_ms` is the time at which it is applied, which only a planted bug uses.
 pub fn read(mut bytes: &[u8], now_ms: u64) -> Result<Change<'_>, ChangeError> {
     let mut change = Change { tenant: TenantId(0), at_ms: 0, effects: SmallVec::new() };
     while !bytes.is_empty() {
@@ -217,10 +219,10 @@ fn read_effect(mut bytes: &[u8]) -> Result<Effect<&[u8]>, ChangeError> {
     while !bytes.is_empty() {
         let (kind, field) = Field::read(&mut bytes).ok_or(ChangeError::Damaged)?;
         let Ok(kind @ SET..=EDIT) = u8::try_from(kind) else { continue };
-        let mut left = field.as_bytes().ok_or(ChangeError::Damaged)?;
+        let mut remaining = field.as_bytes().ok_or(ChangeError::Damaged)?;
         let mut fields = [Field::Absent; 4];
-        while !left.is_empty() {
-            let (tag, field) = Field::read(&mut left).ok_or(ChangeError::Damaged)?;
+        while !remaining.is_empty() {
+            let (tag, field) = Field::read(&mut remaining).ok_or(ChangeError::Damaged)?;
             if let Some(known) = (tag as usize).checked_sub(1).and_then(|at| fields.get_mut(at)) {
                 *known = field;
             }
@@ -230,7 +232,7 @@ fn read_effect(mut bytes: &[u8]) -> Result<Effect<&[u8]>, ChangeError> {
     effect.ok_or(ChangeError::Unknown)
 }
 
-/// The fields of an effect's message, from tag 1 on, and the tag of its kind.
+/// Returns the field number of an effect's kind, and the fields of its message, starting with field 1.
 fn fields_of<'a>(effect: &Effect<&'a [u8]>) -> (u8, [Field<'a>; 4]) {
     use Field::Absent;
     let at = |at_ms: Option<u64>| at_ms.map_or(Absent, Field::Number);
@@ -253,10 +255,10 @@ fn fields_of<'a>(effect: &Effect<&'a [u8]>) -> (u8, [Field<'a>; 4]) {
     }
 }
 
-/// The other way; `None`: one of the fields cannot be that.
+/// Reverses [`fields_of`]. Returns `None` if a field has the wrong type or an invalid value.
 fn effect_of(kind: u8, [first, second, third, fourth]: [Field<'_>; 4]) -> Option<Effect<&[u8]>> {
     let key = first.as_bytes()?;
-    // A time that is not there is none, not 0.
+    // An absent expiry time means no expiry, rather than time 0.
     let at = |field: Field<'_>| field.as_number().map(|at| (field != Field::Absent).then_some(at));
     Some(match kind {
         SET => Effect::Set {
@@ -288,14 +290,14 @@ fn reason_of(number: u64) -> DeleteReason {
     }
 }
 
-/// The planted bug: a time to live begins anew.
+/// Implements the planted bug `ExpiryRebased`, which restarts a TTL when the change is applied.
 fn rebase(effect: &mut Effect<&[u8]>, at_ms: u64, now_ms: u64) {
     if let Some(at) = expiry(effect) {
         *at = now_ms.saturating_add(at.saturating_sub(at_ms));
     }
 }
 
-/// When an effect has its key expire, if it does.
+/// Returns the expiry time that an effect sets, if any.
 fn expiry<'e>(effect: &'e mut Effect<&[u8]>) -> Option<&'e mut u64> {
     match effect {
         Effect::Set { expire_at_ms: at, .. } | Effect::Expire { at, .. } => at.as_mut(),
@@ -309,15 +311,18 @@ mod tests {
 
     #[test]
     fn long_values_are_pieces_of_their_own() {
-        let (mut copied, mut kept) = (Draft::default(), Draft::default());
+        let mut copied = Draft::default();
+        let mut kept = Draft::default();
         let values = [&b"one"[..], b"two"].map(Bytes::copy_from_slice);
         for (value, expire_at_ms) in values.iter().zip([Some(7), None]) {
             let effect = Effect::Set { key: &b"k"[..], value: Value::String(&value[..]), expire_at_ms };
             copied.add(&effect, None);
             kept.add(&effect, Some(value));
         }
-        let (copied, kept) = (copied.of(TenantId(1), 2), kept.of(TenantId(1), 2));
-        let (pieces, whole) = (kept.to_pieces(5), copied.to_pieces(5));
+        let copied = copied.of(TenantId(1), 2);
+        let kept = kept.of(TenantId(1), 2);
+        let pieces = kept.to_pieces(5);
+        let whole = copied.to_pieces(5);
         assert_eq!((pieces.len(), whole.len()), (4, 1));
         assert_eq!(pieces.concat(), whole[0]);
         assert_eq!([1, 3].map(|at| pieces[at].as_ptr()), values.each_ref().map(|value| value.as_ptr()));
@@ -328,9 +333,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_of_another_type_is_damaged() {
+    fn a_field_with_the_wrong_wire_type_is_corrupt() {
         let effect = |kind, field: Field<'_>| {
-            let (mut effect, mut bytes) = (Vec::new(), Vec::new());
+            let mut effect = Vec::new();
+            let mut bytes = Vec::new();
             field.put(kind, &mut effect);
             Field::Bytes(&effect).put(EFFECTS, &mut bytes);
             bytes

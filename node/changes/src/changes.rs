@@ -1,15 +1,14 @@
-//! Changes one behind the other, as a partition's stream keeps them and as they travel.
+//! A list of encoded changes, which has the same format in the replication log and on the wire.
 //!
 //! ```text
-//! chunk: | 5, length, change | 5, length, change | ...      what a `Part` of `replica.proto` has as its entries
+//! chunk: | 5, length, change | 5, length, change | ...      the `entries` field of `Part` in `replica.proto`
 //! ```
-//! So a message takes them as they lie here, and they lie here as a message brought them: nobody handles them one by one
-//! until they are applied. Does not know what they say, nor their sequences.
+//! Changes are therefore copied to and from messages in bulk, and are not decoded until they are applied.
 
 use crate::{
     change::{ChangeError, Draft, Written, read, shift_expiry},
     chunk::{CHUNK_BYTES, Chunk, FILLED_BYTES, LARGE_BYTES, Laid},
-    fields::{Field, begin, message_len},
+    fields::{Field, message_len, put_header},
 };
 use bytes::{Buf, Bytes};
 use predis_replica::Row;
@@ -19,29 +18,29 @@ use predis_types::TenantId;
 use smallvec::SmallVec;
 use std::{collections::VecDeque, mem};
 
-/// The tag of a part's entries.
+/// The protobuf field number of `Part.entries`.
 const ENTRIES: u8 = 5;
 
-/// What takes as much is looked at by itself.
+/// The size from which a change counts for `largest_bytes`, and may keep the buffer of the message that delivered it.
 const HUGE_BYTES: usize = 1 << 20;
 
 /// A list with space for at most this many chunks is never shrunk.
 const MIN_SHRUNK_CHUNKS: usize = 64;
 
-/// Changes in order.
+/// Consecutive encoded changes, stored in chunks.
 #[derive(Clone, Debug, Default)]
 pub struct Changes {
-    /// Those before the last chunk: mostly none, where it is no log.
+    /// All chunks but the last. Usually empty, except in a log.
     before: VecDeque<Chunk>,
-    /// Empty only where there are no changes.
+    /// The last chunk, which is empty only if there are no changes.
     last: Chunk,
     count: usize,
     size_bytes: usize,
-    /// Of one that takes [`HUGE_BYTES`] or more; 0 where there is none.
+    /// The size of the largest change of at least [`HUGE_BYTES`], or 0 if there is none.
     largest_bytes: usize,
 }
 
-/// However they lie.
+/// Compares the changes, regardless of how they are divided into chunks.
 impl PartialEq for Changes {
     fn eq(&self, other: &Changes) -> bool {
         self.count == other.count && self.iter().zip(other.iter()).all(|(one, other)| *one == *other)
@@ -51,17 +50,17 @@ impl PartialEq for Changes {
 impl Changes {
     /// Returns the one change that sets the keys of a page, or no change if there are none. Long strings are not copied.
     pub fn of_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Changes {
-        let mut draft = Draft::default();
+        let mut encoder = Draft::default();
         for effect in effects.as_slice() {
             let shared = match effect {
                 Effect::Set { value: Value::String(value), .. } if value.len() >= LONG_BYTES => Some(value),
                 _ => None,
             };
-            draft.add(&effect.borrowed(), shared);
+            encoder.add(&effect.borrowed(), shared);
         }
         let mut changes = Changes::default();
         if !effects.is_empty() {
-            changes.push(&draft.of(tenant, at_ms));
+            changes.push(&encoder.of(tenant, at_ms));
         }
         changes
     }
@@ -71,8 +70,8 @@ impl Changes {
         let mut changes = Changes::default();
         if !change.is_empty() {
             let mut header = Vec::new();
-            begin(ENTRIES, change.len(), &mut header);
-            changes.adopt(Chunk::Large([header.into(), change].into_iter().collect()));
+            put_header(ENTRIES, change.len(), &mut header);
+            changes.push_chunk(Chunk::Large([header.into(), change].into_iter().collect()));
         }
         changes
     }
@@ -91,14 +90,14 @@ impl Changes {
         Ok(shifted)
     }
 
-    /// Adds one.
+    /// Appends a change.
     pub fn push(&mut self, change: &Written<'_>) {
         let size_bytes = message_len(change.size_bytes());
         if size_bytes >= LARGE_BYTES {
-            self.adopt(Chunk::Large(change.to_pieces(ENTRIES)));
+            self.push_chunk(Chunk::Large(change.to_pieces(ENTRIES)));
         } else {
-            self.add(size_bytes, |bytes, ends| {
-                begin(ENTRIES, change.size_bytes(), bytes);
+            self.append_small(size_bytes, |bytes, ends| {
+                put_header(ENTRIES, change.size_bytes(), bytes);
                 change.put(bytes);
                 ends.push(bytes.len() as u16);
             });
@@ -106,7 +105,7 @@ impl Changes {
         }
     }
 
-    /// Each of them, in order.
+    /// Iterates over the encoded changes, in order.
     pub fn iter(&self) -> impl Iterator<Item = Laid<'_>> {
         self.chunks().flat_map(Chunk::changes)
     }
@@ -115,26 +114,26 @@ impl Changes {
         self.before.iter().chain([&self.last])
     }
 
-    /// Takes the first ones out, about so many bytes of them.
+    /// Removes and returns the oldest changes: `size_bytes` of them, rounded up to whole chunks.
     pub fn take(&mut self, size_bytes: usize) -> Vec<Bytes> {
         let mut bytes = 0;
-        let goes = |chunk: &&Chunk| {
-            let goes = bytes < size_bytes;
+        let is_removed = |chunk: &&Chunk| {
+            let is_removed = bytes < size_bytes;
             bytes += chunk.size_bytes();
-            goes
+            is_removed
         };
-        let chunks = self.chunks().take_while(goes).count();
+        let chunks = self.chunks().take_while(is_removed).count();
         let taken = self.chunks().take(chunks).flat_map(Chunk::changes).map(Bytes::from).collect();
-        self.forget(chunks);
+        self.drop_chunks(chunks);
         taken
     }
 
-    /// Adds them to an encoded part.
+    /// Appends the changes to an encoded `Part` message.
     pub fn put_into(&self, part: &mut Vec<u8>) {
         self.chunks().flat_map(Chunk::pieces).for_each(|piece| part.extend_from_slice(piece));
     }
 
-    /// The same bytes in pieces, of which large ones are not copied.
+    /// Returns the bytes that [`Changes::encode_into`] would write as separate buffers, without copying large ones.
     pub fn into_pieces(self) -> impl Iterator<Item = Bytes> {
         self.before.into_iter().chain([self.last]).flat_map(|chunk| match chunk {
             Chunk::Small { bytes, .. } => [bytes.into()].into(),
@@ -142,37 +141,40 @@ impl Changes {
         })
     }
 
-    /// Takes them out of an encoded part, into memory of their own; also what else is in it. `None`: it is damaged, or they
-    /// do not lie together, as every version writes them.
+    /// Splits an encoded `Part` message into its changes and its other fields. Returns `None` if the message is corrupt, or if
+    /// its changes are not contiguous, which they are in every release.
     pub fn take_out(part: &Bytes) -> Option<(Changes, impl Buf)> {
-        let (mut left, mut here) = (&part[..], 0..0);
-        while !left.is_empty() {
-            let begun = part.len() - left.len();
-            let (tag, field) = Field::read(&mut left)?;
+        let mut remaining = &part[..];
+        let mut span = 0..0;
+        while !remaining.is_empty() {
+            let start = part.len() - remaining.len();
+            let (tag, field) = Field::read(&mut remaining)?;
             if tag == u64::from(ENTRIES) {
                 field.as_bytes()?;
-                if here.is_empty() {
-                    here = begun..begun;
+                if span.is_empty() {
+                    span = start..start;
                 }
-                if here.end != begun {
+                if span.end != start {
                     return None;
                 }
-                here.end = part.len() - left.len();
+                span.end = part.len() - remaining.len();
             }
         }
-        let (mut changes, mut left) = (Changes::default(), &part[here.clone()]);
-        // Others share the buffer of their connection, which is to be used again.
-        let own = Some(part).filter(|part| part.len() >= HUGE_BYTES && part.is_unique());
-        while !left.is_empty() {
-            changes.adopt(Chunk::cut(&mut left, own)?);
+        let mut changes = Changes::default();
+        let mut remaining = &part[span.clone()];
+        // Only a huge message with a buffer of its own is kept. Others are copied, so that the connection can reuse its buffer.
+        let owned_buffer = Some(part).filter(|part| part.len() >= HUGE_BYTES && part.is_unique());
+        while !remaining.is_empty() {
+            changes.push_chunk(Chunk::split_from(&mut remaining, owned_buffer)?);
         }
-        Some((changes, part.slice(..here.start).chain(part.slice(here.end..))))
+        Some((changes, part.slice(..span.start).chain(part.slice(span.end..))))
     }
 
-    /// In which chunk the change at `index` is, and which it is there; behind all of them where there is none.
+    /// Returns the index of the chunk that holds change `index`, and the change's index within it. Returns the end of the last
+    /// chunk if `index` is out of range.
     fn locate(&self, index: usize) -> (usize, usize) {
         let mut before = self.count;
-        // Mostly one of the last is asked for.
+        // The search runs backwards, because most lookups are for recent changes.
         for (at, chunk) in (0..=self.before.len()).rev().zip(self.chunks().rev()) {
             before -= chunk.len();
             if before <= index {
@@ -182,9 +184,9 @@ impl Changes {
         (0, 0)
     }
 
-    /// Adds so many bytes of small ones, which `put` puts behind what it is given.
-    fn add(&mut self, size_bytes: usize, put: impl FnOnce(&mut Vec<u8>, &mut SmallVec<[u16; 8]>)) {
-        let full = match &mut self.last {
+    /// Makes space for `size_bytes` of small changes, and calls `put` to append their bytes and end offsets.
+    fn append_small(&mut self, size_bytes: usize, put: impl FnOnce(&mut Vec<u8>, &mut SmallVec<[u16; 8]>)) {
+        let new_capacity = match &mut self.last {
             Chunk::Small { bytes, .. } if bytes.len() + size_bytes <= CHUNK_BYTES => None,
             Chunk::Small { bytes, .. }
                 if bytes.len() < FILLED_BYTES && bytes.len() + size_bytes <= 2 * CHUNK_BYTES =>
@@ -195,8 +197,9 @@ impl Changes {
             Chunk::Small { .. } => Some(CHUNK_BYTES.max(size_bytes)),
             Chunk::Large(_) => Some(0),
         };
-        if let Some(capacity) = full {
-            // Where it is the first, or large ones are about, it grows as it is filled: little may come.
+        if let Some(capacity) = new_capacity {
+            // A chunk that follows a large change starts without capacity, like the first chunk, because it may stay nearly
+            // empty.
             self.begin_chunk(Chunk::Small { bytes: Vec::with_capacity(capacity), ends: SmallVec::new() });
         }
         if let Chunk::Small { bytes, ends } = &mut self.last {
@@ -205,26 +208,26 @@ impl Changes {
         self.size_bytes += size_bytes;
     }
 
-    /// Adds those of a chunk from one on and before another.
+    /// Appends the changes `from..to` of a chunk.
     fn extend(&mut self, chunk: &Chunk, from: usize, to: usize) {
         match chunk {
             _ if from >= to => {}
-            Chunk::Large(_) => self.adopt(chunk.clone()),
+            Chunk::Large(_) => self.push_chunk(chunk.clone()),
             Chunk::Small { bytes: others, ends: their_ends } => {
-                let others = &others[chunk.begin(from)..chunk.begin(to)];
-                self.add(others.len(), |bytes, ends| {
-                    let here = bytes.len() as u16;
-                    let there = chunk.begin(from) as u16;
+                let others = &others[chunk.offset_of(from)..chunk.offset_of(to)];
+                self.append_small(others.len(), |bytes, ends| {
+                    let target_offset = bytes.len() as u16;
+                    let source_offset = chunk.offset_of(from) as u16;
                     bytes.extend_from_slice(others);
-                    ends.extend(their_ends[from..to].iter().map(|end| end - there + here));
+                    ends.extend(their_ends[from..to].iter().map(|end| end - source_offset + target_offset));
                 });
                 self.count += to - from;
             }
         }
     }
 
-    /// Adds a chunk as it is.
-    fn adopt(&mut self, chunk: Chunk) {
+    /// Appends a whole chunk without copying it.
+    fn push_chunk(&mut self, chunk: Chunk) {
         if chunk.len() > 0 {
             let size_bytes = chunk.size_bytes();
             self.count += chunk.len();
@@ -243,12 +246,12 @@ impl Changes {
         }
     }
 
-    /// Drops the first chunks; how many changes they had.
-    fn forget(&mut self, chunks: usize) -> usize {
+    /// Drops the first `chunks` chunks, and returns the number of changes that they held.
+    fn drop_chunks(&mut self, chunks: usize) -> usize {
         let before = self.count;
         for _ in 0..chunks {
             let first = self.before.pop_front().unwrap_or_else(|| mem::take(&mut self.last));
-            self.left(&first);
+            self.account_removed(&first);
         }
         // A log that was long for a moment must not keep the memory of its list.
         if self.before.capacity() > MIN_SHRUNK_CHUNKS.max(4 * self.before.len()) {
@@ -257,8 +260,8 @@ impl Changes {
         before - self.count
     }
 
-    /// A chunk is not among them any more.
-    fn left(&mut self, chunk: &Chunk) {
+    /// Updates the totals after `chunk` was removed.
+    fn account_removed(&mut self, chunk: &Chunk) {
         let size_bytes = chunk.size_bytes();
         self.count -= chunk.len();
         self.size_bytes -= size_bytes;
@@ -282,13 +285,13 @@ impl Row for Changes {
         self.largest_bytes
     }
 
-    fn copy(&self, from: usize, most: usize, room_bytes: usize) -> Changes {
+    fn copy(&self, from: usize, max_count: usize, max_bytes: usize) -> Changes {
         let (at, mut from) = self.locate(from);
         let mut copied = Changes::default();
         for chunk in self.chunks().skip(at) {
-            let fitting = chunk.fitting(from, room_bytes.saturating_sub(copied.size_bytes));
-            let least = usize::from(copied.count == 0);
-            let to = from + fitting.max(least).min(most - copied.count).min(chunk.len() - from);
+            let fitting = chunk.fitting(from, max_bytes.saturating_sub(copied.size_bytes));
+            let min_count = usize::from(copied.count == 0);
+            let to = from + fitting.max(min_count).min(max_count - copied.count).min(chunk.len() - from);
             copied.extend(chunk, from, to);
             if to < chunk.len() {
                 break;
@@ -310,20 +313,22 @@ impl Row for Changes {
         while self.count > len {
             let before = self.before.pop_back().unwrap_or_default();
             let last = mem::replace(&mut self.last, before);
-            self.left(&last);
+            self.account_removed(&last);
             self.extend(&last, 0, len.saturating_sub(self.count));
         }
     }
 
-    fn trim(&mut self, most: usize, keep_bytes: usize) -> usize {
-        let (mut gone, mut left) = (0, self.size_bytes);
-        let goes = |chunk: &&Chunk| {
-            let goes = left > keep_bytes && gone + chunk.len() <= most;
-            (gone, left) = (gone + chunk.len(), left - chunk.size_bytes());
-            goes
+    fn trim(&mut self, max_count: usize, keep_bytes: usize) -> usize {
+        let mut dropped = 0;
+        let mut remaining = self.size_bytes;
+        let is_removed = |chunk: &&Chunk| {
+            let is_removed = remaining > keep_bytes && dropped + chunk.len() <= max_count;
+            dropped += chunk.len();
+            remaining -= chunk.size_bytes();
+            is_removed
         };
-        let chunks = self.chunks().take_while(goes).count();
-        self.forget(chunks)
+        let chunks = self.chunks().take_while(is_removed).count();
+        self.drop_chunks(chunks)
     }
 }
 
@@ -335,14 +340,15 @@ mod tests {
     use predis_shard::{DeleteReason, Effect};
     use predis_types::{Rng, SplitMix64, TenantId};
 
-    /// The length of a key that takes more than a piece.
+    /// A key length that exceeds one chunk.
     const LONG: usize = 5000;
 
-    /// A change that says which it is, of some length.
+    /// Appends a change with a key of `len` bytes, and with `id` as its timestamp.
     fn push(changes: &mut Changes, id: u64, len: usize) {
-        let (key, mut draft) = (vec![b'k'; len], Draft::default());
-        draft.add(&Effect::Delete { key: &key, reason: DeleteReason::Deleted }, None);
-        changes.push(&draft.of(TenantId(1), id));
+        let key = vec![b'k'; len];
+        let mut encoder = Draft::default();
+        encoder.add(&Effect::Delete { key: &key, reason: DeleteReason::Deleted }, None);
+        changes.push(&encoder.of(TenantId(1), id));
     }
 
     fn ids(changes: &Changes) -> Vec<u64> {
@@ -353,26 +359,28 @@ mod tests {
     }
 
     #[test]
-    fn they_are_as_a_plain_list_of_them() {
+    fn behaves_like_a_vec_of_changes() {
         let mut rng = SplitMix64::new(1);
-        let (mut changes, mut model, mut next) = (Changes::default(), Vec::new(), 1);
+        let mut changes = Changes::default();
+        let mut model = Vec::new();
+        let mut next = 1;
         for _ in 0..20_000 {
-            let place = rng.below(model.len() as u64 + 2) as usize;
+            let index = rng.below(model.len() as u64 + 2) as usize;
             match rng.below(40) {
                 0 => {
-                    changes.truncate(place);
-                    model.truncate(place);
+                    changes.truncate(index);
+                    model.truncate(index);
                 }
                 1 => {
                     let keep_bytes = rng.below(20_000) as usize;
                     let before = changes.size_bytes();
-                    let gone = changes.trim(place, keep_bytes);
-                    // As many as asked for, but whole pieces, and none that need not go.
-                    assert!(gone <= place && (gone == 0 || before > keep_bytes));
-                    assert!(gone == 0 || changes.size_bytes() + 2 * CHUNK_BYTES > keep_bytes);
+                    let dropped = changes.trim(index, keep_bytes);
+                    // Trimming drops only whole chunks, and no more than necessary.
+                    assert!(dropped <= index && (dropped == 0 || before > keep_bytes));
+                    assert!(dropped == 0 || changes.size_bytes() + 2 * CHUNK_BYTES > keep_bytes);
                     let first = changes.chunks().next().map_or(0, Chunk::len);
-                    assert!(changes.size_bytes() <= keep_bytes || gone + first > place);
-                    model.drain(..gone);
+                    assert!(changes.size_bytes() <= keep_bytes || dropped + first > index);
+                    model.drain(..dropped);
                 }
                 2 => {
                     let taken = changes.take(rng.below(6000) as usize);
@@ -381,13 +389,14 @@ mod tests {
                     model.drain(..taken.len());
                 }
                 3 => {
-                    let (most, room) = (rng.below(100) as usize, rng.below(9000) as usize);
-                    let copy = changes.copy(place, most, room);
-                    let from = place.min(model.len());
+                    let max_count = rng.below(100) as usize;
+                    let max_bytes = rng.below(9000) as usize;
+                    let copy = changes.copy(index, max_count, max_bytes);
+                    let from = index.min(model.len());
                     assert_eq!(ids(&copy), model[from..from + copy.len()]);
-                    assert!(copy.size_bytes() <= room || copy.len() == 1);
-                    let all = copy.len() == most.min(model.len() - from);
-                    assert!(all || changes.copy(place, copy.len() + 1, usize::MAX).size_bytes() > room);
+                    assert!(copy.size_bytes() <= max_bytes || copy.len() == 1);
+                    let all = copy.len() == max_count.min(model.len() - from);
+                    assert!(all || changes.copy(index, copy.len() + 1, usize::MAX).size_bytes() > max_bytes);
                     changes.append(&copy, 0);
                     model.extend(ids(&copy));
                 }
@@ -424,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_is_known_while_it_is_there() {
+    fn the_largest_change_is_tracked_until_it_is_dropped() {
         let mut changes = Changes::default();
         let mut largest = |change: &mut dyn FnMut(&mut Changes)| {
             change(&mut changes);
@@ -438,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn they_come_out_of_a_message_as_they_went_in_and_do_not_keep_it() {
+    fn changes_round_trip_through_a_message_without_retaining_its_buffer() {
         let mut changes = Changes::default();
         (1..100).for_each(|id| push(&mut changes, id, if id % 40 == 0 { LONG } else { 100 }));
         let mut part = Vec::new();
@@ -453,7 +462,7 @@ mod tests {
         assert_eq!(others, [&[1 << 3, 7][..], &[8 << 3 | 2, 4], b"page"].concat());
         assert!(part.is_unique(), "nobody else holds any of it");
         assert!(Changes::take_out(&part.slice(..part.len() - 1)).is_none());
-        let apart = [&part[..], &part[..]].concat().into();
-        assert!(Changes::take_out(&apart).is_none(), "they do not lie together");
+        let scattered = [&part[..], &part[..]].concat().into();
+        assert!(Changes::take_out(&scattered).is_none(), "the entries are not contiguous");
     }
 }

@@ -1,4 +1,4 @@
-//! Some changes in one piece of memory, or a long one in several, as [`Changes`](super::changes::Changes) are made of them.
+//! The unit of storage of [`Changes`](super::changes::Changes): either several small changes, or one large change.
 
 use crate::fields::Field;
 use bytes::Bytes;
@@ -16,25 +16,26 @@ pub const FILLED_BYTES: usize = CHUNK_BYTES / 8 * 7;
 /// a long backlog of them would take its memory once for each thread that has written to it.
 pub const LARGE_BYTES: usize = FILLED_BYTES + 1;
 
-/// Some changes that lie together: fields of this tag and no others.
+/// Consecutive changes, each encoded as a `Part.entries` field.
 #[derive(Clone, Debug)]
 pub enum Chunk {
-    /// Several, and where each of them ends: whoever looks for one need not touch those before it.
+    /// Small changes in one buffer. Their end offsets allow access by index without parsing the earlier ones.
     Small { bytes: Vec<u8>, ends: SmallVec<[u16; 8]> },
-    /// One, in pieces that lie one behind the other: a long value may be one of them. Copies of it share their memory.
+    /// One large change, split over buffers so that long values need no copy. Clones share the buffers.
     Large(SmallVec<[Bytes; 1]>),
 }
 
-/// A change as it lies.
+/// The encoded bytes of one stored change.
 pub enum Laid<'a> {
-    /// In a piece with others.
+    /// A slice of a buffer that also holds other data.
     Among(&'a [u8]),
-    /// In memory of its own.
+    /// A reference-counted buffer of its own.
     Apart(Bytes),
 }
 
 impl Laid<'_> {
-    /// Some of its bytes, if they are long and may stay where they are: whoever keeps them keeps all of the change.
+    /// Returns a zero-copy handle to `bytes`, a slice of this change, if it is long and makes up nearly all of the change. The
+    /// handle keeps the whole change in memory.
     pub fn keep(&self, bytes: &[u8]) -> Option<Bytes> {
         match self {
             Laid::Apart(change)
@@ -59,8 +60,8 @@ impl Deref for Laid<'_> {
 }
 
 impl From<Laid<'_>> for Bytes {
-    fn from(laid: Laid<'_>) -> Bytes {
-        match laid {
+    fn from(stored: Laid<'_>) -> Bytes {
+        match stored {
             Laid::Among(bytes) => Bytes::copy_from_slice(bytes),
             Laid::Apart(bytes) => bytes,
         }
@@ -68,30 +69,32 @@ impl From<Laid<'_>> for Bytes {
 }
 
 impl Chunk {
-    /// The first fields of `left` that are to lie together; `None`: they are damaged. A large one stays in the memory of `own`, which
-    /// `left` is in, if it is nearly all of that.
-    pub fn cut(left: &mut &[u8], own: Option<&Bytes>) -> Option<Chunk> {
-        let (begun, mut ends) = (*left, SmallVec::new());
-        while !left.is_empty() {
-            let before = *left;
-            Field::read(left)?;
-            let is_large = before.len() - left.len() >= LARGE_BYTES;
+    /// Takes one chunk of changes off the start of `input`. Returns `None` if they are corrupt. A large change is not copied if
+    /// it fills nearly all of `buffer`, which must contain `input`.
+    pub fn split_from(input: &mut &[u8], buffer: Option<&Bytes>) -> Option<Chunk> {
+        let start = *input;
+        let mut ends = SmallVec::new();
+        while !input.is_empty() {
+            let before = *input;
+            Field::read(input)?;
+            let is_large = before.len() - input.len() >= LARGE_BYTES;
             if is_large && ends.is_empty() {
-                let field = &begun[..begun.len() - left.len()];
-                let own = own.filter(|own| own.len() - field.len() <= field.len() / 16);
-                let field = own.map_or_else(|| Bytes::copy_from_slice(field), |own| own.slice_ref(field));
+                let field = &start[..start.len() - input.len()];
+                let buffer = buffer.filter(|buffer| buffer.len() - field.len() <= field.len() / 16);
+                let field =
+                    buffer.map_or_else(|| Bytes::copy_from_slice(field), |buffer| buffer.slice_ref(field));
                 return Some(Chunk::Large([field].into()));
             }
-            if is_large || begun.len() - left.len() > CHUNK_BYTES {
-                *left = before;
+            if is_large || start.len() - input.len() > CHUNK_BYTES {
+                *input = before;
                 break;
             }
-            ends.push((begun.len() - left.len()) as u16);
+            ends.push((start.len() - input.len()) as u16);
         }
-        Some(Chunk::Small { bytes: begun[..begun.len() - left.len()].to_vec(), ends })
+        Some(Chunk::Small { bytes: start[..start.len() - input.len()].to_vec(), ends })
     }
 
-    /// All that lies here, in pieces.
+    /// Returns the chunk's buffers, in order.
     pub fn pieces(&self) -> impl Iterator<Item = &[u8]> {
         let (one, more) = match self {
             Chunk::Small { bytes, .. } => (Some(&bytes[..]), &[][..]),
@@ -100,12 +103,12 @@ impl Chunk {
         one.into_iter().chain(more.iter().map(|piece| &piece[..]))
     }
 
-    /// How long that is.
+    /// Returns the total length of the buffers.
     pub fn size_bytes(&self) -> usize {
         self.pieces().map(<[u8]>::len).sum()
     }
 
-    /// How many changes.
+    /// Returns the number of changes.
     pub fn len(&self) -> usize {
         match self {
             Chunk::Small { ends, .. } => ends.len(),
@@ -113,8 +116,8 @@ impl Chunk {
         }
     }
 
-    /// Where the one at `index` begins; the end of all where there is none.
-    pub fn begin(&self, index: usize) -> usize {
+    /// Returns the byte offset of change `index`, or the chunk's size if `index` is out of range.
+    pub fn offset_of(&self, index: usize) -> usize {
         match self {
             Chunk::Small { ends, .. } => {
                 let before = index.min(ends.len()).checked_sub(1);
@@ -124,34 +127,34 @@ impl Chunk {
         }
     }
 
-    /// How many, from the one at `from` on, are of no more than `room_bytes`.
-    pub fn fitting(&self, from: usize, room_bytes: usize) -> usize {
-        let upto = self.begin(from).saturating_add(room_bytes);
+    /// Returns how many changes fit into `max_bytes`, starting at index `from`.
+    pub fn fitting(&self, from: usize, max_bytes: usize) -> usize {
+        let upto = self.offset_of(from).saturating_add(max_bytes);
         match self {
             Chunk::Small { ends, .. } => ends.partition_point(|end| usize::from(*end) <= upto) - from,
             Chunk::Large(_) => usize::from(self.size_bytes() <= upto) - from,
         }
     }
 
-    /// Each of them.
+    /// Iterates over the changes, without their field headers.
     pub fn changes(&self) -> impl Iterator<Item = Laid<'_>> {
         (0..self.len()).map(move |index| match self {
             Chunk::Small { bytes, .. } => {
-                Laid::Among(in_field(&bytes[self.begin(index)..self.begin(index + 1)]))
+                Laid::Among(field_payload(&bytes[self.offset_of(index)..self.offset_of(index + 1)]))
             }
             Chunk::Large(pieces) => {
                 let whole = match &pieces[..] {
                     [whole] => whole.clone(),
                     pieces => pieces.concat().into(),
                 };
-                Laid::Apart(whole.slice_ref(in_field(&whole)))
+                Laid::Apart(whole.slice_ref(field_payload(&whole)))
             }
         })
     }
 }
 
-/// The bytes of a field of them.
-fn in_field(mut field: &[u8]) -> &[u8] {
+/// Returns the payload of a length-delimited field.
+fn field_payload(mut field: &[u8]) -> &[u8] {
     Field::read(&mut field).and_then(|(_, bytes)| bytes.as_bytes()).unwrap_or_default()
 }
 
@@ -166,9 +169,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_keeps_a_value_keeps_little_else() {
+    fn a_value_is_shared_only_if_it_fills_most_of_its_buffer() {
         let change = Bytes::from(vec![0; 2 * LONG_BYTES]);
-        let kept = |laid: Laid<'_>, len| laid.keep(&change[..len]).is_some();
+        let kept = |stored: Laid<'_>, len| stored.keep(&change[..len]).is_some();
         assert!(kept(Laid::Apart(change.clone()), 2 * LONG_BYTES - 100));
         assert!(!kept(Laid::Apart(change.clone()), LONG_BYTES), "as much again is in the change");
         assert!(!kept(Laid::Among(&change), 2 * LONG_BYTES), "others are around it");

@@ -1,31 +1,29 @@
-//! Fields of protocol buffers, written and read by hand where every write comes by.
-//!
-//! Knows no message.
+//! Encodes and decodes single protobuf fields. The write path uses these functions instead of generated code.
 
-/// What a field has.
+/// The value of a protobuf field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Field<'a> {
-    /// Nothing: it is not there.
+    /// The field is omitted from the message.
     #[default]
     Absent,
-    /// A number.
+    /// A varint or a fixed-width integer.
     Number(u64),
-    /// Bytes, a text or a message.
+    /// A length-delimited value: bytes, a string or a nested message.
     Bytes(&'a [u8]),
 }
 
 impl<'a> Field<'a> {
-    /// A number, which is left out when it is 0.
+    /// Creates an integer field, which is omitted if it is 0.
     pub fn number(number: u64) -> Field<'a> {
         if number == 0 { Field::Absent } else { Field::Number(number) }
     }
 
-    /// Bytes, which are left out when there are none.
+    /// Creates a length-delimited field, which is omitted if it is empty.
     pub fn bytes(bytes: &'a [u8]) -> Field<'a> {
         if bytes.is_empty() { Field::Absent } else { Field::Bytes(bytes) }
     }
 
-    /// Its bytes, none where it is not there; `None`: it is a number.
+    /// Returns the bytes, which are empty for an absent field. Returns `None` for an integer field.
     pub fn as_bytes(self) -> Option<&'a [u8]> {
         match self {
             Field::Absent => Some(&[]),
@@ -34,7 +32,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Its number, 0 where it is not there; `None`: it has bytes.
+    /// Returns the integer, which is 0 for an absent field. Returns `None` for a length-delimited field.
     pub fn as_number(self) -> Option<u64> {
         match self {
             Field::Absent => Some(0),
@@ -43,7 +41,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// How long it is, written.
+    /// Returns the encoded length, including the tag.
     pub fn len(self) -> usize {
         match self {
             Field::Absent => 0,
@@ -52,7 +50,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Writes it as the field of this tag, which is below 16.
+    /// Appends the field to `out`. `tag` must be below 16, so that it is encoded in one byte.
     #[inline]
     pub fn put(self, tag: u8, out: &mut Vec<u8>) {
         match self {
@@ -62,38 +60,38 @@ impl<'a> Field<'a> {
                 put_number(number, out);
             }
             Field::Bytes(bytes) => {
-                begin(tag, bytes.len(), out);
+                put_header(tag, bytes.len(), out);
                 out.extend_from_slice(bytes);
             }
         }
     }
 
-    /// The next field of a message, with its tag; `None`: it is damaged.
+    /// Takes the next field off the start of `input`, and returns it with its tag. Returns `None` if it is malformed.
     #[inline]
-    pub fn read(left: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
-        let key = read_number(left)?;
+    pub fn read(input: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
+        let key = read_number(input)?;
         let field = match key & 7 {
-            0 => Field::Number(read_number(left)?),
+            0 => Field::Number(read_number(input)?),
             2 => {
-                let len = usize::try_from(read_number(left)?).ok()?;
-                Field::Bytes(left.split_off(..len)?)
+                let len = usize::try_from(read_number(input)?).ok()?;
+                Field::Bytes(input.split_off(..len)?)
             }
-            1 => Field::Number(u64::from_le_bytes(left.split_off(..8)?.try_into().ok()?)),
-            5 => Field::Number(u32::from_le_bytes(left.split_off(..4)?.try_into().ok()?).into()),
+            1 => Field::Number(u64::from_le_bytes(input.split_off(..8)?.try_into().ok()?)),
+            5 => Field::Number(u32::from_le_bytes(input.split_off(..4)?.try_into().ok()?).into()),
             _ => return None,
         };
         Some((key >> 3, field))
     }
 }
 
-/// Begins a field of this tag, which is below 16, with so many bytes.
+/// Appends the header of a length-delimited field with a payload of `len` bytes. `tag` must be below 16.
 #[inline]
-pub fn begin(tag: u8, len: usize, out: &mut Vec<u8>) {
+pub fn put_header(tag: u8, len: usize, out: &mut Vec<u8>) {
     out.push(tag << 3 | 2);
     put_number(len as u64, out);
 }
 
-/// The length of a field with so many bytes, written.
+/// Returns the encoded length of a length-delimited field with a payload of `len` bytes.
 pub fn message_len(len: usize) -> usize {
     1 + number_len(len as u64) + len
 }
@@ -112,12 +110,12 @@ pub fn put_number(number: u64, out: &mut Vec<u8>) {
     out.extend((0..last + 1).map(|at| (number >> (7 * at)) as u8 | u8::from(at < last) << 7));
 }
 
-/// Takes a varint off the start of `left`. Returns `None` if it is incomplete or too long.
+/// Takes a varint off the start of `input`. Returns `None` if it is incomplete or too long.
 #[inline]
-pub fn read_number(left: &mut &[u8]) -> Option<u64> {
+pub fn read_number(input: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
-        let byte = *left.split_off_first()?;
+        let byte = *input.split_off_first()?;
         number |= u64::from(byte & 0x7f) << shift;
         if byte < 0x80 {
             return Some(number);
@@ -131,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_put_is_read_and_as_long_as_said() {
+    fn fields_round_trip_and_report_their_length() {
         let long = vec![7; 300];
         let mut fields = vec![Field::Bytes(b""), Field::Bytes(b"ab"), Field::Bytes(&long)];
         fields.extend((0..64).flat_map(|bit| [Field::Number(1 << bit), Field::Number((1 << bit) - 1)]));

@@ -1,10 +1,11 @@
-//! What is done to a partition's keys, as bytes: how replicas and backups are told; pure.
+//! The encoding of changes to a partition's keys, for replication, the append-only log and backups.
 //!
 //! ```text
-//! effects -> Draft -> a change -> Changes: one behind the other, as a log keeps them and as they travel
-//! shard -> page -> a change that sets a page's keys
+//! effects -> ChangeEncoder -> one change -> Changes: consecutive changes, stored in their wire format
+//! shard   -> page          -> one change that sets the keys of the page
 //! ```
-//! Protocol buffers, written and read by hand where every write comes by. Knows no partition, no sequence and no network.
+//! The format is protobuf. It is encoded and decoded without generated code, because every write passes through it. The crate
+//! is pure, and leaves partitions, sequence numbers and transport to its callers.
 
 mod change;
 mod changes;

@@ -1,6 +1,5 @@
-//! The pages of a copy that is being made: keys in hash order, as the effects that set them.
-//!
-//! Does not know whom they are for.
+//! Reads a shard in pages, for full syncs, saves and backups. A page is a batch of keys in hash order, as effects that set
+//! them.
 
 use predis_replica::Cursor;
 use predis_shard::{
@@ -8,17 +7,19 @@ use predis_shard::{
 };
 use predis_types::TenantId;
 
-/// How many keys a page of a copy has at most.
+/// The maximum number of keys in a page.
 const PAGE_KEYS: usize = 128;
 
-/// The position behind all keys of a tenant.
+/// The hash position after all keys of a tenant.
 const END: u64 = 1 << POSITION_BITS;
 
-/// The keys of a copy from a place on, about so many bytes of them, as effects of one tenant, and where it goes on. Large
-/// collections are left `unread` in part: the pages that follow edit them, and stay at their place.
+/// Reads a page of about `bytes`, starting at `from`. Returns its tenant, its effects, and the cursor of the next page, if any.
+///
+/// The remainder of each large collection is recorded in `unread`. The following calls return it as `Edit` effects, without
+/// advancing the cursor.
 ///
 /// # Errors
-/// As [`Shard::iterate`].
+/// Fails if [`Shard::iterate`] does.
 pub fn page(
     shard: &Shard,
     from: Cursor,
@@ -38,7 +39,7 @@ pub fn page(
     let keys = usize::try_from(bytes / mean_bytes).unwrap_or(PAGE_KEYS).clamp(1, PAGE_KEYS);
     let position = HashPosition::from_bits(position).unwrap_or(HashPosition::START);
     let mut page = shard.iterate(tenant, position, keys, bytes)?;
-    // Where some values are much larger than most, the mean says too little.
+    // The mean size is a poor estimate if a few values are much larger, so an oversized page is read again with fewer keys.
     if let Some(keys) = fitting(&page.entries, bytes).filter(|keys| *keys < page.entries.len()) {
         page = shard.iterate(tenant, position, keys, bytes)?;
     }
@@ -79,7 +80,7 @@ impl PageAssembler {
     }
 }
 
-/// The effects of a page and of those that edit its collections, as one that sets each key whole.
+/// Merges a page with the `Edit` effects that continue its collections, so that each key has one complete `Set`.
 pub fn joined(pages: &[Effect]) -> Effects {
     let (sets, edits) = pages.split_at(pages.partition_point(|effect| matches!(effect, Effect::Set { .. })));
     let mut whole = Effects::new();
@@ -98,7 +99,8 @@ pub fn joined(pages: &[Effect]) -> Effects {
     whole
 }
 
-/// How many entries come to so many bytes, at least one; `None` where all of them are at most twice that.
+/// Returns how many entries it takes to reach `bytes`, at least one. Returns `None` if the page need not shrink, because it has
+/// a single entry or at most twice that size.
 fn fitting(entries: &[PageEntry], bytes: u64) -> Option<usize> {
     let size = |entry: &PageEntry| (entry.key.len() + entry.value.size_bytes()) as u64;
     if entries.len() < 2 || entries.iter().map(size).sum::<u64>() <= bytes.saturating_mul(2) {

@@ -1,23 +1,22 @@
-//! Who may serve a partition, and how its copies are kept equal: leases, incarnations, epochs, hand-over and
-//! replication, as sans-io state machines.
+//! Sans-io state machines that decide which node may serve a partition, and keep its replicas equal: leases, ownership,
+//! switchovers and replication.
 //!
 //! ```text
 //! node:   Holder  --renewal(seq)-->  Grantor :leader        every call is given the local monotonic time
 //!           |     <--grant(seq)----     |
-//!         valid(now)                 overdue(now) -> the leader commits a new epoch elsewhere
+//!        is_valid(now)          declare_dead(now) -> the leader commits a new epoch with another primary
 //!           v
-//! decide(who, owner, lease, hand-over) -> Serve | Moved | ClusterDown | Wait | TryAgain
+//! decide(identity, owner, lease, switchover) -> Serve | Moved | ClusterDown | Wait | TryAgain
 //! ```
-//! Messages and time come in as arguments, what to do goes out as values. Deliberately knows no sockets, no
-//! Raft library, no clock and no stored data. Time is monotonic microseconds of the clock of the machine that
-//! makes the call; times of two machines are never compared.
+//! Messages and the time are arguments, and the actions to take are return values. The crate uses no sockets, Raft library,
+//! clock or stored data. All times are microseconds on the calling machine's monotonic clock, and times from two machines are
+//! never compared.
 
-mod hand_over;
 mod lease;
 mod partition;
 mod stream;
+mod switchover;
 
-pub use hand_over::{Ask, AskOutcome, HandOver, HandOverConfig, Hold, Phase, Todo};
 pub use lease::{Answer, Grant, Grantor, Holder, LeaseConfig, Refusal, Renewal, Standing, Ticket};
 pub use partition::{
     Decision, Local, Ownership, ReadDecision, ReplicaSummary, ReplicaTransition, Role, decide, may_replicate,
@@ -27,3 +26,4 @@ pub use stream::{
     Ack, Cursor, Entries, EpochEnd, Follow, Freshness, Lead, Members, PageHead, Part, Received,
     ResponsiveLag, Row, Run, SetChange, StreamConfig,
 };
+pub use switchover::{Ask, AskOutcome, HandOver, HandOverConfig, Hold, Phase, Todo};

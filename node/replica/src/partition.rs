@@ -6,7 +6,7 @@
 //!
 //! These functions read no clock and no stored data. The validity of the lease is an argument.
 
-use crate::{hand_over::Hold, stream::Members};
+use crate::{stream::Members, switchover::Hold};
 use predis_types::{
     Epoch, NodeId, Replica,
     planted::{self, Bug},
@@ -368,9 +368,9 @@ mod tests {
             members.lost += 1;
             assert_eq!(step(held, &members), ReplicaTransition::Replica { empty: true });
         }
-        let lead = ReplicaSummary { role: Role::Primary { drained: false }, ..held };
+        let as_primary = ReplicaSummary { role: Role::Primary { drained: false }, ..held };
         assert_eq!(
-            step(lead, &members(&[OTHER], &[ME, OTHER], 2)),
+            step(as_primary, &members(&[OTHER], &[ME, OTHER], 2)),
             ReplicaTransition::Replica { empty: true }
         );
         assert_eq!(step(held, &members(&[], &[OTHER], 2)), ReplicaTransition::Discard);
@@ -393,7 +393,7 @@ mod tests {
     #[test]
     fn a_deposed_primary_keeps_its_data_only_if_drained() {
         let role = |drained| Role::Primary { drained };
-        let lead = |drained| ReplicaSummary {
+        let as_primary = |drained| ReplicaSummary {
             epoch: Epoch(7),
             lost: 0,
             whole: true,
@@ -404,9 +404,9 @@ mod tests {
         let step = |held: ReplicaSummary, primary, epoch| {
             replica_transition(ME, Some(&held), &owner(Some(primary), epoch), &both)
         };
-        assert_eq!(step(lead(true), OTHER, 8), ReplicaTransition::Replica { empty: false });
-        assert_eq!(step(lead(false), OTHER, 8), ReplicaTransition::Replica { empty: true });
-        assert_eq!(step(lead(false), ME, 8), ReplicaTransition::Primary { empty: false });
-        assert_eq!(step(lead(false), ME, 7), ReplicaTransition::Keep);
+        assert_eq!(step(as_primary(true), OTHER, 8), ReplicaTransition::Replica { empty: false });
+        assert_eq!(step(as_primary(false), OTHER, 8), ReplicaTransition::Replica { empty: true });
+        assert_eq!(step(as_primary(false), ME, 8), ReplicaTransition::Primary { empty: false });
+        assert_eq!(step(as_primary(false), ME, 7), ReplicaTransition::Keep);
     }
 }

@@ -1,104 +1,103 @@
-//! The leader's side of every lease: who gets one, and who has certainly lost it.
+//! The Raft leader's side of leases: grants renewals, and detects leases that must have expired.
 //!
 //! ```text
-//! renewal_arrived -> Ticket -> (the caller runs a majority round that begins now) -> majority_confirmed -> Grant
-//! overdue(now): nobody before the end of the waiting time; then whoever's last lease has surely run out
+//! renewal_arrived -> Ticket -> (the caller starts a ReadIndex round) -> majority_confirmed -> Grant
+//! declare_dead(now): after the initial waiting period, returns the incarnations whose leases have expired
 //! ```
-//! One `Grantor` is one term of leadership. Knows members only as the caller tells it from the applied state,
-//! and no partitions: what a dead node's partitions become is decided elsewhere.
+//! A `Grantor` lasts for at most one Raft term. The caller reports the members from the applied cluster metadata, and fails
+//! over the partitions of dead nodes. The [parent module](super) has the safety argument.
 
 use super::{LeaseConfig, Refusal, Renewal};
 use predis_types::{Incarnation, NodeId};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-/// A renewal that waits for its majority round.
+/// A renewal that is waiting for a majority to confirm the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket {
     renewal: Renewal,
     term: u64,
-    arrived: u64,
+    arrived_at: u64,
 }
 
 impl Ticket {
-    /// The renewal it is for.
+    /// Returns the renewal that is waiting.
     pub fn renewal(&self) -> Renewal {
         self.renewal
     }
 }
 
-/// A lease to be told to its node.
+/// A granted lease, to be sent to its holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Grant {
-    /// The renewal that it answers.
+    /// The renewal that was granted.
     pub renewal: Renewal,
-    /// How long it lasts from the sending of that renewal, in microseconds of the holder's clock.
+    /// The lease duration in microseconds, measured on the holder's clock from when it sent the renewal.
     pub lease_us: u64,
 }
 
-/// What a renewal is answered with once its majority round is through.
+/// The outcome of a renewal after its ReadIndex round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Answer {
     /// The lease is granted.
     Granted(Grant),
-    /// It is not.
+    /// The lease is denied.
     Refused(Refusal),
 }
 
-/// What the grantor knows of a member.
+/// The grantor's record of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Standing {
-    /// The incarnation that the agreed state has.
+    /// The member's incarnation in the cluster metadata.
     pub incarnation: Incarnation,
-    /// Whether the agreed state holds this incarnation to be alive.
+    /// Whether the cluster metadata lists this incarnation as up.
     pub up: bool,
-    /// When the renewal that was granted last had arrived; before the first, when the incarnation was first
-    /// observed in this term.
+    /// The arrival time of the latest granted renewal. Initially, the time at which the grantor first observed the incarnation.
     pub heard: u64,
-    /// Whether this grantor has named the incarnation as overdue.
+    /// Whether this grantor has declared the incarnation dead.
     pub judged: bool,
 }
 
-/// The leases of one term.
+/// Grants and tracks leases during one Raft term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Grantor {
     term: u64,
     config: LeaseConfig,
-    began: u64,
-    judges_from: u64,
+    created_at: u64,
+    detection_starts_at: u64,
     members: BTreeMap<NodeId, Standing>,
 }
 
 impl Grantor {
-    /// The grantor of a term whose leader was elected at or before `now`. It judges nobody until
-    /// lease x (1 + drift) later, because it cannot know what the leaders before it granted.
+    /// Creates the grantor of a leader that was elected at or before `now`. It declares no node dead for `lease * (1 + drift)`,
+    /// because it cannot know which leases earlier leaders granted.
     pub fn new(term: u64, now: u64, config: LeaseConfig) -> Self {
-        let judges_from = now.saturating_add(config.wait_us());
-        Grantor { term, config, began: now, judges_from, members: BTreeMap::new() }
+        let detection_starts_at = now.saturating_add(config.wait_us());
+        Grantor { term, config, created_at: now, detection_starts_at, members: BTreeMap::new() }
     }
 
-    /// Tells how long the leases may last that leaders before this one granted, when that is longer than its own: it
-    /// judges nobody before these are over too. Call it with what the applied state says, and again with every change,
-    /// before [`Grantor::overdue`].
+    /// Extends the initial waiting period to cover leases of `lease_us`, which earlier leaders may have granted. Call it with
+    /// the duration from the latest applied metadata before [`Grantor::declare_dead`].
     pub fn outlast(&mut self, lease_us: u64) {
         let wait_us = LeaseConfig { lease_us, ..self.config }.wait_us();
-        self.judges_from = self.judges_from.max(self.began.saturating_add(wait_us));
+        self.detection_starts_at = self.detection_starts_at.max(self.created_at.saturating_add(wait_us));
     }
 
-    /// The term it grants for.
+    /// Returns the Raft term in which this grantor was created.
     pub fn term(&self) -> u64 {
         self.term
     }
 
-    /// From when on it judges.
+    /// Returns the earliest time at which a node may be declared dead.
     pub fn judges_from(&self) -> u64 {
-        self.judges_from
+        self.detection_starts_at
     }
 
-    /// Tells what the applied state says of a member: its incarnation, and whether it is up. Call it for every
-    /// member before the first renewal is taken, and again with every change. A later incarnation begins
-    /// anew and is given the time of one lease to ask for its first; an earlier one than already known is
-    /// ignored; one that was observed as not up stays so.
+    /// Records a member's incarnation and status from the applied metadata. Call it for every member before the first renewal,
+    /// and after every change.
+    ///
+    /// A newer incarnation gets one lease period to request its first lease, and an older one is ignored. An incarnation that
+    /// was observed as down stays down.
     pub fn observe(&mut self, node: NodeId, incarnation: Incarnation, up: bool, now: u64) {
         let fresh = Standing { incarnation, up, heard: now, judged: false };
         let known = self.members.entry(node).or_insert(fresh);
@@ -109,63 +108,62 @@ impl Grantor {
         }
     }
 
-    /// This leader itself stood still until `now`: renewals may have arrived that it has not taken yet, so it
-    /// judges nobody for the time of one lease. Whom it judged before stays judged.
+    /// Suspends failure detection for one lease period. Call it after the leader was paused or cut off, because it may have
+    /// missed renewals. Incarnations that were already declared dead stay dead.
     pub fn stood_still(&mut self, now: u64) {
-        self.judges_from = self.judges_from.max(now.saturating_add(self.config.wait_us()));
+        self.detection_starts_at = self.detection_starts_at.max(now.saturating_add(self.config.wait_us()));
     }
 
-    /// Whoever is not a member any more: nothing is granted to it and it is not judged.
+    /// Forgets the nodes that are no longer members. They are neither granted leases nor declared dead.
     pub fn forget_all_but(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.members.retain(|node, _| is_member(*node));
     }
 
-    /// A renewal arrived. The caller now *begins* a majority round (one that was already under way does not
-    /// count), and hands the ticket to [`Grantor::majority_confirmed`] when it succeeded and the local state
-    /// has applied, and `observe` was told, everything committed when the round began.
+    /// Registers the arrival of a renewal. The caller must then start a *new* ReadIndex round, apply the log up to the read
+    /// index, report the result to [`Grantor::observe`], and pass the ticket to [`Grantor::majority_confirmed`].
     ///
     /// # Errors
-    /// The refusal to answer with, when no round could change it.
+    /// Returns the reason if the renewal can be denied without a round.
     pub fn renewal_arrived(&self, renewal: Renewal, now: u64) -> Result<Ticket, Refusal> {
         self.check(renewal)?;
-        Ok(Ticket { renewal, term: self.term, arrived: now })
+        Ok(Ticket { renewal, term: self.term, arrived_at: now })
     }
 
-    /// A majority confirmed, in a round that began after the ticket was made, that this leader leads.
+    /// Grants or denies a renewal. A majority must have confirmed this leader in a round that began after `ticket` was issued.
     pub fn majority_confirmed(&mut self, ticket: Ticket) -> Answer {
         if ticket.term != self.term {
             return Answer::Refused(Refusal::NotLeader);
         }
-        if let Err(refusal) = self.check(ticket.renewal) {
-            return Answer::Refused(refusal);
+        if let Err(denial) = self.check(ticket.renewal) {
+            return Answer::Refused(denial);
         }
         if let Some(member) = self.members.get_mut(&ticket.renewal.node) {
-            // The renewal was sent before it arrived, so its lease ends within the wait after the arrival.
-            member.heard = member.heard.max(ticket.arrived);
+            // The renewal was sent before it arrived, so its lease expires at most `wait_us` after the arrival.
+            member.heard = member.heard.max(ticket.arrived_at);
         }
         Answer::Granted(Grant { renewal: ticket.renewal, lease_us: self.config.lease_us })
     }
 
-    /// The incarnations whose last possible lease has certainly run out, ascending by node. From this call on
-    /// they are refused for good, so what is committed about them next cannot cross a new grant. They are
-    /// named again by every call until they are forgotten, observed as not up, or have a new incarnation; the
-    /// caller retries its commit as often. Take renewals that have already arrived before asking.
+    /// Declares dead the incarnations whose leases must have expired, and returns them in node order. Their renewals are denied
+    /// from now on, so no grant can race with the commit of their failure. Process queued renewals before this call.
+    ///
+    /// Every call returns them again until they are removed, observed as down or replaced, so the caller can retry the commit.
     pub fn overdue(&mut self, now: u64) -> Vec<(NodeId, Incarnation)> {
-        if now < self.judges_from {
+        if now < self.detection_starts_at {
             return Vec::new();
         }
         let wait_us = self.config.wait_us();
-        let mut overdue = Vec::new();
+        let mut dead = Vec::new();
         for (&node, member) in &mut self.members {
             if member.up && now >= member.heard.saturating_add(wait_us) {
                 member.judged = true;
-                overdue.push((node, member.incarnation));
+                dead.push((node, member.incarnation));
             }
         }
-        overdue
+        dead
     }
 
-    /// What is known of a member.
+    /// Returns the grantor's record of a member.
     pub fn standing(&self, node: NodeId) -> Option<Standing> {
         self.members.get(&node).copied()
     }
@@ -199,48 +197,48 @@ mod tests {
         g
     }
 
-    fn grant(g: &mut Grantor, seq: u64, arrived: u64) -> Answer {
-        let ticket = g.renewal_arrived(renewal(5, seq), arrived).unwrap();
+    fn grant(g: &mut Grantor, seq: u64, arrived_at: u64) -> Answer {
+        let ticket = g.renewal_arrived(renewal(5, seq), arrived_at).unwrap();
         g.majority_confirmed(ticket)
     }
 
     #[test]
-    fn a_new_leader_judges_nobody_before_the_waiting_time_is_over() {
+    fn a_new_leader_declares_no_node_dead_during_the_waiting_period() {
         let mut g = grantor();
         assert_eq!(g.judges_from(), 110);
         assert_eq!(g.overdue(109), []);
-        assert_eq!(g.overdue(110), [(N, Incarnation(5))], "never heard of");
-        assert_eq!(g.overdue(111), [(N, Incarnation(5))], "named until the state says so");
+        assert_eq!(g.overdue(110), [(N, Incarnation(5))], "it never renewed");
+        assert_eq!(g.overdue(111), [(N, Incarnation(5))], "returned until it is observed as down");
         g.observe(N, Incarnation(5), false, 112);
         assert_eq!(g.overdue(500), [], "already known to be down");
     }
 
     #[test]
-    fn a_granted_lease_is_waited_for_from_the_renewals_arrival() {
+    fn expiry_is_measured_from_the_arrival_of_the_renewal() {
         let mut g = grantor();
-        let answer = grant(&mut g, 1, 200);
-        assert_eq!(answer, Answer::Granted(Grant { renewal: renewal(5, 1), lease_us: 100 }));
+        let outcome = grant(&mut g, 1, 200);
+        assert_eq!(outcome, Answer::Granted(Grant { renewal: renewal(5, 1), lease_us: 100 }));
         assert_eq!(g.overdue(309), []);
         assert_eq!(g.overdue(310), [(N, Incarnation(5))]);
     }
 
     #[test]
-    fn a_leader_that_stood_still_gives_everyone_another_lease() {
+    fn a_paused_leader_suspends_detection_for_one_lease_period() {
         let mut g = grantor();
         grant(&mut g, 1, 200);
         g.stood_still(400);
-        assert_eq!(g.overdue(509), [], "renewals of the meantime may wait to be taken");
+        assert_eq!(g.overdue(509), [], "renewals may still be queued");
         assert_eq!(g.overdue(510), [(N, Incarnation(5))]);
         g.stood_still(600);
         assert_eq!(
             g.renewal_arrived(renewal(5, 2), 610),
             Err(Refusal::Judged),
-            "whoever was judged stays so"
+            "a dead incarnation stays dead"
         );
     }
 
     #[test]
-    fn longer_leases_of_leaders_before_are_waited_for() {
+    fn a_new_leader_waits_for_longer_leases_of_earlier_leaders() {
         let mut g = grantor();
         g.outlast(50);
         assert_eq!(g.judges_from(), 110);
@@ -248,18 +246,18 @@ mod tests {
         grant(&mut g, 1, 60);
         assert_eq!(g.overdue(329), []);
         assert_eq!(g.overdue(330), [(N, Incarnation(5))]);
-        grant_after_a_new_life(&mut g);
+        assert_next_incarnation_expires_normally(&mut g);
     }
 
-    /// What this leader grants itself it knows: its own leases are waited for as long as they last.
-    fn grant_after_a_new_life(g: &mut Grantor) {
+    /// Checks that after the initial waiting period, the grantor waits only for its own lease duration.
+    fn assert_next_incarnation_expires_normally(g: &mut Grantor) {
         g.observe(N, Incarnation(6), true, 400);
         assert_eq!(g.overdue(509), []);
         assert_eq!(g.overdue(510), [(N, Incarnation(6))]);
     }
 
     #[test]
-    fn an_earlier_ticket_confirmed_late_does_not_take_time_back() {
+    fn a_ticket_confirmed_out_of_order_does_not_shorten_the_wait() {
         let mut g = grantor();
         let early = g.renewal_arrived(renewal(5, 1), 50).unwrap();
         grant(&mut g, 2, 200);
@@ -268,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_judged_is_never_granted_again_even_with_a_round_under_way() {
+    fn a_dead_incarnation_is_denied_even_if_its_round_has_begun() {
         let mut g = grantor();
         let ticket = g.renewal_arrived(renewal(5, 1), 105).unwrap();
         assert_eq!(g.overdue(110).len(), 1);
@@ -281,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn incarnations_are_granted_only_while_they_are_the_agreed_one() {
+    fn only_the_current_incarnation_is_granted_a_lease() {
         let mut g = grantor();
         assert_eq!(g.renewal_arrived(renewal(4, 1), 1), Err(Refusal::OldIncarnation));
         assert_eq!(g.renewal_arrived(renewal(6, 1), 1), Err(Refusal::Unknown));
@@ -300,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_of_another_term_is_worth_nothing() {
+    fn a_ticket_from_another_term_is_denied() {
         let ticket = grantor().renewal_arrived(renewal(5, 1), 1).unwrap();
         let mut next = Grantor::new(3, 2, CONFIG);
         next.observe(N, Incarnation(5), true, 2);

@@ -1,17 +1,17 @@
 //! The node's side of its lease: when to renew, and until when it may serve.
 //!
 //! ```text
-//! poll --Renewal{seq}--> leader --Grant{seq}--> granted: until = when seq was SENT + lease
+//! poll --Renewal{seq}--> leader --Grant{seq}--> granted: expiry = when seq was SENT + lease
 //! ```
-//! Knows only its own clock. One `Holder` is one incarnation; a new incarnation is a new `Holder`.
+//! A `Holder` uses only the local clock. Each incarnation has its own.
 
 use super::{LeaseConfig, Refusal, Renewal};
 use predis_types::planted::{self, Bug};
 use predis_types::{Incarnation, NodeId};
 use std::collections::BTreeMap;
 
-/// Renewals that are remembered while unanswered; older ones could hardly grant anything any more.
-const MOST_UNANSWERED: usize = 64;
+/// The maximum number of renewals that await a reply. The oldest is dropped, because its lease would probably have expired.
+const MAX_PENDING_RENEWALS: usize = 64;
 
 /// The lease of one incarnation, as its node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -22,14 +22,14 @@ pub struct Holder {
     renew_every_us: u64,
     next_seq: u64,
     next_poll: u64,
-    /// When each unanswered renewal was sent, on this node's clock.
+    /// The local send time of each renewal that awaits a reply, by sequence number.
     sent: BTreeMap<u64, u64>,
-    until: u64,
-    over: Option<Refusal>,
+    expires_at: u64,
+    final_denial: Option<Refusal>,
 }
 
 impl Holder {
-    /// A node that holds nothing yet and asks at its first poll.
+    /// Creates a holder without a lease. Its first poll returns a renewal.
     pub fn new(node: NodeId, incarnation: Incarnation, config: LeaseConfig) -> Self {
         Holder {
             node,
@@ -39,8 +39,8 @@ impl Holder {
             next_seq: 1,
             next_poll: 0,
             sent: BTreeMap::new(),
-            until: 0,
-            over: None,
+            expires_at: 0,
+            final_denial: None,
         }
     }
 
@@ -54,77 +54,76 @@ impl Holder {
         self.incarnation
     }
 
-    /// The renewal to send now, if it is time for one. It must be sent at once or dropped: the lease it may
-    /// bring runs from `now`.
+    /// Returns a renewal if one is due. Send it immediately or drop it, because the resulting lease is measured from `now`.
     pub fn poll(&mut self, now: u64) -> Option<Renewal> {
-        if self.over.is_some() || now < self.next_poll {
+        if self.final_denial.is_some() || now < self.next_poll {
             return None;
         }
         self.next_poll = now.saturating_add(self.renew_every_us);
         let seq = self.next_seq;
         self.next_seq += 1;
-        if self.sent.len() == MOST_UNANSWERED {
+        if self.sent.len() == MAX_PENDING_RENEWALS {
             self.sent.pop_first();
         }
         self.sent.insert(seq, now);
         Some(Renewal { node: self.node, incarnation: self.incarnation, seq })
     }
 
-    /// When to poll next; `None` when this incarnation is over.
+    /// Returns the time of the next poll, or `None` if this incarnation has ended.
     pub fn next_poll(&self) -> Option<u64> {
-        self.over.is_none().then_some(self.next_poll)
+        self.final_denial.is_none().then_some(self.next_poll)
     }
 
-    /// Asks again at the next poll, whatever the interval: for when a new leader is known.
+    /// Makes the next poll return a renewal regardless of the interval. Call it when the leader has changed.
     pub fn renew_at_once(&mut self) {
         self.next_poll = 0;
     }
 
-    /// Renewal `seq` was granted for `lease_us`. An answer to a renewal that was not sent, or was answered
-    /// already, changes nothing; the shorter of the granted and the configured lease counts.
+    /// Records that renewal `seq` was granted for `lease_us`, capped at the configured duration. Ignores duplicate replies, and
+    /// replies to renewals that were never sent.
     pub fn granted(&mut self, seq: u64, now: u64, lease_us: u64) {
         let Some(sent) = self.sent.remove(&seq) else { return };
-        if self.over.is_some() {
+        if self.final_denial.is_some() {
             return;
         }
         let from = if planted::active(Bug::LeaseFromReceipt) { now } else { sent };
         let lease_us = lease_us.min(self.config.lease_us);
-        self.until = self.until.max(from.saturating_add(lease_us));
-        self.renew_every_us = self.config.renew_every_within(lease_us);
+        self.expires_at = self.expires_at.max(from.saturating_add(lease_us));
+        self.renew_every_us = self.config.renewal_interval_for(lease_us);
         self.next_poll = self.next_poll.min(sent.saturating_add(self.renew_every_us));
-        // Renewals sent earlier can bring nothing longer.
+        // This grant supersedes the renewals that were sent before it.
         self.sent = self.sent.split_off(&seq);
     }
 
-    /// Renewal `seq` was refused. A final refusal ends the lease at once and for good.
+    /// Records that renewal `seq` was denied. A final denial ends the lease immediately and permanently.
     pub fn refused(&mut self, seq: u64, reason: Refusal) {
         if seq == 0 || seq >= self.next_seq {
             return;
         }
         self.sent.remove(&seq);
         if reason.is_final() {
-            self.over = Some(reason);
-            self.until = 0;
+            self.final_denial = Some(reason);
+            self.expires_at = 0;
             self.sent.clear();
         }
     }
 
-    /// Whether the node may serve at `now`. To be asked after a command ran and before its reply is queued.
+    /// Returns true if the lease is valid at `now`. Check it after executing a command and before queueing the reply.
     pub fn valid(&self, now: u64) -> bool {
-        if planted::active(Bug::LeaseIgnored) && self.until > 0 {
+        if planted::active(Bug::LeaseIgnored) && self.expires_at > 0 {
             return true;
         }
-        now < self.until
+        now < self.expires_at
     }
 
-    /// The moment from which the lease is not valid any more; 0 when there was none.
+    /// Returns the time at which the lease expires, or 0 if none was granted or the incarnation has ended.
     pub fn until(&self) -> u64 {
-        self.until
+        self.expires_at
     }
 
-    /// Why this incarnation can never hold a lease again, if so: the node has to commit a new one.
+    /// Returns the denial that ended this incarnation, if any. The node must then commit a new incarnation.
     pub fn over(&self) -> Option<Refusal> {
-        self.over
+        self.final_denial
     }
 }
 
@@ -139,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lease_runs_from_the_sending() {
+    fn the_lease_starts_when_the_renewal_is_sent() {
         let mut h = holder();
         assert!(!h.valid(0));
         let renewal = h.poll(10).unwrap();
@@ -151,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn renewals_are_paced_and_can_be_hurried() {
+    fn renewals_follow_the_interval_unless_forced() {
         let mut h = holder();
         assert!(h.poll(0).is_some() && h.poll(24).is_none());
         assert_eq!(h.next_poll(), Some(25));
@@ -161,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_out_of_order_twice_or_invented_never_lengthen() {
+    fn reordered_duplicate_or_unsolicited_grants_never_extend_the_lease() {
         let mut h = holder();
         h.poll(0);
         h.poll(25);
@@ -181,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn shorter_leases_are_renewed_as_often_within_one() {
+    fn shorter_leases_are_renewed_more_often() {
         let mut h = holder();
         h.poll(0);
         h.granted(1, 1, 40);
@@ -194,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_final_refusal_ends_it_and_a_passing_one_does_not() {
+    fn only_a_final_denial_ends_the_lease() {
         let mut h = holder();
         h.poll(0);
         h.granted(1, 1, 100);
@@ -204,7 +203,7 @@ mod tests {
         h.refused(3, Refusal::Unknown);
         assert!(h.valid(99) && h.over().is_none());
         h.refused(77, Refusal::Judged);
-        assert!(h.valid(99), "an answer to nothing that was asked");
+        assert!(h.valid(99), "this renewal was never sent");
         h.poll(75);
         h.refused(4, Refusal::OldIncarnation);
         assert!(!h.valid(76));
@@ -214,11 +213,11 @@ mod tests {
     }
 
     #[test]
-    fn unanswered_renewals_are_bounded() {
+    fn pending_renewals_are_bounded() {
         let mut h = holder();
-        for i in 0..10 * MOST_UNANSWERED as u64 {
+        for i in 0..10 * MAX_PENDING_RENEWALS as u64 {
             h.poll(i * 25);
         }
-        assert_eq!(h.sent.len(), MOST_UNANSWERED);
+        assert_eq!(h.sent.len(), MAX_PENDING_RENEWALS);
     }
 }

@@ -1,25 +1,71 @@
-//! Leases: what both sides say to each other, and the times they agree on.
+//! Leases, and the argument that two nodes never serve a partition at once.
 //!
-//! The lease is a node's right to serve what the agreed state gives it. It is safe because
-//! 1. it runs from when the node *sent* the renewal, on the node's clock;
-//! 2. it is granted only after a majority round that began after the renewal arrived, so a leader that was
-//!    replaced before the renewal was sent can never grant it;
-//! 3. the leader takes a live incarnation's primaryships away only after the longest lease it can still hold,
-//!    stretched by the drift, has run out on the leader's clock; and a new leader, which cannot know what the
-//!    old one granted, first waits that long;
-//! 4. an incarnation that was judged is never granted a lease again: its applied state may be old and still
-//!    call it primary. It commits a new incarnation and begins anew.
+//! A node serves the partitions of which its *applied* cluster metadata names it the primary. That metadata may be arbitrarily
+//! stale, so the node also needs a lease from the Raft leader (Gray and Cheriton, "Leases", SOSP 1989). A lease belongs to one
+//! *incarnation*, which is one run of a node, and covers all its partitions. [`Holder`] is the node's side, and [`Grantor`] is
+//! the leader's. Below, `L` is the lease duration, and `W = L * (1 + drift)` is [`LeaseConfig::wait_us`].
 //!
-//! How long leases last may be raised while a cluster runs, and members take the new length over as they start again, one
-//! after the other. Leases of different lengths are safe side by side:
-//! - A lease is no longer than its grantor's and its holder's length both, so a grantor knows how long to wait for those
-//!   that it granted itself.
-//! - The new length is agreed on before any member is started with it, and it never shrinks. Whoever granted by it had
-//!   applied that it was agreed on, before it was elected; so a later leader has it in its log, and has applied it once a
-//!   majority confirmed that it leads, which it asks for before it judges. It waits for the longest length ever agreed on
-//!   ([`Grantor::outlast`]), whatever it was started with itself.
+//! # Assumptions
 //!
-//! Gray and Cheriton, "Leases", SOSP 1989. Knows nothing of partitions.
+//! - **A1.** No member's monotonic clock runs faster than another's by more than `drift_ppm`, and clocks keep running while a
+//!   process is paused. So once `W` has passed on one clock, `L` has passed on every other. Offsets do not matter.
+//! - **A2.** Raft is safe. A majority recovery overrides Raft, and is outside this argument.
+//! - **A3.** Nodes may crash or pause, and messages may be lost, delayed or duplicated, but no member lies. At most one process
+//!   runs with a given node ID.
+//!
+//! # Rules
+//!
+//! - **R1.** A primary checks its lease before it executes a command ([`decide`](crate::decide)), and again before it replies
+//!   (the reply barrier in `node/engine/src/executor/barrier.rs`).
+//! - **R2.** A lease expires `L` after the node *sent* the renewal, on the node's clock ([`Holder::poll`],
+//!   [`Holder::granted`]).
+//! - **R3.** The leader grants a renewal only after a ReadIndex round that began after the renewal arrived: a majority confirms
+//!   its leadership, and it applies the log up to the read index. The incarnation must then be current and up. (The
+//!   supervisor's `LeaseManager::renew` runs the round, and then calls [`Grantor::majority_confirmed`].)
+//! - **R4.** A grantor declares an incarnation dead no earlier than `W` after the arrival of the last renewal that it granted,
+//!   and denies all its renewals from then on, even those whose round has begun ([`Grantor::declare_dead`]).
+//! - **R5.** A leader creates a new grantor after its election (`Supervisor::run`). That grantor cannot know which leases
+//!   earlier ones granted, so it declares no node dead during its first `W` ([`Grantor::new`]).
+//! - **R6.** The leader proposes `NodeDown` only for an incarnation that its grantor has declared dead, and the entry has no
+//!   effect unless it is appended in that grantor's term (`Supervisor::propose`, `MetaRaft::propose_in_term`).
+//! - **R7.** `NodeDown` removes the incarnation's primary roles, and is final (`raft/meta/src/apply`). The node must commit and
+//!   apply a new incarnation, with a new [`Holder`], so it never combines a new lease with metadata from before its failover.
+//!
+//! # Proof
+//!
+//! Suppose that grantor `G` of term `T` declares incarnation `I` dead at time `t`, and that its `NodeDown` takes effect. The
+//! failover of `I`'s partitions follows that entry, so their new primaries serve only after `t`. By R1, it is enough to show
+//! that `I` has no valid lease from `t` on. By R2 and A1, that holds if every renewal that is ever granted to `I` was sent at
+//! least `W` before `t`, on `G`'s clock. Consider the term of the ReadIndex round that confirms such a renewal:
+//!
+//! - **Before `T`.** The majority of that round shares a voter with the majority that elected the leader of `T`. That voter
+//!   confirmed the older term before it voted in `T`, and after the renewal was sent (R3). So the renewal was sent before `G`
+//!   was created, which was at least `W` before `t` (R5).
+//! - **`T` itself.** If `G` granted the renewal, it arrived at least `W` before `t` (R4), and was sent earlier still. If a
+//!   previous grantor on the same node did, it was sent before `G` was created, and R5 applies again.
+//! - **After `T`.** The `NodeDown` entry has term `T` (R6), so it precedes every entry of the later term, and hence the read
+//!   index. That leader therefore sees that `I` is down or replaced, and denies the renewal (R3, R7).
+//!
+//! A primary that gives up its role voluntarily needs no waiting period, because it stops serving first. A
+//! [`Switchover`](crate::Switchover) stops the partition before it proposes the promotion. A stopping node calls
+//! `Lease::release_permanently` before it proposes its own `NodeDown`. A node announces a new incarnation only after the
+//! previous one has ended. `tests/integration/leases` checks the argument on every interleaving of a small cluster.
+//!
+//! # Leases of different durations
+//!
+//! Raising `round-trip-ms` raises `L`, and each member adopts the new value when it restarts. The proof holds in the meantime:
+//!
+//! - A lease lasts for the shorter of its grantor's and its holder's `L`, so the grantor's own `W` is enough for R4.
+//! - R5 uses the longest `L` that was ever committed ([`Grantor::wait_for_earlier_leases`]). The value never decreases, and is
+//!   committed before any member starts with it. So if an earlier leader used it, every later leader has it in its log, and
+//!   applies it in the ReadIndex round that the lease manager runs before it declares a node dead.
+//!
+//! # What the proof does not cover
+//!
+//! - With the append-only log, a leader that declares several nodes dead commits `Depose` for each before their `NodeDown`.
+//!   `Depose` removes the primary roles but leaves the incarnation up, so the third case holds only if `NodeDown` follows.
+//! - A leader that tries to step down and finds no successor replaces its grantor within the term. The second case assumes that
+//!   no `NodeDown` of the old grantor is still uncommitted by then.
 
 mod grantor;
 mod holder;
@@ -29,71 +75,71 @@ pub use holder::Holder;
 
 use predis_types::{Incarnation, NodeId};
 
-/// How long leases last. Every member of a cluster must use the same `drift_ppm`, and a `lease_us` that is the longest
-/// of all, or one that was so before.
+/// The timing of leases. All members must use the same `drift_ppm`, and a `lease_us` that is the cluster's current lease
+/// duration or an earlier, shorter one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LeaseConfig {
-    /// How long a lease lasts on the holder's clock, from the sending of its renewal, in microseconds.
+    /// The lease duration in microseconds, measured on the holder's clock from when it sent the renewal.
     pub lease_us: u64,
-    /// By how much any member's clock may run faster than any other's, in parts per million.
+    /// The most by which one member's clock may run faster than another's, in parts per million.
     pub drift_ppm: u32,
-    /// How often a node asks for a renewal, in microseconds.
+    /// The interval between renewals, in microseconds.
     pub renew_every_us: u64,
 }
 
 impl Default for LeaseConfig {
-    /// One second, renewed four times in it, between clocks that agree within 1 %.
+    /// Returns a lease of one second that is renewed every 250 ms, and tolerates 1 % of clock drift.
     fn default() -> Self {
         LeaseConfig { lease_us: 1_000_000, drift_ppm: 10_000, renew_every_us: 250_000 }
     }
 }
 
 impl LeaseConfig {
-    /// How long a grantor waits, on its own clock, to be sure that a lease has run out on any other:
-    /// lease x (1 + drift), rounded up, in microseconds.
+    /// Returns how many microseconds a grantor must wait on its own clock until a lease has expired on every other clock:
+    /// `lease * (1 + drift)`, rounded up.
     pub fn wait_us(&self) -> u64 {
-        let stretched = u128::from(self.lease_us) * (1_000_000 + u128::from(self.drift_ppm));
-        u64::try_from(stretched.div_ceil(1_000_000)).unwrap_or(u64::MAX)
+        let with_drift = u128::from(self.lease_us) * (1_000_000 + u128::from(self.drift_ppm));
+        u64::try_from(with_drift.div_ceil(1_000_000)).unwrap_or(u64::MAX)
     }
 
-    /// How often to ask for renewals while leases last only so long: as often within one, or nearly so.
-    fn renew_every_within(&self, lease_us: u64) -> u64 {
+    /// Scales the renewal interval to a granted lease of `lease_us`, down to an eighth of the configured interval.
+    fn renewal_interval_for(&self, lease_us: u64) -> u64 {
         let scaled =
             u128::from(self.renew_every_us) * u128::from(lease_us) / u128::from(self.lease_us.max(1));
         u64::try_from(scaled).unwrap_or(u64::MAX).clamp(self.renew_every_us / 8, self.renew_every_us)
     }
 }
 
-/// A node asks the leader for a lease.
+/// A node's request to the Raft leader for a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Renewal {
-    /// Who asks.
+    /// The requesting node.
     pub node: NodeId,
-    /// In which life.
+    /// The node's incarnation.
     pub incarnation: Incarnation,
-    /// Which of its renewals this is, from 1 in every incarnation.
+    /// The sequence number of the request, which starts at 1 in each incarnation.
     pub seq: u64,
 }
 
-/// Why a renewal was refused.
+/// The reason why a renewal was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 pub enum Refusal {
-    /// The node asked does not lead, or not any more. Another may grant.
+    /// The receiver is not the Raft leader. Another member may grant the lease.
     #[error("the node is not the Raft leader")]
     NotLeader,
-    /// The leader does not know the node, or not yet this incarnation of it. It may later.
+    /// The leader does not know this node or incarnation yet. A retry may succeed.
     #[error("the leader does not know this incarnation")]
     Unknown,
-    /// The agreed state has a later incarnation of this node: this one is over.
+    /// The cluster metadata has a later incarnation of this node, so this one has ended.
     #[error("a later incarnation of this node exists")]
     OldIncarnation,
-    /// The leader held this incarnation to be dead and gave, or is giving, its partitions away: it is over.
+    /// The leader has declared this incarnation dead, and its partitions fail over.
     #[error("this incarnation was declared dead")]
     Judged,
 }
 
 impl Refusal {
-    /// Whether this incarnation can never hold a lease again, so that the node has to commit a new one.
+    /// Returns true if this incarnation can never hold a lease again, so the node must commit a new one.
     pub fn is_final(self) -> bool {
         matches!(self, Refusal::OldIncarnation | Refusal::Judged)
     }
@@ -104,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_wait_is_the_stretched_lease_rounded_up() {
+    fn the_wait_is_the_lease_plus_drift_rounded_up() {
         let config = |lease_us, drift_ppm| LeaseConfig { lease_us, drift_ppm, renew_every_us: 1 };
         assert_eq!(config(1_000_000, 10_000).wait_us(), 1_010_000);
         assert_eq!(config(1, 1).wait_us(), 2);

@@ -1,140 +1,145 @@
-//! Entries that follow one another: what they say, and of which epochs they are.
-//!
-//! Does not know their sequences.
+//! Consecutive log entries: their payloads, and their run-length encoded epochs. The owner tracks the sequence numbers.
 
 use super::Row;
 use predis_types::Epoch;
 use smallvec::SmallVec;
 
-/// Entries of one epoch, one behind the other.
+/// A run of consecutive entries of the same epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Run {
-    /// The epoch of the primary that made them. (epoch, sequence) names an entry for good.
+    /// The epoch of the primary that created the entries. An epoch and a sequence number identify an entry uniquely.
     pub epoch: Epoch,
-    /// How many.
+    /// The number of entries.
     pub count: u64,
 }
 
-/// Changes in order.
+/// Consecutive log entries with their epochs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Entries<R> {
-    /// In order, none empty: mostly there is one.
+    /// The non-empty runs, in log order. Usually there is only one.
     runs: SmallVec<[Run; 1]>,
-    row: R,
+    payloads: R,
 }
 
 impl<R: Row> Entries<R> {
-    /// What they say, and of which epochs they are; `None` where these are not as many.
-    pub fn new(runs: impl IntoIterator<Item = Run>, row: R) -> Option<Entries<R>> {
-        let mut entries = Entries { runs: SmallVec::new(), row };
-        let mut left = entries.row.len() as u64;
+    /// Combines payloads with their epochs. Returns `None` if the runs do not add up to the number of payloads.
+    pub fn new(runs: impl IntoIterator<Item = Run>, payloads: R) -> Option<Entries<R>> {
+        let mut entries = Entries { runs: SmallVec::new(), payloads };
+        let mut left = entries.payloads.len() as u64;
         for Run { epoch, count } in runs {
             left = left.checked_sub(count)?;
-            entries.count(epoch, count);
+            entries.push_run(epoch, count);
         }
         (left == 0).then_some(entries)
     }
 
-    /// How many there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
-        self.row.len()
+        self.payloads.len()
     }
 
-    /// Whether there are none.
+    /// Returns true if there are no entries.
     pub fn is_empty(&self) -> bool {
-        self.row.is_empty()
+        self.payloads.is_empty()
     }
 
-    /// Of which epochs they are, in order.
+    /// Returns the entries' epochs, as runs in log order.
     pub fn runs(&self) -> &[Run] {
         &self.runs
     }
 
-    /// What they say.
+    /// Returns the entries' payloads.
     pub fn row(&self) -> &R {
-        &self.row
+        &self.payloads
     }
 
-    /// What they say, alone.
+    /// Returns the payloads, and discards the epochs.
     pub fn into_row(self) -> R {
-        self.row
+        self.payloads
     }
 
-    /// The epoch of each from the one at `from` on.
+    /// Returns the epoch of each entry, starting at index `from`.
     pub(super) fn epochs(&self, from: usize) -> impl Iterator<Item = Epoch> {
         self.runs_from(from, self.len()).flat_map(|run| (0..run.count).map(move |_| run.epoch))
     }
 
-    /// The epoch of the last one.
+    /// Returns the epoch of the last entry.
     pub(super) fn last_epoch(&self) -> Option<Epoch> {
         self.runs.last().map(|run| run.epoch)
     }
 
-    /// Adds one, which `write` writes.
+    /// Appends one entry, whose payload `write` must add to the store.
     pub fn push(&mut self, epoch: Epoch, write: impl FnOnce(&mut R)) {
-        let before = self.row.len();
-        write(&mut self.row);
-        debug_assert_eq!(self.row.len(), before + 1, "an entry is one");
-        self.count(epoch, 1);
+        let before = self.payloads.len();
+        write(&mut self.payloads);
+        debug_assert_eq!(self.payloads.len(), before + 1, "`write` must add exactly one payload");
+        self.push_run(epoch, 1);
     }
 
-    /// Adds others from the one at `from` on.
+    /// Appends the entries of `others`, starting at index `from`.
     pub fn append(&mut self, others: &Entries<R>, from: usize) {
-        others.runs_from(from, others.len()).for_each(|run| self.count(run.epoch, run.count));
-        self.row.append(&others.row, from);
+        others.runs_from(from, others.len()).for_each(|run| self.push_run(run.epoch, run.count));
+        self.payloads.append(&others.payloads, from);
     }
 
-    /// A copy of some, as [`Row::copy`] chooses them.
-    pub(super) fn copy(&self, from: usize, most: usize, room_bytes: usize) -> Entries<R> {
-        let row = self.row.copy(from, most, room_bytes);
-        let mut entries = Entries { runs: SmallVec::new(), row };
-        self.runs_from(from, entries.len()).for_each(|run| entries.count(run.epoch, run.count));
+    /// Copies the entries that [`EntryStore::copy`] selects.
+    pub(super) fn copy(&self, from: usize, max_count: usize, max_bytes: usize) -> Entries<R> {
+        let payloads = self.payloads.copy(from, max_count, max_bytes);
+        let mut entries = Entries { runs: SmallVec::new(), payloads };
+        self.runs_from(from, entries.len()).for_each(|run| entries.push_run(run.epoch, run.count));
         entries
     }
 
-    /// Forgets all but the first `len`.
+    /// Drops all but the first `len` entries.
     pub(super) fn truncate(&mut self, len: usize) {
-        let mut gone = self.len().saturating_sub(len) as u64;
-        self.row.truncate(len);
-        while gone > 0
+        let mut dropped = self.len().saturating_sub(len) as u64;
+        self.payloads.truncate(len);
+        while dropped > 0
             && let Some(run) = self.runs.last_mut()
         {
-            let goes = run.count.min(gone);
-            (run.count, gone) = (run.count - goes, gone - goes);
+            let from_run = run.count.min(dropped);
+            run.count -= from_run;
+            dropped -= from_run;
             if run.count == 0 {
                 self.runs.pop();
             }
         }
     }
 
-    /// Forgets the first ones, as [`Row::trim`] chooses them: how many, and the epoch of the last of them.
-    pub(super) fn trim(&mut self, most: usize, keep_bytes: usize) -> Option<(u64, Epoch)> {
-        let gone = self.row.trim(most, keep_bytes) as u64;
-        let (mut left, mut epoch, mut over) = (gone, None, 0);
+    /// Drops the entries that [`EntryStore::trim`] selects. Returns their number and the last one's epoch, if there were any.
+    pub(super) fn trim(&mut self, max_count: usize, keep_bytes: usize) -> Option<(u64, Epoch)> {
+        let dropped = self.payloads.trim(max_count, keep_bytes) as u64;
+        let mut left = dropped;
+        let mut epoch = None;
+        let mut emptied_runs = 0;
         for run in &mut self.runs {
             if left == 0 {
                 break;
             }
-            let goes = run.count.min(left);
-            (run.count, left, epoch) = (run.count - goes, left - goes, Some(run.epoch));
-            over += usize::from(run.count == 0);
+            let from_run = run.count.min(left);
+            run.count -= from_run;
+            left -= from_run;
+            epoch = Some(run.epoch);
+            emptied_runs += usize::from(run.count == 0);
         }
-        self.runs.drain(..over);
-        Some((gone, epoch?))
+        self.runs.drain(..emptied_runs);
+        Some((dropped, epoch?))
     }
 
-    /// Of which epochs those are from the one at `from` on, `most` at most.
-    fn runs_from(&self, from: usize, most: usize) -> impl Iterator<Item = Run> {
-        let (mut skipped, mut left) = (from as u64, most as u64);
+    /// Returns the runs of up to `max_count` entries, starting at index `from`.
+    fn runs_from(&self, from: usize, max_count: usize) -> impl Iterator<Item = Run> {
+        let mut skipped = from as u64;
+        let mut left = max_count as u64;
         self.runs.iter().map(move |run| {
             let skips = run.count.min(skipped);
             let count = (run.count - skips).min(left);
-            (skipped, left) = (skipped - skips, left - count);
+            skipped -= skips;
+            left -= count;
             Run { epoch: run.epoch, count }
         })
     }
 
-    fn count(&mut self, epoch: Epoch, count: u64) {
+    fn push_run(&mut self, epoch: Epoch, count: u64) {
         match self.runs.last_mut() {
             _ if count == 0 => {}
             Some(run) if run.epoch == epoch => run.count += count,

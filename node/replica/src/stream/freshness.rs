@@ -1,12 +1,12 @@
-//! How far behind its primary a replica's copy may be, and whether it shows only what is committed.
+//! Bounds a replica's staleness, and tracks whether it exposes only committed writes.
 //!
 //! ```text
-//! replica: answers, at its time t --> primary --> next part: made after t, says which entry was the last then
-//! replica: has applied that entry  -> it has everything that the primary had at t
+//! the replica acknowledges at its time t -> the primary's next part, built after t, names the primary's last entry
+//! the replica applies that entry         -> it has everything that the primary had at t
 //! ```
-//! Times are the replica's alone: it learns that a part was made after a moment of its own clock because its primary
-//! had an answer of that moment by then. So what is said of staleness is a bound, whatever clocks and networks do.
-//! Only parts of a primary that could answer for the partition when it made them count. Knows no lease and no clock.
+//! Only the replica's clock is used. A part must have been built after time t if the primary had already received the
+//! acknowledgement sent at t, so the bound holds regardless of clock offsets and network delays. A part counts only if the
+//! primary was allowed to serve the partition when it built the part, which the caller checks.
 
 use super::{Follow, Part, Row};
 use predis_types::{
@@ -14,19 +14,19 @@ use predis_types::{
     planted::{self, Bug},
 };
 
-/// What a replica knows of how fresh its copy is.
+/// A replica's knowledge of how up to date its data is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Freshness {
-    /// What is known to be committed, of this epoch's sequence.
+    /// The highest known commit position in this epoch's log.
     committed: Sequence,
-    /// The last entry that the primary had, in a part that was made after this time.
+    /// An entry and a time: once the entry is applied, the replica has everything that the primary had at that time.
     awaited: Option<(Sequence, u64)>,
-    /// Everything that the primary had at this time is here.
+    /// The latest time for which the replica is known to have applied all of the primary's writes.
     current_at: Option<u64>,
 }
 
 impl Freshness {
-    /// That of a replica of unknown age, whose entries are committed up to `committed`.
+    /// Creates the state of a replica of unknown staleness, whose entries are committed up to `committed`.
     pub fn committed_up_to(committed: Sequence) -> Freshness {
         Freshness { committed, ..Freshness::default() }
     }
@@ -41,51 +41,52 @@ impl Freshness {
     ///
     /// Every later primary has the committed entries. A former primary may also have applied entries that never were
     /// committed, so those have to appear in the new primary's history.
-    pub fn may_follow<R: Row>(&self, follow: &Follow<R>, probe: &Part<R>) -> bool {
-        let is_shared = |end: &super::EpochEnd| end.epoch == follow.last_epoch() && follow.last() <= end.last;
-        follow.is_whole()
-            && follow.applied() <= probe.last
-            && (self.is_clean(follow) || probe.history.iter().any(is_shared))
+    pub fn may_follow<R: Row>(&self, stream: &Follow<R>, probe: &Part<R>) -> bool {
+        let is_shared = |end: &super::EpochEnd| end.epoch == stream.last_epoch() && stream.last() <= end.last;
+        stream.is_whole()
+            && stream.applied() <= probe.last
+            && (self.is_clean(stream) || probe.history.iter().any(is_shared))
     }
 
-    /// The copy goes on in another epoch: all that it has applied is committed.
+    /// Carries the state over into a later epoch. All entries up to `applied` must be committed.
     #[must_use]
     pub fn again(self, applied: Sequence) -> Freshness {
-        // What was the last entry then may be another one's sequence now.
+        // In the new epoch, the awaited sequence number may belong to a different entry.
         Freshness { committed: applied, awaited: None, ..self }
     }
 
-    /// A part was taken in, with its page. `made_after`: a time, in microseconds of this replica's clock, after which
-    /// it was made by a primary that could answer for the partition; `None` when there is none to be sure of.
-    pub fn heard<R: Row>(&mut self, part: &Part<R>, follow: &Follow<R>, made_after: Option<u64>) {
+    /// Updates the bound after a part and its page were applied. `made_after` is a time on this replica's clock, in
+    /// microseconds, after which a serving primary built the part, or `None` if no such time is known.
+    pub fn heard<R: Row>(&mut self, part: &Part<R>, stream: &Follow<R>, made_after: Option<u64>) {
         self.committed = self.committed.max(part.committed);
-        if !follow.is_whole() {
-            (self.awaited, self.current_at) = (None, None);
+        if !stream.is_whole() {
+            self.awaited = None;
+            self.current_at = None;
             return;
         }
-        let told = made_after.map(|at| (part.last, at));
-        for (last, at) in self.awaited.into_iter().chain(told) {
-            if follow.applied() >= last {
+        let reported = made_after.map(|at| (part.last, at));
+        for (last, at) in self.awaited.into_iter().chain(reported) {
+            if stream.applied() >= last {
                 self.current_at = self.current_at.max(Some(at));
                 self.awaited = None;
             }
         }
-        if told.is_some_and(|(last, _)| follow.applied() < last) {
-            // The first that is waited for: under load there is always a later one.
-            self.awaited = self.awaited.or(told);
+        if reported.is_some_and(|(last, _)| stream.applied() < last) {
+            // The oldest target is kept, because under load the replica might never reach the newest.
+            self.awaited = self.awaited.or(reported);
         }
     }
 
-    /// Whether the copy is whole and shows nothing but what is committed: then it is a beginning of what every later
-    /// primary has, until the partition begins anew.
-    pub fn is_clean<R: Row>(&self, follow: &Follow<R>) -> bool {
-        follow.is_whole() && !follow.is_spoiled() && follow.applied() <= self.committed
+    /// Returns true if the replica is complete and exposes only committed writes. Its history is then a prefix of every later
+    /// primary's, until the partition loses its data.
+    pub fn is_clean<R: Row>(&self, stream: &Follow<R>) -> bool {
+        stream.is_whole() && !stream.is_spoiled() && stream.applied() <= self.committed
     }
 
-    /// For how long the copy may lack something that was there, at most, in microseconds; `None`: it is not known, or
-    /// the copy shows what is not committed.
-    pub fn stale_us<R: Row>(&self, follow: &Follow<R>, now: u64) -> Option<u64> {
-        let is_clean = self.is_clean(follow) || planted::active(Bug::UncommittedShown);
+    /// Returns an upper bound on the replica's staleness, in microseconds. Returns `None` if no bound is known, or if the
+    /// replica may expose uncommitted writes.
+    pub fn stale_us<R: Row>(&self, stream: &Follow<R>, now: u64) -> Option<u64> {
+        let is_clean = self.is_clean(stream) || planted::active(Bug::UncommittedShown);
         let current_at = self.current_at.filter(|_| is_clean)?;
         let now = if planted::active(Bug::AgeForgotten) { current_at } else { now };
         Some(now.saturating_sub(current_at))
@@ -119,7 +120,7 @@ mod tests {
             Replica(Follow::new(Epoch(1), StreamConfig::default()), Freshness::default())
         }
 
-        fn hear(&mut self, part: &Part<Vec<u64>>, made_after: Option<u64>) {
+        fn receive(&mut self, part: &Part<Vec<u64>>, made_after: Option<u64>) {
             self.0.receive(part);
             self.1.heard(part, &self.0, made_after);
         }
@@ -130,50 +131,50 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_as_old_as_the_answer_behind_the_part_that_it_has_caught_up_with() {
+    fn staleness_is_measured_from_the_ack_before_the_last_applied_part() {
         let mut replica = Replica::new();
         assert_eq!(replica.stale_at(5), None, "nothing was heard");
-        replica.hear(&part(0, 0, 0, 0), None);
-        assert_eq!(replica.stale_at(5), None, "nobody vouches for it");
-        replica.hear(&part(0, 0, 0, 0), Some(10));
+        replica.receive(&part(0, 0, 0, 0), None);
+        assert_eq!(replica.stale_at(5), None, "the age of the part is unknown");
+        replica.receive(&part(0, 0, 0, 0), Some(10));
         assert_eq!(replica.stale_at(12), Some(2));
-        replica.hear(&part(1, 2, 0, 2), Some(20));
+        replica.receive(&part(1, 2, 0, 2), Some(20));
         assert_eq!(replica.stale_at(25), Some(15), "two entries are here and not committed");
-        replica.hear(&part(3, 1, 2, 3), Some(30));
+        replica.receive(&part(3, 1, 2, 3), Some(30));
         assert_eq!(replica.stale_at(35), Some(15), "both are; what came after is not");
-        replica.hear(&part(0, 0, 3, 3), None);
+        replica.receive(&part(0, 0, 3, 3), None);
         assert_eq!(replica.stale_at(40), Some(10));
-        replica.hear(&part(0, 0, 3, 3), Some(38));
+        replica.receive(&part(0, 0, 3, 3), Some(38));
         assert_eq!(replica.stale_at(40), Some(2));
-        replica.hear(&part(0, 0, 3, 3), Some(36));
+        replica.receive(&part(0, 0, 3, 3), Some(36));
         assert_eq!(replica.stale_at(40), Some(2), "a late one takes nothing back");
     }
 
     #[test]
-    fn a_copy_that_shows_what_is_not_committed_is_not_read() {
+    fn a_replica_with_uncommitted_writes_is_not_readable() {
         let mut replica = Replica::new();
-        replica.hear(&part(0, 0, 0, 0), Some(1));
+        replica.receive(&part(0, 0, 0, 0), Some(1));
         let head = PageHead { copy: 1, index: 0, at: Sequence(5), from: Default::default() };
         let page = Part { page: Some(head), ..part(0, 0, 3, 5) };
         replica.0.receive(&page);
         replica.1.heard(&page, &replica.0, Some(2));
-        assert_eq!(replica.stale_at(3), None, "a copy in the making");
+        assert_eq!(replica.stale_at(3), None, "the full sync is incomplete");
         replica.0.took(head, true);
         replica.1.heard(&page, &replica.0, Some(2));
         assert_eq!(replica.stale_at(3), None, "of what was there at 5, 4 and 5 may be lost yet");
         assert!(!replica.1.is_clean(&replica.0));
-        replica.hear(&part(0, 0, 5, 5), None);
+        replica.receive(&part(0, 0, 5, 5), None);
         assert_eq!(replica.stale_at(3), Some(1));
     }
 
     #[test]
-    fn in_another_epoch_nothing_is_waited_for_that_was_in_the_one_before() {
+    fn a_new_epoch_discards_the_awaited_entry() {
         let mut replica = Replica::new();
-        replica.hear(&part(0, 0, 0, 0), Some(10));
-        replica.hear(&part(1, 1, 0, 2), Some(20));
-        let Replica(follow, freshness) = replica;
-        let follow = follow.again(Epoch(2));
-        let mut again = Replica(follow, freshness.again(Sequence(0)));
+        replica.receive(&part(0, 0, 0, 0), Some(10));
+        replica.receive(&part(1, 1, 0, 2), Some(20));
+        let Replica(stream, freshness) = replica;
+        let stream = stream.again(Epoch(2));
+        let mut again = Replica(stream, freshness.again(Sequence(0)));
         assert_eq!(again.stale_at(30), Some(20));
         let other = Part { epoch: Epoch(2), ..part(1, 0, 2, 2) };
         again.0.receive(&Part { entries: part(1, 2, 2, 2).entries, ..other.clone() });

@@ -1,6 +1,4 @@
-//! The entries of one partition that are kept: a run without gaps, at both ends of a stream.
-//!
-//! Does not know what an entry says, nor which entries are committed.
+//! A partition's in-memory replication log, on the primary or a replica. Its owner tracks the commit position.
 
 use super::{Entries, EpochEnd, Row};
 use predis_types::{Epoch, Sequence};
@@ -9,28 +7,28 @@ use predis_types::{Epoch, Sequence};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Log<R> {
     base: u64,
-    /// The epoch of the entry at `base`, or a later one in which it was the last.
+    /// The epoch of the entry at `base`, or a later epoch in which that entry was the end of the log.
     base_epoch: Epoch,
     entries: Entries<R>,
 }
 
 impl<R: Row> Log<R> {
-    /// No entries; the next one is `base + 1`, and `base` was the last one in this epoch.
+    /// Creates an empty log whose next entry is `base + 1`.
     pub(super) fn new(base: Sequence, base_epoch: Epoch) -> Log<R> {
         Log { base: base.0, base_epoch, entries: Entries::default() }
     }
 
-    /// The sequence before the first entry that is kept.
+    /// Returns the sequence number just before the first stored entry.
     pub(super) fn base(&self) -> Sequence {
         Sequence(self.base)
     }
 
-    /// The sequence of the last entry; the base when there is none.
+    /// Returns the sequence number of the last entry, or the base if the log is empty.
     pub(super) fn last(&self) -> Sequence {
         Sequence(self.base + self.entries.len() as u64)
     }
 
-    /// The epoch of the last entry, or, of one that came as a copy, that in which it came.
+    /// Returns the epoch of the last entry. Directly after a full sync, that is the epoch of the sync.
     pub(super) fn last_epoch(&self) -> Epoch {
         self.entries.last_epoch().unwrap_or(self.base_epoch)
     }
@@ -49,50 +47,50 @@ impl<R: Row> Log<R> {
         std::iter::once(EpochEnd { epoch: self.base_epoch, last: self.base() }).chain(ends)
     }
 
-    /// The memory of all entries, in bytes.
+    /// Returns the total size of the entries, in bytes.
     pub(super) fn size_bytes(&self) -> usize {
         self.entries.row().size_bytes()
     }
 
-    /// The memory of the largest entry, in bytes, if that is much.
+    /// Returns the size of the largest entry if it is about 1 MiB or more, and 0 otherwise.
     pub(super) fn largest_bytes(&self) -> usize {
         self.entries.row().largest_bytes()
     }
 
-    /// Adds an entry, which `write` writes.
+    /// Appends one entry, whose payload `write` must add to the store.
     pub(super) fn push(&mut self, epoch: Epoch, write: impl FnOnce(&mut R)) {
         self.entries.push(epoch, write);
     }
 
-    /// Adds others from the one at `from` on.
+    /// Appends the entries of `others`, starting at index `from`.
     pub(super) fn append(&mut self, others: &Entries<R>, from: usize) {
         self.entries.append(others, from);
     }
 
-    /// Counts an entry of an epoch that nobody will ever ask for.
+    /// Advances the sequence number for an entry that no replica needs. This empties the log, which cannot have gaps.
     pub(super) fn skip(&mut self, epoch: Epoch) {
-        (self.base, self.base_epoch) = (self.last().next().0, epoch);
+        self.base = self.last().next().0;
+        self.base_epoch = epoch;
         if !self.entries.is_empty() {
             self.entries = Entries::default();
         }
     }
 
-    /// The epoch of each entry from `first` on, if that one is kept.
+    /// Returns the epoch of each entry from `first` on, or nothing if `first` is not stored.
     pub(super) fn epochs(&self, first: Sequence) -> impl Iterator<Item = Epoch> {
         let index = first.0.checked_sub(self.base + 1).and_then(|index| usize::try_from(index).ok());
         self.entries.epochs(index.unwrap_or(usize::MAX))
     }
 
-    /// A copy of the entries from `first` on that are kept: up to `last`, and no more than `room_bytes` of them, but one at
-    /// least where there is one.
-    pub(super) fn copy(&self, first: Sequence, last: Sequence, room_bytes: usize) -> Entries<R> {
+    /// Copies the stored entries in `first..=last`, up to `max_bytes`. The first entry may exceed that limit.
+    pub(super) fn copy(&self, first: Sequence, last: Sequence, max_bytes: usize) -> Entries<R> {
         let first = first.0.max(self.base + 1);
         let count = |upto: u64| usize::try_from(upto.saturating_sub(first)).unwrap_or(usize::MAX);
         let from = usize::try_from(first - self.base - 1).unwrap_or(usize::MAX);
-        self.entries.copy(from, count(last.0.saturating_add(1)), room_bytes)
+        self.entries.copy(from, count(last.0.saturating_add(1)), max_bytes)
     }
 
-    /// Forgets everything behind `last`.
+    /// Drops the entries after `last`.
     pub(super) fn truncate(&mut self, last: Sequence) {
         let len = last.0.saturating_sub(self.base);
         if len < self.entries.len() as u64 {
@@ -100,13 +98,14 @@ impl<R: Row> Log<R> {
         }
     }
 
-    /// Forgets the oldest entries, none behind `upto`, until no more than `keep_bytes` are left.
+    /// Drops the oldest entries until at most `keep_bytes` remain, but none after `upto`.
     pub(super) fn trim(&mut self, upto: Sequence, keep_bytes: usize) {
-        let most = usize::try_from(upto.0.saturating_sub(self.base)).unwrap_or(usize::MAX);
+        let max_count = usize::try_from(upto.0.saturating_sub(self.base)).unwrap_or(usize::MAX);
         if self.size_bytes() > keep_bytes
-            && let Some((gone, epoch)) = self.entries.trim(most, keep_bytes)
+            && let Some((dropped, epoch)) = self.entries.trim(max_count, keep_bytes)
         {
-            (self.base, self.base_epoch) = (self.base + gone, epoch);
+            self.base += dropped;
+            self.base_epoch = epoch;
         }
     }
 }
@@ -116,14 +115,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keeps_a_run_and_forgets_at_both_ends() {
+    fn copies_ranges_and_drops_entries_at_both_ends() {
         let mut log = Log::new(Sequence(5), Epoch(0));
-        (6..=9).for_each(|entry| log.push(Epoch(entry / 8), |row: &mut Vec<u64>| row.push(entry)));
+        (6..=9).for_each(|entry| log.push(Epoch(entry / 8), |payloads: &mut Vec<u64>| payloads.push(entry)));
         assert_eq!((log.base(), log.last(), log.size_bytes()), (Sequence(5), Sequence(9), 4));
         let epochs = [5, 6, 7, 8, 9, 10].map(|at| log.epochs(Sequence(at)).next().map(|epoch| epoch.0));
         assert_eq!(epochs, [None, Some(0), Some(0), Some(1), Some(1), None]);
-        let from = |log: &Log<Vec<u64>>, first, last, room| {
-            let copy = log.copy(Sequence(first), Sequence(last), room);
+        let from = |log: &Log<Vec<u64>>, first, last, max_bytes| {
+            let copy = log.copy(Sequence(first), Sequence(last), max_bytes);
             let runs: Vec<_> = copy.runs().iter().map(|run| (run.epoch.0, run.count)).collect();
             (copy.into_row(), runs)
         };

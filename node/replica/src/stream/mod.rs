@@ -1,67 +1,67 @@
-//! Replication of one partition: a primary's stream of changes, and what replicas make of it.
+//! Replication of one partition: the primary streams a log of changes to its replicas.
 //!
 //! ```text
-//! append -> Lead --Part{entries, committed}--> Follow -> what to apply, up to committed
-//!            |  ^                                 |
-//!            |  '------------Ack{matched}---------'
-//!            '-> which changes of the in-sync set to propose; what is committed
+//! append -> PrimaryStream --Part{entries, committed}--> ReplicaStream -> committed entries to apply
+//!            |  ^                                          |
+//!            |  '----------------Ack{matched}--------------'
+//!            '-> the commit position, and changes of the in-sync set to propose
 //! ```
-//! PacificA (Lin et al., MSR-TR-2008-25): an entry is committed once every in-sync replica has it, so any of them
-//! may become primary. Whoever does keeps its whole log, applies what is behind the committed part, and proposes
-//! that again under the new epoch; others replace theirs where it differs, entry by entry, never before they have
-//! what takes its place. A replica that is to join counts for commitment from the moment its joining is proposed.
+//! The protocol is PacificA (Lin et al., MSR-TR-2008-25). An entry is committed once every in-sync replica has it, so any of
+//! them may be promoted. A new primary keeps its whole log, applies the uncommitted tail, and replicates that tail in the new
+//! epoch. Replicas overwrite conflicting entries only once they have received the replacements. Commits wait for a joining
+//! replica from the moment that its admission to the in-sync set is proposed.
 //!
-//! There is at most one part under way to a replica; the caller says what came of it. Parts may be lost, repeated
-//! and late. Whenever it is not known what became of one, or whether the replica still is what it was, a new session
-//! begins: in it the replica hears nothing of earlier ones any more, and its primary takes no answers to them.
-//! Knows no sockets, no Raft library, no data: what entries say, and how that lies in memory, is the caller's.
+//! A [`Part`] is one partition's share of a replication message. At most one is in flight to each replica, and the caller
+//! reports its outcome. Parts may be lost, duplicated or delayed. Whenever the primary is unsure whether a part arrived, or
+//! whether the replica still has its data, it starts a new *session*. Both sides then ignore messages of earlier sessions.
+//!
+//! The caller provides the transport, and the storage for the entries' payloads ([`EntryStore`]).
 
 mod entries;
-mod follow;
 mod freshness;
-mod lead;
 mod log;
 mod peer;
-mod row;
+mod primary;
+mod replica;
+mod store;
 #[cfg(test)]
 mod tests;
 
 pub use entries::{Entries, Run};
-pub use follow::{Follow, Received};
 pub use freshness::Freshness;
-pub use lead::{Lead, ResponsiveLag, SetChange};
-pub use row::Row;
+pub use primary::{Lead, ResponsiveLag, SetChange};
+pub use replica::{Follow, Received};
+pub use store::Row;
 
 use predis_types::{Epoch, Replica, Sequence, TenantId};
 use std::collections::BTreeSet;
 
-/// What a stream is patient with, and what it keeps.
+/// The timeouts and memory limits of a replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct StreamConfig {
-    /// Entries that every replica has are kept up to so many bytes, for those that come back.
+    /// How many bytes of fully replicated entries are kept, so that a returning replica can catch up.
     pub keep_bytes: usize,
-    /// Entries are kept up to so many bytes for a replica that does not have them yet, and one of many megabytes besides:
-    /// it has its time to arrive, too.
+    /// How many bytes of entries are kept for a lagging replica. One very large entry may exceed the limit, so that it has time
+    /// to be transferred.
     pub most_bytes: usize,
-    /// How many times as much is kept where clients wait until the replica has them.
+    /// The factor by which the log may exceed `max_bytes` for entries whose commit clients are waiting for.
     pub waited_for: usize,
-    /// How long an in-sync replica may owe an answer before it is taken out, in microseconds.
+    /// How long the primary waits for an acknowledgement before it removes a replica from the in-sync set, in microseconds.
     pub patience_us: u64,
-    /// How long after a change of the in-sync set whose outcome is unknown it is proposed again, in microseconds.
+    /// The delay before a change of the in-sync set with an unknown outcome is proposed again, in microseconds.
     pub retry_us: u64,
-    /// About how many bytes the first pages of a full sync have; more if a single key has more.
+    /// The approximate size of the first pages of a full sync. A single large key may exceed it.
     pub page_bytes: u64,
 }
 
-/// After so many pages of a full sync, its pages double in size.
+/// The number of pages after which a full sync doubles its page size.
 const PAGES_PER_DOUBLING: u64 = 32;
 
 /// Pages stop growing here, because their partition is locked while they are read.
 const MAX_GROWN_PAGE_BYTES: u64 = 256 << 10;
 
 impl StreamConfig {
-    /// About how many bytes the page with this index has. Each page of a partition costs a round trip, so the pages of a long
-    /// sync grow.
+    /// Returns the approximate size of page `index`. Each page costs a round trip, so the pages of a long full sync grow.
     pub fn bytes_of_page(&self, index: u64) -> u64 {
         let grown = self.page_bytes.saturating_mul(1 << (index / PAGES_PER_DOUBLING).min(32));
         grown.min(MAX_GROWN_PAGE_BYTES).max(self.page_bytes)
@@ -69,7 +69,7 @@ impl StreamConfig {
 }
 
 impl Default for StreamConfig {
-    /// 256 KiB and 64 MiB, eight times that, one second, 300 ms, 64 KiB.
+    /// Returns the limits that a node uses on a local network.
     fn default() -> Self {
         StreamConfig {
             keep_bytes: 256 << 10,
@@ -82,52 +82,53 @@ impl Default for StreamConfig {
     }
 }
 
-/// Who holds a partition, as the applied state has it.
+/// The replicas of a partition, according to the applied cluster metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Members {
-    /// Grows with every change of the sets.
+    /// A counter that increases with every change of the assigned replicas or the in-sync set.
     pub version: u64,
-    /// How often the partition began empty after it had been served: what was before is none of what is after.
+    /// How many times the partition has lost its data. Replicas with different counts have unrelated histories.
     pub lost: u64,
-    /// Whether it did not begin empty when it was last lost, but, by somebody's decision, with the copy that its new
-    /// primary had: for that one alone what was before is the beginning of what is after.
+    /// Whether the partition resumed from its new primary's replica after the latest loss, instead of restarting empty. Only
+    /// that replica keeps its data across the loss.
     pub recovered: bool,
-    /// Whose copies hold everything that is committed.
+    /// The in-sync set: the replicas that have every committed entry.
     pub in_sync: BTreeSet<Replica>,
-    /// Who should hold a copy and is up, the primary and those in sync included.
+    /// The assigned replicas whose nodes are up, including the primary and the rest of the in-sync set.
     pub seated: BTreeSet<Replica>,
-    /// Who of those holds one that nobody waits for: they do not join the in-sync set, and leave it, where they are in
-    /// it, once all others are.
+    /// The assigned replicas that never join the in-sync set. One that is already in the set leaves it once all the other,
+    /// synchronous replicas have joined.
     pub apart: BTreeSet<Replica>,
 }
 
-/// A place in the order in which a copy is made: by tenant, then by hash position.
+/// A position in the scan of a full sync, which is ordered by tenant and then by hash position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Cursor {
-    /// The tenant.
+    /// The tenant whose keys are being scanned.
     pub tenant: TenantId,
-    /// The hash position from which on it is not copied yet.
+    /// The first hash position that has not been transferred yet.
     pub position: u64,
 }
 
-/// What a primary tells one replica of one partition. For that replica alone, in this life, and only once it has
-/// applied as much of what is agreed as its primary had when the part was made: by less it may answer for a copy that it
-/// is about to lose.
+/// One partition's share of a replication message, comparable to Raft's AppendEntries.
+///
+/// It is valid only for the incarnation to which it is addressed. The receiver must first have applied as much cluster metadata
+/// as the sender had, or it might acknowledge entries for a replica that it is about to drop.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Part<R> {
-    /// The epoch in which it speaks.
+    /// The sending primary's epoch.
     pub epoch: Epoch,
-    /// In which session: a replica that has heard of a later one takes nothing of this.
+    /// The session number. A replica that has seen a later session ignores this part.
     pub session: u64,
-    /// The sequence of the first of `entries`; 0 when it only asks what the replica has.
+    /// The sequence number of the first of `entries`, or 0 in a probe or heartbeat.
     pub first: Sequence,
     /// Entries in order, without gaps.
     pub entries: Entries<R>,
-    /// What is committed.
+    /// The primary's commit position.
     pub committed: Sequence,
     /// The last entry that the primary has.
     pub last: Sequence,
-    /// The page that follows the entries, to be filled in by the caller before anything else changes.
+    /// The page of a full sync that follows the entries. The caller must read its keys before the shard changes again.
     pub page: Option<PageHead>,
     /// Where each epoch ends in the primary's log. Sent only while the primary does not know what the replica has.
     pub history: Vec<EpochEnd>,
@@ -142,27 +143,27 @@ pub struct EpochEnd {
     pub last: Sequence,
 }
 
-/// Which page of a copy this is.
+/// The header of a page, which is one batch of keys in a full sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PageHead {
-    /// Which copy, of those that this primary made in this epoch. From 1.
+    /// The ID of the full sync. The primary numbers them from 1 in each epoch.
     pub copy: u64,
-    /// Which of its pages. From 0; the first tells the replica to begin empty.
+    /// The index of the page. Page 0 makes the replica discard its data.
     pub index: u64,
-    /// The last entry whose effects the page shows.
+    /// The last entry whose effects the page includes.
     pub at: Sequence,
-    /// Where it begins.
+    /// The scan position at which the page begins.
     pub from: Cursor,
 }
 
-/// What a replica has, as it answers a part.
+/// A replica's reply to a [`Part`], which reports its progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Ack {
-    /// The latest session that it has heard of.
+    /// The latest session that the replica has seen.
     pub session: u64,
-    /// The last entry that it is sure to share with the primary.
+    /// The last entry that is known to match the primary's log.
     pub matched: Sequence,
-    /// The copy that is being made and how many pages of it are there; `None`: its copy is whole, if only of an
-    /// empty partition's beginning.
+    /// The ID of the full sync in progress and the number of pages received. `None` if the replica is complete up to `matched`,
+    /// which includes a new, empty replica.
     pub copying: Option<(u64, u64)>,
 }

@@ -1,6 +1,4 @@
-//! One replica as its primary sees it: what it has, and what it is to be sent next.
-//!
-//! Does not know the log, nor who is in sync.
+//! The primary's record of one replica's progress, comparable to Raft's `matchIndex` and `nextIndex`.
 
 use super::{Ack, Cursor};
 use predis_types::Sequence;
@@ -8,136 +6,139 @@ use predis_types::Sequence;
 /// How a replica is being brought up to date.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Stage {
-    /// It is not known what it has: it is asked.
+    /// The replica's position is unknown, so the primary probes it.
     Unknown,
-    /// It gets entries as they come.
+    /// The replica receives entries as they are appended.
     Streaming,
-    /// It gets a copy, page by page, and the entries in between.
-    Copying(Copying),
-    /// It would need a copy, and cannot get one before it has left the in-sync set.
-    Unfit,
+    /// The replica receives the pages of a full sync, interleaved with new entries.
+    FullSync(FullSync),
+    /// The replica needs a full sync, which cannot start until it has left the in-sync set.
+    NeedsFullSync,
 }
 
-/// How far a copy is.
+/// The progress of a full sync.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Copying {
-    pub(super) copy: u64,
+pub(super) struct FullSync {
+    pub(super) id: u64,
     /// How many pages the replica is known to have.
     pub(super) pages: u64,
-    /// Where the page after those begins.
+    /// The scan position at which the next page begins.
     pub(super) from: Cursor,
-    /// The page under way, if one is.
-    pub(super) under_way: Option<UnderWay>,
+    /// The page that is in flight, if any.
+    pub(super) in_flight: Option<InFlightPage>,
 }
 
-/// A page of which it is not known whether it arrived.
+/// A page that has been sent but not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct UnderWay {
-    /// The last entry whose effects it shows.
+pub(super) struct InFlightPage {
+    /// The last entry whose effects the page includes.
     pub(super) at: Sequence,
-    /// Where it ends; `None`: it is the last one.
+    /// The position at which the following page begins, or `None` if this is the last page.
     pub(super) next: Option<Cursor>,
 }
 
-/// One replica.
+/// The replication progress of one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Peer {
-    /// What is told and answered in another one is about a past of it.
+    /// The current session. Acknowledgements from other sessions are stale.
     pub(super) session: u64,
     pub(super) stage: Stage,
-    /// The last entry that it is known to have, in this epoch.
+    /// The last entry that the replica is known to have in this epoch.
     pub(super) matched: Sequence,
-    /// The last entry that it was sent, as far as nothing was lost.
+    /// The last entry that was sent. It is reset to `matched` after a failure.
     pub(super) sent: Sequence,
-    /// What it was told to be committed.
-    pub(super) told: Sequence,
-    /// The last entry whose effects its copy may show though they were not committed when it was made; `None`: that
-    /// is not known yet.
-    pub(super) shows: Option<Sequence>,
-    /// Whether the part that it was last sent brought it all that there was.
-    pub(super) reaches: bool,
-    /// Whether it had that when it last answered, is not in sync and is to be: then the others wait for it as if it
-    /// were, or it would never have all while changes come faster than answers.
-    pub(super) nears: bool,
-    /// Whether it was streaming, and has since only replied that it waits for its disk.
+    /// The commit position that was last sent to the replica.
+    pub(super) sent_commit: Sequence,
+    /// The last entry that the replica may have applied before its commit, as happens in a full sync. `None` if not known yet.
+    pub(super) applied_early: Option<Sequence>,
+    /// Whether the last part that was sent reached the end of the log.
+    pub(super) sent_to_end: bool,
+    /// Whether the replica is due to join the in-sync set, and has acknowledged a part that reached the end of the log. Commits
+    /// then wait for it, because under steady writes it would otherwise never reach the commit position.
+    pub(super) is_joining: bool,
+    /// Whether the replica was streaming, and has since only replied that it is waiting for its disk.
     pub(super) awaits_disk: bool,
-    /// Since when it has owed an answer, in microseconds.
-    pub(super) owes_since: Option<u64>,
+    /// The time since which the primary has been waiting for an acknowledgement, in microseconds.
+    pub(super) awaiting_ack_since: Option<u64>,
 }
 
 impl Peer {
-    /// One of which nothing is known yet; it owes an answer from now on.
+    /// Creates the record of a replica whose position is unknown, and starts its acknowledgement timer.
     pub(super) fn new(session: u64, now: u64) -> Peer {
         Peer {
             session,
             stage: Stage::Unknown,
             matched: Sequence(0),
             sent: Sequence(0),
-            told: Sequence(0),
-            shows: None,
-            reaches: false,
-            nears: false,
+            sent_commit: Sequence(0),
+            applied_early: None,
+            sent_to_end: false,
+            is_joining: false,
             awaits_disk: false,
-            owes_since: Some(now),
+            awaiting_ack_since: Some(now),
         }
     }
 
-    /// Takes note of an answer. True when it needs a copy to go on, which has not begun.
-    pub(super) fn answered(&mut self, ack: Ack, base: Sequence) -> bool {
+    /// Records an acknowledgement. Returns true if the replica needs a new full sync. The primary's log begins after `base`.
+    pub(super) fn handle_ack(&mut self, ack: Ack, base: Sequence) -> bool {
         self.awaits_disk = false;
         match (&mut self.stage, ack.copying) {
-            (Stage::Copying(copying), Some((copy, pages))) if copy == copying.copy => {
-                let ended = copying.under_way.take().and_then(|page| page.next);
-                if pages == copying.pages + 1
+            (Stage::FullSync(sync), Some((id, pages))) if id == sync.id => {
+                let ended = sync.in_flight.take().and_then(|page| page.next);
+                if pages == sync.pages + 1
                     && let Some(next) = ended
                 {
-                    (copying.pages, copying.from) = (pages, next);
-                } else if pages != copying.pages {
+                    sync.pages = pages;
+                    sync.from = next;
+                } else if pages != sync.pages {
                     return true;
                 }
-                self.go_on(ack.matched);
+                self.resume_from(ack.matched);
                 false
             }
-            (Stage::Copying(copying), None) => {
-                // The last page made it whole; without it, what the replica has is too old to go on from.
-                let last = copying.under_way.take().filter(|page| page.next.is_none());
+            (Stage::FullSync(sync), None) => {
+                // The replica is complete only if it received the last page. Otherwise it is reporting its old, stale data.
+                let last = sync.in_flight.take().filter(|page| page.next.is_none());
                 if last.is_none_or(|page| ack.matched < page.at) {
                     return true;
                 }
-                (self.stage, self.shows) = (Stage::Streaming, Some(ack.matched));
-                self.go_on(ack.matched);
+                self.stage = Stage::Streaming;
+                self.applied_early = Some(ack.matched);
+                self.resume_from(ack.matched);
                 false
             }
             (_, None) if ack.matched >= base => {
                 self.stage = Stage::Streaming;
-                // It may have a copy from before this one was known.
-                self.shows.get_or_insert(ack.matched);
-                self.go_on(ack.matched);
+                // The replica may have had a full sync before this record was created.
+                self.applied_early.get_or_insert(ack.matched);
+                self.resume_from(ack.matched);
                 false
             }
             _ => true,
         }
     }
 
-    fn go_on(&mut self, matched: Sequence) {
-        (self.matched, self.sent) = (matched, matched);
+    fn resume_from(&mut self, matched: Sequence) {
+        self.matched = matched;
+        self.sent = matched;
     }
 
-    /// Begins a copy.
-    pub(super) fn begin_copy(&mut self, copy: u64, at: Sequence) {
-        self.stage = Stage::Copying(Copying { copy, pages: 0, from: Cursor::default(), under_way: None });
-        self.go_on(at);
+    /// Starts full sync `id` at log position `at`.
+    pub(super) fn start_full_sync(&mut self, id: u64, at: Sequence) {
+        self.stage = Stage::FullSync(FullSync { id, pages: 0, from: Cursor::default(), in_flight: None });
+        self.resume_from(at);
     }
 
-    /// It is not known what became of what it was sent: from now on only `session` counts.
-    pub(super) fn failed(&mut self, session: u64) {
+    /// Starts a new session, because it is unknown whether the last part arrived.
+    pub(super) fn start_session(&mut self, session: u64) {
         self.session = session;
-        (self.reaches, self.nears) = (false, false);
+        self.sent_to_end = false;
+        self.is_joining = false;
         self.awaits_disk = false;
         match &mut self.stage {
             Stage::Streaming => self.stage = Stage::Unknown,
-            // What is under way may have arrived: the next answer tells.
-            Stage::Copying(_) | Stage::Unknown | Stage::Unfit => {}
+            // A page in flight may have arrived. The next acknowledgement will show that.
+            Stage::FullSync(_) | Stage::Unknown | Stage::NeedsFullSync => {}
         }
         self.sent = self.matched;
     }

@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod explore;
-mod hand_over;
 mod leases;
 mod pages;
 mod returning;
 mod stream;
+mod switchover;

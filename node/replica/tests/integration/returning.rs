@@ -1,4 +1,4 @@
-//! A replica that an ended incarnation left behind, and the primary that it returns to.
+//! Tests whether a replica retained from an earlier incarnation can catch up from the new primary.
 
 use predis_replica::{Follow, Freshness, Lead, Members, StreamConfig};
 use predis_types::{Epoch, Incarnation, NodeId, Replica, Sequence};
@@ -19,18 +19,18 @@ fn replica(node: u64, incarnation: u64) -> Replica {
 }
 
 fn members(version: u64, in_sync: &[Replica], syncing: &[Replica]) -> Members {
-    let seated = in_sync.iter().chain(syncing).copied().collect();
-    Members { version, in_sync: in_sync.iter().copied().collect(), seated, ..Members::default() }
+    let assigned = in_sync.iter().chain(syncing).copied().collect();
+    Members { version, in_sync: in_sync.iter().copied().collect(), seated: assigned, ..Members::default() }
 }
 
 /// Replicates until nothing is left to send. Returns false if the replica needs a full sync.
-fn replicate(lead: &mut Lead<Log>, to: Replica, follow: &mut Follow<Log>, data: &mut Log) -> bool {
-    while let Some(part) = lead.part(to, 1) {
+fn replicate(primary: &mut Lead<Log>, to: Replica, stream: &mut Follow<Log>, data: &mut Log) -> bool {
+    while let Some(part) = primary.part(to, 1) {
         if part.page.is_some() {
             return false;
         }
-        data.extend(follow.receive(&part).apply);
-        lead.answered(to, follow.ack(), 0);
+        data.extend(stream.receive(&part).apply);
+        primary.answered(to, stream.ack(), 0);
     }
     true
 }
@@ -38,21 +38,24 @@ fn replicate(lead: &mut Lead<Log>, to: Replica, follow: &mut Follow<Log>, data: 
 /// The first primary writes `written` entries, of which `received` reach its replica and `confirmed` are confirmed. The
 /// replica is promoted and writes `missed` more. Returns both nodes' data if the first one then catches up.
 fn fail_over(written: u64, received: u64, confirmed: u64, missed: u64, backlog: usize) -> Option<(Log, Log)> {
-    let (first, second, returned) = (replica(1, 1), replica(2, 1), replica(1, 2));
+    let first = replica(1, 1);
+    let second = replica(2, 1);
+    let returned = replica(1, 2);
     let mut old = Lead::<Log>::new(first, Epoch(1), members(1, &[first, second], &[]), 0, CONFIG);
-    let (mut follow, mut new_data) = (Follow::new(Epoch(1), CONFIG), Log::new());
-    replicate(&mut old, second, &mut follow, &mut new_data);
+    let mut stream = Follow::new(Epoch(1), CONFIG);
+    let mut new_data = Log::new();
+    replicate(&mut old, second, &mut stream, &mut new_data);
     let mut old_data: Log = (1..=written).collect();
     old_data.iter().for_each(|entry| _ = old.append(0, |log| log.push(*entry)));
     for entry in 1..=received {
-        new_data.extend(follow.receive(&old.part(second, 1).unwrap()).apply);
+        new_data.extend(stream.receive(&old.part(second, 1).unwrap()).apply);
         if entry <= confirmed {
-            old.answered(second, follow.ack(), 0);
+            old.answered(second, stream.ack(), 0);
         }
     }
 
-    let (mut new, behind, _) = follow.promote(second, Epoch(3), members(2, &[second], &[]), 0);
-    new_data.extend(behind);
+    let (mut new, unapplied, _) = stream.promote(second, Epoch(3), members(2, &[second], &[]), 0);
+    new_data.extend(unapplied);
     new.keep_backlog(backlog, 0);
     for entry in 100..100 + missed {
         new.append(0, |log| log.push(entry));
@@ -64,8 +67,8 @@ fn fail_over(written: u64, received: u64, confirmed: u64, missed: u64, backlog: 
     new.observed(members(3, &[second], &[returned]), 0);
     let probe = new.clone().part(returned, 1).unwrap();
     let is_accepted = freshness.may_follow(&retained, &probe);
-    let mut follow = retained.again(Epoch(3));
-    (is_accepted && replicate(&mut new, returned, &mut follow, &mut old_data)).then_some((old_data, new_data))
+    let mut stream = retained.again(Epoch(3));
+    (is_accepted && replicate(&mut new, returned, &mut stream, &mut old_data)).then_some((old_data, new_data))
 }
 
 #[test]
@@ -93,8 +96,9 @@ fn a_replica_needs_a_full_sync_once_the_backlog_is_exceeded() {
 
 #[test]
 fn a_replica_that_is_ahead_of_its_primary_does_not_follow_it() {
-    let (me, other) = (replica(1, 1), replica(2, 2));
-    let mut lead = Lead::<Log>::new(me, Epoch(2), members(1, &[me], &[other]), 0, CONFIG);
+    let me = replica(1, 1);
+    let other = replica(2, 2);
+    let mut primary = Lead::<Log>::new(me, Epoch(2), members(1, &[me], &[other]), 0, CONFIG);
     let loaded = Follow::<Log>::restored(Sequence(5), Epoch(1), CONFIG);
-    assert!(!Freshness::committed_up_to(Sequence(5)).may_follow(&loaded, &lead.part(other, 1).unwrap()));
+    assert!(!Freshness::committed_up_to(Sequence(5)).may_follow(&loaded, &primary.part(other, 1).unwrap()));
 }

@@ -1,45 +1,43 @@
-//! Exhaustive exploration: every state that a small world can reach, breadth first, each visited once.
-//!
-//! Knows no world in particular.
+//! A small model checker, which visits every reachable state of a model once, breadth first.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
 
-/// A step's name and whom or what it concerns.
+/// The name of a transition, and a number that identifies its node or message in traces.
 pub type Step = (&'static str, u64);
 
-/// A world that can take one of several steps, whoever's turn it happens to be.
+/// A state of a nondeterministic model.
 pub trait World: Clone + Hash {
-    /// Every world that is one step away, each with the step's name.
+    /// Returns every successor state, with the transition that leads to it.
     fn steps(&self) -> Vec<(Step, Self)>;
 
-    /// What is wrong with this state, if anything.
-    fn wrong(&self) -> Option<String>;
+    /// Describes the invariant that this state violates, if any.
+    fn violation(&self) -> Option<String>;
 }
 
-/// What an exploration came to.
+/// The result of an exploration.
 pub struct Explored {
-    /// How many different states there were, up to the one that was wrong.
+    /// The number of distinct states found before the search ended.
     pub states: usize,
-    /// The shortest way to a wrong state, ending in what is wrong.
+    /// The shortest trace to a violation, followed by the violation's description.
     pub counterexample: Option<Vec<String>>,
 }
 
-/// Explores from `start` until something is wrong or nothing is left. Panics beyond `most` states: a bounded
-/// world that is not bounded proves nothing.
-pub fn explore<W: World>(start: W, most: usize) -> Explored {
+/// Explores from `start` until it finds a violation or has visited every state. Panics after `max_states`, because an
+/// incomplete search proves nothing.
+pub fn explore<W: World>(start: W, max_states: usize) -> Explored {
     let mut seen: BTreeSet<u64> = BTreeSet::from([fingerprint(&start)]);
-    // For every state found: the one it was found from, and by which step.
+    // Each state's predecessor and transition, from which the trace is reconstructed.
     let mut origin: Vec<(usize, Step)> = vec![(0, ("", 0))];
     let mut queue: VecDeque<(usize, W)> = VecDeque::from([(0, start)]);
     while let Some((at, world)) = queue.pop_front() {
-        if let Some(wrong) = world.wrong() {
-            let mut trace = vec![wrong];
+        if let Some(violation) = world.violation() {
+            let mut trace = vec![violation];
             let mut back = at;
             while back != 0 {
-                let (name, of) = origin[back].1;
-                trace.push(format!("{name} {of}"));
+                let (name, subject) = origin[back].1;
+                trace.push(format!("{name} {subject}"));
                 back = origin[back].0;
             }
             trace.reverse();
@@ -47,7 +45,7 @@ pub fn explore<W: World>(start: W, most: usize) -> Explored {
         }
         for (name, next) in world.steps() {
             if seen.insert(fingerprint(&next)) {
-                assert!(seen.len() <= most, "more than {most} states");
+                assert!(seen.len() <= max_states, "more than {max_states} states");
                 origin.push((at, name));
                 queue.push_back((origin.len() - 1, next));
             }

@@ -1,12 +1,11 @@
-//! At no moment may two nodes serve one partition: every interleaving of a small cluster, with real leases.
+//! Checks that two nodes never serve a partition at once, in every interleaving of a small cluster.
 //!
 //! ```text
-//! node A (primary, slow or fast clock) --renewals, lost, late, twice--> leader 1, replaced at any moment by leader 2
-//! node B: takes over as soon as it has applied that it may; its own lease is taken to be always valid,
-//!         which allows everything that a real one would
+//! node A: the primary. Its renewals may be lost, delayed or duplicated, and leader 2 may replace leader 1 at any time.
+//! node B: serves as soon as it has applied its promotion. Its lease is always valid, which is the worst case.
 //! ```
-//! Raft is modelled by what it promises: one log, a majority round or a commit succeeds only for the leader of
-//! the latest term. Everything about leases and about what a node may do is the real code.
+//! Raft is modelled by its guarantees: there is one log, and only the leader of the latest term can confirm its leadership or
+//! commit. Leases and ownership checks use the production code.
 
 mod cases;
 
@@ -20,28 +19,28 @@ use std::collections::BTreeSet;
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 
-/// What is made wrong on purpose, besides planted bugs.
+/// A deliberate violation of one assumption or rule of the lease argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Mutation {
     None,
-    /// Clocks differ by more than the configuration says.
+    /// Clocks drift by more than the configured bound (A1).
     DriftBeyondBound,
-    /// A new leader judges as if it had been leading for long.
+    /// A new leader skips its waiting period (R5).
     NoWaitingTime,
-    /// A leader grants without asking a majority whether it still leads.
+    /// A leader grants leases without confirming its leadership (R3).
     NoMajorityRound,
-    /// A node that was judged dead is granted leases in the same incarnation.
-    JudgedGranted,
-    /// A new leader waits for leases of its own length only.
+    /// An incarnation that was declared dead is still granted leases (R4, R7).
+    GrantedAfterDeath,
+    /// A new leader waits only for its own lease duration, although earlier leases were longer.
     OwnLengthOnly,
 }
 
-/// Clock ticks of each machine for one tick of real time, and how much there is to explore.
+/// Each machine's clock rate, in ticks per tick of real time, and the limits of the search.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Bounds {
     rate_a: u64,
     rate_leaders: [u64; 2],
-    /// By what each leader grants. The longest is agreed on, and A was started with it.
+    /// Each leader's lease duration. The longer one is committed in the metadata, and is the one that A uses.
     leases_us: [u64; 2],
     ticks: u64,
     renewals: u64,
@@ -61,25 +60,25 @@ impl Bounds {
     }
 }
 
-/// One entry of the agreed log.
+/// An entry of the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Entry {
     Down(Incarnation),
     Boot(Incarnation),
 }
 
-/// The agreed state after a prefix of the log: who is primary, and A's incarnation and whether it is up.
+/// The cluster metadata after a prefix of the log: the primary, and A's incarnation and status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Agreed {
+struct Metadata {
     owner: Ownership,
     incarnation: Incarnation,
     up: bool,
 }
 
-fn agreed(log: &[Entry]) -> Agreed {
+fn metadata_after(log: &[Entry]) -> Metadata {
     let a = Replica { node: A, incarnation: Incarnation(1) };
     let b = Replica { node: B, incarnation: Incarnation(1) };
-    let mut state = Agreed {
+    let mut state = Metadata {
         owner: Ownership { primary: Some(a), epoch: Epoch(1) },
         incarnation: Incarnation(1),
         up: true,
@@ -89,7 +88,8 @@ fn agreed(log: &[Entry]) -> Agreed {
             Entry::Down(incarnation) => (incarnation, false),
             Entry::Boot(incarnation) => (incarnation, true),
         };
-        (state.incarnation, state.up) = (incarnation, up);
+        state.incarnation = incarnation;
+        state.up = up;
         if state.owner.primary.is_some_and(|primary| primary.node == A) {
             state.owner = Ownership { primary: Some(b), epoch: Epoch(state.owner.epoch.0 + 1) };
         }
@@ -115,7 +115,7 @@ impl Message {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Leader {
     grantor: Grantor,
-    /// Renewals whose majority round is under way, and whether the majority has answered.
+    /// The renewals whose ReadIndex round has begun, each with whether a majority has confirmed it.
     rounds: BTreeSet<(Ticket, bool)>,
     proposes_down: Option<Incarnation>,
 }
@@ -134,12 +134,12 @@ impl Node {
 
     fn apply(&mut self, log: &[Entry]) {
         self.applied += 1;
-        let owner = agreed(&log[..self.applied]).owner;
+        let owner = metadata_after(&log[..self.applied]).owner;
         self.shard = served_in(self.identity, &owner);
     }
 
     fn serves(&self, log: &[Entry], lease_valid: bool) -> bool {
-        let owner = agreed(&log[..self.applied]).owner;
+        let owner = metadata_after(&log[..self.applied]).owner;
         matches!(decide(&self.local(lease_valid), &owner), Decision::Serve { .. })
     }
 }
@@ -178,7 +178,7 @@ impl Cluster {
         cluster
     }
 
-    /// Every machine's clock begins at another number: nothing may compare two of them.
+    /// Returns A's time. Each clock has a different offset, to expose code that compares two machines' times.
     fn a_now(&self) -> u64 {
         500 + self.real * self.bounds.rate_a
     }
@@ -196,27 +196,27 @@ impl Cluster {
         if !matches!(self.bounds.mutation, Mutation::OwnLengthOnly | Mutation::NoWaitingTime) {
             grantor.outlast(self.bounds.longest_us());
         }
-        let state = agreed(&self.log);
+        let state = metadata_after(&self.log);
         grantor.observe(A, state.incarnation, state.up, now - early);
         if self.bounds.mutation != Mutation::NoMajorityRound {
-            // What cannot be confirmed any more can change nothing.
+            // Renewals that the old leader can no longer confirm have no effect. Dropping them reduces the number of states.
             self.leaders.iter_mut().for_each(|old| old.rounds.retain(|&(_, confirmed)| confirmed));
             self.net.retain(|message| !matches!(message, Message::Renewal { .. }));
         }
         self.leaders.push(Leader { grantor, rounds: BTreeSet::new(), proposes_down: None });
     }
 
-    fn leads(&self, leader: usize) -> bool {
+    fn is_current_leader(&self, leader: usize) -> bool {
         leader + 1 == self.leaders.len()
     }
 
-    /// Appends to the log, and the leader applies what it commits.
+    /// Appends an entry to the log, and applies it on the current leader.
     fn commit(&mut self, entry: Entry) {
         self.log.push(entry);
-        let state = agreed(&self.log);
+        let state = metadata_after(&self.log);
         let leader = self.leaders.len() - 1;
         let now = self.leader_now(leader);
-        if self.bounds.mutation != Mutation::JudgedGranted || state.up {
+        if self.bounds.mutation != Mutation::GrantedAfterDeath || state.up {
             self.leaders[leader].grantor.observe(A, state.incarnation, state.up, now);
         }
     }
@@ -226,8 +226,8 @@ impl Cluster {
             Message::Renewal { leader, renewal } => {
                 let now = self.leader_now(leader);
                 if let Ok(ticket) = self.leaders[leader].grantor.renewal_arrived(renewal, now) {
-                    let unasked = self.bounds.mutation == Mutation::NoMajorityRound;
-                    self.leaders[leader].rounds.insert((ticket, unasked));
+                    let skips_round = self.bounds.mutation == Mutation::NoMajorityRound;
+                    self.leaders[leader].rounds.insert((ticket, skips_round));
                 }
             }
             Message::Granted { incarnation, seq, lease_us } => {
@@ -248,7 +248,7 @@ impl Cluster {
         if let Some((renewal, holder)) = polled.filter(|(renewal, _)| renewal.seq <= self.bounds.renewals) {
             step(("A sends", renewal.seq), &|c| {
                 c.holder = Some(holder.clone());
-                // To the leader; or to one that was replaced, if that could be of any use to it.
+                // A deposed leader also receives the renewal if the mutation would let it grant one.
                 let every = c.bounds.mutation == Mutation::NoMajorityRound;
                 let first = if every { 0 } else { c.leaders.len() - 1 };
                 let leaders = first..c.leaders.len();
@@ -264,12 +264,13 @@ impl Cluster {
         if self.holder.is_some() && self.crashes > 0 {
             step(("A crashes", 0), &|c| {
                 c.crashes -= 1;
-                (c.holder, c.a.shard) = (None, None);
+                c.holder = None;
+                c.a.shard = None;
             });
         }
         if self.holder.is_none() {
             step(("A boots", 0), &|c| {
-                let incarnation = Incarnation(agreed(&c.log).incarnation.0 + 1);
+                let incarnation = Incarnation(metadata_after(&c.log).incarnation.0 + 1);
                 c.commit(Entry::Boot(incarnation));
                 c.a.identity.incarnation = incarnation;
                 while c.a.applied < c.log.len() {
@@ -283,7 +284,7 @@ impl Cluster {
     fn leader_steps(&self, at: usize, step: &mut impl FnMut(Step, &dyn Fn(&mut Cluster))) {
         let leader = &self.leaders[at];
         for &(ticket, confirmed) in &leader.rounds {
-            if !confirmed && self.leads(at) {
+            if !confirmed && self.is_current_leader(at) {
                 step(("a majority follows leader", at as u64 + 1), &|c| {
                     c.leaders[at].rounds.remove(&(ticket, false));
                     c.leaders[at].rounds.insert((ticket, true));
@@ -300,21 +301,21 @@ impl Cluster {
                 });
             }
         }
-        let mut judged = leader.grantor.clone();
-        if let Some(&(_, incarnation)) = judged.overdue(self.leader_now(at)).first()
+        let mut after_detection = leader.grantor.clone();
+        if let Some(&(_, incarnation)) = after_detection.overdue(self.leader_now(at)).first()
             && leader.proposes_down.is_none()
         {
-            step(("A is judged by leader", at as u64 + 1), &|c| {
-                if c.bounds.mutation != Mutation::JudgedGranted {
-                    c.leaders[at].grantor = judged.clone();
+            step(("A is declared dead by leader", at as u64 + 1), &|c| {
+                if c.bounds.mutation != Mutation::GrantedAfterDeath {
+                    c.leaders[at].grantor = after_detection.clone();
                 }
                 c.leaders[at].proposes_down = Some(incarnation);
             });
         }
-        if let Some(incarnation) = leader.proposes_down.filter(|_| self.leads(at)) {
-            step(("A is down, commits leader", at as u64 + 1), &|c| {
+        if let Some(incarnation) = leader.proposes_down.filter(|_| self.is_current_leader(at)) {
+            step(("NodeDown is committed by leader", at as u64 + 1), &|c| {
                 c.leaders[at].proposes_down = None;
-                let state = agreed(&c.log);
+                let state = metadata_after(&c.log);
                 if state.up && state.incarnation == incarnation {
                     c.commit(Entry::Down(incarnation));
                 }
@@ -336,7 +337,7 @@ impl World for Cluster {
             step(("leader 2 is elected", 0), &|c| c.elect());
         }
         (0..self.leaders.len()).for_each(|at| self.leader_steps(at, &mut step));
-        // A message that is never delivered is lost; one that stays behind when it is, arrives twice.
+        // Loss is modelled by never delivering a message, and duplication by delivering it without removing it.
         for &message in &self.net {
             step(message.arrives(), &|c| {
                 c.net.remove(&message);
@@ -352,14 +353,14 @@ impl World for Cluster {
         steps
     }
 
-    fn wrong(&self) -> Option<String> {
+    fn violation(&self) -> Option<String> {
         let valid = self.holder.as_ref().is_some_and(|holder| holder.valid(self.a_now()));
         let both = self.a.serves(&self.log, valid) && self.b.serves(&self.log, true);
         both.then(|| format!("A and B both serve at time {}", self.real))
     }
 }
 
-/// The epoch that a node serves by a state: only one in which it is the primary.
+/// Returns the partition's epoch if `identity` is its primary.
 fn served_in(identity: Replica, owner: &Ownership) -> Option<Epoch> {
     (owner.primary == Some(identity)).then_some(owner.epoch)
 }

@@ -1,16 +1,15 @@
-//! Replication of one partition: what everything that can go wrong leads to, in worlds small enough to try it all,
-//! and at random in larger ones.
+//! Checks the replication of one partition under faults: exhaustively in small models, and by random walks in larger ones.
 //!
 //! ```text
-//! agreed log: deaths, boots, elections, hand-overs, in-sync sets, seats     applied by every node in its own time
-//! Lead (real) --parts: lost, late, twice--> Follow (real)                   replica_transition (real) says what a copy becomes
+//! Raft log (modelled): failures, restarts, promotions, in-sync sets, assignments; each node applies it independently
+//! PrimaryStream --parts: lost, late, twice--> ReplicaStream      production code, as is `replica_transition`
 //! ```
-//! What is acknowledged under quorum stays: it is at everybody who is in sync. Whatever was applied is the same
-//! everywhere. When nothing more goes wrong, everybody comes to be in sync and equal.
+//! Every in-sync replica must have every write that was acknowledged under quorum, and applied histories must never diverge.
+//! Once the faults stop, all replicas must converge.
 
-mod agreed;
 mod cases;
 mod check;
+mod metadata;
 mod node;
 mod settle;
 mod steps;

@@ -1,12 +1,12 @@
-//! One node as it has the partition: its copy and what it does with it. What decides is the real code.
+//! The model of one node and its replica. All protocol decisions are made by the production code.
 //!
 //! ```text
-//! Agreed --apply: replica_transition--> Copy { Lead | Follow, data }      Message --hear--> Ack
+//! Metadata --replica_transition--> LocalReplica { stream, data }      Message --receive--> Ack
 //! ```
-//! `history` is what the copy should be: every change that made it, in order. It is carried beside the data, by
-//! pages too, and decides nothing.
+//! `history` lists every change that the replica should reflect, in order. Pages carry it along with the data, but only the
+//! invariant checks read it.
 
-use super::agreed::Agreed;
+use super::metadata::Metadata;
 use predis_replica::{
     Ack, Cursor, Follow, Freshness, Lead, Members, Ownership, PageHead, Part, ReplicaSummary,
     ReplicaTransition, Role, StreamConfig, may_replicate, replica_transition,
@@ -14,42 +14,42 @@ use predis_replica::{
 use predis_types::{Epoch, Replica, TenantId};
 use std::collections::BTreeMap;
 
-/// What is made wrong on purpose, besides planted bugs.
+/// A deliberate violation of the protocol, which the checker must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mutation {
     None,
-    /// A copy goes on though the partition began anew in between.
+    /// A replica keeps its data although the partition has restarted empty.
     LostIgnored,
-    /// A copy goes on only if its node has heard that it was in sync.
-    OnlyIfHeard,
-    /// Every replica's copy goes on when one's does.
+    /// A replica keeps its data only if its node had already learned that it was in sync.
+    KeptOnlyIfKnownInSync,
+    /// Every replica keeps its data when the partition is recovered from one of them.
     AllRecovered,
-    /// A copy goes on behind the others though it may show what is not committed.
-    DirtyGoesOn,
-    /// A replica takes what comes late from an earlier session.
-    LateTaken,
-    /// A primary takes an answer of an earlier session for one of this.
-    LateAnswered,
-    /// A replica takes in what a primary says that has applied more than it.
-    AheadTaken,
-    /// A primary is not told that the outcome of what it proposed is unknown.
-    OutcomeNotTold,
-    /// A primary steps aside though somebody was told of what only it has.
-    ToldIgnored,
-    /// A primary that has asked to step aside goes on until that is agreed on.
-    AsideGoesOn,
-    /// It stops, but goes on to answer for what it had done before.
-    AsideAnswers,
+    /// An out-of-sync replica keeps its data although it may have applied uncommitted writes.
+    UncommittedKept,
+    /// A replica accepts a delayed part from an earlier session.
+    StalePartAccepted,
+    /// A primary accepts an acknowledgement from an earlier session.
+    StaleAckAccepted,
+    /// A replica accepts a part from a primary that has applied newer metadata.
+    MetadataLagIgnored,
+    /// A primary is not notified that the outcome of its proposal is unknown.
+    OutcomeNotReported,
+    /// A primary steps down although it has acknowledged a write that no replica has.
+    ExposedIgnored,
+    /// A primary that is stepping down accepts writes until the promotion is committed.
+    WritesDuringStepDown,
+    /// A primary that is stepping down accepts no writes, but still acknowledges earlier ones.
+    RepliesDuringStepDown,
 }
 
-/// A change of one key; the partition's `lost` at that time tells generations apart.
+/// A write to one key. `lost` is the partition's count of data losses at the time of the write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Change {
     pub lost: u64,
-    /// Whether somebody was told of it at once.
-    pub told: bool,
+    /// Whether the write was acknowledged before it was committed.
+    pub exposed: bool,
     pub key: u64,
-    /// `None`: it is removed.
+    /// The new value, or `None` for a deletion.
     pub value: Option<u64>,
 }
 
@@ -63,7 +63,7 @@ pub fn apply_to(data: &mut Data, change: Change) {
     };
 }
 
-/// A page of a copy.
+/// A page of a full sync.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Page {
     pub entries: Vec<(u64, u64)>,
@@ -71,12 +71,12 @@ pub struct Page {
     history: Vec<Change>,
 }
 
-/// What a primary tells a replica, on its way.
+/// A replication message from a primary to a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Message {
     pub from: Replica,
     pub to: Replica,
-    /// How much of the agreed log the sender had applied.
+    /// The index of the metadata that the sender had applied.
     pub applied: usize,
     pub part: Part<Vec<Change>>,
     pub page: Option<Page>,
@@ -84,89 +84,91 @@ pub struct Message {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Stream {
-    Lead(Lead<Vec<Change>>),
-    Follow(Follow<Vec<Change>>),
+    Primary(Lead<Vec<Change>>),
+    Replica(Follow<Vec<Change>>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Copy {
+pub struct LocalReplica {
     pub stream: Stream,
-    /// Whether it shows only what is committed, as a replica.
+    /// Tracks whether the replica exposes only committed writes.
     pub fresh: Freshness,
     pub data: Data,
     pub history: Vec<Change>,
     pub lost: u64,
-    /// From which key on a copy in the making has nothing yet.
+    /// The first key that the current full sync has not transferred yet.
     cursor: u64,
-    /// Stopped, with everything at everybody in sync, to be given away.
+    /// Whether the primary has stopped for a switchover, with all its writes committed.
     pub drained: bool,
-    /// Stopped, to be given up, with whatever only it has.
-    pub aside: bool,
+    /// Whether the primary has stopped in order to step down, possibly with unreplicated writes.
+    pub stepping_down: bool,
 }
 
-impl Copy {
-    fn new(stream: Stream, lost: u64) -> Copy {
+impl LocalReplica {
+    fn new(stream: Stream, lost: u64) -> LocalReplica {
         let fresh = Freshness::default();
-        let (data, history) = (Data::new(), Vec::new());
-        Copy { stream, fresh, data, history, lost, cursor: 0, drained: false, aside: false }
+        let data = Data::new();
+        let history = Vec::new();
+        LocalReplica { stream, fresh, data, history, lost, cursor: 0, drained: false, stepping_down: false }
     }
 
     pub fn epoch(&self) -> Epoch {
         match &self.stream {
-            Stream::Lead(lead) => lead.epoch(),
-            Stream::Follow(follow) => follow.epoch(),
+            Stream::Primary(primary) => primary.epoch(),
+            Stream::Replica(replica_stream) => replica_stream.epoch(),
         }
     }
 
     pub fn is_whole(&self) -> bool {
-        matches!(&self.stream, Stream::Lead(_)) || self.following().is_some_and(Follow::is_whole)
+        matches!(&self.stream, Stream::Primary(_)) || self.as_replica().is_some_and(Follow::is_whole)
     }
 
-    pub fn lead(&self) -> Option<&Lead<Vec<Change>>> {
-        if let Stream::Lead(lead) = &self.stream { Some(lead) } else { None }
+    pub fn primary(&self) -> Option<&Lead<Vec<Change>>> {
+        if let Stream::Primary(primary) = &self.stream { Some(primary) } else { None }
     }
 
-    pub fn lead_mut(&mut self) -> Option<&mut Lead<Vec<Change>>> {
-        if let Stream::Lead(lead) = &mut self.stream { Some(lead) } else { None }
+    pub fn primary_mut(&mut self) -> Option<&mut Lead<Vec<Change>>> {
+        if let Stream::Primary(primary) = &mut self.stream { Some(primary) } else { None }
     }
 
-    pub fn following(&self) -> Option<&Follow<Vec<Change>>> {
-        if let Stream::Follow(follow) = &self.stream { Some(follow) } else { None }
+    pub fn as_replica(&self) -> Option<&Follow<Vec<Change>>> {
+        if let Stream::Replica(replica_stream) = &self.stream { Some(replica_stream) } else { None }
     }
 
-    /// What its data would be if it became primary now: what made it, and what is in its log.
-    pub fn everything(&self, me: Replica) -> Vec<Change> {
+    /// Returns the history that this replica would have if promoted now: its applied changes, then the rest of its log.
+    pub fn full_history(&self, me: Replica) -> Vec<Change> {
         let mut all = self.history.clone();
-        if let Some(follow) = self.following() {
-            let (_, behind, _) = follow.clone().promote(me, Epoch(u64::MAX), Members::default(), 0);
-            all.extend(behind);
+        if let Some(replica_stream) = self.as_replica() {
+            let (_, unapplied, _) =
+                replica_stream.clone().promote(me, Epoch(u64::MAX), Members::default(), 0);
+            all.extend(unapplied);
         }
         all
     }
 
-    /// What it takes for committed.
-    pub fn settled(&self) -> &[Change] {
+    /// Returns the changes that this replica considers committed.
+    pub fn committed(&self) -> &[Change] {
         match &self.stream {
-            Stream::Lead(lead) => &self.history[..lead.committed().0 as usize],
-            Stream::Follow(_) => &self.history,
+            Stream::Primary(primary) => &self.history[..primary.committed().0 as usize],
+            Stream::Replica(_) => &self.history,
         }
     }
 
-    fn take(&mut self, change: Change) {
+    fn apply(&mut self, change: Change) {
         apply_to(&mut self.data, change);
         self.history.push(change);
     }
 
-    fn held(&self) -> ReplicaSummary {
+    fn summary(&self) -> ReplicaSummary {
         let role = match self.stream {
-            Stream::Lead(_) => Role::Primary { drained: self.drained },
-            Stream::Follow(_) => Role::Replica,
+            Stream::Primary(_) => Role::Primary { drained: self.drained },
+            Stream::Replica(_) => Role::Replica,
         };
-        let clean = self.following().is_some_and(|follow| self.fresh.is_clean(follow));
+        let clean = self.as_replica().is_some_and(|replica_stream| self.fresh.is_clean(replica_stream));
         ReplicaSummary { epoch: self.epoch(), lost: self.lost, whole: self.is_whole(), clean, role }
     }
 
-    /// A page from a key on, of no more than `limit` keys.
+    /// Reads a page of up to `limit` keys, starting at key `from`.
     fn page(&self, from: u64, limit: usize) -> Page {
         let mut keys = self.data.range(from..);
         let entries = keys.by_ref().take(limit).map(|(&key, &value)| (key, value)).collect();
@@ -174,90 +176,96 @@ impl Copy {
     }
 }
 
-/// A process.
+/// One incarnation of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
-    pub life: Replica,
-    /// How much of the agreed log it has applied.
+    pub identity: Replica,
+    /// The index of the metadata that the node has applied.
     pub applied: usize,
-    /// Who leads, by that.
+    /// The primary and epoch according to that metadata.
     pub owner: Ownership,
-    pub copy: Option<Copy>,
-    /// Whether it may acknowledge anything.
+    pub replica: Option<LocalReplica>,
+    /// Whether the node has a valid lease, and so may acknowledge writes.
     pub lease: bool,
 }
 
 impl Node {
-    /// A process that has nothing yet.
-    pub fn new(life: Replica, applied: usize) -> Node {
-        Node { life, applied, owner: Ownership::default(), copy: None, lease: true }
+    /// Creates a node without a replica.
+    pub fn new(identity: Replica, applied: usize) -> Node {
+        Node { identity, applied, owner: Ownership::default(), replica: None, lease: true }
     }
 
-    /// What a replica's whole copy has, if it has one, and of which generation.
+    /// Returns all received changes and the count of data losses, if the node has a complete replica and is not the primary.
     pub fn received(&self) -> Option<(Vec<Change>, u64)> {
-        let copy = self.copy.as_ref().filter(|copy| copy.following().is_some() && copy.is_whole())?;
-        Some((copy.everything(self.life), copy.lost))
+        let replica =
+            self.replica.as_ref().filter(|replica| replica.as_replica().is_some() && replica.is_whole())?;
+        Some((replica.full_history(self.identity), replica.lost))
     }
 
-    pub fn lead(&self) -> Option<&Lead<Vec<Change>>> {
-        self.copy.as_ref()?.lead()
+    pub fn primary(&self) -> Option<&Lead<Vec<Change>>> {
+        self.replica.as_ref()?.primary()
     }
 
-    pub fn lead_mut(&mut self) -> Option<&mut Lead<Vec<Change>>> {
-        self.copy.as_mut()?.lead_mut()
+    pub fn primary_mut(&mut self) -> Option<&mut Lead<Vec<Change>>> {
+        self.replica.as_mut()?.primary_mut()
     }
 
-    /// Applies an agreed state; `heard` tells whether it was in sync by the one that it applied before.
-    pub fn apply(&mut self, state: &Agreed, heard: bool, mutation: Mutation, config: StreamConfig) {
-        let (members, me) = (state.members(), self.life);
-        let held = self
-            .copy
-            .as_ref()
-            .map(Copy::held)
-            .map(|held| mutated(held, heard || state.owner.primary.is_none(), mutation, &members));
-        let (epoch, lost) = (state.owner.epoch, members.lost);
+    /// Applies a version of the metadata. `was_in_sync` refers to the version that the node applied before.
+    pub fn apply(&mut self, state: &Metadata, was_in_sync: bool, mutation: Mutation, config: StreamConfig) {
+        let members = state.members();
+        let me = self.identity;
+        let summary = self.replica.as_ref().map(LocalReplica::summary).map(|summary| {
+            mutated(summary, was_in_sync || state.owner.primary.is_none(), mutation, &members)
+        });
+        let epoch = state.owner.epoch;
+        let lost = members.lost;
         self.owner = state.owner;
-        match (replica_transition(me, held.as_ref(), &state.owner, &members), self.copy.take()) {
+        match (replica_transition(me, summary.as_ref(), &state.owner, &members), self.replica.take()) {
             (ReplicaTransition::None | ReplicaTransition::Discard, _) => {}
             (ReplicaTransition::Primary { empty: true }, _) => {
-                let lead = Lead::new(me, epoch, members, 0, config);
-                self.copy = Some(Copy::new(Stream::Lead(lead), lost));
+                let primary = Lead::new(me, epoch, members, 0, config);
+                self.replica = Some(LocalReplica::new(Stream::Primary(primary), lost));
             }
             (ReplicaTransition::Replica { empty: true }, _) => {
-                self.copy = Some(Copy::new(Stream::Follow(Follow::new(epoch, config)), lost));
+                self.replica = Some(LocalReplica::new(Stream::Replica(Follow::new(epoch, config)), lost));
             }
-            (ReplicaTransition::Keep, Some(mut copy)) => {
-                if let Stream::Lead(lead) = &mut copy.stream {
-                    lead.observed(members, 0);
+            (ReplicaTransition::Keep, Some(mut replica)) => {
+                if let Stream::Primary(primary) = &mut replica.stream {
+                    primary.observed(members, 0);
                 }
-                self.copy = Some(copy);
+                self.replica = Some(replica);
             }
-            (ReplicaTransition::Primary { empty: false }, Some(copy)) => {
-                let (lead, behind) = match copy.stream {
-                    Stream::Lead(lead) => (lead.again(epoch, members, 0), Vec::new()),
-                    Stream::Follow(follow) => {
-                        let (lead, behind, _) = follow.promote(me, epoch, members, 0);
-                        (lead, behind)
+            (ReplicaTransition::Primary { empty: false }, Some(replica)) => {
+                let (primary, unapplied) = match replica.stream {
+                    Stream::Primary(primary) => (primary.again(epoch, members, 0), Vec::new()),
+                    Stream::Replica(replica_stream) => {
+                        let (primary, unapplied, _) = replica_stream.promote(me, epoch, members, 0);
+                        (primary, unapplied)
                     }
                 };
-                let mut copy =
-                    Copy { stream: Stream::Lead(lead), lost, drained: false, aside: false, ..copy };
-                behind.into_iter().for_each(|change| copy.take(change));
-                self.copy = Some(copy);
-            }
-            (ReplicaTransition::Replica { empty: false }, Some(copy)) => {
-                let follow = match copy.stream {
-                    Stream::Lead(lead) => lead.retire(epoch),
-                    Stream::Follow(follow) => follow.again(epoch),
+                let mut replica = LocalReplica {
+                    stream: Stream::Primary(primary),
+                    lost,
+                    drained: false,
+                    stepping_down: false,
+                    ..replica
                 };
-                let fresh = copy.fresh.again(follow.applied());
-                self.copy = Some(Copy {
-                    stream: Stream::Follow(follow),
+                unapplied.into_iter().for_each(|change| replica.apply(change));
+                self.replica = Some(replica);
+            }
+            (ReplicaTransition::Replica { empty: false }, Some(replica)) => {
+                let replica_stream = match replica.stream {
+                    Stream::Primary(primary) => primary.retire(epoch),
+                    Stream::Replica(replica_stream) => replica_stream.again(epoch),
+                };
+                let fresh = replica.fresh.again(replica_stream.applied());
+                self.replica = Some(LocalReplica {
+                    stream: Stream::Replica(replica_stream),
                     fresh,
                     lost,
                     drained: false,
-                    aside: false,
-                    ..copy
+                    stepping_down: false,
+                    ..replica
                 });
             }
             (
@@ -266,82 +274,86 @@ impl Node {
                 | ReplicaTransition::Replica { .. },
                 None,
             ) => {
-                unreachable!("what is not there cannot go on")
+                unreachable!("a missing replica cannot keep its data")
             }
         }
     }
 
     /// Changes a key, as the primary.
-    pub fn append(&mut self, key: u64, value: Option<u64>, told: bool, mutation: Mutation) {
-        if let Some(copy) = &mut self.copy {
-            let change = Change { lost: copy.lost, told, key, value };
-            copy.take(change);
-            if let Some(lead) = copy.lead_mut() {
-                lead.append(0, |row| row.push(change));
-                if told && mutation != Mutation::ToldIgnored {
-                    lead.told();
+    pub fn append(&mut self, key: u64, value: Option<u64>, exposed: bool, mutation: Mutation) {
+        if let Some(replica) = &mut self.replica {
+            let change = Change { lost: replica.lost, exposed, key, value };
+            replica.apply(change);
+            if let Some(primary) = replica.primary_mut() {
+                primary.append(0, |row| row.push(change));
+                if exposed && mutation != Mutation::ExposedIgnored {
+                    primary.told();
                 }
             }
         }
     }
 
-    /// What to tell a replica, in entries and keys of a page.
-    pub fn message(&mut self, to: Replica, (room, page_keys): (usize, usize)) -> Option<Message> {
-        let (from, applied) = (self.life, self.applied);
-        let copy = self.copy.as_mut()?;
-        let part = copy.lead_mut()?.part(to, room)?;
-        let page = part.page.map(|head| copy.page(head.from.position, page_keys));
+    /// Builds the next message for a replica, with up to `max_entries` entries and `page_keys` keys in its page.
+    pub fn message(&mut self, to: Replica, max_entries: usize, page_keys: usize) -> Option<Message> {
+        let from = self.identity;
+        let applied = self.applied;
+        let replica = self.replica.as_mut()?;
+        let part = replica.primary_mut()?.part(to, max_entries)?;
+        let page = part.page.map(|head| replica.page(head.from.position, page_keys));
         if let (Some(head), Some(page)) = (part.page, &page) {
-            copy.lead_mut()?.page_ends(to, head, page.next.map(cursor));
+            replica.primary_mut()?.page_ends(to, head, page.next.map(cursor));
         }
         Some(Message { from, to, applied, part, page })
     }
 
-    /// Whether it would take a message in at all, now.
-    pub fn hears(&self, message: &Message, mutation: Mutation) -> bool {
-        let follows = self.copy.as_ref().is_some_and(|copy| copy.following().is_some());
-        self.life == message.to
-            && (self.applied >= message.applied || mutation == Mutation::AheadTaken)
+    /// Returns true if the node would accept the message in its current state.
+    pub fn accepts(&self, message: &Message, mutation: Mutation) -> bool {
+        let follows = self.replica.as_ref().is_some_and(|replica| replica.as_replica().is_some());
+        self.identity == message.to
+            && (self.applied >= message.applied || mutation == Mutation::MetadataLagIgnored)
             && may_replicate(&self.owner, message.from, message.part.epoch)
             && follows
     }
 
-    /// Takes a message in; `None`: it is not for it. Tells also whether it began empty.
-    pub fn hear(&mut self, message: &Message, mutation: Mutation) -> Option<(Ack, bool)> {
-        let copy = self.copy.as_mut()?;
-        let Stream::Follow(follow) = &mut copy.stream else { return None };
-        let session = if mutation == Mutation::LateTaken { 0 } else { message.part.session };
-        let received = follow.receive(&Part { session, ..message.part.clone() });
-        let whole = follow.is_whole();
+    /// Handles a message. Returns the acknowledgement and whether a full sync began, or `None` if the node is not a replica.
+    pub fn receive(&mut self, message: &Message, mutation: Mutation) -> Option<(Ack, bool)> {
+        let replica = self.replica.as_mut()?;
+        let Stream::Replica(replica_stream) = &mut replica.stream else { return None };
+        let session = if mutation == Mutation::StalePartAccepted { 0 } else { message.part.session };
+        let received = replica_stream.receive(&Part { session, ..message.part.clone() });
+        let is_complete = replica_stream.is_whole();
         if received.begin_empty {
-            (copy.data, copy.history, copy.cursor) = (Data::new(), Vec::new(), 0);
+            replica.data = Data::new();
+            replica.history = Vec::new();
+            replica.cursor = 0;
         }
         for change in received.apply {
-            if whole {
-                copy.take(change);
-            } else if change.key < copy.cursor {
-                apply_to(&mut copy.data, change);
+            if is_complete {
+                replica.apply(change);
+            } else if change.key < replica.cursor {
+                apply_to(&mut replica.data, change);
             }
         }
         if let (true, Some(head), Some(page)) = (received.page, message.part.page, &message.page) {
-            copy.turn(head, page);
+            replica.load_page(head, page);
         }
-        let Stream::Follow(follow) = &copy.stream else { return None };
-        copy.fresh.heard(&message.part, follow, None);
-        let ack = follow.ack();
-        let session = if mutation == Mutation::LateTaken { message.part.session } else { ack.session };
+        let Stream::Replica(replica_stream) = &replica.stream else { return None };
+        replica.fresh.heard(&message.part, replica_stream, None);
+        let ack = replica_stream.ack();
+        let session =
+            if mutation == Mutation::StalePartAccepted { message.part.session } else { ack.session };
         Some((Ack { session, ..ack }, received.begin_empty))
     }
 }
 
-impl Copy {
-    /// Takes a page up.
-    fn turn(&mut self, head: PageHead, page: &Page) {
+impl LocalReplica {
+    /// Loads a page of a full sync.
+    fn load_page(&mut self, head: PageHead, page: &Page) {
         self.data.extend(page.entries.iter().copied());
-        if let Stream::Follow(follow) = &mut self.stream {
-            follow.took(head, page.next.is_none());
+        if let Stream::Replica(replica_stream) = &mut self.stream {
+            replica_stream.took(head, page.next.is_none());
             self.cursor = page.next.unwrap_or(0);
-            if follow.is_whole() {
+            if replica_stream.is_whole() {
                 self.history.clone_from(&page.history);
             }
         }
@@ -352,12 +364,19 @@ fn cursor(position: u64) -> Cursor {
     Cursor { tenant: TenantId(0), position }
 }
 
-fn mutated(held: ReplicaSummary, heard: bool, mutation: Mutation, members: &Members) -> ReplicaSummary {
+fn mutated(
+    summary: ReplicaSummary,
+    was_in_sync: bool,
+    mutation: Mutation,
+    members: &Members,
+) -> ReplicaSummary {
     match mutation {
-        Mutation::AllRecovered if members.recovered => ReplicaSummary { lost: members.lost, ..held },
-        Mutation::LostIgnored => ReplicaSummary { lost: members.lost, ..held },
-        Mutation::OnlyIfHeard => ReplicaSummary { whole: held.whole && heard, clean: false, ..held },
-        Mutation::DirtyGoesOn => ReplicaSummary { clean: held.whole, ..held },
-        _ => held,
+        Mutation::AllRecovered if members.recovered => ReplicaSummary { lost: members.lost, ..summary },
+        Mutation::LostIgnored => ReplicaSummary { lost: members.lost, ..summary },
+        Mutation::KeptOnlyIfKnownInSync => {
+            ReplicaSummary { whole: summary.whole && was_in_sync, clean: false, ..summary }
+        }
+        Mutation::UncommittedKept => ReplicaSummary { clean: summary.whole, ..summary },
+        _ => summary,
     }
 }

@@ -17,15 +17,15 @@ impl<R: Row> Lead<R> {
         self.trim(now);
     }
 
-    /// Frees the backlog, and the entries that only replicas need for which writers do not wait. Those replicas then need a
-    /// full sync.
+    /// Frees the backlog, and the entries that are kept only for replicas that writers do not wait for. Those replicas then
+    /// need a full sync.
     pub fn shed(&mut self, now: u64) {
         self.backlog_bytes = 0;
         let unneeded = self.slowest_awaited(now).unwrap_or(self.log.last());
-        self.log.trim(unneeded.min(self.committed.max(self.told)), self.config.keep_bytes);
+        self.log.trim(unneeded.min(self.committed.max(self.exposed)), self.config.keep_bytes);
     }
 
-    /// Returns true if a replica lacks entries that [`Lead::shed`] keeps for it.
+    /// Returns true if a replica lacks entries that [`PrimaryStream::shed`] keeps for it.
     pub fn awaits_replica(&self, now: u64) -> bool {
         self.slowest_awaited(now).is_some_and(|matched| matched < self.log.last())
     }
@@ -37,21 +37,21 @@ impl<R: Row> Lead<R> {
             let needs_log = match &peer.stage {
                 Stage::Streaming => can_continue,
                 // A full sync that has not sent a page loses nothing if it starts again.
-                Stage::Copying(sync) => can_continue && (sync.pages > 0 || sync.under_way.is_some()),
-                Stage::Unknown => self.counts(**replica),
-                Stage::Unfit => false,
+                Stage::FullSync(sync) => can_continue && (sync.pages > 0 || sync.in_flight.is_some()),
+                Stage::Unknown => self.may_be_in_sync(**replica),
+                Stage::NeedsFullSync => false,
             };
-            needs_log && !self.is_late(peer, now) && !self.members.apart.contains(replica)
+            needs_log && !self.has_timed_out(peer, now) && !self.members.apart.contains(replica)
         });
         awaited.map(|(_, peer)| peer.matched).min()
     }
 
-    /// Lets the log grow to `bytes` for replicas that are behind or absent, if that is more than the configured `most_bytes`.
+    /// Lets the log grow to `bytes` for replicas that are behind or absent, if that is more than the configured `max_bytes`.
     pub fn allow_log_bytes(&mut self, bytes: usize) {
         self.allowed_bytes = bytes;
     }
 
-    /// Whether [`Lead::append`] stores the content of a change, for a replica or for the backlog.
+    /// Whether [`PrimaryStream::append`] stores the content of a change, for a replica or for the backlog.
     pub fn records_changes(&self) -> bool {
         self.has_followers() || self.backlog_bytes > 0
     }

@@ -1,10 +1,11 @@
-//! A hand-over never leaves two nodes serving: every interleaving of asks, answers, retries and observations.
+//! Checks that a switchover never lets two nodes serve, in every interleaving of proposals, replies, retries and metadata
+//! updates.
 //!
 //! ```text
-//! source --ask (lost, late, twice)--> log: compare-and-set on the epoch --answer (lost, late)--> source
-//!                                      \\--applied, each in its own time--> source, target
+//! source --proposal (lost, late, twice)--> Raft log: compare-and-set on the epoch --reply (lost, late)--> source
+//!                                           '--applied independently--> source, target
 //! ```
-//! Leases are always valid here: the hand-over alone has to keep the two apart.
+//! Leases are always valid in this model, so the switchover protocol alone must ensure mutual exclusion.
 
 use crate::explore::{Step, World, explore};
 use predis_replica::{
@@ -17,20 +18,20 @@ use std::collections::BTreeSet;
 const SOURCE: Replica = Replica { node: NodeId(1), incarnation: Incarnation(1) };
 const TARGET: Replica = Replica { node: NodeId(2), incarnation: Incarnation(1) };
 const CONFIG: HandOverConfig = HandOverConfig { hold_us: 2, retry_us: 1 };
-const MOST_STATES: usize = 1_000_000;
+const MAX_STATES: usize = 1_000_000;
 
 fn owner(log: &[Replica], applied: usize) -> Ownership {
     let primary = if applied == 0 { SOURCE } else { log[applied - 1] };
     Ownership { primary: Some(primary), epoch: Epoch(1 + applied as u64) }
 }
 
-/// What is taken for a certain refusal though it is none.
+/// An inconclusive outcome that the model deliberately mistakes for a definite rejection.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Careless {
+enum Mistake {
     Nothing,
-    NoAnswer,
-    AnotherEpoch,
-    OneOfTwo,
+    Timeout,
+    EpochMismatch,
+    RejectedDuplicate,
 }
 
 #[derive(Clone, Hash)]
@@ -52,44 +53,44 @@ impl Node {
 }
 
 #[derive(Clone, Hash)]
-struct Moving {
+struct Model {
     now: u64,
-    /// The primaries that were committed, each with the next epoch.
+    /// The committed promotions. Each one increments the epoch.
     log: Vec<Replica>,
     source: Node,
     target: Node,
-    hand_over: HandOver,
-    asks: BTreeSet<(u32, Ask)>,
-    answers: BTreeSet<(u32, AskOutcome)>,
-    /// Asks the source still expects an answer to.
+    switchover: HandOver,
+    proposals: BTreeSet<(u32, Ask)>,
+    replies: BTreeSet<(u32, AskOutcome)>,
+    /// The attempts for which the source is still awaiting a reply.
     expected: BTreeSet<u32>,
     duplicates: u8,
-    /// Whether the target is refused now, as one that is leaving would be.
-    target_refused: bool,
-    changes_of_mind: u8,
-    /// Whether an ask has reached the log twice.
+    /// Whether promotions of the target are currently rejected, as they are for a node that is leaving.
+    is_target_rejected: bool,
+    rejection_toggles: u8,
+    /// Whether a proposal has reached the log twice.
     repeated: bool,
-    careless: Careless,
+    mistake: Mistake,
     released: u8,
 }
 
-impl Moving {
-    fn new(careless: Careless) -> Moving {
-        let hand_over = HandOver::start(PartitionId(0), Epoch(1), SOURCE.node, TARGET.node, 0, CONFIG);
-        Moving {
+impl Model {
+    fn new(mistake: Mistake) -> Model {
+        let switchover = HandOver::start(PartitionId(0), Epoch(1), SOURCE.node, TARGET.node, 0, CONFIG);
+        Model {
             now: 0,
             log: Vec::new(),
             source: Node { identity: SOURCE, applied: 0, shard: Some(Epoch(1)) },
             target: Node { identity: TARGET, applied: 0, shard: None },
-            hand_over,
-            asks: BTreeSet::new(),
-            answers: BTreeSet::new(),
+            switchover,
+            proposals: BTreeSet::new(),
+            replies: BTreeSet::new(),
             expected: BTreeSet::new(),
             duplicates: 1,
-            target_refused: false,
-            changes_of_mind: 2,
+            is_target_rejected: false,
+            rejection_toggles: 2,
             repeated: false,
-            careless,
+            mistake,
             released: 0,
         }
     }
@@ -97,8 +98,8 @@ impl Moving {
     fn run(&mut self, effects: Vec<Todo>) {
         for effect in effects {
             match effect {
-                Todo::Ask { attempt, ask } => {
-                    self.asks.insert((attempt, ask));
+                Todo::Ask { attempt, ask: promotion } => {
+                    self.proposals.insert((attempt, promotion));
                     self.expected.insert(attempt);
                 }
                 Todo::ReleaseHeld => self.released += 1,
@@ -106,70 +107,70 @@ impl Moving {
         }
     }
 
-    fn commit(&mut self, ask: Ask) -> AskOutcome {
-        let refusal = |certain| if certain { AskOutcome::Refused } else { AskOutcome::Unknown };
-        if ask.expected != owner(&self.log, self.log.len()).epoch {
-            return refusal(self.careless == Careless::AnotherEpoch);
+    fn commit(&mut self, promotion: Ask) -> AskOutcome {
+        let rejection = |certain| if certain { AskOutcome::Refused } else { AskOutcome::Unknown };
+        if promotion.expected != owner(&self.log, self.log.len()).epoch {
+            return rejection(self.mistake == Mistake::EpochMismatch);
         }
-        if self.target_refused && ask.primary == TARGET.node {
-            return refusal(!self.repeated || self.careless == Careless::OneOfTwo);
+        if self.is_target_rejected && promotion.primary == TARGET.node {
+            return rejection(!self.repeated || self.mistake == Mistake::RejectedDuplicate);
         }
-        self.log.push(if ask.primary == TARGET.node { TARGET } else { SOURCE });
+        self.log.push(if promotion.primary == TARGET.node { TARGET } else { SOURCE });
         AskOutcome::Committed
     }
 
     fn source_decides(&self) -> Decision {
         let owner = owner(&self.log, self.source.applied);
-        decide(&self.source.local(self.hand_over.hold(owner.epoch, self.now)), &owner)
+        decide(&self.source.local(self.switchover.hold(owner.epoch, self.now)), &owner)
     }
 
-    fn source_steps(&self, step: &mut impl FnMut(Step, &dyn Fn(&mut Moving))) {
+    fn source_steps(&self, step: &mut impl FnMut(Step, &dyn Fn(&mut Model))) {
         if self.now < 3 {
             step(("time", self.now + 1), &|m| {
                 m.now += 1;
-                let effects = m.hand_over.poll(m.now);
+                let effects = m.switchover.poll(m.now);
                 m.run(effects);
             });
         }
-        if self.hand_over.phase() == Phase::Stopped {
-            for empty in [false, true] {
-                step(("drained, empty", u64::from(empty)), &|m| {
-                    let effects = m.hand_over.drained(m.now, empty);
+        if self.switchover.phase() == Phase::Stopped {
+            for ready in [false, true] {
+                step(("drained, ready", u64::from(ready)), &|m| {
+                    let effects = m.switchover.drained(m.now, ready);
                     m.run(effects);
                 });
             }
         }
         for &attempt in &self.expected {
-            step(("no answer to ask", u64::from(attempt)), &|m| {
+            step(("no reply to proposal", u64::from(attempt)), &|m| {
                 m.expected.remove(&attempt);
-                let careless = m.careless == Careless::NoAnswer;
-                let outcome = if careless { AskOutcome::Refused } else { AskOutcome::Unknown };
-                let effects = m.hand_over.answered(attempt, outcome, m.now);
+                let mistake = m.mistake == Mistake::Timeout;
+                let outcome = if mistake { AskOutcome::Refused } else { AskOutcome::Unknown };
+                let effects = m.switchover.answered(attempt, outcome, m.now);
                 m.run(effects);
             });
         }
-        for &(attempt, outcome) in &self.answers {
-            step(("answered ask", u64::from(attempt)), &|m| {
-                m.answers.remove(&(attempt, outcome));
+        for &(attempt, outcome) in &self.replies {
+            step(("reply to proposal", u64::from(attempt)), &|m| {
+                m.replies.remove(&(attempt, outcome));
                 m.expected.remove(&attempt);
-                let effects = m.hand_over.answered(attempt, outcome, m.now);
+                let effects = m.switchover.answered(attempt, outcome, m.now);
                 m.run(effects);
             });
         }
         if self.source.applied < self.log.len() {
             step(("source applies", 0), &|m| {
                 m.source.apply(&m.log);
-                let effects = m.hand_over.observed(owner(&m.log, m.source.applied).epoch);
+                let effects = m.switchover.observed(owner(&m.log, m.source.applied).epoch);
                 m.run(effects);
             });
         }
     }
 }
 
-impl World for Moving {
+impl World for Model {
     fn steps(&self) -> Vec<(Step, Self)> {
         let mut steps = Vec::new();
-        let mut step = |name: Step, change: &dyn Fn(&mut Moving)| {
+        let mut step = |name: Step, change: &dyn Fn(&mut Model)| {
             let mut next = self.clone();
             change(&mut next);
             steps.push((name, next));
@@ -178,32 +179,32 @@ impl World for Moving {
         if self.target.applied < self.log.len() {
             step(("target applies", 0), &|m| m.target.apply(&m.log));
         }
-        if self.changes_of_mind > 0 {
-            step(("target is refused", u64::from(!self.target_refused)), &|m| {
-                m.changes_of_mind -= 1;
-                m.target_refused ^= true;
+        if self.rejection_toggles > 0 {
+            step(("target is refused", u64::from(!self.is_target_rejected)), &|m| {
+                m.rejection_toggles -= 1;
+                m.is_target_rejected ^= true;
             });
         }
-        for &(attempt, ask) in &self.asks {
+        for &(attempt, promotion) in &self.proposals {
             for again in [false, true] {
                 if again && self.duplicates == 0 {
                     continue;
                 }
-                step(("ask arrives", u64::from(attempt)), &|m| {
+                step(("proposal arrives", u64::from(attempt)), &|m| {
                     m.duplicates -= u8::from(again);
                     m.repeated |= again;
                     if !again {
-                        m.asks.remove(&(attempt, ask));
+                        m.proposals.remove(&(attempt, promotion));
                     }
-                    let outcome = m.commit(ask);
-                    m.answers.insert((attempt, outcome));
+                    let outcome = m.commit(promotion);
+                    m.replies.insert((attempt, outcome));
                 });
             }
         }
         steps
     }
 
-    fn wrong(&self) -> Option<String> {
+    fn violation(&self) -> Option<String> {
         let target = decide(&self.target.local(Hold::Open), &owner(&self.log, self.target.applied));
         let source = self.source_decides();
         let serves = |decision| matches!(decision, Decision::Serve { .. });
@@ -222,16 +223,16 @@ impl World for Moving {
 
 #[test]
 fn no_interleaving_lets_both_serve() {
-    let explored = explore(Moving::new(Careless::Nothing), MOST_STATES);
+    let explored = explore(Model::new(Mistake::Nothing), MAX_STATES);
     println!("{} states", explored.states);
     assert_eq!(explored.counterexample, None);
     assert!(explored.states > 1000);
 }
 
 #[test]
-fn taking_anything_less_for_a_refusal_is_found() {
-    for careless in [Careless::NoAnswer, Careless::AnotherEpoch, Careless::OneOfTwo] {
-        let trace = explore(Moving::new(careless), MOST_STATES).counterexample.unwrap();
+fn mistaking_an_unknown_outcome_for_a_rejection_is_detected() {
+    for mistake in [Mistake::Timeout, Mistake::EpochMismatch, Mistake::RejectedDuplicate] {
+        let trace = explore(Model::new(mistake), MAX_STATES).counterexample.unwrap();
         assert_eq!(trace.last().unwrap(), "both serve", "{trace:?}");
     }
 }
@@ -240,16 +241,17 @@ fn start() -> HandOver {
     HandOver::start(PartitionId(3), Epoch(7), NodeId(1), NodeId(2), 100, HandOverConfig::default())
 }
 
-fn ask(attempt: u32, primary: u64) -> Vec<Todo> {
-    let ask = Ask { partition: PartitionId(3), expected: Epoch(7), primary: NodeId(primary), leaves: false };
-    vec![Todo::Ask { attempt, ask }]
+fn promotion(attempt: u32, primary: u64) -> Vec<Todo> {
+    let promotion =
+        Ask { partition: PartitionId(3), expected: Epoch(7), primary: NodeId(primary), leaves: false };
+    vec![Todo::Ask { attempt, ask: promotion }]
 }
 
 #[test]
-fn a_hand_over_that_goes_well() {
+fn a_successful_switchover_redirects_to_the_target() {
     let mut h = start();
     assert_eq!(h.hold(Epoch(7), 100), Hold::Wait);
-    assert_eq!(h.drained(200, true), ask(1, 2));
+    assert_eq!(h.drained(200, true), promotion(1, 2));
     assert_eq!(h.hold(Epoch(7), 50_099), Hold::Wait);
     assert_eq!(h.answered(1, AskOutcome::Committed, 300), [Todo::ReleaseHeld]);
     assert_eq!(h.hold(Epoch(7), 300), Hold::Moved(NodeId(2)));
@@ -259,7 +261,7 @@ fn a_hand_over_that_goes_well() {
 }
 
 #[test]
-fn a_partition_that_is_not_empty_or_not_drained_in_time_stays() {
+fn the_source_resumes_if_the_target_is_not_ready_or_draining_times_out() {
     let mut h = start();
     assert_eq!(h.drained(200, false), [Todo::ReleaseHeld]);
     assert_eq!((h.phase(), h.hold(Epoch(7), 200)), (Phase::Resumed, Hold::Open));
@@ -270,7 +272,7 @@ fn a_partition_that_is_not_empty_or_not_drained_in_time_stays() {
 }
 
 #[test]
-fn a_certain_refusal_resumes() {
+fn a_definite_rejection_resumes_the_source() {
     let mut h = start();
     h.drained(200, true);
     assert_eq!(h.answered(1, AskOutcome::Refused, 300), [Todo::ReleaseHeld]);
@@ -278,16 +280,16 @@ fn a_certain_refusal_resumes() {
 }
 
 #[test]
-fn an_unknown_outcome_is_asked_again_and_then_fenced_off() {
+fn an_unknown_outcome_is_retried_and_then_fenced_off() {
     let mut h = start();
     h.drained(200, true);
     assert_eq!(h.answered(1, AskOutcome::Unknown, 1000), []);
     assert_eq!(h.poll(50_100), [Todo::ReleaseHeld]);
     assert_eq!(h.hold(Epoch(7), 50_100), Hold::TryAgain);
     assert_eq!(h.observed(Epoch(7)), [], "the same epoch settles nothing");
-    assert_eq!(h.poll(201_000), ask(2, 2));
-    assert_eq!(h.answered(2, AskOutcome::Refused, 202_000), [], "the first ask may still arrive");
-    assert_eq!(h.poll(402_000), ask(3, 1));
+    assert_eq!(h.poll(201_000), promotion(2, 2));
+    assert_eq!(h.answered(2, AskOutcome::Refused, 202_000), [], "the first proposal may still arrive");
+    assert_eq!(h.poll(402_000), promotion(3, 1));
     assert_eq!(h.answered(3, AskOutcome::Committed, 403_000), []);
     assert_eq!(h.hold(Epoch(7), 403_000), Hold::TryAgain, "until the new epoch is applied here");
     h.observed(Epoch(8));
@@ -295,13 +297,13 @@ fn an_unknown_outcome_is_asked_again_and_then_fenced_off() {
 }
 
 #[test]
-fn a_reply_is_withheld_once_the_partition_was_given_away() {
+fn replies_are_suppressed_after_the_promotion_is_committed() {
     let local = Node { identity: SOURCE, applied: 0, shard: Some(Epoch(1)) };
     let reply = |hold| may_reply(&local.local(hold), &owner(&[], 0), Epoch(1));
     assert!(reply(Hold::Open) && reply(Hold::Wait) && !reply(Hold::Moved(TARGET.node)));
 }
 
-/// The epoch that a node serves by a state: only one in which it is the primary.
+/// Returns the partition's epoch if `identity` is its primary.
 fn served_in(identity: Replica, owner: &Ownership) -> Option<Epoch> {
     (owner.primary == Some(identity)).then_some(owner.epoch)
 }

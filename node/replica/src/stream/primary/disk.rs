@@ -15,7 +15,7 @@ impl<R: Row> Lead<R> {
         self.commit()
     }
 
-    /// Like [`Lead::limit_commits`], but the limit also applies to the entries inherited from earlier epochs. Call it before the
+    /// Like [`PrimaryStream::limit_commits`], but the limit also applies to the entries inherited from earlier epochs. Call it before the
     /// new primary is used, because the commit position may move back.
     pub fn limit_commits_from_start(&mut self, synced: Sequence) {
         self.committed = self.committed.min(synced);
@@ -28,23 +28,23 @@ impl<R: Row> Lead<R> {
     /// in-sync set as it was. Otherwise a replica with a slow disk could never join under steady writes.
     pub fn delayed(&mut self, replica: Replica, now: u64) {
         // An in-sync replica may fall behind only while writers wait for it. Otherwise its timeout bounds what a failover loses.
-        if self.waits_for_disk() || !self.counts(replica) {
+        if self.waits_for_disk() || !self.may_be_in_sync(replica) {
             self.excuse(replica, now);
         }
         let Some(peer) = self.peers.get_mut(&replica) else { return };
-        let Peer { reaches, nears, .. } = *peer;
+        let Peer { sent_to_end, is_joining, .. } = *peer;
         let was_streaming = peer.awaits_disk || peer.stage == Stage::Streaming;
-        self.sessions += 1;
-        peer.failed(self.sessions);
-        peer.owes_since.get_or_insert(now);
-        peer.reaches = reaches;
-        peer.nears = nears;
+        self.last_session += 1;
+        peer.start_session(self.last_session);
+        peer.awaiting_ack_since.get_or_insert(now);
+        peer.sent_to_end = sent_to_end;
+        peer.is_joining = is_joining;
         peer.awaits_disk = was_streaming;
     }
 
     /// Returns true if every in-sync replica has every entry, whether or not this node's disk has.
     pub fn is_replicated(&self) -> bool {
-        self.peers.iter().all(|(replica, peer)| !self.counts(*replica) || peer.matched == self.last())
+        self.peers.iter().all(|(replica, peer)| !self.may_be_in_sync(*replica) || peer.matched == self.last())
     }
 
     /// Returns true if commits wait for this node's disk.

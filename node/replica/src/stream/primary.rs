@@ -1,0 +1,377 @@
+//! The primary's side of replication: numbers changes, sends them to replicas, advances the commit position, and maintains the
+//! in-sync set.
+
+mod backlog;
+mod disk;
+mod in_sync;
+mod progress;
+mod step_down;
+
+pub use in_sync::SetChange;
+pub use progress::ResponsiveLag;
+
+use super::{
+    Ack, Cursor, Entries, Members, PageHead, Part, Row, StreamConfig,
+    log::Log,
+    peer::{FullSync, InFlightPage, Peer, Stage},
+    replica::Tail,
+};
+use in_sync::PendingChange;
+use predis_types::planted::{self, Bug};
+use predis_types::{Epoch, Replica, Sequence};
+use std::collections::BTreeMap;
+
+/// Replies trim the log, so an append does that only once the log has reached its limit divided by this number.
+const APPEND_TRIM_DIVISOR: usize = 128;
+
+/// The replication state of a partition's primary during one epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Lead<R> {
+    me: Replica,
+    epoch: Epoch,
+    config: StreamConfig,
+    log: Log<R>,
+    committed: Sequence,
+    /// The last entry inherited from earlier epochs. An earlier primary may have committed any entry up to it.
+    inherited: Sequence,
+    /// The last entry that a client may have seen, or had acknowledged, before it was committed.
+    exposed: Sequence,
+    members: Members,
+    peers: BTreeMap<Replica, Peer>,
+    pending: Option<PendingChange>,
+    last_sync_id: u64,
+    last_session: u64,
+    /// How many bytes of entries are kept for an absent replica. Zero disables the backlog.
+    backlog_bytes: usize,
+    /// The size to which the log may grow if that is more than `config.max_bytes`.
+    allowed_bytes: usize,
+    /// The last entry that is on this node's disk, if commits wait for that.
+    synced: Option<Sequence>,
+}
+
+impl<R: Row> Lead<R> {
+    /// Creates the stream of a partition that starts empty.
+    pub fn new(me: Replica, epoch: Epoch, members: Members, now: u64, config: StreamConfig) -> Lead<R> {
+        let log = Log::new(Sequence(0), epoch);
+        Lead::from_log(me, epoch, log, Sequence(0), members, now, config)
+    }
+
+    /// Creates the stream of a partition that resumes from saved data whose last entry is `last`. Every replica needs a full
+    /// sync.
+    pub fn resume(
+        me: Replica,
+        epoch: Epoch,
+        last: Sequence,
+        members: Members,
+        now: u64,
+        config: StreamConfig,
+    ) -> Lead<R> {
+        Lead::from_log(me, epoch, Log::new(last.next(), epoch), last.next(), members, now, config)
+    }
+
+    pub(super) fn from_log(
+        me: Replica,
+        epoch: Epoch,
+        log: Log<R>,
+        committed: Sequence,
+        members: Members,
+        now: u64,
+        config: StreamConfig,
+    ) -> Lead<R> {
+        let inherited = log.last();
+        let mut primary = Lead {
+            me,
+            epoch,
+            config,
+            log,
+            committed,
+            inherited,
+            exposed: inherited,
+            members: Members::default(),
+            peers: BTreeMap::new(),
+            pending: None,
+            last_sync_id: 0,
+            last_session: 0,
+            backlog_bytes: 0,
+            allowed_bytes: 0,
+            synced: None,
+        };
+        primary.observed(members, now);
+        primary
+    }
+
+    /// Continues the stream in a later epoch. This node must have been the primary without interruption.
+    #[must_use]
+    pub fn again(self, epoch: Epoch, members: Members, now: u64) -> Lead<R> {
+        let primary = Lead::from_log(self.me, epoch, self.log, self.committed, members, now, self.config);
+        Lead { backlog_bytes: self.backlog_bytes, allowed_bytes: self.allowed_bytes, ..primary }
+    }
+
+    /// Turns the primary into a replica that has applied every entry. Unless all of them were committed, it may follow another
+    /// primary only if [`Freshness::may_follow`](super::Freshness::may_follow) allows it.
+    pub fn retire(self, epoch: Epoch) -> super::Follow<R> {
+        let tail = Tail { applied: self.log.last(), log: self.log };
+        super::Follow::from_log(epoch, tail, self.config)
+    }
+
+    /// Returns the epoch in which this node is the primary.
+    pub fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    /// Returns the sequence number of the last entry.
+    pub fn last(&self) -> Sequence {
+        self.log.last()
+    }
+
+    /// Returns the epoch of the last entry.
+    pub fn last_epoch(&self) -> Epoch {
+        self.log.last_epoch()
+    }
+
+    /// Returns the commit position. Every in-sync replica has all entries up to it.
+    pub fn committed(&self) -> Sequence {
+        self.committed
+    }
+
+    /// Returns the partition's replicas, as last reported from the cluster metadata.
+    pub fn members(&self) -> &Members {
+        &self.members
+    }
+
+    /// Returns the assigned replicas other than the primary.
+    pub fn followers(&self) -> impl Iterator<Item = Replica> + '_ {
+        self.peers.keys().copied()
+    }
+
+    /// Returns true if there is a replica to send changes to.
+    pub fn has_followers(&self) -> bool {
+        !self.peers.is_empty()
+    }
+
+    /// Appends an entry and returns its sequence number. Calls `write` to store the payload only if a replica or the backlog
+    /// needs it.
+    pub fn append(&mut self, now: u64, write: impl FnOnce(&mut R)) -> Sequence {
+        if !self.records_changes() {
+            self.log.skip(self.epoch);
+        } else {
+            self.log.push(self.epoch, write);
+            for peer in self.peers.values_mut() {
+                peer.awaiting_ack_since.get_or_insert(now);
+            }
+            if self.log.size_bytes() > self.config.most_bytes / APPEND_TRIM_DIVISOR {
+                self.trim(now);
+            }
+        }
+        // If another replica is in sync, the entry cannot be committed before that replica acknowledges it.
+        if self.members.in_sync.len() < 2 || planted::active(Bug::AckBeforeInSync) {
+            self.commit();
+        }
+        self.log.last()
+    }
+
+    /// Applies a change of the partition's replicas within this epoch. Every in-sync replica must also be assigned.
+    pub fn observed(&mut self, members: Members, now: u64) {
+        if members.version != self.members.version {
+            self.pending = None;
+        }
+        // In a skipped version, an out-of-sync replica may have been unassigned and dropped its data, so its progress is reset.
+        let skipped = members.version > self.members.version + 1;
+        self.members = members;
+        let Members { seated: assigned, in_sync, .. } = &self.members;
+        self.peers.retain(|replica, _| assigned.contains(replica) && (in_sync.contains(replica) || !skipped));
+        for replica in assigned.iter().filter(|replica| **replica != self.me) {
+            self.peers.entry(*replica).or_insert_with(|| {
+                self.last_session += 1;
+                Peer::new(self.last_session, now)
+            });
+        }
+        for (replica, peer) in &mut self.peers {
+            // A replica that has left the in-sync set may now get a full sync, so it is probed again.
+            if self.members.in_sync.contains(replica) {
+                peer.is_joining = false;
+            } else if peer.stage == Stage::NeedsFullSync {
+                peer.stage = Stage::Unknown;
+            }
+        }
+        self.commit();
+    }
+
+    /// Returns the next part for a replica, with up to `max_bytes` of entries; the first entry may exceed that. Returns `None`
+    /// if there is nothing to send or the replica is unknown. Report the outcome to [`PrimaryStream::handle_ack`] or
+    /// [`PrimaryStream::handle_failure`] before requesting another part.
+    pub fn part(&mut self, to: Replica, max_bytes: usize) -> Option<Part<R>> {
+        self.part_now(to, max_bytes, true)
+    }
+
+    /// Like [`PrimaryStream::next_part`], but includes a page of a full sync only if `may_page` is true.
+    pub fn part_now(&mut self, to: Replica, max_bytes: usize, may_page: bool) -> Option<Part<R>> {
+        let last = self.log.last();
+        let committed = self.committed;
+        let epoch = self.epoch;
+        let may_full_sync = !self.may_be_in_sync(to);
+        let peer = self.peers.get_mut(&to)?;
+        let session = peer.session;
+        let first = Sequence(0);
+        let entries = Entries::default();
+        let probe = Part { epoch, session, first, entries, committed, last, page: None, history: Vec::new() };
+        match &mut peer.stage {
+            Stage::NeedsFullSync => None,
+            Stage::Unknown => Some(Part { history: self.history(), ..probe }),
+            Stage::FullSync(FullSync { in_flight: Some(_), .. }) => Some(probe),
+            Stage::Streaming | Stage::FullSync(_) if peer.sent < self.log.base() => {
+                // The next entry that the replica needs has been trimmed from the log.
+                if may_full_sync {
+                    self.last_sync_id += 1;
+                    peer.start_full_sync(self.last_sync_id, last);
+                    return self.part_now(to, max_bytes, may_page);
+                }
+                peer.stage = Stage::NeedsFullSync;
+                None
+            }
+            // A replica cannot accept entries before the first page of its full sync.
+            Stage::FullSync(FullSync { pages: 0, .. }) if !may_page => None,
+            stage => {
+                let first = peer.sent.next();
+                let entries = self.log.copy(first, last, max_bytes);
+                peer.sent = Sequence(peer.sent.0 + entries.len() as u64);
+                peer.sent_to_end = peer.sent == last;
+                let page = match stage {
+                    Stage::FullSync(sync) if may_page && peer.sent == last => {
+                        Some(PageHead { copy: sync.id, index: sync.pages, at: last, from: sync.from })
+                    }
+                    _ => None,
+                };
+                if entries.is_empty() && page.is_none() && peer.sent_commit >= committed {
+                    return None;
+                }
+                peer.sent_commit = committed;
+                Some(Part { first, entries, page, ..probe })
+            }
+        }
+    }
+
+    /// Returns a heartbeat, from which a streaming replica learns that it is up to date. Use it when there is no other part to
+    /// send.
+    pub fn beat(&self, to: Replica) -> Option<Part<R>> {
+        let peer = self.peers.get(&to).filter(|peer| peer.stage == Stage::Streaming)?;
+        Some(Part {
+            epoch: self.epoch,
+            session: peer.session,
+            first: Sequence(0),
+            entries: Entries::default(),
+            committed: self.committed,
+            last: self.log.last(),
+            page: None,
+            history: Vec::new(),
+        })
+    }
+
+    /// Returns true if there is more to send to a replica than a new commit position.
+    pub fn has_more_for(&self, to: Replica) -> bool {
+        self.peers.get(&to).is_some_and(|peer| match peer.stage {
+            Stage::NeedsFullSync => false,
+            Stage::Streaming => peer.sent < self.log.last(),
+            Stage::Unknown | Stage::FullSync(_) => true,
+        })
+    }
+
+    /// Records where the page that is being sent to a replica ends. `next` is `None` for the last page of the full sync.
+    pub fn page_ends(&mut self, to: Replica, head: PageHead, next: Option<Cursor>) {
+        if let Some(Peer { stage: Stage::FullSync(sync), .. }) = self.peers.get_mut(&to) {
+            sync.in_flight = Some(InFlightPage { at: head.at, next });
+        }
+    }
+
+    /// Handles a replica's acknowledgement of a part of this epoch. Returns true if the commit position has advanced.
+    pub fn answered(&mut self, from: Replica, ack: Ack, now: u64) -> bool {
+        let last = self.log.last();
+        let base = self.log.base();
+        let may_full_sync = !self.may_be_in_sync(from);
+        let Some(peer) = self.peers.get_mut(&from) else { return false };
+        if ack.session != peer.session || ack.matched > last {
+            // The acknowledgement belongs to another session, or refers to entries that this primary never had.
+            return false;
+        }
+        if peer.handle_ack(ack, base) {
+            if may_full_sync {
+                self.last_sync_id += 1;
+                peer.start_full_sync(self.last_sync_id, last);
+            } else {
+                peer.stage = Stage::NeedsFullSync;
+            }
+        }
+        peer.awaiting_ack_since = (peer.matched < last || peer.stage == Stage::NeedsFullSync).then_some(now);
+        let joins = may_full_sync && !self.members.apart.contains(&from);
+        peer.is_joining = joins && peer.sent_to_end && peer.stage == Stage::Streaming;
+        self.trim(now);
+        self.commit()
+    }
+
+    /// Starts a new session, because the last part may have been lost or the replica was not ready for it. Returns true if the
+    /// commit position has advanced, which can happen because commits stop waiting for a replica that was only about to join.
+    pub fn failed(&mut self, to: Replica, now: u64) -> bool {
+        if let Some(peer) = self.peers.get_mut(&to) {
+            peer.awaiting_ack_since.get_or_insert(now);
+            self.last_session += 1;
+            peer.start_session(self.last_session);
+        }
+        self.commit()
+    }
+
+    /// Restarts a replica's acknowledgement timer, if it is running. Call it when a delay is expected, as behind a large
+    /// transfer.
+    pub fn excuse(&mut self, replica: Replica, now: u64) {
+        if let Some(since) = self.peers.get_mut(&replica).and_then(|peer| peer.awaiting_ack_since.as_mut()) {
+            *since = now;
+        }
+    }
+
+    /// Returns true if `to` is another in-sync replica and every entry is committed, so that a switchover loses nothing.
+    pub fn may_hand_over_to(&self, to: Replica) -> bool {
+        to != self.me && self.members.in_sync.contains(&to) && self.lag() == 0
+    }
+
+    /// Returns true if a replica is in the in-sync set, or a pending proposal may add it. Commits must wait for such a replica.
+    fn may_be_in_sync(&self, replica: Replica) -> bool {
+        self.members.in_sync.contains(&replica)
+            || self.pending.as_ref().is_some_and(|pending| pending.adding.contains(&replica))
+    }
+
+    /// Advances the commit position as far as the replicas and the disk allow. Returns true if it has moved.
+    fn commit(&mut self) -> bool {
+        let before = self.committed;
+        let counted =
+            self.peers.iter().filter(|(replica, peer)| peer.is_joining || self.may_be_in_sync(**replica));
+        let lowest = counted.map(|(_, peer)| peer.matched).min();
+        let mut committed = lowest.unwrap_or(self.log.last());
+        if let Some(synced) = self.synced.filter(|_| !planted::active(Bug::ReplyBeforeLogSync)) {
+            committed = committed.min(synced);
+        }
+        if planted::active(Bug::AckBeforeInSync) {
+            committed = self.log.last();
+        }
+        self.committed = before.max(committed);
+        before < self.committed
+    }
+
+    /// Drops the entries that no replica needs, and enforces the log's size limits.
+    pub fn trim(&mut self, now: u64) {
+        // An unresponsive replica may never return, so entries are kept for it only while it may be in sync.
+        let needs_log = |(replica, peer): &(&Replica, &Peer)| {
+            let is_receiving =
+                peer.awaits_disk || matches!(peer.stage, Stage::Streaming | Stage::FullSync(_));
+            let is_responsive = is_receiving && !self.has_timed_out(peer, now);
+            peer.stage != Stage::NeedsFullSync && (is_responsive || self.may_be_in_sync(**replica))
+        };
+        let needed = self.peers.iter().filter(needs_log).map(|(_, peer)| peer.matched);
+        let unneeded = needed.min().unwrap_or(self.log.last()).min(self.committed);
+        self.log.trim(unneeded, self.config.keep_bytes.max(self.backlog_bytes));
+        // Entries that clients are waiting for are exempt from the normal limit. The requests in flight bound their size, and
+        // without them the replicas could not catch up.
+        let max_bytes = self.config.most_bytes.saturating_add(self.log.largest_bytes());
+        self.log.trim(self.committed.max(self.exposed), max_bytes.max(self.allowed_bytes));
+        // A hard limit is still needed, because clients may time out and send further writes.
+        self.log.trim(self.log.last(), max_bytes.saturating_mul(self.config.waited_for));
+    }
+}

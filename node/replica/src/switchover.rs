@@ -1,0 +1,299 @@
+//! Switchover: transfers a partition from its primary (the source) to a replica (the target), so that they never both serve it.
+//!
+//! ```text
+//! start -> Stopped --drained, ready--> Proposed --committed--> Committed (replies MOVED)
+//!            |  not ready, or timed out  |  \-----rejected---> Resumed (serves again)
+//!            '-------> Resumed           '--------unknown----> Unknown (stopped until a later epoch is applied)
+//! ```
+//! A promotion is a compare-and-set on the epoch, so at most one of several proposals takes effect. A proposal with an unknown
+//! outcome may still take effect at any time, until the applied metadata shows a later epoch. The caller sends the proposals,
+//! and [`decide`](crate::decide) checks the lease.
+
+use predis_types::{Epoch, NodeId, PartitionId};
+
+/// The timeouts of a switchover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct HandOverConfig {
+    /// The maximum time for which client requests are held, in microseconds.
+    pub hold_us: u64,
+    /// The delay before a proposal with an unknown outcome is retried, in microseconds.
+    pub retry_us: u64,
+}
+
+impl Default for HandOverConfig {
+    /// Holds requests for 50 ms, and retries after 200 ms.
+    fn default() -> Self {
+        HandOverConfig { hold_us: 50_000, retry_us: 200_000 }
+    }
+}
+
+/// A proposal to change a partition's primary and increment its epoch. It is rejected unless the epoch is still `expected`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Ask {
+    /// The partition to switch over.
+    pub partition: PartitionId,
+    /// The epoch that the partition must still have.
+    pub expected: Epoch,
+    /// The new primary. The source names itself to fence off its earlier proposals.
+    pub primary: NodeId,
+    /// Whether the source also gives up its replica, which may have writes that the target lacks.
+    pub leaves: bool,
+}
+
+/// The outcome of proposing a [`Promotion`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum AskOutcome {
+    /// The promotion was committed and took effect.
+    Committed,
+    /// The promotion will never take effect: it reached the Raft log at most once, and was rejected while the epoch was still
+    /// the expected one. An epoch mismatch is `Unknown` instead, because a duplicate of this proposal may have caused it.
+    Refused,
+    /// There was no reply, or the reply was inconclusive.
+    Unknown,
+}
+
+/// The state of a switchover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Phase {
+    /// The source starts no new commands, and waits for running ones to finish and be replicated.
+    Stopped,
+    /// The promotion has been proposed.
+    Asked,
+    /// The outcome of a proposal is unknown, so the partition stays stopped.
+    Unknown,
+    /// The target is now the primary.
+    Committed,
+    /// Nothing was changed; the source serves again.
+    Resumed,
+    /// The applied metadata has a later epoch, which determines the primary. The switchover has ended.
+    Observed,
+}
+
+/// An action that the caller must take for a switchover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Todo {
+    /// Propose the promotion, and pass the outcome and the attempt number to [`Switchover::report_outcome`].
+    Ask {
+        /// The attempt number, starting at 1.
+        attempt: u32,
+        /// The promotion to propose.
+        ask: Ask,
+    },
+    /// Wake the held requests, so that they are routed again.
+    ReleaseHeld,
+}
+
+/// How a switchover affects a request for its partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Hold {
+    /// Handle the request as if there were no switchover.
+    #[default]
+    Open,
+    /// Hold the request until [`SwitchoverStep::ReleaseHeld`].
+    Wait,
+    /// Reply with TRYAGAIN.
+    TryAgain,
+    /// Reply with a MOVED redirection to this node.
+    Moved(NodeId),
+}
+
+/// The state machine of one partition's switchover, which runs on the old primary.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct HandOver {
+    partition: PartitionId,
+    epoch: Epoch,
+    source: NodeId,
+    target: NodeId,
+    config: HandOverConfig,
+    phase: Phase,
+    hold_until: u64,
+    released: bool,
+    attempts: u32,
+    /// Whether a proposal had an unknown outcome, and so may still take effect.
+    has_unresolved_proposal: bool,
+    /// The first attempt that promotes the source itself, to fence off earlier proposals after the target was rejected.
+    fence_from: Option<u32>,
+    retry_at: Option<u64>,
+    /// Whether the source steps down without waiting for its replicas to catch up.
+    steps_down: bool,
+}
+
+impl HandOver {
+    /// Starts a switchover of the partition that `source` serves in `epoch`. The caller must start no more commands on it, and
+    /// call [`Switchover::drained`] once the running ones have finished.
+    pub fn start(
+        partition: PartitionId,
+        epoch: Epoch,
+        source: NodeId,
+        target: NodeId,
+        now: u64,
+        config: HandOverConfig,
+    ) -> Self {
+        HandOver {
+            partition,
+            epoch,
+            source,
+            target,
+            config,
+            phase: Phase::Stopped,
+            hold_until: now.saturating_add(config.hold_us),
+            released: false,
+            attempts: 0,
+            has_unresolved_proposal: false,
+            fence_from: None,
+            retry_at: None,
+            steps_down: false,
+        }
+    }
+
+    /// Stops the partition and proposes the promotion without waiting for replicas to catch up. The source gives up its
+    /// replica, so the caller must ensure that no client has seen a write that only the source has.
+    pub fn step_aside(
+        partition: PartitionId,
+        epoch: Epoch,
+        source: NodeId,
+        target: NodeId,
+        now: u64,
+        config: HandOverConfig,
+    ) -> (Self, Vec<Todo>) {
+        let mut switchover = HandOver::start(partition, epoch, source, target, now, config);
+        switchover.phase = Phase::Asked;
+        switchover.steps_down = true;
+        let promotion = switchover.propose();
+        (switchover, vec![promotion])
+    }
+
+    /// Returns true if the switchover was started by [`Switchover::step_down`].
+    pub fn leaves(&self) -> bool {
+        self.steps_down
+    }
+
+    /// Returns the current phase.
+    pub fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// Returns true if the partition is stopped and every in-sync replica has all its writes.
+    pub fn is_drained(&self) -> bool {
+        !self.steps_down && matches!(self.phase, Phase::Asked | Phase::Unknown | Phase::Committed)
+    }
+
+    /// Returns true if the switchover can be dropped once the steps that it returned have been executed.
+    pub fn is_finished(&self) -> bool {
+        matches!(self.phase, Phase::Resumed | Phase::Observed)
+    }
+
+    /// Reports that no command is running, and that every in-sync replica has all writes. Proposes the promotion if the target
+    /// is in sync (`ready`) and the hold has not timed out. Otherwise the source resumes.
+    pub fn drained(&mut self, now: u64, ready: bool) -> Vec<Todo> {
+        if self.phase != Phase::Stopped {
+            return Vec::new();
+        }
+        if !ready || now >= self.hold_until {
+            return self.resolve(Phase::Resumed);
+        }
+        self.phase = Phase::Asked;
+        vec![self.propose()]
+    }
+
+    /// Handles the outcome of proposal number `attempt`. The rejection of an attempt other than the latest is ignored.
+    pub fn answered(&mut self, attempt: u32, outcome: AskOutcome, now: u64) -> Vec<Todo> {
+        if !matches!(self.phase, Phase::Asked | Phase::Unknown) || attempt == 0 || attempt > self.attempts {
+            return Vec::new();
+        }
+        let latest = attempt == self.attempts;
+        match outcome {
+            // The fence has invalidated earlier proposals. The source serves again once it applies the new epoch.
+            AskOutcome::Committed if self.is_fence(attempt) => self.stay_stopped(None),
+            AskOutcome::Committed => self.resolve(Phase::Committed),
+            AskOutcome::Refused if !self.has_unresolved_proposal && latest => self.resolve(Phase::Resumed),
+            AskOutcome::Refused if latest => {
+                self.fence_from.get_or_insert(attempt + 1);
+                self.stay_stopped(Some(now.saturating_add(self.config.retry_us)))
+            }
+            AskOutcome::Refused => Vec::new(),
+            AskOutcome::Unknown => {
+                self.has_unresolved_proposal = true;
+                self.stay_stopped(Some(now.saturating_add(self.config.retry_us)))
+            }
+        }
+    }
+
+    /// Reports the partition's epoch in the applied metadata. Only a later epoch ends the switchover, because until then a
+    /// proposal may still be in flight.
+    pub fn observed(&mut self, epoch: Epoch) -> Vec<Todo> {
+        if epoch <= self.epoch || self.is_finished() {
+            return Vec::new();
+        }
+        self.resolve(Phase::Observed)
+    }
+
+    /// Handles timeouts: releases requests that were held for too long, and retries a proposal whose outcome is unknown.
+    pub fn poll(&mut self, now: u64) -> Vec<Todo> {
+        let mut steps = Vec::new();
+        if now >= self.hold_until {
+            if self.phase == Phase::Stopped {
+                return self.resolve(Phase::Resumed);
+            }
+            steps.extend(self.release());
+        }
+        if self.phase == Phase::Unknown && self.retry_at.is_some_and(|at| now >= at) {
+            steps.push(self.propose());
+        }
+        steps
+    }
+
+    /// Returns the time of the next timeout, if any.
+    pub fn next_poll(&self) -> Option<u64> {
+        let hold = (!self.released).then_some(self.hold_until);
+        hold.into_iter().chain(self.retry_at).min()
+    }
+
+    /// Returns how to handle a request while the applied metadata has `epoch`. A switchover affects only the epoch in which it
+    /// began.
+    pub fn hold(&self, epoch: Epoch, now: u64) -> Hold {
+        if epoch != self.epoch {
+            return Hold::Open;
+        }
+        match self.phase {
+            Phase::Resumed | Phase::Observed => Hold::Open,
+            Phase::Committed => Hold::Moved(self.target),
+            Phase::Stopped | Phase::Asked | Phase::Unknown if now < self.hold_until => Hold::Wait,
+            Phase::Stopped | Phase::Asked | Phase::Unknown => Hold::TryAgain,
+        }
+    }
+
+    fn propose(&mut self) -> Todo {
+        self.attempts += 1;
+        self.retry_at = None;
+        let fence = self.is_fence(self.attempts);
+        let primary = if fence { self.source } else { self.target };
+        let promotion = Ask {
+            partition: self.partition,
+            expected: self.epoch,
+            primary,
+            leaves: self.steps_down && !fence,
+        };
+        Todo::Ask { attempt: self.attempts, ask: promotion }
+    }
+
+    fn is_fence(&self, attempt: u32) -> bool {
+        self.fence_from.is_some_and(|from| attempt >= from)
+    }
+
+    fn stay_stopped(&mut self, retry_at: Option<u64>) -> Vec<Todo> {
+        self.phase = Phase::Unknown;
+        self.retry_at = retry_at;
+        Vec::new()
+    }
+
+    fn resolve(&mut self, phase: Phase) -> Vec<Todo> {
+        self.phase = phase;
+        self.retry_at = None;
+        self.release()
+    }
+
+    fn release(&mut self) -> Vec<Todo> {
+        if std::mem::replace(&mut self.released, true) { Vec::new() } else { vec![Todo::ReleaseHeld] }
+    }
+}
