@@ -203,6 +203,10 @@ impl Changes {
             self.begin_chunk(Chunk::Small { bytes: Vec::with_capacity(capacity), ends: SmallVec::new() });
         }
         if let Chunk::Small { bytes, ends } = &mut self.last {
+            debug_assert!(
+                bytes.len() + size_bytes <= usize::from(u16::MAX),
+                "end offsets must fit in 16 bits"
+            );
             put(bytes, ends);
         }
         self.size_bytes += size_bytes;

@@ -288,6 +288,10 @@ impl HandOver {
     }
 
     fn resolve(&mut self, phase: Phase) -> Vec<Todo> {
+        debug_assert!(
+            phase != Phase::Resumed || !self.has_unresolved_proposal,
+            "the source must not resume while a promotion may still take effect"
+        );
         self.phase = phase;
         self.retry_at = None;
         self.release()

@@ -138,6 +138,7 @@ impl Grantor {
             return Answer::Refused(denial);
         }
         if let Some(member) = self.members.get_mut(&ticket.renewal.node) {
+            debug_assert!(member.up && !member.judged, "a dead incarnation must not get a lease");
             // The renewal was sent before it arrived, so its lease expires at most `wait_us` after the arrival.
             member.heard = member.heard.max(ticket.arrived_at);
         }
@@ -153,6 +154,7 @@ impl Grantor {
             return Vec::new();
         }
         let wait_us = self.config.wait_us();
+        debug_assert!(now >= self.created_at.saturating_add(wait_us), "earlier leases must have expired");
         let mut dead = Vec::new();
         for (&node, member) in &mut self.members {
             if member.up && now >= member.heard.saturating_add(wait_us) {

@@ -352,6 +352,16 @@ impl<R: Row> Lead<R> {
             committed = self.log.last();
         }
         self.committed = before.max(committed);
+        debug_assert!(self.committed <= self.log.last(), "the commit position must be within the log");
+        debug_assert!(
+            self.committed == before
+                || planted::active(Bug::AckBeforeInSync)
+                || self
+                    .peers
+                    .iter()
+                    .all(|(id, peer)| !self.may_be_in_sync(*id) || peer.matched >= self.committed),
+            "a newly committed entry must be on every replica that may be in sync"
+        );
         before < self.committed
     }
 

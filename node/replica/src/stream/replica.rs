@@ -273,6 +273,11 @@ impl<R: Row> Follow<R> {
         if planted::active(Bug::SnapshotWithoutTail) && self.receiving.is_some() {
             apply = R::default();
         }
+        debug_assert!(*applied <= self.matched, "only entries that match the primary's log may be applied");
+        debug_assert!(
+            (log.base()..=log.last()).contains(&*applied),
+            "the log must continue the applied entries"
+        );
         log.trim(*applied, self.config.keep_bytes);
         apply
     }

@@ -15,8 +15,8 @@ impl<R: Row> Lead<R> {
         self.commit()
     }
 
-    /// Like [`PrimaryStream::limit_commits`], but the limit also applies to the entries inherited from earlier epochs. Call it before the
-    /// new primary is used, because the commit position may move back.
+    /// Like [`PrimaryStream::limit_commits`], but the limit also applies to the entries inherited from earlier epochs. Call it
+    /// before the new primary is used, because the commit position may move back.
     pub fn limit_commits_from_start(&mut self, synced: Sequence) {
         self.committed = self.committed.min(synced);
         self.limit_commits(Some(synced));
@@ -24,8 +24,8 @@ impl<R: Row> Lead<R> {
 
     /// Records that a replica cannot acknowledge its last part yet, because it waits for its disk.
     ///
-    /// As after a lost reply, the next part only asks what it has. But the log is kept for it, and it stays as close to joining the
-    /// in-sync set as it was. Otherwise a replica with a slow disk could never join under steady writes.
+    /// As after a lost reply, the next part is a probe. But the log is kept for the replica, and so is its progress towards
+    /// joining the in-sync set. Otherwise a replica with a slow disk could never join under steady writes.
     pub fn delayed(&mut self, replica: Replica, now: u64) {
         // An in-sync replica may fall behind only while writers wait for it. Otherwise its timeout bounds what a failover loses.
         if self.waits_for_disk() || !self.may_be_in_sync(replica) {

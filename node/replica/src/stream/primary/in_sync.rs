@@ -52,6 +52,10 @@ impl<R: Row> Lead<R> {
         if planted::active(Bug::ShrinkWithoutCommit) {
             self.members.in_sync.retain(|replica| in_sync.contains(replica));
         }
+        debug_assert!(
+            in_sync.iter().all(|replica| self.may_be_in_sync(*replica)),
+            "commits must wait for a replica before its admission is proposed"
+        );
         Some(SetChange { epoch: self.epoch, version, in_sync })
     }
 
