@@ -1,4 +1,4 @@
-//! An operator ends the wait of the vacant partitions: each resumes from the best replica that a running node has.
+//! `Cluster.AcceptLoss`: partitions with no in-sync replica stop waiting, and resume from the best replica on a running node.
 
 use super::{change::Admin, guard::Permit, recover};
 use crate::supervisor::{Candidate, Replies, Resumption, resumption};
@@ -9,10 +9,10 @@ use predis_types::{NodeId, PartitionId, Replica};
 use std::time::Duration;
 use tonic::Status;
 
-/// How often nodes that are loading are asked again.
-const POLL: Duration = Duration::from_millis(100);
+/// How often to poll while nodes load replicas from disk.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Each vacant partition, with its best replica if it has one.
+/// Each partition without an in-sync replica, and its best remaining replica if it has one.
 type Choices = Vec<(PartitionId, Option<Candidate>)>;
 
 pub(super) async fn accept(
@@ -39,11 +39,11 @@ pub(super) async fn accept(
         if loads.is_empty() && !is_loading {
             return resume(admin, permit, &read.state, &choices).await;
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Asks the members what they have. Also returns whether one of them is still loading.
+/// Surveys the members and picks each partition's best replica. Also returns whether a member is still loading from disk.
 async fn choose(
     admin: &Admin,
     read: &Published,
@@ -55,14 +55,14 @@ async fn choose(
         return Ok((Vec::new(), false));
     }
     let replies = Replies::ask(&admin.shared.meta, read, loads, admin.shared.limit).await;
-    if let Some(silent) =
+    if let Some(unresponsive) =
         read.state.nodes().values().find(|member| member.is_up() && !replies.0.contains_key(&member.id))
     {
-        let words = format!(
+        let message = format!(
             "node {} {} is up but did not report its replicas: try again, or stop it",
-            silent.id, silent.name
+            unresponsive.id, unresponsive.name
         );
-        return Err(Status::unavailable(words));
+        return Err(Status::unavailable(message));
     }
     let choices =
         vacant.into_iter().map(|(id, partition)| (id, replies.candidates(id, partition).first().copied()));
@@ -88,8 +88,8 @@ async fn resume(
     choices: &Choices,
 ) -> Result<AcceptLossReply, Status> {
     let active = state.nodes().values().filter(|member| member.is_up() && member.mode == Mode::Active);
-    // The supervisor moves an empty partition to where it belongs at no cost.
-    let mut anywhere =
+    // Any node will do for an empty partition, since the supervisor can then move it without copying data.
+    let mut round_robin =
         active.map(|member| Replica { node: member.id, incarnation: member.incarnation }).cycle();
     let mut primaries = Vec::new();
     for (id, best) in choices {
@@ -97,7 +97,7 @@ async fn resume(
             primaries.push((*id, node, kind));
             continue;
         }
-        let to = anywhere.next().ok_or_else(|| {
+        let to = round_robin.next().ok_or_else(|| {
             Status::failed_precondition("no node is up and active to restart partitions on")
         })?;
         primaries.push((*id, to.node, PlacementKind::Restart { to }));
@@ -111,8 +111,8 @@ async fn resume(
         decision,
         "an operator accepted data loss: partitions no longer wait for their last holders"
     );
-    // The note also ends the supervisor's own wait, so it comes last.
-    recover::place(admin, permit, state, primaries).await?;
-    recover::note(admin, permit, &decision).await?;
+    // Record the decision last, because that also makes the supervisor stop waiting and resume the partitions itself.
+    recover::assign_primaries(admin, permit, state, primaries).await?;
+    recover::record_decision(admin, permit, &decision).await?;
     Ok(reply)
 }

@@ -1,10 +1,10 @@
-//! The admin API's `Backup` service: who may make or restore one, what partitions hold, and keys put back.
+//! The admin API's `Backup` service: streams partitions for a backup, and writes keys for a restore.
 //!
 //! ```text
-//! Begin -> the role `backup` or `restore`, agreed on and in the audit -> a token -> Read and Write on any member
-//! Read -> shards::Reading -> pages, changes, cut          Write -> Serving::ask, as any work on a partition
+//! Begin -> commit an audited lease on the role `backup` or `restore` -> fencing token for Read and Write on any member
+//! Read -> PartitionReader -> pages, changes, cut          Write -> the executor, like any other write
 //! ```
-//! Knows no files: those are the caller's.
+//! The caller reads and writes the backup files.
 
 use super::{change::Admin, guard::Permit};
 use crate::state::NodeState;
@@ -23,16 +23,16 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tonic::{Request, Response, Status};
 
-/// How long the right to make or restore a backup lasts, unless it is renewed.
+/// How long the lease for a backup or restore lasts unless it is renewed.
 const LEASE_MS: u64 = 30_000;
 
-/// How many partitions of a node may be read at a time: each may keep as much as a tap holds.
-const READERS: usize = 4;
+/// The maximum number of partitions that a node streams at once. It bounds memory, since each reader buffers concurrent writes.
+const MAX_READERS: usize = 4;
 
-/// How many keys one call may set.
+/// The maximum number of keys in one `Write` call.
 const MAX_KEYS: usize = 1024;
 
-/// The service; clones share it.
+/// The `Backup` service. Clones share the limit on readers.
 #[derive(Clone)]
 pub(super) struct Backup {
     admin: Admin,
@@ -41,9 +41,9 @@ pub(super) struct Backup {
 }
 
 impl Backup {
-    /// A service whose streams end when `stop` turns true.
+    /// Creates the service. Its streams end when `stop` becomes true.
     pub(super) fn new(admin: Admin, stop: watch::Receiver<bool>) -> Backup {
-        Backup { admin, stop, readers: Arc::new(Semaphore::new(READERS)) }
+        Backup { admin, stop, readers: Arc::new(Semaphore::new(MAX_READERS)) }
     }
 
     fn running(&self) -> Result<Arc<crate::node::Running>, Status> {
@@ -54,20 +54,21 @@ impl Backup {
         Ok(self.running()?.serving.clone())
     }
 
-    /// Whether the token is of who has the right, by what this node knows.
-    fn check(&self, restore: bool, token: u64) -> Result<(), Status> {
-        if has_right(&self.admin.shared.meta.published().state, restore, token) {
+    /// Checks the fencing token against this node's local metadata, which may be stale.
+    fn check_token(&self, restore: bool, token: u64) -> Result<(), Status> {
+        if holds_lease(&self.admin.shared.meta.published().state, restore, token) {
             return Ok(());
         }
-        let (role, node) = (role(restore), self.admin.shared.node);
+        let role = role(restore);
+        let node = self.admin.shared.node;
         Err(Status::aborted(format!(
             "token {token} does not match the {role} in progress, according to node {node}"
         )))
     }
 
-    /// Why a partition cannot be read, and whom to ask.
-    fn unread(&self, id: u32, error: ReadError) -> Status {
-        let words = match error {
+    /// Converts a read error to a gRPC status. If the partition has moved, the message names its primary.
+    fn read_error(&self, id: u32, error: ReadError) -> Status {
+        let message = match error {
             ReadError::Moved(node) => {
                 let addr = self.admin.shared.meta.address(node).unwrap_or_default();
                 let me = self.admin.shared.node;
@@ -76,13 +77,13 @@ impl Backup {
             error => format!("partition {id}: {error}"),
         };
         match error {
-            ReadError::NoPartition(_) => Status::invalid_argument(words),
-            ReadError::BufferOverflow => Status::resource_exhausted(words),
-            ReadError::Unavailable | ReadError::Uncommitted => Status::unavailable(words),
+            ReadError::NoPartition(_) => Status::invalid_argument(message),
+            ReadError::BufferOverflow => Status::resource_exhausted(message),
+            ReadError::Unavailable | ReadError::Uncommitted => Status::unavailable(message),
             ReadError::Moved(_)
             | ReadError::Moving
             | ReadError::AlreadyReading
-            | ReadError::PrimaryChanged => Status::aborted(words),
+            | ReadError::PrimaryChanged => Status::aborted(message),
         }
     }
 }
@@ -91,22 +92,23 @@ fn role(restore: bool) -> &'static str {
     if restore { "restore" } else { "backup" }
 }
 
-/// Whether the token is that of the role's lease, and nobody has taken the other role since: tokens of both are counted
-/// together, so whoever let its own run out is found out even if nobody else has taken that one.
-fn has_right(state: &ClusterState, restore: bool, token: u64) -> bool {
+/// Returns true if `token` matches the role's lease and the other role has no newer lease. Both roles draw tokens from one
+/// counter, so a backup fences an expired restore and vice versa.
+fn holds_lease(state: &ClusterState, restore: bool, token: u64) -> bool {
     let token_of = |restore| state.roles().get(role(restore)).map(|lease| lease.token);
     token_of(restore) == Some(token) && token_of(!restore).is_none_or(|other| other < token)
 }
 
-/// Refuses whoever comes while somebody else, by the token, has either right.
-fn refuse_taken(state: &ClusterState, at_ms: u64, token: u64) -> Result<(), Status> {
+/// Fails if an unexpired backup or restore lease has a token other than `token`.
+fn ensure_no_other_lease(state: &ClusterState, at_ms: u64, token: u64) -> Result<(), Status> {
     let leases = ["backup", "restore"].into_iter().filter_map(|role| Some((role, state.roles().get(role)?)));
     match leases.into_iter().find(|(_, lease)| lease.until_ms > at_ms && lease.token != token) {
         Some((role, lease)) => {
-            let (holder, left_s) = (lease.holder, (lease.until_ms - at_ms).div_ceil(1000));
+            let holder = lease.holder;
+            let remaining_s = (lease.until_ms - at_ms).div_ceil(1000);
             Err(Status::failed_precondition(format!(
                 "a {role} is in progress through node {}, and only one backup or restore can run at a time; \
-                 if it has died, its lease expires in {left_s} s",
+                 if it has died, its lease expires in {remaining_s} s",
                 holder.node
             )))
         }
@@ -124,21 +126,22 @@ impl backup_server::Backup for Backup {
     ) -> Result<Response<BeginBackupReply>, Status> {
         let permit = Permit::of(&request)?;
         let BeginBackupRequest { restore, token } = request.into_inner();
-        let taken = self.admin.change(&permit, |state, at_ms| {
-            let (role, holder) = (role(restore).to_owned(), self.admin.holder(state)?);
-            refuse_taken(state, at_ms, token)?;
+        let acquired = self.admin.change(&permit, |state, at_ms| {
+            let role = role(restore).to_owned();
+            let holder = self.admin.holder(state)?;
+            ensure_no_other_lease(state, at_ms, token)?;
             let token = match token {
                 0 => state.next_fencing_token(),
-                token if has_right(state, restore, token) => token,
+                token if holds_lease(state, restore, token) => token,
                 token => {
-                    let words = format!("token {token} does not match a {role} in progress");
-                    return Err(Status::failed_precondition(words));
+                    let message = format!("token {token} does not match a {role} in progress");
+                    return Err(Status::failed_precondition(message));
                 }
             };
             let until_ms = at_ms.saturating_add(LEASE_MS);
             Ok(Some(Action::AcquireRole { role, holder, token, until_ms }))
         });
-        match taken.await? {
+        match acquired.await? {
             Outcome::RoleHeld { token } => Ok(Response::new(BeginBackupReply { token })),
             other => Err(Status::internal(format!("unexpected outcome {other:?}"))),
         }
@@ -147,30 +150,30 @@ impl backup_server::Backup for Backup {
     async fn end(&self, request: Request<EndBackupRequest>) -> Result<Response<EndBackupReply>, Status> {
         let permit = Permit::of(&request)?;
         let EndBackupRequest { restore, token } = request.into_inner();
-        let ended = self.admin.change(&permit, |state, _| {
-            let (role, holder) = (role(restore).to_owned(), self.admin.holder(state)?);
+        let released = self.admin.change(&permit, |state, _| {
+            let role = role(restore).to_owned();
+            let holder = self.admin.holder(state)?;
             Ok(Some(Action::ReleaseRole { role, holder, token }))
         });
-        ended.await?;
+        released.await?;
         Ok(Response::new(EndBackupReply {}))
     }
 
     async fn read(&self, request: Request<ReadBackupRequest>) -> Result<Response<Self::ReadStream>, Status> {
         let permit = Permit::of(&request)?;
         let ReadBackupRequest { partition, token, interleave_changes } = request.into_inner();
-        self.check(false, token)?;
-        let place = self.readers.clone().try_acquire_owned().map_err(|_| {
+        self.check_token(false, token)?;
+        let _stream_permit = self.readers.clone().try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!(
-                "this node is already streaming {READERS} partitions, which is the limit"
+                "this node is already streaming {MAX_READERS} partitions, which is the limit"
             ))
         })?;
         let serving = self.serving()?;
         let id = partition_id(partition)?;
         let backup = &serving.engine.backup;
-        let reading =
-            if interleave_changes { backup.stream_partition(id) } else { backup.read_partition(id) };
-        let reading = reading.map_err(|error| self.unread(partition, error))?;
-        let reader = Reader { backup: self.clone(), permit, partition, reading, _place: place };
+        let chunks = if interleave_changes { backup.stream_partition(id) } else { backup.read_partition(id) };
+        let chunks = chunks.map_err(|error| self.read_error(partition, error))?;
+        let reader = PartitionStream { backup: self.clone(), permit, partition, chunks, _stream_permit };
         Ok(Response::new(Box::pin(stream::unfold(Some(reader), |reader| async {
             let mut reader = reader?;
             match reader.next().await? {
@@ -185,26 +188,28 @@ impl backup_server::Backup for Backup {
         request: Request<WriteBackupRequest>,
     ) -> Result<Response<WriteBackupReply>, Status> {
         let WriteBackupRequest { partition, token, tenant, keys, fields_before } = request.into_inner();
-        self.check(true, token)?;
+        self.check_token(true, token)?;
         if keys.len() > MAX_KEYS {
             let got = keys.len();
             return Err(Status::invalid_argument(format!("keys: must be at most {MAX_KEYS}, got {got}")));
         }
-        let (serving, id) = (self.serving()?, partition_id(partition)?);
-        let gate = self.admin.shared.access.tenant(TenantId(tenant)).ok_or_else(|| {
+        let serving = self.serving()?;
+        let id = partition_id(partition)?;
+        let tenant_state = self.admin.shared.access.tenant(TenantId(tenant)).ok_or_else(|| {
             Status::aborted(format!("there is no tenant {tenant} in this node's cluster metadata"))
         })?;
         let count = serving.engine.partitions.count();
-        let home = |key: &[u8]| gate.colocated.unwrap_or_else(|| count.partition_of(key_slot(key)));
-        if let Some(stray) = keys.iter().find(|key| home(&key.key) != id) {
+        let partition_of =
+            |key: &[u8]| tenant_state.colocated.unwrap_or_else(|| count.partition_of(key_slot(key)));
+        if let Some(misplaced) = keys.iter().find(|key| partition_of(&key.key) != id) {
             let rule = format!(
                 "must belong to partition {partition}, but one belongs to partition {}",
-                home(&stray.key)
+                partition_of(&misplaced.key)
             );
             return Err(Status::invalid_argument(format!("keys: {rule}")));
         }
-        let level = serving.meta.published().state.level();
-        let entries = keys.into_iter().map(|key| entry(key, level)).collect::<Result<_, _>>()?;
+        let metadata_version = serving.meta.published().state.level();
+        let entries = keys.into_iter().map(|key| entry(key, metadata_version)).collect::<Result<_, _>>()?;
         let command = write_command(entries, fields_before)?;
         match serving
             .engine
@@ -223,9 +228,9 @@ impl backup_server::Backup for Backup {
             }
             Ok(KeyspaceReply::Appended(Err(error))) => Err(Status::failed_precondition(format!(
                 "partition {partition}: cannot restore a large collection of tenant {}: {error}",
-                gate.name
+                tenant_state.name
             ))),
-            other => Err(self.unwritten(partition, &gate.name, other.err())),
+            other => Err(self.write_error(partition, &tenant_state.name, other.err())),
         }
     }
 
@@ -234,7 +239,7 @@ impl backup_server::Backup for Backup {
         request: Request<ReadLibrariesRequest>,
     ) -> Result<Response<ReadLibrariesReply>, Status> {
         let ReadLibrariesRequest { token, tenant } = request.into_inner();
-        self.check(false, token)?;
+        self.check_token(false, token)?;
         let state = self.admin.shared.meta.published().state;
         let texts =
             state.libraries(TenantId(tenant)).into_iter().flat_map(|libraries| libraries.texts.values());
@@ -247,12 +252,14 @@ impl backup_server::Backup for Backup {
     ) -> Result<Response<WriteLibraryReply>, Status> {
         let permit = Permit::of(&request)?;
         let WriteLibraryRequest { token, tenant, text, replace } = request.into_inner();
-        self.check(true, token)?;
-        let (server, tenant) = (&self.running()?.server, TenantId(tenant));
+        self.check_token(true, token)?;
+        let server = &self.running()?.server;
+        let tenant = TenantId(tenant);
         let new = server.parse_libraries(tenant, &[text]).map_err(Status::invalid_argument)?;
-        let goes = |old: &Library| old.script.sha == new[0].script.sha || replace && old.name == new[0].name;
+        let is_replaced =
+            |old: &Library| old.script.sha == new[0].script.sha || replace && old.name == new[0].name;
         let change = |state: &ClusterState, _| {
-            server.plan_library_change(tenant, state, &new, goes).map_err(Status::already_exists)
+            server.plan_library_change(tenant, state, &new, is_replaced).map_err(Status::already_exists)
         };
         self.admin.change(&permit, change).await.map(|_| Response::new(WriteLibraryReply {}))
     }
@@ -272,30 +279,30 @@ impl backup_server::Backup for Backup {
 }
 
 impl Backup {
-    /// What a shard's answer means when keys were not set, or may not have been.
-    fn unwritten(&self, partition: u32, tenant: &str, refused: Option<Rejection>) -> Status {
+    /// Converts the rejection of a restore's write to a gRPC status. After `Suppressed`, the keys may still have been written.
+    fn write_error(&self, partition: u32, tenant: &str, rejection: Option<Rejection>) -> Status {
         let node = self.admin.shared.node;
-        let say = |words: &str| format!("partition {partition}: {words}");
-        match refused {
-            Some(Rejection::Moved(node)) => self.unread(partition, ReadError::Moved(node)),
-            Some(Rejection::OutOfMemory) => Status::failed_precondition(say(&format!(
+        let with_partition = |message: &str| format!("partition {partition}: {message}");
+        match rejection {
+            Some(Rejection::Moved(node)) => self.read_error(partition, ReadError::Moved(node)),
+            Some(Rejection::OutOfMemory) => Status::failed_precondition(with_partition(&format!(
                 "a key is larger than the memory budget of tenant {tenant} on node {node}"
             ))),
-            Some(Rejection::ReadOnly(reason)) => Status::failed_precondition(say(&format!(
+            Some(Rejection::ReadOnly(reason)) => Status::failed_precondition(with_partition(&format!(
                 "node {node} rejects writes: {}",
                 reason.error_text()
             ))),
             Some(Rejection::NoReplicas) => {
-                Status::unavailable(say("too few replicas are in sync to accept writes"))
+                Status::unavailable(with_partition("too few replicas are in sync to accept writes"))
             }
             Some(Rejection::ClusterDown) => {
-                Status::unavailable(say("the partition is currently unavailable"))
+                Status::unavailable(with_partition("the partition is currently unavailable"))
             }
-            Some(Rejection::Suppressed) => Status::aborted(say(
+            Some(Rejection::Suppressed) => Status::aborted(with_partition(
                 "its primary changed, or too few replicas are in sync: the keys may or may not have been \
                  written",
             )),
-            _ => Status::aborted(say("the partition is moving to another primary")),
+            _ => Status::aborted(with_partition("the partition is moving to another primary")),
         }
     }
 }
@@ -318,7 +325,10 @@ fn write_command(entries: Vec<PageEntry>, fields_before: u64) -> Result<Keyspace
     }
 }
 
-fn entry(BackupKey { key, value, expire_at_ms, kind }: BackupKey, level: u32) -> Result<PageEntry, Status> {
+fn entry(
+    BackupKey { key, value, expire_at_ms, kind }: BackupKey,
+    metadata_version: u32,
+) -> Result<PageEntry, Status> {
     let size = key.len().max(value.len());
     if size > MAX_BULK_BYTES {
         return Err(Status::invalid_argument(format!(
@@ -330,40 +340,40 @@ fn entry(BackupKey { key, value, expire_at_ms, kind }: BackupKey, level: u32) ->
         Status::invalid_argument(format!("keys: a value is not a valid value of kind {kind} for this node"))
     })?;
     if let Value::Collection(kind, _) = value {
-        kind.ensure_known(level).map_err(Status::failed_precondition)?;
+        kind.ensure_known(metadata_version).map_err(Status::failed_precondition)?;
     }
     Ok(PageEntry { key, value, expire_at_ms })
 }
 
-/// One partition on its way to a caller.
-struct Reader {
+/// The state of one `Read` stream.
+struct PartitionStream {
     backup: Backup,
     permit: Permit,
     partition: u32,
-    reading: PartitionReader,
-    /// Its place among those that are read at a time.
-    _place: OwnedSemaphorePermit,
+    chunks: PartitionReader,
+    /// Counts this stream toward `MAX_READERS` until it is dropped.
+    _stream_permit: OwnedSemaphorePermit,
 }
 
-impl Reader {
+impl PartitionStream {
     async fn next(&mut self) -> Option<Result<BackupPart, Status>> {
-        let piece = tokio::select! {
+        let chunk = tokio::select! {
             biased;
             _ = self.backup.stop.wait_for(|stop| *stop) => return Some(Err(Status::unavailable(
                 "this node is stopping"
             ))),
-            piece = self.reading.next() => piece?,
+            chunk = self.chunks.next() => chunk?,
         };
-        // Who was allowed to read may have been disabled since.
-        if let Err(status) = self.permit.renewed(&self.backup.admin.shared.access) {
+        // The caller may have lost its permission since the stream began.
+        if let Err(status) = self.permit.revalidate(&self.backup.admin.shared.access) {
             return Some(Err(status));
         }
-        Some(piece.map(part).map_err(|error| self.backup.unread(self.partition, error)))
+        Some(chunk.map(part).map_err(|error| self.backup.read_error(self.partition, error)))
     }
 }
 
-fn part(piece: BackupChunk) -> BackupPart {
-    match piece {
+fn part(chunk: BackupChunk) -> BackupPart {
+    match chunk {
         BackupChunk::Page(page) => BackupPart { page, ..BackupPart::default() },
         BackupChunk::Changes(changes) => BackupPart { changes, ..BackupPart::default() },
         BackupChunk::Cut(cut) => {

@@ -1,16 +1,16 @@
-//! The admin API's `Cluster` service: how the cluster is, and who its members are to be.
+//! The admin API's `Cluster` service: status, membership changes and recovery.
 //!
-//! Says what is wanted of a member; moving its partitions away and ending its membership is the supervisor's part.
+//! For a drain or a leave, it only records the member's mode. The supervisor moves the partitions and removes the member.
 
 use super::{
     accept_loss,
     change::Admin,
-    codes, copying,
+    codes,
     events::{Watcher, events},
-    gather,
+    full_syncs, gather,
     guard::Permit,
     majority,
-    membership::ask_what_was_heard,
+    membership::fetch_leader_report,
     recover, view,
 };
 use crate::{regions, supervisor::has_ended};
@@ -31,10 +31,9 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
 use tonic::{Request, Response, Status};
 
-/// How many callers may watch one node at a time.
-const WATCHERS: usize = 64;
+/// The maximum number of concurrent `Watch` streams on one node.
+const MAX_WATCHERS: usize = 64;
 
-/// The service.
 pub(super) struct Cluster {
     admin: Admin,
     stop: watch::Receiver<bool>,
@@ -42,9 +41,9 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// A service whose streams end when `stop` turns true.
+    /// Creates the service. Its streams end when `stop` becomes true.
     pub(super) fn new(admin: Admin, stop: watch::Receiver<bool>) -> Cluster {
-        Cluster { admin, stop, watchers: Arc::new(Semaphore::new(WATCHERS)) }
+        Cluster { admin, stop, watchers: Arc::new(Semaphore::new(MAX_WATCHERS)) }
     }
 }
 
@@ -54,18 +53,18 @@ impl cluster_server::Cluster for Cluster {
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
         let shared = &self.admin.shared;
-        let (published, heard) = if request.get_ref().stale {
+        let (published, report) = if request.get_ref().stale {
             (shared.meta.published(), HeardReply::default())
         } else {
             let read = shared.meta.read(shared.limit).await.map_err(|error| {
                 Status::unavailable(format!("{error}; use --stale to read this node's local metadata"))
             })?;
-            (read, ask_what_was_heard(shared, shared.limit / 4).await)
+            (read, fetch_leader_report(shared, shared.limit / 4).await)
         };
-        let reply = view::reply(shared, &published, &heard);
+        let reply = view::reply(shared, &published, &report);
         let mut reply = reply.ok_or_else(|| Status::unavailable("the cluster is not bootstrapped yet"))?;
         if request.get_ref().copying {
-            copying::add(shared, &mut reply).await;
+            full_syncs::add_progress(shared, &mut reply).await;
         }
         Ok(Response::new(reply))
     }
@@ -76,9 +75,9 @@ impl cluster_server::Cluster for Cluster {
 
     async fn insights(&self, request: Request<InsightsRequest>) -> Result<Response<InsightsReply>, Status> {
         let is_admin = Permit::of(&request)?.identity.role == predis_resp::Role::Admin;
-        let mut all = gather::insights(&self.admin.shared, request.get_ref().take_spans).await;
-        all.keys.retain(|key| is_admin || key.tenant == "default");
-        Ok(Response::new(all))
+        let mut reply = gather::insights(&self.admin.shared, request.get_ref().take_spans).await;
+        reply.keys.retain(|key| is_admin || key.tenant == "default");
+        Ok(Response::new(reply))
     }
 
     async fn remediate(
@@ -86,7 +85,7 @@ impl cluster_server::Cluster for Cluster {
         request: Request<RemediateRequest>,
     ) -> Result<Response<RemediateReply>, Status> {
         let token =
-            self.admin.hold_role(&Permit::of(&request)?, "remediator", request.get_ref().token).await?;
+            self.admin.acquire_role(&Permit::of(&request)?, "remediator", request.get_ref().token).await?;
         Ok(Response::new(RemediateReply { token }))
     }
 
@@ -107,29 +106,30 @@ impl cluster_server::Cluster for Cluster {
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let permit = Permit::of(&request)?;
-        let place = self.watchers.clone().try_acquire_owned().map_err(|_| {
+        let _stream_permit = self.watchers.clone().try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!(
-                "this node already has {WATCHERS} watchers, which is the limit"
+                "this node already has {MAX_WATCHERS} watchers, which is the limit"
             ))
         })?;
         let watcher =
-            Watcher { shared: self.admin.shared.clone(), permit, stop: self.stop.clone(), _place: place };
+            Watcher { shared: self.admin.shared.clone(), permit, stop: self.stop.clone(), _stream_permit };
         Ok(Response::new(Box::pin(events(watcher))))
     }
 
     async fn set_mode(&self, request: Request<SetModeRequest>) -> Result<Response<SetModeReply>, Status> {
         let permit = Permit::of(&request)?;
         let SetModeRequest { node_id, mode, force } = request.into_inner();
-        let (node, mode) = (NodeId(node_id), parse_mode(&mode)?);
+        let node = NodeId(node_id);
+        let mode = parse_mode(&mode)?;
         let damping = &self.admin.shared.damping;
         let changed = self.admin.change(&permit, |state, _| {
             let member = find(state, node)?;
-            // Saying again that it is active wipes the slate clean.
+            // Activating an active member is not a no-op if it has failed before: it clears the failures and any quarantine.
             if member.mode == mode && !(mode == Mode::Active && has_ended(state, damping, node)) {
                 return Ok(None);
             }
             if mode != Mode::Active {
-                ensure_spared(state, member, mode, force)?;
+                ensure_can_drain(state, member, mode, force)?;
             }
             Ok(Some(Action::SetMode { node, mode }))
         });
@@ -145,8 +145,8 @@ impl cluster_server::Cluster for Cluster {
         let SetWeightRequest { node_id, weight } = request.into_inner();
         let node = NodeId(node_id);
         let changed = self.admin.change(&permit, |state, _| {
-            let same = find(state, node)?.weight == weight;
-            Ok((!same).then_some(Action::SetWeight { node, weight }))
+            let is_unchanged = find(state, node)?.weight == weight;
+            Ok((!is_unchanged).then_some(Action::SetWeight { node, weight }))
         });
         changed.await?;
         Ok(Response::new(SetWeightReply {}))
@@ -194,25 +194,26 @@ fn parse_mode(text: &str) -> Result<Mode, Status> {
 }
 
 fn find(state: &ClusterState, node: NodeId) -> Result<&Member, Status> {
-    state.node(node).ok_or_else(|| codes::refused(&Rejected::UnknownNode { node }))
+    state.node(node).ok_or_else(|| codes::from_rejection(&Rejected::UnknownNode { node }))
 }
 
-/// Refuses to take a member's partitions away where nobody else could hold them, and, unless it is forced, where they would
-/// have fewer copies than the cluster was founded for.
-fn ensure_spared(state: &ClusterState, member: &Member, mode: Mode, force: bool) -> Result<(), Status> {
-    let (node, home) = (member.id, regions::home(state));
-    let holds = |m: &Member| m.is_up() && m.mode == Mode::Active && !regions::is_apart(home, m);
-    let left = state.nodes().values().filter(|other| other.id != node && holds(other)).count();
-    let copies = state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
-    let place = home.map_or_else(String::new, |home| format!(" in the home region {home}"));
-    let why = match left {
-        0 => format!("no other node is active and up{place} to take over from node {node}"),
-        // Whoever holds none any more, or none that is waited for, takes none away.
-        _ if force || left >= copies || !holds(member) => return Ok(()),
+/// Rejects a drain or a leave if no other node could take the member's partitions. Unless `force` is set, also rejects it if
+/// fewer nodes than the replication factor would remain.
+fn ensure_can_drain(state: &ClusterState, member: &Member, mode: Mode, force: bool) -> Result<(), Status> {
+    let node = member.id;
+    let home = regions::home(state);
+    let is_eligible = |m: &Member| m.is_up() && m.mode == Mode::Active && !regions::is_apart(home, m);
+    let remaining = state.nodes().values().filter(|other| other.id != node && is_eligible(other)).count();
+    let replication_factor = state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
+    let location = home.map_or_else(String::new, |home| format!(" in the home region {home}"));
+    let reason = match remaining {
+        0 => format!("no other node is active and up{location} to take over from node {node}"),
+        // A member that is down, inactive or outside the home region does not count toward the replication factor anyway.
+        _ if force || remaining >= replication_factor || !is_eligible(member) => return Ok(()),
         _ => format!(
-            "the replication factor needs {copies} nodes that are active and up{place} besides node {node}, \
-             got {left}; add or activate a node first, or force the change"
+            "the replication factor needs {replication_factor} nodes that are active and up{location} \
+             besides node {node}, got {remaining}; add or activate a node first, or force the change"
         ),
     };
-    Err(Status::failed_precondition(format!("mode: must be active, got {mode}: {why}")))
+    Err(Status::failed_precondition(format!("mode: must be active, got {mode}: {reason}")))
 }

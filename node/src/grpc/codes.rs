@@ -1,25 +1,25 @@
-//! What went wrong, as gRPC says it: the one place that knows which error has which code.
+//! Maps Raft and metadata errors to gRPC status codes.
 
 use predis_meta::Rejected;
 use predis_raft::ProposeError;
 use tonic::{Code, Status};
 
-/// Why a proposal or a read gave no result.
-pub(super) fn status(error: &ProposeError) -> Status {
+/// Converts the error of a proposal or a linearizable read.
+pub(super) fn from_error(error: &ProposeError) -> Status {
     match error {
-        ProposeError::Rejected(rejected) => refused(rejected),
+        ProposeError::Rejected(rejected) => from_rejection(rejected),
         ProposeError::Invalid(_) => Status::invalid_argument(error.to_string()),
         ProposeError::NotYet(_) => Status::failed_precondition(error.to_string()),
         ProposeError::Unavailable(_) => Status::unavailable(error.to_string()),
-        // Whoever repeats it blindly may do it twice.
+        // The command may have been committed, so a blind retry could apply it twice.
         ProposeError::Unknown(_) => {
             Status::unknown(format!("{error}; check whether the change was applied before you retry"))
         }
     }
 }
 
-/// Why the metadata refuses a command.
-pub(super) fn refused(rejected: &Rejected) -> Status {
+/// Converts the state machine's rejection of a command.
+pub(super) fn from_rejection(rejected: &Rejected) -> Status {
     Status::new(code(rejected), rejected.to_string())
 }
 
@@ -40,7 +40,7 @@ fn code(rejected: &Rejected) -> Code {
     }
 }
 
-/// Whether an answer says that what was asked for cannot be had, and asking again will not help.
+/// Returns true if the request was rejected for a reason that a retry will not fix.
 pub fn is_refusal(status: &Status) -> bool {
     matches!(
         status.code(),

@@ -1,9 +1,9 @@
-//! The admin API's `Config` service: the dynamic settings.
+//! The admin API's `Config` service, which reads and changes the cluster settings.
 
 use super::{
     change::Admin,
     guard::Permit,
-    membership::ask_what_was_heard,
+    membership::fetch_leader_report,
     settings::{SETTINGS, Setting},
 };
 use crate::{
@@ -20,28 +20,27 @@ use predis_server::append_log;
 use predis_types::NodeId;
 use tonic::{Request, Response, Status};
 
-/// The service.
 pub(super) struct Config(pub(super) Admin);
 
-/// Refuses a shorter round trip: leases may last as long as the longest one that was ever agreed on lets them. And any
-/// while a member may not know that, because it does not say by which one it judges.
+/// Rejects a decrease of `round-trip-ms`, because members may still use leases that are scaled to the highest committed value.
+/// Rejects any change while a live member has not reported its value, because its release may not follow that rule.
 fn check_round_trip(
     state: &ClusterState,
     value: Option<&str>,
-    judged_ms: u32,
-    heard: &HeardReply,
+    local_ms: u32,
+    report: &HeardReply,
 ) -> Result<(), Status> {
-    let least = links::agreed_ms(state).max(judged_ms);
-    let wanted = value.and_then(|value| value.parse().ok()).unwrap_or(0);
-    if wanted < least {
+    let minimum = links::agreed_ms(state).max(local_ms);
+    let requested = value.and_then(|value| value.parse().ok()).unwrap_or(0);
+    if requested < minimum {
         return Err(Status::failed_precondition(format!(
-            "{ROUND_TRIP}: must be at least {least}, the value that members already use, got {wanted}"
+            "{ROUND_TRIP}: must be at least {minimum}, the value that members already use, got {requested}"
         )));
     }
-    let says = |node: NodeId| {
-        heard.members.iter().any(|member| member.node_id == node.0 && member.judges_by_ms.is_some())
+    let has_reported = |node: NodeId| {
+        report.members.iter().any(|member| member.node_id == node.0 && member.judges_by_ms.is_some())
     };
-    match state.nodes().values().find(|member| member.is_up() && !says(member.id)) {
+    match state.nodes().values().find(|member| member.is_up() && !has_reported(member.id)) {
         None => Ok(()),
         Some(member) => Err(Status::failed_precondition(format!(
             "{ROUND_TRIP}: node {} has not reported the value that it uses: upgrade it, or try again in a \
@@ -55,10 +54,10 @@ fn check_round_trip(
 impl config_server::Config for Config {
     async fn get(&self, request: Request<GetConfigRequest>) -> Result<Response<GetConfigReply>, Status> {
         let read = self.0.read_for(&Permit::of(&request)?).await?;
-        let now = read.state.config();
+        let current = read.state.config();
         let settings = SETTINGS.iter().map(|setting| admin::Setting {
             name: setting.name.to_owned(),
-            value: now.get(setting.name).map_or(setting.default, String::as_str).to_owned(),
+            value: current.get(setting.name).map_or(setting.default, String::as_str).to_owned(),
             default: setting.default.to_owned(),
             rule: setting.rule.to_owned(),
             summary: setting.summary.to_owned(),
@@ -74,26 +73,26 @@ impl config_server::Config for Config {
             setting.check(value)?;
         }
         let shared = &self.0.shared;
-        let heard = if name == ROUND_TRIP {
-            ask_what_was_heard(shared, shared.limit / 4).await
+        let report = if name == ROUND_TRIP {
+            fetch_leader_report(shared, shared.limit / 4).await
         } else {
             HeardReply::default()
         };
         let changed = self.0.change(&permit, |state, _| {
-            let now = state.config().get(&name);
-            if now == value.as_ref() {
+            let current = state.config().get(&name);
+            if current == value.as_ref() {
                 return Ok(None);
             }
-            ensure_nothing_waits(state, &name)?;
+            ensure_no_pending_recovery(state, &name)?;
             append_log::ensure_supported(state.level(), &name, value.as_deref().unwrap_or(setting.default))
                 .map_err(|reason| Status::failed_precondition(format!("{name}: {reason}")))?;
             if name == ROUND_TRIP {
-                check_round_trip(state, value.as_deref(), shared.round_trip_ms, &heard)?;
+                check_round_trip(state, value.as_deref(), shared.round_trip_ms, &report)?;
             }
             if name == MIN_IN_SYNC {
-                ensure_copies(state, value.as_deref())?;
+                check_min_in_sync(state, value.as_deref())?;
             }
-            let expect = now.cloned().map_or(Expect::Absent, Expect::Value);
+            let expect = current.cloned().map_or(Expect::Absent, Expect::Value);
             Ok(Some(Action::SetConfig { key: name.clone(), value: value.clone(), expect }))
         });
         changed.await?;
@@ -101,19 +100,22 @@ impl config_server::Config for Config {
     }
 }
 
-/// Refuses to have more copies waited for than partitions have: no write under quorum could ever be acknowledged.
-fn ensure_copies(state: &ClusterState, least: Option<&str>) -> Result<(), Status> {
-    let copies = state.cluster().map_or(u8::MAX, |cluster| cluster.copies);
-    match least.and_then(|least| least.parse::<u8>().ok()).filter(|least| *least > copies) {
+/// Rejects a `min-in-sync` above the replication factor, with which no quorum write could ever be acknowledged.
+fn check_min_in_sync(state: &ClusterState, minimum: Option<&str>) -> Result<(), Status> {
+    let replication_factor = state.cluster().map_or(u8::MAX, |cluster| cluster.copies);
+    match minimum
+        .and_then(|minimum| minimum.parse::<u8>().ok())
+        .filter(|minimum| *minimum > replication_factor)
+    {
         None => Ok(()),
-        Some(least) => Err(Status::failed_precondition(format!(
-            "{MIN_IN_SYNC}: must be at most {copies}, the replication factor, got {least}"
+        Some(minimum) => Err(Status::failed_precondition(format!(
+            "{MIN_IN_SYNC}: must be at most {replication_factor}, the replication factor, got {minimum}"
         ))),
     }
 }
 
-/// Refuses to change where copies lie while partitions wait for somebody to decide whether they go on from one.
-fn ensure_nothing_waits(state: &ClusterState, name: &str) -> Result<(), Status> {
+/// Rejects changes to the region settings while partitions wait for an operator to recover them from asynchronous replicas.
+fn ensure_no_pending_recovery(state: &ClusterState, name: &str) -> Result<(), Status> {
     let waiting =
         if [HOME_REGION, REGION_COPIES].contains(&name) { regions::waiting(state).count() } else { 0 };
     if waiting == 0 {
@@ -132,32 +134,32 @@ mod tests {
     use predis_proto::node::Heard;
 
     #[test]
-    fn no_more_copies_are_waited_for_than_there_are() {
+    fn min_in_sync_cannot_exceed_the_replication_factor() {
         let state = founded_state();
-        let copies = state.cluster().unwrap().copies;
-        assert!(ensure_copies(&state, Some(&copies.to_string())).is_ok());
-        assert!(ensure_copies(&state, None).is_ok() && ensure_copies(&state, Some("auto")).is_ok());
-        let refused = ensure_copies(&state, Some(&(copies + 1).to_string())).unwrap_err();
-        assert!(refused.message().contains(&format!("at most {copies}")), "{refused}");
+        let replication_factor = state.cluster().unwrap().copies;
+        assert!(check_min_in_sync(&state, Some(&replication_factor.to_string())).is_ok());
+        assert!(check_min_in_sync(&state, None).is_ok() && check_min_in_sync(&state, Some("auto")).is_ok());
+        let error = check_min_in_sync(&state, Some(&(replication_factor + 1).to_string())).unwrap_err();
+        assert!(error.message().contains(&format!("at most {replication_factor}")), "{error}");
     }
 
     #[test]
-    fn a_round_trip_is_only_raised_and_by_those_who_all_know_of_it() {
+    fn the_round_trip_can_only_increase_and_only_if_all_members_report_theirs() {
         let state = founded_state();
-        let says = |judges_by_ms| {
+        let report_with = |judges_by_ms| {
             let members =
                 state.nodes().keys().map(|node| Heard { node_id: node.0, judges_by_ms, ..Heard::default() });
             HeardReply { members: members.collect(), waits: Vec::new() }
         };
-        let check = |value, judged_ms, judges_by_ms| {
-            let checked = check_round_trip(&state, value, judged_ms, &says(judges_by_ms));
+        let check = |value, local_ms, judges_by_ms| {
+            let checked = check_round_trip(&state, value, local_ms, &report_with(judges_by_ms));
             checked.map_err(|status| status.message().to_owned())
         };
         assert_eq!(check(Some("200"), 100, Some(100)), Ok(()));
         assert_eq!(check(None, 0, Some(0)), Ok(()));
         for (value, got) in [(Some("99"), "got 99"), (None, "got 0")] {
-            let refused = check(value, 100, Some(100)).unwrap_err();
-            assert!(refused.contains("must be at least 100") && refused.ends_with(got), "{refused}");
+            let error = check(value, 100, Some(100)).unwrap_err();
+            assert!(error.contains("must be at least 100") && error.ends_with(got), "{error}");
         }
         assert!(
             check(Some("200"), 100, None).unwrap_err().contains("has not reported the value that it uses")

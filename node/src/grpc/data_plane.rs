@@ -1,5 +1,5 @@
-//! Moves calls from the control plane, which owns the gRPC connections, to the data plane. Only those that keep the cluster
-//! together stay, and none of them takes a partition's lock.
+//! Moves calls from the control plane, which owns the gRPC connections, to the data plane. Only Raft, health, lease and
+//! membership calls stay, and none of them takes a partition's lock.
 
 use futures_util::{
     future::{BoxFuture, Either},
@@ -14,8 +14,8 @@ use tokio::{
 };
 use tonic::{Status, body::Body, codegen::Service};
 
-/// The beginnings of the paths of the calls that stay.
-const CONTROL: [&str; 6] = [
+/// The path prefixes of the calls that stay on the control plane.
+const CONTROL_PLANE_PATHS: [&str; 6] = [
     "/predis.raft.",
     "/grpc.health.",
     "/predis.node.v1.Node/Renew",
@@ -29,7 +29,7 @@ const CONTROL: [&str; 6] = [
 pub(super) struct OnDataPlane<S> {
     pub(super) service: S,
     /// `None` if both planes share a runtime.
-    pub(super) data: Option<Handle>,
+    pub(super) data_runtime: Option<Handle>,
 }
 
 impl<B, S> Service<http::Request<B>> for OnDataPlane<S>
@@ -50,11 +50,13 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let is_control = CONTROL.iter().any(|path| request.uri().path().starts_with(path));
+        let is_control = CONTROL_PLANE_PATHS.iter().any(|path| request.uri().path().starts_with(path));
         let call = self.service.call(request);
-        let Some(data) = self.data.as_ref().filter(|_| !is_control) else { return Either::Left(call) };
+        let Some(data_runtime) = self.data_runtime.as_ref().filter(|_| !is_control) else {
+            return Either::Left(call);
+        };
         let (reply, replied) = oneshot::channel();
-        data.spawn(run(call, reply));
+        data_runtime.spawn(run(call, reply));
         let stopped = || Ok(Status::unavailable("the node is stopping").into_http());
         Either::Right(Box::pin(async move { replied.await.unwrap_or_else(|_| stopped()) }))
     }
@@ -72,7 +74,7 @@ async fn run<E>(
         () = reply.closed() => return,
     };
     let (head, mut body) = match result {
-        // An error is in the headers, and must end the stream with them.
+        // An error response has no body. It is passed on unchanged, because its header frame must also end the stream.
         Ok(response) if !response.body().is_end_stream() => response.into_parts(),
         done => return drop(reply.send(done)),
     };
@@ -80,10 +82,10 @@ async fn run<E>(
     let forwarded = Body::new(StreamBody::new(stream::poll_fn(move |cx| received.poll_recv(cx))));
     let _ = reply.send(Ok(http::Response::from_parts(head, forwarded)));
     let forward = async {
-        while let Ok(room) = frames.reserve().await
+        while let Ok(permit) = frames.reserve().await
             && let Some(frame) = body.frame().await
         {
-            room.send(frame);
+            permit.send(frame);
         }
     };
     tokio::select! {

@@ -1,7 +1,7 @@
-//! Agreed changes as they happen: the stream behind `Cluster.Watch`.
+//! The `Cluster.Watch` stream of committed metadata changes.
 //!
-//! Keeps nothing of its own: what was not yet sent is in the state's audit. A caller that falls so far behind that
-//! the audit has forgotten changes is told so instead of being left with a hole.
+//! Events are read from the audit log in the cluster metadata, so there is no separate backlog. If the log has dropped entries
+//! that a slow caller has not received, the stream fails instead of skipping them.
 
 use super::{Shared, guard::Permit};
 use crate::regions::{DECISIONS, decision};
@@ -14,9 +14,9 @@ use std::collections::VecDeque;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tonic::Status;
 
-/// An entry of the audit as a message; where it is about a recovery, with what was decided.
+/// Converts an audit entry to an event. For a recovery or a rollout step, the subject is the recorded decision.
 pub(super) fn event(state: &ClusterState, entry: &AuditEntry) -> Event {
-    let decided = match entry.subject.strip_prefix("config ") {
+    let recorded = match entry.subject.strip_prefix("config ") {
         Some(DECISIONS) => decision(state, entry.at_ms).map(str::to_owned),
         Some(ROLLOUT) => Rollout::of(state)
             .and_then(|last| Some(last.history.into_iter().find(|(at_ms, _)| *at_ms == entry.at_ms)?.1)),
@@ -27,43 +27,42 @@ pub(super) fn event(state: &ClusterState, entry: &AuditEntry) -> Event {
         at_ms: entry.at_ms,
         actor: entry.actor.clone(),
         action: entry.action.clone(),
-        subject: decided.unwrap_or_else(|| entry.subject.clone()),
+        subject: recorded.unwrap_or_else(|| entry.subject.clone()),
     }
 }
 
-/// One caller that watches.
+/// A caller of `Cluster.Watch`.
 pub(super) struct Watcher {
     pub(super) shared: Shared,
     pub(super) permit: Permit,
-    /// Turns true when the node stops.
+    /// Becomes true when the node stops.
     pub(super) stop: watch::Receiver<bool>,
-    /// Its place among those that may watch at a time.
-    pub(super) _place: OwnedSemaphorePermit,
+    /// Counts this stream toward the node's limit on watchers until it is dropped.
+    pub(super) _stream_permit: OwnedSemaphorePermit,
 }
 
-/// What is to come after the index that a watcher has seen.
-enum News {
+/// The events after the last log index that a watcher has seen.
+enum Unseen {
     Events(VecDeque<Event>),
-    /// The audit has forgotten some of it.
-    Forgotten,
+    /// The audit log may already have dropped some of the events.
+    Truncated,
 }
 
-fn news(state: &ClusterState, seen: u64) -> News {
+fn events_after(state: &ClusterState, seen_index: u64) -> Unseen {
     let audit = state.audit();
-    if audit.len() >= MAX_AUDIT_ENTRIES && audit.front().is_some_and(|oldest| oldest.index > seen) {
-        return News::Forgotten;
+    if audit.len() >= MAX_AUDIT_ENTRIES && audit.front().is_some_and(|oldest| oldest.index > seen_index) {
+        return Unseen::Truncated;
     }
-    // The newest are last, and mostly only they are new.
-    let fresh = audit.partition_point(|entry| entry.index <= seen);
-    News::Events(audit.range(fresh..).map(|entry| event(state, entry)).collect())
+    // The audit log is sorted by index, so the unseen entries are a suffix, which is usually short.
+    let first_unseen = audit.partition_point(|entry| entry.index <= seen_index);
+    Unseen::Events(audit.range(first_unseen..).map(|entry| event(state, entry)).collect())
 }
 
-/// Every change that is agreed on from now on; ends when the node stops, and with an error when the caller may no
-/// longer watch.
+/// Streams every change that is committed from now on. Ends when the node stops, and fails if the caller loses its permission.
 pub(super) fn events(watcher: Watcher) -> impl Stream<Item = Result<Event, Status>> + Send {
     let published = watcher.shared.meta.watch();
-    let seen = published.borrow().index;
-    let state = Following { watcher, published, seen, queued: VecDeque::new() };
+    let seen_index = published.borrow().index;
+    let state = EventStream { watcher, published, seen_index, queued: VecDeque::new() };
     stream::unfold(Some(state), |state| async move {
         let mut state = state?;
         match state.next().await? {
@@ -73,31 +72,31 @@ pub(super) fn events(watcher: Watcher) -> impl Stream<Item = Result<Event, Statu
     })
 }
 
-struct Following {
+struct EventStream {
     watcher: Watcher,
     published: watch::Receiver<Published>,
-    seen: u64,
+    seen_index: u64,
     queued: VecDeque<Event>,
 }
 
-impl Following {
+impl EventStream {
     async fn next(&mut self) -> Option<Result<Event, Status>> {
         loop {
             if let Some(event) = self.queued.pop_front() {
                 return Some(Ok(event));
             }
-            let now = self.published.borrow_and_update().clone();
-            match news(&now.state, self.seen) {
-                News::Events(events) => self.queued = events,
-                News::Forgotten => {
+            let current = self.published.borrow_and_update().clone();
+            match events_after(&current.state, self.seen_index) {
+                Unseen::Events(events) => self.queued = events,
+                Unseen::Truncated => {
                     return Some(Err(Status::data_loss("the watcher fell behind: events are missing")));
                 }
             }
-            self.seen = now.index;
+            self.seen_index = current.index;
             if !self.queued.is_empty() {
-                // Who was allowed to watch may have been disabled since.
-                self.watcher.shared.access.update(&now);
-                if let Err(status) = self.watcher.permit.renewed(&self.watcher.shared.access) {
+                // The caller may have lost its permission since the stream began.
+                self.watcher.shared.access.update(&current);
+                if let Err(status) = self.watcher.permit.revalidate(&self.watcher.shared.access) {
                     return Some(Err(status));
                 }
                 continue;
@@ -117,7 +116,7 @@ mod tests {
     use predis_meta::{Action, Expect, MetaCommand};
 
     #[test]
-    fn a_hole_is_noticed_and_nothing_is_repeated() {
+    fn a_gap_is_detected_and_no_event_is_repeated() {
         let mut state = super::super::tests::founded_state();
         let set = |value: u64| MetaCommand {
             at_ms: 1,
@@ -128,18 +127,18 @@ mod tests {
                 expect: Expect::Any,
             },
         };
-        let seen = state.applied_index();
+        let seen_index = state.applied_index();
         for round in 1..=MAX_AUDIT_ENTRIES as u64 {
-            state.apply(seen + round, &set(round)).unwrap();
+            state.apply(seen_index + round, &set(round)).unwrap();
         }
-        let fresh = |seen| match news(&state, seen) {
-            News::Events(events) => Some(events.iter().map(|event| event.index).collect::<Vec<_>>()),
-            News::Forgotten => None,
+        let indexes_after = |seen_index| match events_after(&state, seen_index) {
+            Unseen::Events(events) => Some(events.iter().map(|event| event.index).collect::<Vec<_>>()),
+            Unseen::Truncated => None,
         };
         let last = state.applied_index();
-        assert_eq!(fresh(last), Some(vec![]));
-        assert_eq!(fresh(last - 2), Some(vec![last - 1, last]));
-        assert_eq!(fresh(seen + 1).map(|events| events.len()), Some(MAX_AUDIT_ENTRIES - 1));
-        assert_eq!(fresh(0), None);
+        assert_eq!(indexes_after(last), Some(vec![]));
+        assert_eq!(indexes_after(last - 2), Some(vec![last - 1, last]));
+        assert_eq!(indexes_after(seen_index + 1).map(|events| events.len()), Some(MAX_AUDIT_ENTRIES - 1));
+        assert_eq!(indexes_after(0), None);
     }
 }

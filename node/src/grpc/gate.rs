@@ -32,7 +32,7 @@ pub(super) fn local(shared: &Shared, after_ms: u64) -> GateReply {
     let log = lock(&shared.status.gate_log);
     GateReply {
         number: log.number(),
-        evaluations: log.evaluations().filter(|one| one.at_ms > after_ms).map(evaluation).collect(),
+        evaluations: log.evaluations().filter(|entry| entry.at_ms > after_ms).map(evaluation).collect(),
         strikes_to_fail: STRIKES_TO_FAIL as u32,
         windows: WINDOWS as u32,
     }

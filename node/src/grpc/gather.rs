@@ -1,4 +1,4 @@
-//! What all nodes that are up say, asked at once. One that does not answer in time is left out.
+//! Collects metrics and insights from all live nodes concurrently. Nodes that do not reply in time are omitted.
 
 use super::Shared;
 use futures_util::future::join_all;
@@ -9,11 +9,12 @@ use predis_proto::{
 use prost::Message;
 
 pub(super) async fn metrics(shared: &Shared) -> MetricsReply {
-    let (state, since_us) = (shared.meta.published().state, shared.clock.mono_us());
+    let state = shared.meta.published().state;
+    let started_us = shared.clock.mono_us();
     let pages = state.nodes().values().filter(|member| member.is_up()).map(|member| async move {
         let call = |channel| async move { NodeClient::new(channel).metrics(MetricsRequest {}).await };
         let page = shared.meta.channels().call(&member.addrs.grpc, shared.limit / 2, call).await.ok()?.page;
-        Some(NodeMetrics { node_id: member.id.0, page, took_us: shared.clock.mono_us() - since_us })
+        Some(NodeMetrics { node_id: member.id.0, page, took_us: shared.clock.mono_us() - started_us })
     });
     MetricsReply { nodes: join_all(pages).await.into_iter().flatten().collect() }
 }
@@ -26,15 +27,15 @@ pub(super) async fn insights(shared: &Shared, take_spans: bool) -> InsightsReply
         };
         shared.meta.channels().call(&member.addrs.grpc, shared.limit / 2, call)
     });
-    // Messages that follow each other are one with all their lists.
+    // Decoding concatenated protobuf messages merges their repeated fields.
     let encoded: Vec<u8> =
         join_all(replies).await.into_iter().flatten().flat_map(|reply| reply.encoded).collect();
-    let mut all = InsightsReply::decode(&encoded[..]).unwrap_or_default();
-    // A key whose partition has moved was seen by several nodes.
-    all.keys.sort_by(|a, b| {
+    let mut merged = InsightsReply::decode(&encoded[..]).unwrap_or_default();
+    // Merge duplicates: several nodes report the same key if its partition has moved.
+    merged.keys.sort_by(|a, b| {
         (&a.tenant, &a.key).cmp(&(&b.tenant, &b.key)).then(b.calls_per_second.total_cmp(&a.calls_per_second))
     });
-    all.keys.dedup_by(|later, kept| {
+    merged.keys.dedup_by(|later, kept| {
         let is_same = (&later.tenant, &later.key) == (&kept.tenant, &kept.key);
         if is_same {
             kept.calls_per_second += later.calls_per_second;
@@ -44,6 +45,6 @@ pub(super) async fn insights(shared: &Shared, take_spans: bool) -> InsightsReply
         }
         is_same
     });
-    all.keys.sort_by(|a, b| b.calls_per_second.total_cmp(&a.calls_per_second));
-    all
+    merged.keys.sort_by(|a, b| b.calls_per_second.total_cmp(&a.calls_per_second));
+    merged
 }

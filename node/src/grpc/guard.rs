@@ -1,10 +1,10 @@
-//! Who may call which method of the admin API: one table, asked before a call reaches its service.
+//! Authorization for the admin API. Every call is checked against one table before it reaches its service.
 //!
 //! ```text
-//! request --token--> Access --> role and tenant against the method's row --> Permit, among the request's extensions
-//!                                   '--> refused: the caller hears why, and the node's log of refusals has it
+//! authenticate the token -> check role and tenant against METHODS -> add a Permit to the request's extensions
+//!                               '-> denied: return the reason, and record it in the node's denial log
 //! ```
-//! A method without a row is not served. What a request may touch within the caller's tenant is for its service.
+//! A method that is not in the table is rejected. Each service checks which objects a tenant-scoped request may access.
 
 use super::Caller;
 use futures_util::future::{Either, Ready, ready};
@@ -19,24 +19,24 @@ use std::{
 };
 use tonic::{Request, Status, body::Body, codegen::Service, server::NamedService};
 
-/// The package of the services that are guarded.
+/// The protobuf package of the guarded services.
 const PACKAGE: &str = "predis.admin.v1";
 
-/// Whose business a method is.
+/// Whether a method applies to the whole cluster or to a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// The whole cluster's: only users of the default tenant may call it.
+    /// Only users of the default tenant may call the method.
     Cluster,
-    /// Any tenant's; what of it the caller may see or change is for the service.
+    /// Users of any tenant may call the method. The service restricts what they can see or change.
     Tenant,
 }
 
-/// One method and who may call it.
+/// The authorization rule for one method.
 #[derive(Debug)]
 pub(super) struct Method {
     pub(super) service: &'static str,
     pub(super) name: &'static str,
-    /// The least the caller must be.
+    /// The minimum role of the caller.
     pub(super) role: Role,
     pub(super) scope: Scope,
 }
@@ -100,66 +100,66 @@ pub(super) static METHODS: [Method; 50] = [
 ];
 
 impl Method {
-    /// The row of a request's path, `/package.Service/Method`.
+    /// Looks up the rule for a request path of the form `/package.Service/Method`.
     pub(super) fn of(path: &str) -> Option<&'static Method> {
         let (service, name) =
             path.strip_prefix('/')?.strip_prefix(PACKAGE)?.strip_prefix('.')?.split_once('/')?;
         METHODS.iter().find(|method| method.service == service && method.name == name)
     }
 
-    /// As it is written in a log: `package.Service/Method`.
+    /// Returns the name for the denial log: `package.Service/Method`.
     fn full_name(&self) -> String {
         format!("{PACKAGE}.{}/{}", self.service, self.name)
     }
 }
 
-/// A caller that may call what it called.
+/// Proof that a caller was authorized to call a method.
 #[derive(Clone, Debug)]
 pub struct Permit {
-    /// Who it is.
+    /// The caller's user, tenant and role.
     pub identity: Arc<Identity>,
     method: &'static Method,
     client: String,
 }
 
 impl Permit {
-    /// The permit that the guard gave a request.
+    /// Returns the permit that the guard attached to the request.
     pub(super) fn of<T>(request: &Request<T>) -> Result<Permit, Status> {
         let permit = request.extensions().get::<Permit>().cloned();
         permit.ok_or_else(|| Status::internal("the service has no authorization guard"))
     }
 
-    /// The same as of now, if the user may still do this.
-    pub(super) fn renewed(&self, access: &Access) -> Result<Permit, Status> {
+    /// Authorizes the caller again, because its token, user or role may have changed since the call began.
+    pub(super) fn revalidate(&self, access: &Access) -> Result<Permit, Status> {
         let identity = access.revalidate(&self.identity).ok_or_else(|| {
-            let words = "the token was revoked or has expired, or its user was disabled";
-            self.refuse(access, DenialReason::Auth, Status::unauthenticated(words))
+            let message = "the token was revoked or has expired, or its user was disabled";
+            self.deny(access, DenialReason::Auth, Status::unauthenticated(message))
         })?;
-        admit(access, self.method, identity, self.client.clone())
+        authorize(access, self.method, identity, self.client.clone())
     }
 
-    /// In whose name changes are proposed.
+    /// Returns the name under which the audit log records the caller's changes.
     pub(super) fn actor(&self) -> String {
         self.identity.actor()
     }
 
-    /// Whether the caller may see and change what is this tenant's.
+    /// Returns true if the tenant is within the caller's scope.
     pub(super) fn covers(&self, tenant: TenantId) -> bool {
         self.identity.has_cluster_scope() || self.identity.tenant == tenant
     }
 
-    /// The refusal of what is another tenant's, noted.
-    pub(super) fn crossing(&self, access: &Access, words: String) -> Status {
-        self.refuse(access, DenialReason::Tenant, Status::permission_denied(words))
+    /// Records an attempt to access something outside the caller's tenant, and returns the error for it.
+    pub(super) fn deny_cross_tenant(&self, access: &Access, message: String) -> Status {
+        self.deny(access, DenialReason::Tenant, Status::permission_denied(message))
     }
 
-    fn refuse(&self, access: &Access, reason: DenialReason, status: Status) -> Status {
-        note(access, reason, self.method, &self.identity.user, &self.client);
+    fn deny(&self, access: &Access, reason: DenialReason, status: Status) -> Status {
+        record_denial(access, reason, self.method, &self.identity.user, &self.client);
         status
     }
 }
 
-fn note(access: &Access, reason: DenialReason, method: &Method, user: &str, client: &str) {
+fn record_denial(access: &Access, reason: DenialReason, method: &Method, user: &str, client: &str) {
     access.record_denial(Denial {
         reason,
         context: "grpc",
@@ -169,8 +169,8 @@ fn note(access: &Access, reason: DenialReason, method: &Method, user: &str, clie
     });
 }
 
-/// Who calls, by the token of the request, if there is one.
-fn identify(access: &Access, headers: &HeaderMap) -> Result<Arc<Identity>, Status> {
+/// Identifies the caller by its bearer token. Without a token, the caller is anonymous, unless authentication is required.
+fn authenticate(access: &Access, headers: &HeaderMap) -> Result<Arc<Identity>, Status> {
     let Some(header) = headers.get(AUTHORIZATION) else {
         return access.anonymous().ok_or_else(|| {
             Status::unauthenticated(
@@ -188,8 +188,8 @@ fn identify(access: &Access, headers: &HeaderMap) -> Result<Arc<Identity>, Statu
     })
 }
 
-/// Holds a caller against the method's row.
-fn admit(
+/// Checks the caller's role and tenant against the method's rule.
+fn authorize(
     access: &Access,
     method: &'static Method,
     identity: Arc<Identity>,
@@ -198,22 +198,23 @@ fn admit(
     let permit = Permit { identity, method, client };
     let Identity { user, role, .. } = &*permit.identity;
     if *role < method.role {
-        let (has, needs) = (role.name(), method.role.name());
-        let words = format!("{}.{} needs role {needs}, user {user} has {has}", method.service, method.name);
-        return Err(permit.refuse(access, DenialReason::Command, Status::permission_denied(words)));
+        let has = role.name();
+        let needs = method.role.name();
+        let message = format!("{}.{} needs role {needs}, user {user} has {has}", method.service, method.name);
+        return Err(permit.deny(access, DenialReason::Command, Status::permission_denied(message)));
     }
     if method.scope == Scope::Cluster && !permit.identity.has_cluster_scope() {
-        let words = format!(
+        let message = format!(
             "{}.{} affects the whole cluster and is only for users of the default tenant; user {user} \
              belongs to tenant {}",
             method.service, method.name, permit.identity.tenant_state.name
         );
-        return Err(permit.crossing(access, words));
+        return Err(permit.deny_cross_tenant(access, message));
     }
     Ok(permit)
 }
 
-/// A service behind its guard.
+/// A service wrapper that authorizes every request.
 #[derive(Clone)]
 pub(super) struct Guarded<S> {
     inner: S,
@@ -235,9 +236,9 @@ impl<S> Guarded<S> {
         if access.version() == 0 {
             return Err(Status::unavailable("this node has not joined a cluster yet"));
         }
-        let identity = identify(access, request.headers())
-            .inspect_err(|_| note(access, DenialReason::Auth, method, "", &client))?;
-        admit(access, method, identity, client)
+        let identity = authenticate(access, request.headers())
+            .inspect_err(|_| record_denial(access, DenialReason::Auth, method, "", &client))?;
+        authorize(access, method, identity, client)
     }
 }
 

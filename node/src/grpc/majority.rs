@@ -1,6 +1,6 @@
-//! Going on without the majority, as an operator asks for it: who is lost is named, and held against who answers.
+//! `Cluster.RecoverMajority`: continues with the surviving members after a majority of the voters is lost.
 //!
-//! What the members then do among themselves is Raft's part.
+//! The operator must name exactly the unreachable members. `predis-raft` implements the recovery protocol.
 
 use super::{Shared, guard::Permit};
 use predis_meta::ClusterState;
@@ -10,44 +10,46 @@ use predis_types::NodeId;
 use std::collections::BTreeSet;
 use tonic::Status;
 
-/// Has those who answer go on, or says what they would do.
+/// Runs a majority recovery on the reachable members. Without `confirm`, only validates the request and returns a preview.
 pub(super) async fn recover(
     shared: &Shared,
     permit: &Permit,
     request: &RecoverMajorityRequest,
 ) -> Result<RecoverMajorityReply, Status> {
     let lost: BTreeSet<NodeId> = request.lost.iter().copied().map(NodeId).collect();
-    let refused = |error: RecoverError| refused(&error, &shared.meta.published().state);
-    let roll = shared.meta.call_roll(shared.limit).await.map_err(refused)?;
+    let to_status = |error: RecoverError| error_status(&error, &shared.meta.published().state);
+    let survey = shared.meta.call_roll(shared.limit).await.map_err(to_status)?;
     if !request.confirm {
-        roll.check(&lost, shared.patience).map_err(refused)?;
-        return Ok(reply(&roll, None));
+        survey.check(&lost, shared.patience).map_err(to_status)?;
+        return Ok(reply(&survey, None));
     }
     let at_ms = shared.clock.wall_ms();
     let decision = Decision { actor: permit.actor(), at_ms, patience: shared.patience };
     tracing::warn!(?lost, actor = decision.actor, "an operator requested majority recovery");
-    let leader = shared.meta.go_on_without(&roll, &lost, &decision, shared.limit).await.map_err(refused)?;
-    Ok(reply(&roll, Some(leader)))
+    let leader =
+        shared.meta.go_on_without(&survey, &lost, &decision, shared.limit).await.map_err(to_status)?;
+    Ok(reply(&survey, Some(leader)))
 }
 
-fn reply(roll: &RollCall, leader: Option<NodeId>) -> RecoverMajorityReply {
-    let left = roll.standings.iter().map(|(node, standing)| Left {
+fn reply(survey: &RollCall, leader: Option<NodeId>) -> RecoverMajorityReply {
+    let survivors = survey.standings.iter().map(|(node, status)| Left {
         node_id: node.0,
-        last_index: standing.last_index(),
-        agreed_index: standing.applied,
+        last_index: status.last_index(),
+        agreed_index: status.applied,
     });
     RecoverMajorityReply {
-        left: left.collect(),
-        most_advanced: roll.most_advanced().map_or(0, |node| node.0),
+        left: survivors.collect(),
+        most_advanced: survey.most_advanced().map_or(0, |node| node.0),
         leader: leader.map_or(0, |node| node.0),
     }
 }
 
-fn refused(error: &RecoverError, state: &ClusterState) -> Status {
+fn error_status(error: &RecoverError, state: &ClusterState) -> Status {
     match error {
-        RecoverError::Silent(silent) => {
+        RecoverError::Silent(unreachable) => {
             let name = |node: &NodeId| state.node(*node).map_or("", |member| member.name.as_str());
-            let listed: Vec<String> = silent.iter().map(|node| format!("{node} {}", name(node))).collect();
+            let listed: Vec<String> =
+                unreachable.iter().map(|node| format!("{node} {}", name(node))).collect();
             let listed = if listed.is_empty() { "none".to_owned() } else { listed.join(", ") };
             Status::invalid_argument(format!("lost: must name the unreachable members: {listed}"))
         }
@@ -63,16 +65,16 @@ mod tests {
     use tonic::Code;
 
     #[test]
-    fn who_does_not_answer_is_said_by_name() {
-        let said = |silent: &[u64]| {
-            let silent = silent.iter().copied().map(NodeId).collect();
-            let status = refused(&RecoverError::Silent(silent), &founded_state());
+    fn the_error_names_the_unreachable_members() {
+        let message_for = |unreachable: &[u64]| {
+            let unreachable = unreachable.iter().copied().map(NodeId).collect();
+            let status = error_status(&RecoverError::Silent(unreachable), &founded_state());
             assert_eq!(status.code(), Code::InvalidArgument);
             status.message().to_owned()
         };
-        assert_eq!(said(&[1]), "lost: must name the unreachable members: 1 node-1");
-        assert_eq!(said(&[]), "lost: must name the unreachable members: none");
-        let led = RecoverError::Led { node: NodeId(1), quiet_ms: 20 };
-        assert_eq!(refused(&led, &founded_state()).code(), Code::FailedPrecondition);
+        assert_eq!(message_for(&[1]), "lost: must name the unreachable members: 1 node-1");
+        assert_eq!(message_for(&[]), "lost: must name the unreachable members: none");
+        let leader_active = RecoverError::Led { node: NodeId(1), quiet_ms: 20 };
+        assert_eq!(error_status(&leader_active, &founded_state()).code(), Code::FailedPrecondition);
     }
 }

@@ -1,6 +1,6 @@
-//! Services that members call on each other: with TLS, only who presented a member's certificate may.
+//! Restricts node-to-node services to callers with a member certificate, if TLS is enabled.
 //!
-//! A client's certificate is of the same authority, so that it was verified says nothing here.
+//! The same CA signs client certificates, so a valid certificate alone does not prove membership.
 
 use super::{Caller, Shared};
 use crate::io::Peer;
@@ -12,7 +12,7 @@ use tonic::{
     service::interceptor::{InterceptedService, Interceptor},
 };
 
-/// Refuses those who are no members.
+/// An interceptor that rejects callers without a member certificate.
 #[derive(Clone)]
 pub(super) struct MembersOnly {
     enforced: bool,
@@ -21,13 +21,14 @@ pub(super) struct MembersOnly {
 }
 
 impl Shared {
-    /// The service called `name`, which only members may call.
+    /// Wraps a service so that only members may call it. `name` appears in errors and in the denial log.
     pub(super) fn for_members<S>(
         &self,
         name: &'static str,
         service: S,
     ) -> InterceptedService<S, MembersOnly> {
-        let (enforced, access) = (self.members_only, self.access.clone());
+        let enforced = self.members_only;
+        let access = self.access.clone();
         InterceptedService::new(service, MembersOnly { enforced, access, service: name })
     }
 }

@@ -1,4 +1,4 @@
-//! Joining and leases: the `Node` service, and the client side of joining.
+//! The node-to-node `Node` service, which handles joins, lease renewals and monitoring queries, and the client side of a join.
 
 use super::{Shared, codes};
 use crate::{
@@ -21,13 +21,12 @@ use predis_types::{Incarnation, NodeId};
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
-/// How often a join is computed anew because the metadata changed under it.
-const ATTEMPTS: usize = 5;
+/// The maximum number of attempts at a join that conflicts with concurrent metadata changes.
+const MAX_ATTEMPTS: usize = 5;
 
-/// The service.
 pub(super) struct Membership(pub(super) Shared);
 
-/// What a node says of itself when it joins.
+/// Builds the request with which a node joins a cluster.
 pub fn describe(name: &str, addrs: &Addresses, zone: &str, region: &str, weight: u32) -> JoinRequest {
     JoinRequest {
         name: name.to_owned(),
@@ -41,51 +40,52 @@ pub fn describe(name: &str, addrs: &Addresses, zone: &str, region: &str, weight:
     }
 }
 
-/// Asks the member at `addr` for a place in its cluster.
+/// Sends a join request to the member at `addr`.
 ///
 /// # Errors
-/// When it cannot be reached, or refuses.
+/// Fails if the member is unreachable or rejects the request.
 pub async fn join_through(
     channels: &Channels,
     addr: &str,
     request: JoinRequest,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<JoinReply, CallError> {
-    channels.call(addr, limit, |channel| async move { NodeClient::new(channel).join(request).await }).await
+    channels.call(addr, timeout, |channel| async move { NodeClient::new(channel).join(request).await }).await
 }
 
-/// What this member knows of others by their renewals.
-fn heard(desk: &Desk) -> HeardReply {
-    let (offsets, alive) = (desk.clock_offsets(), desk.alive());
-    let members = desk.said().into_iter().map(|(node, said)| Heard {
+/// Reports what this node has learned about members from their lease renewals, and which partitions wait for a primary.
+fn local_report(lease_manager: &Desk) -> HeardReply {
+    let offsets = lease_manager.clock_offsets();
+    let alive = lease_manager.alive();
+    let members = lease_manager.said().into_iter().map(|(node, report)| Heard {
         node_id: node.0,
         clock_offset_us: offsets.get(&node).copied(),
-        judges_by_ms: said.judges_by_ms,
-        furthest: said.furthest.map_or(0, |(node, _)| node.0),
-        furthest_us: said.furthest.map_or(0, |(_, us)| us),
-        alive: alive.iter().find(|life| life.node == node).map_or(0, |life| life.incarnation.0),
+        judges_by_ms: report.judges_by_ms,
+        furthest: report.furthest.map_or(0, |(node, _)| node.0),
+        furthest_us: report.furthest.map_or(0, |(_, us)| us),
+        alive: alive.iter().find(|replica| replica.node == node).map_or(0, |replica| replica.incarnation.0),
     });
-    HeardReply { members: members.collect(), waits: desk.waits() }
+    HeardReply { members: members.collect(), waits: lease_manager.waits() }
 }
 
-/// What the leader knows of members by their renewals; nothing when it cannot be asked within `limit`.
-pub(super) async fn ask_what_was_heard(shared: &Shared, limit: Duration) -> HeardReply {
+/// Fetches the leader's [`local_report`]. Returns an empty report if the leader does not reply within `timeout`.
+pub(super) async fn fetch_leader_report(shared: &Shared, timeout: Duration) -> HeardReply {
     let leadership = shared.meta.leadership();
     if leadership.is_me {
-        return heard(&shared.desk);
+        return local_report(&shared.desk);
     }
     let Some(addr) = leadership.leader.and_then(|leader| shared.meta.address(leader)) else {
         return HeardReply::default();
     };
-    let asked = shared
+    let call = shared
         .meta
         .channels()
-        .call(&addr, limit, |channel| async move { NodeClient::new(channel).heard(HeardRequest {}).await });
-    asked.await.unwrap_or_default()
+        .call(&addr, timeout, |channel| async move { NodeClient::new(channel).heard(HeardRequest {}).await });
+    call.await.unwrap_or_default()
 }
 
-/// Whether a member is the same node asking again before its first boot.
-fn is_same(member: &Member, request: &JoinRequest) -> bool {
+/// Returns true if the request repeats the join of `member`, which has an id but has not booted yet.
+fn is_repeated_join(member: &Member, request: &JoinRequest) -> bool {
     member.name == request.name
         && member.incarnation == Incarnation(0)
         && member.addrs.resp == request.resp_addr
@@ -93,23 +93,25 @@ fn is_same(member: &Member, request: &JoinRequest) -> bool {
 }
 
 impl Membership {
-    /// Commits a node id for the request.
-    async fn issue(&self, request: &JoinRequest) -> Result<NodeId, Status> {
+    /// Adds the node to the cluster metadata and returns its id. A repeated request gets the same id.
+    async fn issue_node_id(&self, request: &JoinRequest) -> Result<NodeId, Status> {
         let shared = &self.0;
-        let mut last = Status::unavailable("the cluster metadata keeps changing: try again");
-        for _ in 0..ATTEMPTS {
-            let read = shared.meta.read(shared.limit).await.map_err(|error| codes::status(&error))?;
+        let mut last_error = Status::unavailable("the cluster metadata keeps changing: try again");
+        for _ in 0..MAX_ATTEMPTS {
+            let read = shared.meta.read(shared.limit).await.map_err(|error| codes::from_error(&error))?;
             if read.state.cluster().is_none() {
                 return Err(Status::unavailable("the cluster is still bootstrapping"));
             }
-            let (level, understood) = (read.state.level(), request.metadata_version);
-            if understood < level {
+            let cluster_version = read.state.level();
+            let node_version = request.metadata_version;
+            if node_version < cluster_version {
                 return Err(Status::failed_precondition(format!(
-                    "the cluster metadata has version {level}, but the node supports only versions up to \
-                     {understood}: upgrade the node"
+                    "the cluster metadata has version {cluster_version}, but the node supports only versions up to \
+                     {node_version}: upgrade the node"
                 )));
             }
-            if let Some(member) = read.state.nodes().values().find(|member| is_same(member, request)) {
+            if let Some(member) = read.state.nodes().values().find(|member| is_repeated_join(member, request))
+            {
                 return Ok(member.id);
             }
             let member = NewMember {
@@ -130,23 +132,23 @@ impl Membership {
                 actor: "join".to_owned(),
                 action: Action::IssueNode { member },
             };
-            // Tried on a copy first: what the metadata would refuse need not be written to the log.
-            let mut copy = ClusterState::clone(&read.state);
-            if let Err(rejected) = copy.apply(read.index + 1, &command) {
-                return Err(codes::refused(&rejected));
+            // Validate the command on a clone first, to keep commands that would be rejected out of the Raft log.
+            let mut next_state = ClusterState::clone(&read.state);
+            if let Err(rejected) = next_state.apply(read.index + 1, &command) {
+                return Err(codes::from_rejection(&rejected));
             }
             match shared.meta.propose(&command, shared.limit).await {
-                Ok(agreed) => match agreed.outcome {
+                Ok(committed) => match committed.outcome {
                     Outcome::NodeIssued { node } => return Ok(node),
                     other => return Err(Status::internal(format!("unexpected outcome {other:?}"))),
                 },
                 Err(ProposeError::Rejected(rejected)) if rejected.may_retry() => {
-                    last = Status::unavailable(rejected.to_string());
+                    last_error = Status::unavailable(rejected.to_string());
                 }
-                Err(error) => return Err(codes::status(&error)),
+                Err(error) => return Err(codes::from_error(&error)),
             }
         }
-        Err(last)
+        Err(last_error)
     }
 }
 
@@ -154,7 +156,7 @@ impl Membership {
 impl Node for Membership {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
         let request = request.into_inner();
-        let node = self.issue(&request).await?;
+        let node = self.issue_node_id(&request).await?;
         let published = self.0.meta.published();
         let Some(cluster) = published.state.cluster() else {
             return Err(Status::unavailable("this member has not received the cluster metadata yet"));
@@ -179,8 +181,8 @@ impl Node for Membership {
         let cluster = published.state.cluster().map(|cluster| cluster.id.to_string());
         let cluster = cluster
             .ok_or_else(|| Status::unavailable("this member has not received the cluster metadata yet"))?;
-        let asked = published.addresses.get(&request.get_ref().whose_addr);
-        let grpc_addr = asked.cloned().unwrap_or_default();
+        let addr = published.addresses.get(&request.get_ref().whose_addr);
+        let grpc_addr = addr.cloned().unwrap_or_default();
         Ok(Response::new(IdentifyReply {
             cluster,
             node_id: self.0.node.0,
@@ -209,20 +211,20 @@ impl Node for Membership {
         self.0.time.adopt_from_member(steady_ms);
         let sent = Sent { wall_ms, answered_us, since_us };
         let furthest = (request.furthest != 0).then_some((NodeId(request.furthest), request.furthest_us));
-        let said = Said { sent, judges_by_ms: request.judges_by_ms, furthest };
-        let result = match self.0.desk.renew(renewal, said).await {
+        let report = Said { sent, judges_by_ms: request.judges_by_ms, furthest };
+        let result = match self.0.desk.renew(renewal, report).await {
             RenewAnswer::Granted { lease_us, moves } => {
-                let wire = |wanted: crate::supervisor::Move| Move {
-                    partition: u32::from(wanted.partition.0),
-                    to: wanted.to.0,
+                let encode = |planned: crate::supervisor::Move| Move {
+                    partition: u32::from(planned.partition.0),
+                    to: planned.to.0,
                 };
                 renew_reply::Result::Granted(Granted {
                     lease_us,
-                    moves: moves.into_iter().map(wire).collect(),
+                    moves: moves.into_iter().map(encode).collect(),
                 })
             }
-            RenewAnswer::Refused(refusal) => {
-                let reason = refusal_name(refusal).to_owned();
+            RenewAnswer::Refused(denial) => {
+                let reason = refusal_name(denial).to_owned();
                 renew_reply::Result::Refused(Refused { reason, clock_off_us: 0 })
             }
             RenewAnswer::WrongClock { off_us } => {
@@ -278,6 +280,6 @@ impl Node for Membership {
     }
 
     async fn heard(&self, _: Request<HeardRequest>) -> Result<Response<HeardReply>, Status> {
-        Ok(Response::new(heard(&self.0.desk)))
+        Ok(Response::new(local_report(&self.0.desk)))
     }
 }

@@ -1,7 +1,6 @@
-//! The gRPC port: Raft, membership and leases, replication, the admin API, health, reflection.
+//! The gRPC server. One port serves Raft, membership and leases, replication, the admin API, health checks and reflection.
 //!
-//! One port for all. Conversions between messages and domain types live beside each service; the services of the
-//! admin API are behind one guard.
+//! Each service converts between its protobuf messages and the domain types. `guard.rs` authorizes every admin call.
 
 mod accept_loss;
 mod audit;
@@ -10,9 +9,9 @@ mod change;
 mod cluster;
 mod codes;
 mod config;
-mod copying;
 mod data_plane;
 mod events;
+mod full_syncs;
 mod gate;
 mod gather;
 mod guard;
@@ -59,77 +58,77 @@ use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::watch;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
-/// The Raft service's name; its type belongs to the Raft adapter.
-const RAFT: &str = "predis.raft.v1.Raft";
+/// The name of the Raft service, whose type is defined in `predis-raft`.
+const RAFT_SERVICE: &str = "predis.raft.v1.Raft";
 
-/// The name of the service of joins and leases.
-const NODE: &str = predis_proto::node::node_server::SERVICE_NAME;
+/// The name of the service that handles joins and lease renewals.
+const NODE_SERVICE: &str = predis_proto::node::node_server::SERVICE_NAME;
 
-/// The name of the service of replication.
-const REPLICA: &str = predis_proto::replica::replica_server::SERVICE_NAME;
+/// The name of the replication service.
+const REPLICA_SERVICE: &str = predis_proto::replica::replica_server::SERVICE_NAME;
 
-/// The largest message that the admin API takes.
+/// The maximum size of an admin API request. The `Backup` service has a higher limit.
 const MAX_REQUEST_BYTES: usize = 4 << 20;
 
-/// How many calls one connection may have under way.
-const MAX_CALLS: u32 = 256;
+/// The maximum number of concurrent calls on one connection.
+const MAX_CONCURRENT_CALLS: u32 = 256;
 
-/// How often a connection is asked whether anybody is still there: what a caller that is gone holds, such as a partition
-/// that is read for a backup, is let go when it does not answer.
+/// The interval and timeout of HTTP/2 pings. Closing an unresponsive connection releases its resources, such as a backup's
+/// partition reader.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
-/// How often the health service is told whether the node is ready.
-const REPORT: Duration = Duration::from_millis(100);
+/// How often the node's readiness is reported to the health service.
+const HEALTH_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Who calls, as far as the connection says; among the extensions of every request.
+/// The remote end of a connection. It is stored in the extensions of every request.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
-    /// Where it is.
+    /// The remote address.
     pub addr: SocketAddr,
-    /// What its certificate proved.
+    /// The kind of peer, according to its TLS certificate.
     pub peer: Peer,
 }
 
-/// What the services share.
+/// The state that all services share.
 #[derive(Clone)]
 pub struct Shared {
-    /// Who answers.
+    /// This node's id.
     pub node: NodeId,
-    /// In whose name this process, and no other, announces itself.
+    /// The actor name under which this process announces its incarnations. It is unique to the process.
     pub announcer: String,
-    /// The agreed metadata.
+    /// The handle to Raft and the cluster metadata.
     pub meta: MetaRaft,
-    /// Who is who.
+    /// Authenticates users and records denied requests.
     pub access: Arc<Access>,
-    /// Where leases are granted while this member leads.
+    /// Grants leases while this member is the Raft leader.
     pub desk: Arc<Desk>,
-    /// The life that runs, if one does.
+    /// The node's status, including its running incarnation if there is one.
     pub status: Arc<Status>,
-    /// The clock.
+    /// The source of wall-clock and monotonic time.
     pub clock: Arc<dyn Clock>,
-    /// The time that keys expire by.
+    /// The time source for key expiry.
     pub time: Arc<SteadyTime>,
-    /// How long one attempt at a proposal or a read may take.
+    /// The timeout for one attempt to propose a command or to read the metadata.
     pub limit: Duration,
-    /// For how long nobody may have heard of a leader before the cluster can go on without its majority.
+    /// How long every surviving member must have been without a leader before a majority recovery is allowed.
     pub patience: Duration,
-    /// The longest round trip between members that this one judges by, in milliseconds.
+    /// The longest expected round trip between members, to which this node's timeouts are scaled.
     pub round_trip_ms: u32,
-    /// How long members are given nothing that end again and again.
+    /// The quarantine periods for members that fail repeatedly.
     pub damping: Damping,
-    /// Whether what concerns members alone is for connections with a member's certificate only.
+    /// Whether the node-to-node services require a member certificate.
     pub members_only: bool,
 }
 
-/// Serves until `stop` turns true. Most calls run on `data`, if that is another runtime than this one.
+/// Serves gRPC until `stop` becomes true. Most calls run on `data_runtime`, if the data plane has its own runtime.
 pub async fn serve(
     shared: Shared,
     listener: Box<dyn Listener>,
-    data: Option<tokio::runtime::Handle>,
+    data_runtime: Option<tokio::runtime::Handle>,
     stop: watch::Receiver<bool>,
 ) -> Result<(), tonic::transport::Error> {
     let (reporter, health) = tonic_health::server::health_reporter();
-    say_what_is_served(&reporter).await;
+    register_services(&reporter).await;
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
@@ -140,7 +139,8 @@ pub async fn serve(
         let accepted = accept(listener.as_mut()).await;
         Some((Ok::<_, io::Error>(accepted), listener))
     });
-    let (access, clock) = (shared.access.clone(), shared.clock.clone());
+    let access = shared.access.clone();
+    let clock = shared.clock.clone();
     let admin = change::Admin::new(shared.clone());
     let cluster = ClusterServer::new(cluster::Cluster::new(admin.clone(), stop.clone()));
     let topology = topology::Topology::new(shared.meta.clone(), access.clone(), stop.clone());
@@ -157,14 +157,19 @@ pub async fn serve(
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let status = shared.status.clone();
     let server = tonic::transport::Server::builder()
-        .layer(tower::layer::layer_fn(|service| data_plane::OnDataPlane { service, data: data.clone() }))
+        .layer(tower::layer::layer_fn(|service| data_plane::OnDataPlane {
+            service,
+            data_runtime: data_runtime.clone(),
+        }))
         .layer(tower::layer::layer_fn(|service| traced::Traced(service, status.clone())))
-        .max_concurrent_streams(MAX_CALLS)
+        .max_concurrent_streams(MAX_CONCURRENT_CALLS)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
-        .add_service(shared.for_members(RAFT, shared.meta.service()))
-        .add_service(shared.for_members(NODE, NodeServer::new(membership::Membership(shared.clone()))))
-        .add_service(shared.for_members(REPLICA, replica))
+        .add_service(shared.for_members(RAFT_SERVICE, shared.meta.service()))
+        .add_service(
+            shared.for_members(NODE_SERVICE, NodeServer::new(membership::Membership(shared.clone()))),
+        )
+        .add_service(shared.for_members(REPLICA_SERVICE, replica))
         .add_service(Guarded::new(&access, cluster.max_decoding_message_size(MAX_REQUEST_BYTES)))
         .add_service(Guarded::new(&access, topology.max_decoding_message_size(MAX_REQUEST_BYTES)))
         .add_service(Guarded::new(&access, tenants.max_decoding_message_size(MAX_REQUEST_BYTES)))
@@ -173,27 +178,27 @@ pub async fn serve(
         .add_service(Guarded::new(&access, models.max_decoding_message_size(MAX_REQUEST_BYTES)))
         .add_service(Guarded::new(&access, rollouts.max_decoding_message_size(MAX_REQUEST_BYTES)))
         .add_service(Guarded::new(&access, audit.max_decoding_message_size(MAX_REQUEST_BYTES)))
-        // A key's value may be long; who calls is asked before its message is read.
+        // Restored values can be large. The higher limit is safe because the caller is authorized before the body is read.
         .add_service(Guarded::new(&access, backup.max_decoding_message_size(MAX_MESSAGE_BYTES)))
         .add_service(health)
         .add_service(reflection().build_v1().expect(generated))
         .add_service(reflection().build_v1alpha().expect(generated))
         .serve_with_incoming_shutdown(Box::pin(incoming), async move {
             let mut stop = stop;
-            // A sender that is gone means the node is.
+            // If the sender was dropped, the node has stopped too.
             let _ = stop.wait_for(|stop| *stop).await;
         });
     tokio::select! {
         served = server => served,
-        never = report(&status, &*clock, &reporter) => match never {},
+        never = report_readiness(&status, &*clock, &reporter) => match never {},
     }
 }
 
-/// Has the health service say of each service that it is there.
-async fn say_what_is_served(reporter: &HealthReporter) {
+/// Registers every service with the health service. The node as a whole, which has the empty name, starts as not serving.
+async fn register_services(reporter: &HealthReporter) {
     reporter.set_service_status("", ServingStatus::NotServing).await;
     reporter.set_serving::<NodeServer<membership::Membership>>().await;
-    reporter.set_service_status(RAFT, ServingStatus::Serving).await;
+    reporter.set_service_status(RAFT_SERVICE, ServingStatus::Serving).await;
     reporter.set_serving::<ReplicaServer<replica::Replication>>().await;
     reporter.set_serving::<ClusterServer<cluster::Cluster>>().await;
     reporter.set_serving::<TopologyServer<topology::Topology>>().await;
@@ -206,19 +211,19 @@ async fn say_what_is_served(reporter: &HealthReporter) {
     reporter.set_serving::<BackupServer<backup::Backup>>().await;
 }
 
-/// Has the health service say of the whole node what `/readyz` says.
-async fn report(status: &Status, clock: &dyn Clock, reporter: &HealthReporter) -> Infallible {
+/// Keeps the node's overall gRPC health status consistent with `/readyz`.
+async fn report_readiness(status: &Status, clock: &dyn Clock, reporter: &HealthReporter) -> Infallible {
     loop {
         let health = match status.ready() {
             Ok(()) => ServingStatus::Serving,
             Err(_) => ServingStatus::NotServing,
         };
         reporter.set_service_status("", health).await;
-        predis_server::cadence::next_tick(clock, REPORT).await;
+        predis_server::cadence::next_tick(clock, HEALTH_REPORT_INTERVAL).await;
     }
 }
 
-/// The next connection; a failure to accept one is waited out, it passes or the process is out of files.
+/// Accepts the next connection. An error is either transient or a lack of file descriptors, so it is retried after a pause.
 async fn accept(listener: &mut dyn Listener) -> Accepted<Caller> {
     loop {
         match listener.accept().await {

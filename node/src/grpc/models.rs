@@ -36,12 +36,11 @@ const DEFAULT_SHARE: u32 = 1_000;
 const DEFAULT_MAX_DURATION_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The maximum number of events in one reply, which keeps it below gRPC's message limit.
-const EVENTS_AT_ONCE: usize = 16_384;
+const MAX_EVENTS_PER_REPLY: usize = 16_384;
 
 /// The first metadata version at which every member can read a model that has settings.
 const MODEL_SETTINGS_VERSION: u32 = 7;
 
-/// The service.
 pub(super) struct Models {
     admin: Admin,
     reports: Mutex<Reports>,
@@ -56,10 +55,11 @@ impl Models {
         self.admin.shared.status.running().ok_or_else(|| Status::unavailable("this node is not serving"))
     }
 
-    /// Commits a change for an operator, or for the trainer with this token unless another trainer has taken over.
+    /// Commits a model change. `token` is 0 for an operator. For a trainer, it must be the fencing token of the latest lease.
     async fn commit(
         &self,
-        (permit, token): (&Permit, u64),
+        permit: &Permit,
+        token: u64,
         decide: impl Fn(&ClusterState, u64) -> Result<Action, Status>,
     ) -> Result<(), Status> {
         let fenced = self.admin.change(permit, |state, at_ms| {
@@ -103,9 +103,9 @@ fn ensure_readable(metadata_version: u32, settings: Settings) -> Result<(), Stat
     Ok(())
 }
 
-fn model(state: &ClusterState, (id, model): (&String, &predis_meta::Model)) -> admin::Model {
+fn model(state: &ClusterState, id: &str, model: &predis_meta::Model) -> admin::Model {
     admin::Model {
-        id: id.clone(),
+        id: id.to_owned(),
         tenant: state.tenants().get(&model.tenant).map(|tenant| tenant.name.clone()).unwrap_or_default(),
         status: model.status.to_string(),
         reason: model.reason.clone(),
@@ -130,7 +130,8 @@ fn reason(text: &str) -> String {
 impl models_server::Models for Models {
     async fn list(&self, request: Request<ListModelsRequest>) -> Result<Response<ListModelsReply>, Status> {
         let state = self.admin.read_for(&Permit::of(&request)?).await?.state;
-        let mut models: Vec<admin::Model> = state.models().iter().map(|known| model(&state, known)).collect();
+        let mut models: Vec<admin::Model> =
+            state.models().iter().map(|(id, stored)| model(&state, id, stored)).collect();
         models.sort_by(|one, other| (one.added_at_ms, &one.id).cmp(&(other.added_at_ms, &other.id)));
         Ok(Response::new(ListModelsReply { models }))
     }
@@ -145,7 +146,8 @@ impl models_server::Models for Models {
 
     async fn lesson(&self, request: Request<LessonRequest>) -> Result<Response<LessonReply>, Status> {
         Permit::of(&request)?;
-        let (running, state) = (self.running()?, self.admin.shared.meta.published().state);
+        let running = self.running()?;
+        let state = self.admin.shared.meta.published().state;
         let tenant = tenants::find(&state, &request.get_ref().tenant)?.id;
         let Lesson { model, intervals, since_change } = running.serving.engine.memory.training_stats(tenant);
         let table = model.map(|model| model.to_bytes()).unwrap_or_default().into();
@@ -165,25 +167,26 @@ impl models_server::Models for Models {
         let permit = Permit::of(&request)?;
         let AddModelRequest { tenant, document, token } = request.into_inner();
         let document = document.trim().to_owned();
-        let read = Document::read(&document).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let added = self.commit((&permit, token), |state, _| {
-            if !is_trusted(state.config().get(MODEL_SIGNERS), &read.signer) {
+        let parsed =
+            Document::read(&document).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let added = self.commit(&permit, token, |state, _| {
+            if !is_trusted(state.config().get(MODEL_SIGNERS), &parsed.signer) {
                 let message =
-                    format!("the signer of this model is not listed in {MODEL_SIGNERS}: {}", read.signer);
+                    format!("the signer of this model is not listed in {MODEL_SIGNERS}: {}", parsed.signer);
                 return Err(Status::permission_denied(message));
             }
-            ensure_readable(state.level(), read.model.settings())?;
+            ensure_readable(state.level(), parsed.model.settings())?;
             let tenant =
                 if tenant.is_empty() { TenantId::default() } else { tenants::find(state, &tenant)?.id };
             let source = if state.level() >= MODEL_SOURCE_VERSION {
-                read.draft.source.chars().take(MAX_SOURCE_CHARS).collect()
+                parsed.draft.source.chars().take(MAX_SOURCE_CHARS).collect()
             } else {
                 String::new()
             };
-            Ok(Action::AddModel { id: read.id.clone(), tenant, document: document.clone(), source })
+            Ok(Action::AddModel { id: parsed.id.clone(), tenant, document: document.clone(), source })
         });
         added.await?;
-        Ok(Response::new(AddModelReply { id: read.id }))
+        Ok(Response::new(AddModelReply { id: parsed.id }))
     }
 
     async fn r#try(&self, request: Request<TryModelRequest>) -> Result<Response<TryModelReply>, Status> {
@@ -199,12 +202,12 @@ impl models_server::Models for Models {
         let longest_ms = if longest_ms == 0 { DEFAULT_MAX_DURATION_MS } else { longest_ms };
         // Each model gets its own treatment keys, which do not depend on the node that is called.
         let salt = id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or_default();
-        let tried = self.commit((&permit, token), |state, at_ms| {
+        let started = self.commit(&permit, token, |state, at_ms| {
             ensure_control(state, &id)?;
             let ends_at_ms = at_ms.saturating_add(longest_ms);
             Ok(Action::TryModel { id: id.clone(), share: share as u16, salt, ends_at_ms })
         });
-        tried.await?;
+        started.await?;
         Ok(Response::new(TryModelReply {}))
     }
 
@@ -214,7 +217,7 @@ impl models_server::Models for Models {
     ) -> Result<Response<PromoteModelReply>, Status> {
         let permit = Permit::of(&request)?;
         let PromoteModelRequest { id, reason: why, token } = request.into_inner();
-        self.commit((&permit, token), |state, _| {
+        self.commit(&permit, token, |state, _| {
             ensure_control(state, &id)?;
             Ok(Action::PromoteModel { id: id.clone(), reason: reason(&why) })
         })
@@ -228,10 +231,8 @@ impl models_server::Models for Models {
     ) -> Result<Response<RefuseModelReply>, Status> {
         let permit = Permit::of(&request)?;
         let RefuseModelRequest { id, reason: why, token } = request.into_inner();
-        self.commit((&permit, token), |_, _| {
-            Ok(Action::RefuseModel { id: id.clone(), reason: reason(&why) })
-        })
-        .await?;
+        self.commit(&permit, token, |_, _| Ok(Action::RefuseModel { id: id.clone(), reason: reason(&why) }))
+            .await?;
         Ok(Response::new(RefuseModelReply {}))
     }
 
@@ -241,7 +242,7 @@ impl models_server::Models for Models {
     ) -> Result<Response<RollBackModelReply>, Status> {
         let permit = Permit::of(&request)?;
         let RollBackModelRequest { id, reason: why, token } = request.into_inner();
-        self.commit((&permit, token), |_, _| {
+        self.commit(&permit, token, |_, _| {
             Ok(Action::RollBackModel { id: id.clone(), reason: reason(&why) })
         })
         .await?;
@@ -250,15 +251,15 @@ impl models_server::Models for Models {
 
     async fn collect(&self, request: Request<CollectRequest>) -> Result<Response<CollectReply>, Status> {
         Permit::of(&request)?;
-        let (running, one_in) = (self.running()?, request.get_ref().one_in);
+        let running = self.running()?;
+        let one_in = request.get_ref().one_in;
         if !(1..=1_000_000).contains(&one_in) {
             return Err(Status::invalid_argument(format!("one_in: must be 1 to 1000000, got {one_in}")));
         }
         let collector = &running.server.collector;
-        let events = collector.drain(one_in, EVENTS_AT_ONCE, running.serving.clock.mono_us());
-        let more = events.len() == EVENTS_AT_ONCE;
+        let events = collector.drain(one_in, MAX_EVENTS_PER_REPLY, running.serving.clock.mono_us());
+        let more = events.len() == MAX_EVENTS_PER_REPLY;
         let counts = collector.counts();
-        let (taken, dropped) = (counts.drained, counts.dropped);
         let events = events.into_iter().map(|event| AccessEvent {
             at_us: event.at_us,
             tenant_id: event.tenant.0,
@@ -273,7 +274,7 @@ impl models_server::Models for Models {
         Ok(Response::new(CollectReply {
             events: events.collect(),
             more,
-            total: taken + dropped,
+            total: counts.drained + counts.dropped,
             incarnation,
         }))
     }
@@ -287,9 +288,9 @@ impl models_server::Models for Models {
         let now_ms = self.admin.shared.clock.wall_ms();
         let trainer_until_ms = state.roles().get(TRAINER).map_or(0, |lease| lease.until_ms);
         let has_trainer = trainer_until_ms > now_ms;
-        let mut held = lock(&self.reports);
-        held.retain(|id| state.models().contains_key(id));
-        let reports = held.changed_since(&request.get_ref().known);
+        let mut stored = lock(&self.reports);
+        stored.retain(|id| state.models().contains_key(id));
+        let reports = stored.changed_since(&request.get_ref().known);
         Ok(Response::new(ListExperimentsReply { reports, has_trainer, trainer_until_ms }))
     }
 
@@ -299,18 +300,18 @@ impl models_server::Models for Models {
     ) -> Result<Response<ReportExperimentsReply>, Status> {
         Permit::of(&request)?;
         let ReportExperimentsRequest { reports, token } = request.into_inner();
-        // This node's view may lag. The trainer then sends again what the reply does not list.
+        // This node's metadata may not have a new model yet. The trainer resends any report that the reply does not list.
         let state = self.admin.shared.meta.published().state;
         ensure_trainer(&state, token)?;
-        let mut held = lock(&self.reports);
-        held.store(reports, |id| state.models().contains_key(id))?;
-        Ok(Response::new(ReportExperimentsReply { held: held.versions() }))
+        let mut stored = lock(&self.reports);
+        stored.store(reports, |id| state.models().contains_key(id))?;
+        Ok(Response::new(ReportExperimentsReply { held: stored.versions() }))
     }
 
     async fn train(&self, request: Request<TrainRequest>) -> Result<Response<TrainReply>, Status> {
         let permit = Permit::of(&request)?;
         let token = request.into_inner().token;
-        Ok(Response::new(TrainReply { token: self.admin.hold_role(&permit, TRAINER, token).await? }))
+        Ok(Response::new(TrainReply { token: self.admin.acquire_role(&permit, TRAINER, token).await? }))
     }
 }
 

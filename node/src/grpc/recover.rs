@@ -1,12 +1,12 @@
-//! Going on from asynchronous copies where nobody in sync is left: the one change that knowingly loses data.
+//! `Cluster.Recover`: resumes partitions that have no in-sync replica from asynchronous replicas, accepting data loss.
 //!
-//! ```text
-//! who of the home region is down is named -> who has what? -> what is decided is noted for the audit -> when it happens
-//! is agreed on, then, as of then, the partitions begin anew, each with the node that has most of it as its primary
-//! -> the region becomes the home, if nobody of the one before is left; otherwise they move back
-//! ```
-//! A partition that begins anew begins empty, unless it does so at a time that is agreed to be a recovery: then its new
-//! primary keeps what it has, and everybody else drops theirs. Does not know how copies are kept.
+//! 1. The operator names the members of the home region that are down.
+//! 2. The replicas in the target region are surveyed, and the decision is recorded for the audit log.
+//! 3. A recovery timestamp is committed. Commands with that timestamp restart each partition on its most advanced replica.
+//! 4. The target becomes the home region if no member of the old one is up. Otherwise the partitions move back.
+//!
+//! A restart normally empties a partition. If it has a recovery timestamp, the new primary keeps its data, and only the other
+//! replicas drop theirs.
 
 use super::{change::Admin, codes, guard::Permit};
 use crate::{
@@ -26,10 +26,10 @@ use std::{
 };
 use tonic::Status;
 
-/// Who has most of each partition that goes on, and how far that is.
-type Holders = BTreeMap<PartitionId, (Replica, Has)>;
+/// The most advanced replica of each recoverable partition, with its replication position.
+type BestReplicas = BTreeMap<PartitionId, (Replica, Has)>;
 
-/// Recovers what a region has.
+/// Recovers the lost partitions that have a replica in the requested region.
 pub(super) async fn recover(
     admin: &Admin,
     permit: &Permit,
@@ -40,14 +40,15 @@ pub(super) async fn recover(
         return Err(Status::invalid_argument(rule));
     }
     let read = admin.read_for(permit).await?;
-    let given_up = ensure_given_up(&read.state, request)?;
+    let lost_members = validate_request(&read.state, request)?;
     let vacant = (0..).map(PartitionId).zip(read.state.partitions());
     let vacant = vacant.filter(|(_, partition)| is_lost(partition)).count();
-    let holders = holders(admin, &read, &request.region).await?;
-    let lost_entries = holders.values().map(|(_, has)| has.known.saturating_sub(has.last)).sum();
-    let without_copy = vacant.saturating_sub(holders.len());
+    let best_replicas = find_best_replicas(admin, &read, &request.region).await?;
+    let lost_entries =
+        best_replicas.values().map(|(_, position)| position.known.saturating_sub(position.last)).sum();
+    let without_copy = vacant.saturating_sub(best_replicas.len());
     let reply = RecoverReply {
-        recovered: u32::try_from(holders.len()).unwrap_or(u32::MAX),
+        recovered: u32::try_from(best_replicas.len()).unwrap_or(u32::MAX),
         without_copy: u32::try_from(without_copy).unwrap_or(u32::MAX),
         lost_entries,
     };
@@ -55,52 +56,53 @@ pub(super) async fn recover(
         return Ok(reply);
     }
     let decision = format!(
-        "recover {}, given up {given_up}: {} partitions resume from replicas there, {without_copy} have none; \
+        "recover {}, given up {lost_members}: {} partitions resume from replicas there, {without_copy} have none; \
          changes lost at least {lost_entries}",
         request.region, reply.recovered,
     );
     tracing::warn!(decision, "recovering partitions from asynchronous replicas");
-    note(admin, permit, &decision).await?;
-    if !holders.is_empty() {
-        let restarts = holders.iter().map(|(&id, &(to, _))| (id, to.node, PlacementKind::Restart { to }));
-        place(admin, permit, &read.state, restarts.collect()).await?;
+    record_decision(admin, permit, &decision).await?;
+    if !best_replicas.is_empty() {
+        let restarts =
+            best_replicas.iter().map(|(&id, &(to, _))| (id, to.node, PlacementKind::Restart { to }));
+        assign_primaries(admin, permit, &read.state, restarts.collect()).await?;
     }
-    settle(admin, permit, &request.region).await?;
+    update_home_region(admin, permit, &request.region).await?;
     Ok(reply)
 }
 
-/// Whether a partition was served, and is by nobody, nor could be without a loss.
+/// Returns true if the partition once had a primary, but now has neither a primary nor an in-sync replica.
 fn is_lost(partition: &PartitionState) -> bool {
     partition.is_vacant() && partition.epoch.0 > 0
 }
 
-/// The regions that are given up: where partitions that wait were at home, or, where none does, the home.
-fn homes(state: &ClusterState) -> BTreeSet<&str> {
+/// Returns the regions of the waiting partitions' last primaries, or the home region if no partition waits for recovery.
+fn failed_regions(state: &ClusterState) -> BTreeSet<&str> {
     let lost: BTreeSet<&str> =
         regions::waiting(state).filter_map(|p| regions::last_region(state, p)).collect();
     if lost.is_empty() { regions::home(state).into_iter().collect() } else { lost }
 }
 
-/// Refuses unless exactly those members of the home region are named that are down: they are given up. Their names.
-fn ensure_given_up(state: &ClusterState, request: &RecoverRequest) -> Result<String, Status> {
-    let invalid = |words: String| Err(Status::invalid_argument(words));
-    let refuse = |words: String| Err(Status::failed_precondition(words));
-    let homes = homes(state);
+/// Validates the target region, and that the request names exactly the failed regions' down members. Returns their names.
+fn validate_request(state: &ClusterState, request: &RecoverRequest) -> Result<String, Status> {
+    let invalid = |message: String| Err(Status::invalid_argument(message));
+    let reject = |message: String| Err(Status::failed_precondition(message));
+    let homes = failed_regions(state);
     if homes.is_empty() {
-        return refuse(
+        return reject(
             "home-region: must be set: without a home region there are no asynchronous replicas".into(),
         );
     }
     let region: String = request.region.chars().take(80).collect();
     let is_in_region = |node: NodeId| state.node(node).is_some_and(|member| member.region == region);
-    // The home may have been moved there while its primaries were dying: then the copies there are what is left.
-    let has_copies =
+    // The target may have become the home region while the old primaries were failing. Its replicas are then the only ones.
+    let has_replicas =
         || regions::waiting(state).any(|p| spare_holders(state, p).any(|holder| is_in_region(holder.node)));
-    if regions::home(state) == Some(region.as_str()) && !has_copies() {
+    if regions::home(state) == Some(region.as_str()) && !has_replicas() {
         return invalid(format!("region: must not be the home region, got {region:?}"));
     }
     if !state.nodes().values().any(|member| member.region == region && member.is_up()) {
-        return refuse(format!("region: must have a member that is up, got {region:?}"));
+        return reject(format!("region: must have a member that is up, got {region:?}"));
     }
     let is_lost = |member: &&Member| homes.contains(member.region.as_str()) && !member.is_up();
     let down = state.nodes().values().filter(is_lost);
@@ -117,31 +119,36 @@ fn ensure_given_up(state: &ClusterState, request: &RecoverRequest) -> Result<Str
     Ok(listed)
 }
 
-/// Who in the region has most of each partition that was lost. Somebody who may have one and does not answer is in the
-/// way: it could have most.
-async fn holders(admin: &Admin, read: &Published, region: &str) -> Result<Holders, Status> {
+/// Finds the most advanced replica of each lost partition in the region. Fails if a node that may have one does not reply,
+/// because its replica could be the most advanced.
+async fn find_best_replicas(admin: &Admin, read: &Published, region: &str) -> Result<BestReplicas, Status> {
     let state = &read.state;
-    let mut asked: BTreeMap<Replica, Vec<PartitionId>> = BTreeMap::new();
+    let mut queries: BTreeMap<Replica, Vec<PartitionId>> = BTreeMap::new();
     for (id, partition) in (0..).map(PartitionId).zip(state.partitions()).filter(|(_, p)| is_lost(p)) {
         let in_region = |holder: &Replica| state.node(holder.node).is_some_and(|m| m.region == region);
         for holder in spare_holders(state, partition).filter(in_region) {
-            asked.entry(holder).or_default().push(id);
+            queries.entry(holder).or_default().push(id);
         }
     }
-    let limit = admin.shared.limit.max(Duration::from_secs(2));
-    let mut copies: BTreeMap<PartitionId, Vec<(Replica, Has)>> = BTreeMap::new();
-    for Answered { holder, partition, has } in ask_all(&admin.shared.meta, read, asked, limit).await {
-        let Some(has) = has else {
+    let timeout = admin.shared.limit.max(Duration::from_secs(2));
+    let mut candidates: BTreeMap<PartitionId, Vec<(Replica, Has)>> = BTreeMap::new();
+    for Answered { holder, partition, has: position } in
+        ask_all(&admin.shared.meta, read, queries, timeout).await
+    {
+        let Some(position) = position else {
             return Err(Status::unavailable(format!("node {} did not report its replicas", holder.node)));
         };
-        // One that has nothing need not be gone on from.
-        copies.entry(partition).or_default().extend(has.filter(|has| has.last > 0).map(|has| (holder, has)));
+        // A replica that has received no changes has nothing to recover.
+        candidates
+            .entry(partition)
+            .or_default()
+            .extend(position.filter(|position| position.last > 0).map(|position| (holder, position)));
     }
-    Ok(copies.into_iter().filter_map(|(id, copies)| Some((id, most(&copies)?))).collect())
+    Ok(candidates.into_iter().filter_map(|(id, candidates)| Some((id, most(&candidates)?))).collect())
 }
 
-/// Leaves word of what is decided, for the audit.
-pub(super) async fn note(admin: &Admin, permit: &Permit, decision: &str) -> Result<(), Status> {
+/// Stores the operator's decision in the cluster metadata, so that the audit log can show it.
+pub(super) async fn record_decision(admin: &Admin, permit: &Permit, decision: &str) -> Result<(), Status> {
     let changed = admin.change(permit, |state, at_ms| {
         let expect = state.config().get(DECISIONS).cloned().map_or(Expect::Absent, Expect::Value);
         let value = Some(regions::with_decision(state, at_ms, decision));
@@ -150,8 +157,8 @@ pub(super) async fn note(admin: &Admin, permit: &Permit, decision: &str) -> Resu
     changed.await.map(|_| ())
 }
 
-/// Has it agreed on that what is lost at this time is recovered.
-async fn agree_on_time(admin: &Admin, permit: &Permit, at_ms: u64) -> Result<(), Status> {
+/// Commits `at_ms` as a recovery timestamp, so that partitions restarted with it keep their new primary's data.
+async fn commit_recovery_timestamp(admin: &Admin, permit: &Permit, at_ms: u64) -> Result<(), Status> {
     let changed = admin.change(permit, |state, _| {
         let expect = state.config().get(RECOVERIES).cloned().map_or(Expect::Absent, Expect::Value);
         let value = Some(regions::with_recovery(state, at_ms));
@@ -161,14 +168,14 @@ async fn agree_on_time(admin: &Admin, permit: &Permit, at_ms: u64) -> Result<(),
 }
 
 /// Gives vacant partitions new primaries, which keep every key that they have.
-pub(super) async fn place(
+pub(super) async fn assign_primaries(
     admin: &Admin,
     permit: &Permit,
     state: &ClusterState,
     primaries: Vec<(PartitionId, NodeId, PlacementKind)>,
 ) -> Result<(), Status> {
     let at_ms = admin.shared.clock.wall_ms();
-    agree_on_time(admin, permit, at_ms).await?;
+    commit_recovery_timestamp(admin, permit, at_ms).await?;
     let change = |(id, primary, kind)| {
         let partition = state.partition(id)?;
         let others = partition.replicas.iter().copied().filter(|node| *node != primary);
@@ -186,13 +193,13 @@ pub(super) async fn place(
         let action = Action::Place { changes: chunk.to_vec() };
         let command = MetaCommand { at_ms, actor: permit.actor(), action };
         let proposed = admin.shared.meta.propose(&command, admin.shared.limit).await;
-        proposed.map_err(|error| codes::status(&error))?;
+        proposed.map_err(|error| codes::from_error(&error))?;
     }
     Ok(())
 }
 
-/// Makes the region the home, if nobody of the one before is up.
-async fn settle(admin: &Admin, permit: &Permit, region: &str) -> Result<(), Status> {
+/// Makes `region` the home region, unless a member of the current home region is up.
+async fn update_home_region(admin: &Admin, permit: &Permit, region: &str) -> Result<(), Status> {
     let changed = admin.change(permit, |state, _| {
         let home = regions::home(state);
         if state.nodes().values().any(|member| member.is_up() && Some(member.region.as_str()) == home) {

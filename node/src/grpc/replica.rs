@@ -1,4 +1,4 @@
-//! Replication, as other members call it: passed on to the life that runs.
+//! The node-to-node `Replica` service, which forwards replication calls to the running incarnation.
 
 use super::Shared;
 use crate::replication;
@@ -12,11 +12,10 @@ use std::{pin::Pin, sync::Arc};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-/// The service.
 #[derive(Clone)]
 pub(super) struct Replication {
     pub(super) shared: Shared,
-    /// Turns true when the node stops: its streams end then.
+    /// Becomes true when the node stops, which ends the service's streams.
     pub(super) stop: watch::Receiver<bool>,
 }
 
@@ -47,7 +46,7 @@ impl Replication {
     }
 }
 
-/// Who calls, and what they say.
+/// Splits a request into its headers and extensions, which identify the caller, and its message.
 fn split<T>(request: Request<T>) -> (Request<()>, T) {
     let (metadata, extensions, message) = request.into_parts();
     (Request::from_parts(metadata, extensions, ()), message)
@@ -70,23 +69,23 @@ impl Replica for Replication {
         request: Request<Streaming<ReplicateRequest>>,
     ) -> Result<Response<Self::ConverseStream>, Status> {
         let (caller, messages) = split(request);
-        // Each is looked at like a call of its own: this node may be in another life by then, or of another generation.
-        let answer = async |(service, caller, mut messages): (Replication, Request<()>, Streaming<_>)| {
-            let mut gathered = replication::Gathered::default();
+        // Check each message like a separate call, since this node's incarnation or generation may change during the stream.
+        let next_reply = async |(service, caller, mut messages): (Replication, Request<()>, Streaming<_>)| {
+            let mut fragments = replication::Gathered::default();
             let message = loop {
                 let Some(next) = messages.message().await? else { return Ok(None) };
-                match gathered.add(next)? {
-                    Some(whole) => break whole,
+                match fragments.add(next)? {
+                    Some(complete) => break complete,
                     None => tokio::task::yield_now().await,
                 }
             };
             let reply = service.receive(&caller, message).await?;
             Ok(Some((reply, (service, caller, messages))))
         };
-        let answers = stream::try_unfold((self.clone(), caller, messages), answer);
+        let replies = stream::try_unfold((self.clone(), caller, messages), next_reply);
         let mut stop = self.stop.clone();
         let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
-        Ok(Response::new(Box::pin(answers.take_until(Box::pin(stopped)))))
+        Ok(Response::new(Box::pin(replies.take_until(Box::pin(stopped)))))
     }
 
     async fn survey(&self, request: Request<SurveyRequest>) -> Result<Response<SurveyReply>, Status> {
@@ -96,12 +95,13 @@ impl Replica for Replication {
 
     async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayReply>, Status> {
         self.shared.meta.admit(&request)?;
-        let (running, mut answers) = (self.running_in(&request.get_ref().cluster)?, Vec::new());
-        for note in request.into_inner().notes {
-            answers.push(running.server.handle_bus_message(&note).await);
+        let running = self.running_in(&request.get_ref().cluster)?;
+        let mut replies = Vec::new();
+        for message in request.into_inner().notes {
+            replies.push(running.server.handle_bus_message(&message).await);
             tokio::task::coop::consume_budget().await;
         }
-        Ok(Response::new(RelayReply { answers }))
+        Ok(Response::new(RelayReply { answers: replies }))
     }
 
     async fn saved(&self, request: Request<SavedRequest>) -> Result<Response<SavedReply>, Status> {

@@ -1,4 +1,4 @@
-//! The admin API's `Rollouts` service. The leader steers what is started here.
+//! The admin API's `Rollouts` service. It records rollouts in the cluster metadata, and the Raft leader executes them.
 
 use super::{change::Admin, gate, guard::Permit};
 use crate::vitals;
@@ -17,7 +17,8 @@ impl rollouts_server::Rollouts for Rollouts {
     async fn get(&self, request: Request<GetRolloutRequest>) -> Result<Response<GetRolloutReply>, Status> {
         let state = self.0.read_for(&Permit::of(&request)?).await?.state;
         let last = Rollout::of(&state).map(|last| {
-            let (moved, partitions) = (last.moved(&state) as u32, state.partitions().len() as u32);
+            let moved = last.moved(&state) as u32;
+            let partitions = state.partitions().len() as u32;
             let Rollout { number, terms, phase, share, reason, is_stuck, history } = last;
             let Terms { from, to, step, until, every_ms, patience_ms, health } = terms;
             let terms = Some(RolloutTerms { from, to, step, until, every_ms, patience_ms, health });
@@ -48,21 +49,22 @@ impl rollouts_server::Rollouts for Rollouts {
         &self,
         request: Request<StartRolloutRequest>,
     ) -> Result<Response<StartRolloutReply>, Status> {
-        let (permit, shared) = (Permit::of(&request)?, &self.0.shared);
+        let permit = Permit::of(&request)?;
+        let shared = &self.0.shared;
         let RolloutTerms { from, to, step, until, every_ms, patience_ms, health } =
             request.into_inner().terms.unwrap_or_default();
         let terms = Terms { from, to, step, until, every_ms, patience_ms, health };
         if let Some(rule) = terms.broken_rule() {
             return Err(Status::invalid_argument(rule));
         }
-        // A leader that knows no groups would spread the partitions over both.
+        // Every live member must support rollouts: a leader of an older release would spread partitions over both groups.
         let state = self.0.read_for(&permit).await?.state;
-        let silent = state.nodes().values().filter(|member| member.is_up()).map(|member| async move {
-            // Twice, since a connection between followers may have died unused.
-            let ask = || vitals::ask(&shared.meta, member.id, true, shared.limit / 2);
-            (ask().await.is_none() && ask().await.is_none()).then_some(member.id)
+        let unresponsive = state.nodes().values().filter(|member| member.is_up()).map(|member| async move {
+            // Try twice, because an idle connection between followers may have broken unnoticed.
+            let probe = || vitals::ask(&shared.meta, member.id, true, shared.limit / 2);
+            (probe().await.is_none() && probe().await.is_none()).then_some(member.id)
         });
-        if let Some(node) = join_all(silent).await.into_iter().flatten().next() {
+        if let Some(node) = join_all(unresponsive).await.into_iter().flatten().next() {
             return Err(Status::failed_precondition(format!(
                 "node {node} did not report its health: upgrade it, or try again in a moment"
             )));

@@ -1,6 +1,6 @@
-//! The dynamic settings: what the whole cluster agrees on and operators change while it runs.
+//! The table of cluster settings, which are stored in the cluster metadata and can be changed at run time.
 //!
-//! One row a setting. What a setting does is for whoever obeys it.
+//! This module only describes and validates them. Each setting takes effect in the module that reads it.
 
 use crate::agent::{
     ANYBODY, BUSY_TIMEOUT, COPY_RATE, DRIFT_THRESHOLDS, MAX_STALENESS, MIN_IN_SYNC, MODEL_SIGNERS,
@@ -17,18 +17,18 @@ use predis_server::append_log::{APPENDFSYNC, APPENDONLY, REWRITE_MIN_SIZE, REWRI
 use predis_types::parse_size;
 use tonic::Status;
 
-/// One setting.
+/// The definition of a cluster setting.
 pub(super) struct Setting {
     pub(super) name: &'static str,
-    /// Its value when none was set.
+    /// The value that applies while the setting is unset.
     pub(super) default: &'static str,
-    /// What a value must look like.
+    /// A description of the accepted values, for errors and the reference page.
     pub(super) rule: &'static str,
     pub(super) summary: &'static str,
     accepts: fn(&str) -> bool,
 }
 
-/// All of them, by name.
+/// All cluster settings, sorted by name.
 pub(super) const SETTINGS: [Setting; 18] = [
     Setting {
         name: APPENDFSYNC.name,
@@ -174,7 +174,7 @@ pub(super) const SETTINGS: [Setting; 18] = [
 ];
 
 impl Setting {
-    /// The setting of this name.
+    /// Looks up a setting by name.
     pub(super) fn named(name: &str) -> Result<&'static Setting, Status> {
         SETTINGS.iter().find(|setting| setting.name == name).ok_or_else(|| {
             let known: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).collect();
@@ -183,7 +183,7 @@ impl Setting {
         })
     }
 
-    /// Refuses what cannot be its value.
+    /// Rejects a value that is invalid for this setting.
     pub(super) fn check(&self, value: &str) -> Result<(), Status> {
         if (self.accepts)(value) {
             return Ok(());
@@ -211,8 +211,8 @@ mod tests {
         assert!(SETTINGS.is_sorted_by_key(|setting| setting.name));
         for setting in &SETTINGS {
             assert!((setting.accepts)(setting.default), "{}", setting.name);
-            let refused = setting.check("\u{1f419}").unwrap_err();
-            assert!(refused.message().contains(setting.rule) && refused.message().contains(setting.name));
+            let error = setting.check("\u{1f419}").unwrap_err();
+            assert!(error.message().contains(setting.rule) && error.message().contains(setting.name));
         }
     }
 }

@@ -10,7 +10,6 @@ use predis_proto::admin::{
 use predis_types::TenantId;
 use tonic::{Request, Response, Status};
 
-/// The service.
 pub(super) struct Tenants(pub(super) Admin);
 
 #[tonic::async_trait]
@@ -18,8 +17,8 @@ impl tenants_server::Tenants for Tenants {
     async fn list(&self, request: Request<ListTenantsRequest>) -> Result<Response<ListTenantsReply>, Status> {
         let permit = Permit::of(&request)?;
         let state = self.0.read_for(&permit).await?.state;
-        let seen = state.tenants().values().filter(|tenant| permit.covers(tenant.id));
-        let tenants = seen.map(|tenant| view::tenant(&state, tenant)).collect();
+        let visible = state.tenants().values().filter(|tenant| permit.covers(tenant.id));
+        let tenants = visible.map(|tenant| view::tenant(&state, tenant)).collect();
         Ok(Response::new(ListTenantsReply { tenants }))
     }
 
@@ -63,7 +62,7 @@ impl tenants_server::Tenants for Tenants {
         let request = request.into_inner();
         let changed = self.0.change(&permit, |state, _| {
             let tenant = find(state, &request.name)?;
-            let settings = changed(&tenant.settings, &request)?;
+            let settings = updated_settings(&tenant.settings, &request)?;
             let tenant_id = tenant.id;
             Ok((settings != tenant.settings).then(|| {
                 let expect = Some(tenant.settings.clone());
@@ -89,7 +88,7 @@ impl tenants_server::Tenants for Tenants {
     }
 }
 
-/// The tenant of this name.
+/// Looks up a tenant by name.
 pub(super) fn find<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Tenant, Status> {
     state.tenant_named(name).ok_or_else(|| {
         let name: String = name.chars().take(80).collect();
@@ -97,19 +96,22 @@ pub(super) fn find<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Tenant
     })
 }
 
-/// The settings after what is given in the request; a quota of 0 ends it.
-fn changed(now: &TenantSettings, request: &UpdateTenantRequest) -> Result<TenantSettings, Status> {
-    let limit = |now: Option<u64>, asked: Option<u64>| match asked {
-        None => now,
+/// Returns the settings with the request applied. An absent field keeps its value, and 0 removes a limit.
+fn updated_settings(
+    current: &TenantSettings,
+    request: &UpdateTenantRequest,
+) -> Result<TenantSettings, Status> {
+    let limit = |current: Option<u64>, requested: Option<u64>| match requested {
+        None => current,
         Some(0) => None,
         some => some,
     };
     Ok(TenantSettings {
-        ack: request.ack.as_deref().map_or(Ok(now.ack), ack)?,
-        policy: request.policy.as_deref().map_or_else(|| Ok(now.policy.clone()), policy)?,
-        memory_bytes: limit(now.memory_bytes, request.memory_bytes),
-        max_ops_per_second: limit(now.max_ops_per_second, request.max_ops_per_second),
-        max_connections: limit(now.max_connections, request.max_connections),
+        ack: request.ack.as_deref().map_or(Ok(current.ack), ack)?,
+        policy: request.policy.as_deref().map_or_else(|| Ok(current.policy.clone()), policy)?,
+        memory_bytes: limit(current.memory_bytes, request.memory_bytes),
+        max_ops_per_second: limit(current.max_ops_per_second, request.max_ops_per_second),
+        max_connections: limit(current.max_connections, request.max_connections),
     })
 }
 
@@ -128,23 +130,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_absent_stays_and_zero_ends_a_quota() {
-        let now = TenantSettings {
+    fn absent_fields_are_kept_and_zero_removes_a_limit() {
+        let current = TenantSettings {
             memory_bytes: Some(1),
             max_connections: Some(2),
             ..TenantSettings::unlimited(Ack::Async, "lru")
         };
-        let nothing = UpdateTenantRequest::default();
-        assert_eq!(changed(&now, &nothing).unwrap(), now);
-        let some = UpdateTenantRequest {
+        let empty = UpdateTenantRequest::default();
+        assert_eq!(updated_settings(&current, &empty).unwrap(), current);
+        let update = UpdateTenantRequest {
             policy: Some("fifo".into()),
             memory_bytes: Some(0),
             max_ops_per_second: Some(7),
-            ..nothing
+            ..empty
         };
-        let after = changed(&now, &some).unwrap();
-        let wanted =
-            TenantSettings { policy: "fifo".into(), memory_bytes: None, max_ops_per_second: Some(7), ..now };
-        assert_eq!(after, wanted);
+        let after = updated_settings(&current, &update).unwrap();
+        let expected = TenantSettings {
+            policy: "fifo".into(),
+            memory_bytes: None,
+            max_ops_per_second: Some(7),
+            ..current
+        };
+        assert_eq!(after, expected);
     }
 }

@@ -1,11 +1,9 @@
-//! The admin API's `Topology` service: clients follow where keys live.
+//! The admin API's `Topology` service, which streams the routing table to smart clients.
 //!
-//! ```text
-//! agreed state --of what routing needs, whenever that changes--> view --stream--> client
-//!                             every second without a change --> heartbeat --'
-//! ```
-//! A follower that does not read is sent the newest view once it does: nothing is queued for it. Knows nothing of
-//! leases: whether a node that a view names may answer is decided on that node.
+//! A subscriber gets a new view whenever the routing data in the cluster metadata changes, and a heartbeat after each second
+//! without a change. Views are not queued, so a slow subscriber skips to the newest one.
+//!
+//! A view does not reflect leases. Each node checks its own lease before it serves a request.
 
 use super::guard::Permit;
 use futures_util::stream::{self, Stream};
@@ -22,24 +20,23 @@ use tokio::{
 };
 use tonic::{Request, Response, Status};
 
-/// How many may follow one node at a time.
-const MAX_FOLLOWERS: usize = 4096;
+/// The maximum number of concurrent subscribers on one node.
+const MAX_SUBSCRIBERS: usize = 4096;
 
-/// How long there is nothing to say before that is said.
-const HEARTBEAT: Duration = Duration::from_secs(1);
+/// How long a stream may be idle before a heartbeat is sent.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The service.
 pub(super) struct Topology {
     meta: MetaRaft,
     access: Arc<Access>,
     stop: watch::Receiver<bool>,
-    places: Arc<Semaphore>,
+    stream_permits: Arc<Semaphore>,
 }
 
 impl Topology {
-    /// The service of a node that stops when `stop` turns true.
+    /// Creates the service. Its streams end when `stop` becomes true.
     pub(super) fn new(meta: MetaRaft, access: Arc<Access>, stop: watch::Receiver<bool>) -> Topology {
-        Topology { meta, access, stop, places: Arc::new(Semaphore::new(MAX_FOLLOWERS)) }
+        Topology { meta, access, stop, stream_permits: Arc::new(Semaphore::new(MAX_SUBSCRIBERS)) }
     }
 }
 
@@ -49,118 +46,118 @@ impl admin::topology_server::Topology for Topology {
 
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
         let identity = Permit::of(&request)?.identity;
-        let place = self.places.clone().try_acquire_owned();
-        let _place = place.map_err(|_| {
+        let stream_permit = self.stream_permits.clone().try_acquire_owned();
+        let _stream_permit = stream_permit.map_err(|_| {
             Status::resource_exhausted(format!(
-                "this node already has {MAX_FOLLOWERS} topology subscribers: use another node"
+                "this node already has {MAX_SUBSCRIBERS} topology subscribers: use another node"
             ))
         })?;
-        let follower = Follower {
+        let subscriber = Subscriber {
             published: self.meta.watch(),
             access: self.access.clone(),
             identity,
             stop: self.stop.clone(),
-            _place,
+            _stream_permit,
         };
-        Ok(Response::new(Box::pin(views(follower))))
+        Ok(Response::new(Box::pin(views(subscriber))))
     }
 }
 
-/// One that follows.
-struct Follower {
+/// A caller of `Topology.Follow`.
+struct Subscriber {
     published: watch::Receiver<Published>,
     access: Arc<Access>,
     identity: Arc<Identity>,
     stop: watch::Receiver<bool>,
-    /// Its place among those that may follow at a time.
-    _place: OwnedSemaphorePermit,
+    /// Counts this stream toward `MAX_SUBSCRIBERS` until it is dropped.
+    _stream_permit: OwnedSemaphorePermit,
 }
 
-/// What a follower is sent: a view at once, one whenever it changes, heartbeats between. Ends when the node stops, and
-/// with an error when the follower is nobody any more.
-fn views(mut follower: Follower) -> impl Stream<Item = Result<TopologyView, Status>> + Send {
-    let mut beat = interval(HEARTBEAT);
-    beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The state at hand is news to whoever begins to follow.
-    follower.published.mark_changed();
-    let following = Following { follower, beat, sent: None };
-    stream::unfold(Some(following), |following| async move {
-        let mut following = following?;
-        match following.next().await? {
-            Ok(view) => Some((Ok(view), Some(following))),
+/// Streams the current view and then each changed one, with heartbeats in between. Ends when the node stops, and fails if the
+/// subscriber's credentials become invalid.
+fn views(mut subscriber: Subscriber) -> impl Stream<Item = Result<TopologyView, Status>> + Send {
+    let mut heartbeat_timer = interval(HEARTBEAT_INTERVAL);
+    heartbeat_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // A new subscriber gets the current view immediately.
+    subscriber.published.mark_changed();
+    let state = ViewStream { subscriber, heartbeat_timer, last_sent: None };
+    stream::unfold(Some(state), |state| async move {
+        let mut state = state?;
+        match state.next().await? {
+            Ok(view) => Some((Ok(view), Some(state))),
             Err(status) => Some((Err(status), None)),
         }
     })
 }
 
-struct Following {
-    follower: Follower,
-    beat: Interval,
+struct ViewStream {
+    subscriber: Subscriber,
+    heartbeat_timer: Interval,
     /// The view that was sent last.
-    sent: Option<TopologyView>,
+    last_sent: Option<TopologyView>,
 }
 
-impl Following {
+impl ViewStream {
     async fn next(&mut self) -> Option<Result<TopologyView, Status>> {
         loop {
-            let is_beat = tokio::select! {
+            let is_heartbeat = tokio::select! {
                 biased;
-                _ = self.follower.stop.wait_for(|stop| *stop) => return None,
-                changed = self.follower.published.changed() => {
+                _ = self.subscriber.stop.wait_for(|stop| *stop) => return None,
+                changed = self.subscriber.published.changed() => {
                     changed.ok()?;
                     false
                 }
-                _ = self.beat.tick() => true,
+                _ = self.heartbeat_timer.tick() => true,
             };
-            if is_beat {
-                let Some(TopologyView { version, .. }) = self.sent else { continue };
+            if is_heartbeat {
+                let Some(TopologyView { version, .. }) = self.last_sent else { continue };
                 let heartbeat = TopologyView { version, ..TopologyView::default() };
-                return Some(self.follower.identify().map(|()| heartbeat));
+                return Some(self.subscriber.revalidate().map(|()| heartbeat));
             }
-            let view = match self.follower.view() {
+            let view = match self.subscriber.view() {
                 Ok(view) => view,
                 Err(status) => return Some(Err(status)),
             };
-            if let Some(view) = view.filter(|view| is_news(view, self.sent.as_ref())) {
-                self.beat.reset();
-                self.sent = Some(view.clone());
+            if let Some(view) = view.filter(|view| has_changed(view, self.last_sent.as_ref())) {
+                self.heartbeat_timer.reset();
+                self.last_sent = Some(view.clone());
                 return Some(Ok(view));
             }
         }
     }
 }
 
-impl Follower {
-    /// Who was allowed to follow may have been disabled since, or its token have expired.
-    fn identify(&mut self) -> Result<(), Status> {
+impl Subscriber {
+    /// Fails if the subscriber's user has been disabled, or its token has been revoked or has expired.
+    fn revalidate(&mut self) -> Result<(), Status> {
         self.identity = self.access.revalidate(&self.identity).ok_or_else(|| {
             Status::unauthenticated("the token was revoked or has expired, or its user was disabled")
         })?;
         Ok(())
     }
 
-    /// The state as the follower's tenant sees it; `None` before there is a cluster.
+    /// Returns the current view for the subscriber's tenant, or `None` before bootstrap.
     fn view(&mut self) -> Result<Option<TopologyView>, Status> {
-        let now = self.published.borrow_and_update().clone();
-        self.access.update(&now);
-        self.identify()?;
+        let current = self.published.borrow_and_update().clone();
+        self.access.update(&current);
+        self.revalidate()?;
         Ok(view_of(
-            &now,
+            &current,
             self.identity.tenant,
-            self.identity.tenant_state.colocated.map(|home| u32::from(home.0)),
+            self.identity.tenant_state.colocated.map(|partition| u32::from(partition.0)),
         ))
     }
 }
 
-/// Whether a view differs in more than its version.
-fn is_news(view: &TopologyView, sent: Option<&TopologyView>) -> bool {
-    sent.is_none_or(|sent| TopologyView { version: view.version, ..sent.clone() } != *view)
+/// Returns true if no view was sent yet, or if `view` differs from the last one in more than its version.
+fn has_changed(view: &TopologyView, last_sent: Option<&TopologyView>) -> bool {
+    last_sent.is_none_or(|last_sent| TopologyView { version: view.version, ..last_sent.clone() } != *view)
 }
 
 fn view_of(published: &Published, tenant: TenantId, colocated_in: Option<u32>) -> Option<TopologyView> {
     let topology = topology::from_metadata(published)?;
     let state: &ClusterState = &published.state;
-    let place = |member: &predis_meta::Member| Place {
+    let node = |member: &predis_meta::Member| Place {
         id: member.id.0,
         resp_addr: member.addrs.resp.clone(),
         grpc_addr: member.addrs.grpc.clone(),
@@ -179,7 +176,7 @@ fn view_of(published: &Published, tenant: TenantId, colocated_in: Option<u32>) -
         version: topology.version,
         cluster: topology.cluster.to_string(),
         partition_count: u32::from(topology.partitions.get()),
-        nodes: state.nodes().values().map(place).collect(),
+        nodes: state.nodes().values().map(node).collect(),
         owners: topology.owners.iter().map(owner).collect(),
         tenant: tenant.0,
         colocated_in,
@@ -198,7 +195,7 @@ mod tests {
     use predis_types::{ClusterId, Incarnation, ManualClock, PartitionCount, Secret};
     use std::collections::BTreeMap;
 
-    /// A cluster of one, of which a user of a tenant whose keys live together follows the topology.
+    /// A single-node cluster with a colocated tenant, whose user subscribes to the topology.
     struct Rig {
         state: ClusterState,
         index: u64,
@@ -208,7 +205,7 @@ mod tests {
         stop: watch::Sender<bool>,
     }
 
-    /// When one of the tokens expires.
+    /// The expiry time of the token `short`.
     const SHORT_UNTIL_MS: u64 = 5_000;
 
     fn member(id: u64) -> NewMember {
@@ -286,19 +283,19 @@ mod tests {
                 Some(token) => self.access.authenticate(None, token.as_bytes()).unwrap(),
                 None => self.access.anonymous().unwrap(),
             };
-            let place = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-            Box::pin(views(Follower {
+            let stream_permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+            Box::pin(views(Subscriber {
                 published: self.published.subscribe(),
                 access: self.access.clone(),
                 identity,
                 stop: self.stop.subscribe(),
-                _place: place,
+                _stream_permit: stream_permit,
             }))
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_follower_gets_its_tenants_view_then_changes_and_heartbeats() {
+    async fn a_subscriber_gets_its_tenants_view_then_changes_and_heartbeats() {
         let mut rig = Rig::new();
         let mut views = rig.follow(Some("token"));
         let first = views.next().await.unwrap().unwrap();
@@ -310,8 +307,8 @@ mod tests {
         let heartbeat = TopologyView { version: 3, ..TopologyView::default() };
         let before = tokio::time::Instant::now();
         assert_eq!(views.next().await.unwrap().unwrap(), heartbeat);
-        assert_eq!(before.elapsed(), HEARTBEAT);
-        // What routing does not need is not sent.
+        assert_eq!(before.elapsed(), HEARTBEAT_INTERVAL);
+        // A change that does not affect routing produces no new view.
         rig.apply(Action::SetConfig { key: "k".into(), value: Some("v".into()), expect: Expect::Any });
         assert_eq!(views.next().await.unwrap().unwrap(), heartbeat);
         rig.apply(Action::IssueNode { member: member(2) });
@@ -321,7 +318,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_follower_gets_only_the_newest_view_and_an_anonymous_one_the_default_tenants() {
+    async fn a_slow_anonymous_subscriber_gets_only_the_newest_view_of_the_default_tenant() {
         let mut rig = Rig::new();
         let mut views = rig.follow(None);
         let first = views.next().await.unwrap().unwrap();
@@ -333,13 +330,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_follower_ends_with_its_token_and_with_the_node() {
+    async fn a_stream_ends_when_its_token_is_revoked_or_the_node_stops() {
         let mut rig = Rig::new();
-        let (mut views, mut others) = (rig.follow(Some("token")), rig.follow(None));
+        let mut views = rig.follow(Some("token"));
+        let mut others = rig.follow(None);
         assert!(views.next().await.unwrap().is_ok() && others.next().await.unwrap().is_ok());
         rig.apply(Action::RevokeToken { user: "app".into(), id: "t".into() });
-        let refused = views.next().await.unwrap().unwrap_err();
-        assert_eq!(refused.code(), tonic::Code::Unauthenticated);
+        let error = views.next().await.unwrap().unwrap_err();
+        assert_eq!(error.code(), tonic::Code::Unauthenticated);
         assert!(views.next().await.is_none());
         rig.stop.send_replace(true);
         assert!(others.next().await.is_none());

@@ -1,4 +1,4 @@
-//! A call with a sampled `traceparent` is a span, unless its caller or its method is unknown.
+//! Records a span for each admin call with a sampled `traceparent`, unless authentication fails or the method is unknown.
 
 use crate::node::Status;
 use futures_util::future::{BoxFuture, Either};
@@ -33,17 +33,18 @@ impl<B, R, S: Service<http::Request<B>, Response = http::Response<R>, Future: Se
         let Some((parent, running)) = parent.and_then(|parent| Some((parent, self.1.running()?))) else {
             return Either::Left(self.0.call(request));
         };
-        let (name, since_us, answer) =
-            (request.uri().path()[1..].to_owned(), running.serving.clock.mono_us(), self.0.call(request));
+        let name = request.uri().path()[1..].to_owned();
+        let started_us = running.serving.clock.mono_us();
+        let call = self.0.call(request);
         Either::Right(Box::pin(async move {
-            let response = answer.await?;
+            let response = call.await?;
             let code =
                 tonic::Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
             if !matches!(code, Code::Unauthenticated | Code::Unimplemented) {
                 running.server.span(
                     parent,
                     &name,
-                    running.serving.clock.mono_us() - since_us,
+                    running.serving.clock.mono_us() - started_us,
                     code != Code::Ok,
                 );
             }

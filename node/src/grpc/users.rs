@@ -1,7 +1,7 @@
 //! The admin API's `Users` service: users and the digests of their tokens.
 //!
-//! An admin of another tenant than the default one sees and changes that tenant's users only, and hears the same of
-//! a user that is another tenant's as of one that does not exist.
+//! An admin of a tenant other than the default one manages only that tenant's users. It gets the same error for another tenant's
+//! user as for one that does not exist.
 
 use super::{change::Admin, guard::Permit, tenants};
 use predis_access::DEFAULT_USER;
@@ -14,37 +14,36 @@ use predis_proto::admin::{
 use predis_types::TokenDigest;
 use tonic::{Request, Response, Status};
 
-/// The service.
 pub(super) struct Users(pub(super) Admin);
 
 impl Users {
-    /// The user of this name, if the caller may know of it.
+    /// Looks up a user by name, within the caller's scope.
     fn find<'a>(&self, permit: &Permit, state: &'a ClusterState, name: &str) -> Result<&'a User, Status> {
         let user = state.users().get(name);
         let shown: String = name.chars().take(80).collect();
         if permit.identity.has_cluster_scope() {
-            return user.ok_or_else(|| super::codes::refused(&Rejected::UnknownUser { name: shown }));
+            return user.ok_or_else(|| super::codes::from_rejection(&Rejected::UnknownUser { name: shown }));
         }
         user.filter(|user| permit.covers(user.tenant)).ok_or_else(|| {
-            let words = format!("tenant {} has no user {shown:?}", permit.identity.tenant_state.name);
-            permit.crossing(&self.0.shared.access, words)
+            let message = format!("tenant {} has no user {shown:?}", permit.identity.tenant_state.name);
+            permit.deny_cross_tenant(&self.0.shared.access, message)
         })
     }
 
-    /// The tenant that a request names; the caller's when it names none.
+    /// Resolves a tenant name within the caller's scope. An empty name means the caller's own tenant.
     fn tenant(
         &self,
         permit: &Permit,
         state: &ClusterState,
         name: &str,
     ) -> Result<predis_types::TenantId, Status> {
-        let own = &permit.identity;
-        if name.is_empty() || name == own.tenant_state.name {
-            return Ok(own.tenant);
+        let caller = &permit.identity;
+        if name.is_empty() || name == caller.tenant_state.name {
+            return Ok(caller.tenant);
         }
-        if !own.has_cluster_scope() {
-            let words = format!("tenant: must be {}, the caller's own tenant", own.tenant_state.name);
-            return Err(permit.crossing(&self.0.shared.access, words));
+        if !caller.has_cluster_scope() {
+            let message = format!("tenant: must be {}, the caller's own tenant", caller.tenant_state.name);
+            return Err(permit.deny_cross_tenant(&self.0.shared.access, message));
         }
         Ok(tenants::find(state, name)?.id)
     }
@@ -56,10 +55,10 @@ impl users_server::Users for Users {
         let permit = Permit::of(&request)?;
         let name = request.into_inner().tenant;
         let state = self.0.read_for(&permit).await?.state;
-        let all = name.is_empty() && permit.identity.has_cluster_scope();
+        let all_tenants = name.is_empty() && permit.identity.has_cluster_scope();
         let tenant = self.tenant(&permit, &state, &name)?;
-        let seen = state.users().values().filter(|user| all || user.tenant == tenant);
-        Ok(Response::new(ListUsersReply { users: seen.map(|user| message(&state, user)).collect() }))
+        let visible = state.users().values().filter(|user| all_tenants || user.tenant == tenant);
+        Ok(Response::new(ListUsersReply { users: visible.map(|user| user_message(&state, user)).collect() }))
     }
 
     async fn create(&self, request: Request<CreateUserRequest>) -> Result<Response<CreateUserReply>, Status> {
@@ -86,9 +85,9 @@ impl users_server::Users for Users {
         let role = role.as_deref().map(parse_role).transpose()?;
         let changed = self.0.change(&permit, |state, _| {
             let user = self.find(&permit, state, &name)?;
-            let same = role.is_none_or(|role| role == user.role)
+            let is_unchanged = role.is_none_or(|role| role == user.role)
                 && enabled.is_none_or(|enabled| enabled == user.enabled);
-            Ok((!same).then(|| Action::UpdateUser { name: name.clone(), role, enabled }))
+            Ok((!is_unchanged).then(|| Action::UpdateUser { name: name.clone(), role, enabled }))
         });
         changed.await?;
         Ok(Response::new(UpdateUserReply {}))
@@ -140,15 +139,16 @@ fn parse_role(text: &str) -> Result<UserRole, Status> {
 
 fn new_token(token: admin::NewToken) -> Result<NewToken, Status> {
     let admin::NewToken { id, sha256, expires_at_ms } = token;
-    // What was sent in its place may be the token itself: it is not repeated.
+    // The caller may have sent the token instead of its digest by mistake, so the error must not echo the value.
     if TokenDigest::from_hex(&sha256).is_none() {
-        let (rule, seen) = ("must be 64 lower-case hexadecimal digits", sha256.len());
-        return Err(Status::invalid_argument(format!("sha256: {rule}, got {seen} bytes")));
+        let rule = "must be 64 lower-case hexadecimal digits";
+        let length = sha256.len();
+        return Err(Status::invalid_argument(format!("sha256: {rule}, got {length} bytes")));
     }
     Ok(NewToken { id, hash: sha256, expires_at_ms })
 }
 
-fn message(state: &ClusterState, user: &User) -> admin::User {
+fn user_message(state: &ClusterState, user: &User) -> admin::User {
     let token = |token: &predis_meta::Token| admin::Token {
         id: token.id.clone(),
         created_at_ms: token.created_at_ms,

@@ -1,4 +1,4 @@
-//! The agreed state in the messages of the admin API.
+//! Converts the cluster metadata to admin API messages.
 
 use super::Shared;
 use crate::{
@@ -14,24 +14,24 @@ use predis_raft::Published;
 use predis_types::{NodeId, PartitionCount, PartitionId};
 use std::{collections::BTreeSet, time::Duration};
 
-/// A whole cluster, with what its leader heard of members; `None` before it is founded.
-pub(super) fn reply(shared: &Shared, published: &Published, heard: &HeardReply) -> Option<StatusReply> {
+/// Builds the cluster status from the metadata and the leader's report on members. Returns `None` before bootstrap.
+pub(super) fn reply(shared: &Shared, published: &Published, report: &HeardReply) -> Option<StatusReply> {
     let state = &published.state;
     let cluster = state.cluster()?;
     let leadership = shared.meta.leadership();
     let (voters, _) = shared.meta.members();
     let served = state.partitions().iter().filter(|partition| partition.primary.is_some()).count();
     let round_trip_ms = links::agreed_ms(state).max(shared.round_trip_ms);
-    let furthest = heard.members.iter().map(|heard| Duration::from_micros(heard.furthest_us)).max();
+    let furthest = report.members.iter().map(|report| Duration::from_micros(report.furthest_us)).max();
     let furthest = furthest.unwrap_or_default();
     let numbered = (0..).map(PartitionId).zip(state.partitions());
-    let left_out = left_out(state, &shared.damping, shared.clock.wall_ms());
+    let quarantined = left_out(state, &shared.damping, shared.clock.wall_ms());
     let node = |member: &Member| admin::Node {
-        left_out_until_ms: left_out.get(&member.id).copied(),
-        ..node(state, member, leadership.leader, &voters, heard)
+        left_out_until_ms: quarantined.get(&member.id).copied(),
+        ..node(state, member, leadership.leader, &voters, report)
     };
     let nodes = state.nodes().values().map(node).collect();
-    let Settling { in_place, copies_due } = settling(state, left_out);
+    let Settling { in_place, copies_due } = settling(state, quarantined);
     Some(StatusReply {
         cluster: cluster.id.to_string(),
         created_at_ms: cluster.created_at_ms,
@@ -46,25 +46,25 @@ pub(super) fn reply(shared: &Shared, published: &Published, heard: &HeardReply) 
         partitions_lost: state.partitions().iter().map(|partition| partition.lost).sum(),
         nodes,
         partitions: numbered.map(|(id, p)| partition(cluster.partitions, id, p)).collect(),
-        tenants: state.tenants().values().map(|of| tenant(state, of)).collect(),
+        tenants: state.tenants().values().map(|entry| tenant(state, entry)).collect(),
         metadata_version: state.level(),
         round_trip_ms,
         advised_round_trip_ms: links::advised_ms(round_trip_ms, furthest).unwrap_or(0),
         partitions_in_place: Some(in_place as u32),
         copies_due: copies_due as u32,
-        waits: heard.waits.iter().filter_map(|heard| wait(state, heard)).collect(),
+        waits: report.waits.iter().filter_map(|report| wait(state, report)).collect(),
     })
 }
 
-/// The leader's report may be a moment old, so partitions that have a primary by now are left out.
-fn wait(state: &ClusterState, heard: &predis_proto::node::Wait) -> Option<admin::Wait> {
+/// Converts the leader's report on waiting partitions. It may be stale, so partitions that now have a primary are omitted.
+fn wait(state: &ClusterState, report: &predis_proto::node::Wait) -> Option<admin::Wait> {
     let is_vacant = |id: &u32| state.partitions().get(*id as usize).is_some_and(PartitionState::is_vacant);
-    let partitions: Vec<u32> = heard.partitions.iter().copied().filter(is_vacant).collect();
+    let partitions: Vec<u32> = report.partitions.iter().copied().filter(is_vacant).collect();
     (!partitions.is_empty()).then(|| admin::Wait {
         partitions,
-        reason: heard.reason.clone(),
-        nodes: heard.nodes.clone(),
-        remaining_ms: heard.remaining_ms,
+        reason: report.reason.clone(),
+        nodes: report.nodes.clone(),
+        remaining_ms: report.remaining_ms,
     })
 }
 
@@ -73,15 +73,15 @@ fn node(
     member: &Member,
     leader: Option<NodeId>,
     voters: &BTreeSet<NodeId>,
-    heard: &HeardReply,
+    report: &HeardReply,
 ) -> admin::Node {
-    let heard = heard.members.iter().find(|heard| heard.node_id == member.id.0);
+    let report = report.members.iter().find(|report| report.node_id == member.id.0);
     let role = match () {
         () if leader == Some(member.id) => "leader",
         () if voters.contains(&member.id) => "voter",
         () => "learner",
     };
-    let held = predis_types::Replica { node: member.id, incarnation: member.incarnation };
+    let replica = predis_types::Replica { node: member.id, incarnation: member.incarnation };
     admin::Node {
         id: member.id.0,
         name: member.name.clone(),
@@ -95,13 +95,13 @@ fn node(
         mode: member.mode.to_string(),
         role: role.to_owned(),
         incarnation: member.incarnation.0,
-        primaries: state.primaries_of(held).count() as u32,
+        primaries: state.primaries_of(replica).count() as u32,
         seats: state.seats_of(member.id).count() as u32,
         metadata_version: member.metadata_version,
-        clock_offset_ms: heard.and_then(|heard| Some(heard.clock_offset_us? / 1000)),
-        judges_by_ms: heard.and_then(|heard| heard.judges_by_ms),
-        furthest: heard.map_or(0, |heard| heard.furthest),
-        furthest_us: heard.map_or(0, |heard| heard.furthest_us),
+        clock_offset_ms: report.and_then(|report| Some(report.clock_offset_us? / 1000)),
+        judges_by_ms: report.and_then(|report| report.judges_by_ms),
+        furthest: report.map_or(0, |report| report.furthest),
+        furthest_us: report.map_or(0, |report| report.furthest_us),
         left_out_until_ms: None,
         group: predis_rollout::Labels::of(state, member.id).group,
         last_clean_stop: Some(last_clean_stop(state, member)),
@@ -136,7 +136,7 @@ fn partition(count: PartitionCount, id: PartitionId, partition: &PartitionState)
     }
 }
 
-/// One tenant.
+/// Converts a tenant to its admin API message.
 pub(super) fn tenant(state: &ClusterState, tenant: &Tenant) -> admin::Tenant {
     let settings = &tenant.settings;
     admin::Tenant {

@@ -7,30 +7,37 @@ use predis_resp::CommandId;
 use predis_shard::Shard;
 
 /// The errors that eviction can cause, by freeing too little memory or by delaying lease renewal and replication.
-const FAULTS: [&str; 4] = ["OOM", "AMBIGUOUS", "CLUSTERDOWN", "NOREPLICAS"];
+const EVICTION_ERRORS: [&str; 4] = ["OOM", "AMBIGUOUS", "CLUSTERDOWN", "NOREPLICAS"];
 
 pub(super) fn reply(running: &Running) -> JudgeModelsReply {
-    let (serving, stats) = (&running.serving, running.server.stats());
-    let (memory, state) = (&serving.engine.memory, serving.meta.published().state);
+    let serving = &running.serving;
+    let stats = running.server.stats();
+    let memory = &serving.engine.memory;
+    let state = serving.meta.published().state;
     let tenants = || state.tenants().values();
-    let on_keys = CommandId::ALL.iter().filter(|id| Shard::executes(**id)).map(|id| stats.latency(*id));
+    let key_latencies = CommandId::ALL.iter().filter(|id| Shard::executes(**id)).map(|id| stats.latency(*id));
     let (commands, command_ns) =
-        on_keys.fold((0, 0), |(count, ns), more| (count + more.count, ns + more.sum_ns));
+        key_latencies.fold((0, 0), |(count, ns), latency| (count + latency.count, ns + latency.sum_ns));
     JudgeModelsReply {
         node_id: serving.node().0,
         judgements: tenants()
-            .filter_map(|tenant| Some(judgement(&tenant.name, memory.shadow_report(tenant.id)?)))
+            .filter_map(|tenant| Some(shadow_results(&tenant.name, memory.shadow_report(tenant.id)?)))
             .collect(),
         in_force: tenants()
-            .filter_map(|tenant| Some(in_force(&tenant.name, &memory.active_models(tenant.id)?)))
+            .filter_map(|tenant| Some(active_models(&tenant.name, &memory.active_models(tenant.id)?)))
             .collect(),
         commands,
         command_ns,
-        errors: stats.errors().iter().filter(|(code, _)| FAULTS.contains(code)).map(|(_, count)| count).sum(),
+        errors: stats
+            .errors()
+            .iter()
+            .filter(|(code, _)| EVICTION_ERRORS.contains(code))
+            .map(|(_, count)| count)
+            .sum(),
     }
 }
 
-fn judgement(tenant: &str, report: ShadowReport) -> Judgement {
+fn shadow_results(tenant: &str, report: ShadowReport) -> Judgement {
     let scores = report.scores.iter().map(|(score, ratio)| ShadowScore {
         name: score.who.name().to_owned(),
         requests: score.requests,
@@ -56,7 +63,7 @@ fn judgement(tenant: &str, report: ShadowReport) -> Judgement {
     }
 }
 
-fn in_force(tenant: &str, ActiveModels { models, split, policy }: &ActiveModels) -> ModelsInForce {
+fn active_models(tenant: &str, ActiveModels { models, split, policy }: &ActiveModels) -> ModelsInForce {
     let id = |named: Option<&NamedModel>| named.map(|named| named.id.clone()).unwrap_or_default();
     ModelsInForce {
         tenant: tenant.to_owned(),

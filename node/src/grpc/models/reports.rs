@@ -31,7 +31,7 @@ impl Reports {
         Ok(())
     }
 
-    /// Drops the reports on models that the cluster has forgotten.
+    /// Drops the reports on models that are no longer in the cluster metadata.
     pub(super) fn retain(&mut self, model_exists: impl Fn(&str) -> bool) {
         self.0.retain(|id, _| model_exists(id));
     }

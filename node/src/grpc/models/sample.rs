@@ -18,7 +18,7 @@ pub(super) fn reply(
     request: &TrafficSampleRequest,
 ) -> Result<TrafficSampleReply, Status> {
     let tenant = tenants::find(state, &request.tenant)?.id;
-    // Only the copy is made while the shadow caches are locked.
+    // Only copy the sample while the shadow caches are locked. It is encoded after the lock is released.
     let copy = |recorder: &Recorder| {
         (recorder.summary(), if request.summary_only { None } else { recorder.to_sample() })
     };

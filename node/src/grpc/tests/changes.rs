@@ -1,4 +1,4 @@
-//! What may be changed, what is refused with which code and words, and what comes of it.
+//! Tests of admin changes: their effects, and the status codes and messages for invalid ones.
 
 use super::{Rig, START_MS, new_token, token};
 use predis_meta::{Ack, Mode, TenantPlacement};
@@ -11,74 +11,82 @@ use predis_proto::admin::{
 use predis_types::NodeId;
 use tonic::{Code, Status};
 
-pub(super) fn said(refused: Result<impl Sized, Status>) -> (Code, String) {
-    let refused = refused.err().expect("refused");
-    (refused.code(), refused.message().to_owned())
+pub(super) fn error_of(result: Result<impl Sized, Status>) -> (Code, String) {
+    let error = result.err().expect("the call must fail");
+    (error.code(), error.message().to_owned())
 }
 
-pub(super) fn is(code: Code, words: &str) -> (Code, String) {
-    (code, words.to_owned())
+pub(super) fn failure(code: Code, message: &str) -> (Code, String) {
+    (code, message.to_owned())
 }
 
 #[tokio::test]
-async fn members_are_drained_and_called_back_while_somebody_is_left() {
+async fn members_can_be_drained_and_reactivated_while_another_is_active() {
     let rig = Rig::new().await;
     let forced = |node_id, mode: &str| SetModeRequest { node_id, mode: mode.into(), force: true };
     let mode = |node_id, mode: &str| SetModeRequest { force: false, ..forced(node_id, mode) };
-    let alone = said(rig.cluster().set_mode(forced(1, "draining")).await);
-    let words = "mode: must be active, got draining: no other node is active and up to take over from node 1";
-    assert_eq!(alone, is(Code::FailedPrecondition, words));
+    let alone = error_of(rig.cluster().set_mode(forced(1, "draining")).await);
+    let message =
+        "mode: must be active, got draining: no other node is active and up to take over from node 1";
+    assert_eq!(alone, failure(Code::FailedPrecondition, message));
     rig.join(2).await;
-    let few = said(rig.cluster().set_mode(mode(1, "draining")).await);
-    let words = "mode: must be active, got draining: the replication factor needs 2 nodes that are \
+    let too_few = error_of(rig.cluster().set_mode(mode(1, "draining")).await);
+    let message = "mode: must be active, got draining: the replication factor needs 2 nodes that are \
                  active and up besides node 1, got 1; add or activate a node first, or force the change";
-    assert_eq!(few, is(Code::FailedPrecondition, words));
+    assert_eq!(too_few, failure(Code::FailedPrecondition, message));
     rig.cluster().set_mode(forced(1, "draining")).await.unwrap();
     assert_eq!(rig.state().node(NodeId(1)).unwrap().mode, Mode::Draining);
-    let words = "mode: must be active, got leaving: no other node is active and up to take over from node 2";
-    assert_eq!(said(rig.cluster().set_mode(forced(2, "leaving")).await), is(Code::FailedPrecondition, words));
+    let message =
+        "mode: must be active, got leaving: no other node is active and up to take over from node 2";
+    assert_eq!(
+        error_of(rig.cluster().set_mode(forced(2, "leaving")).await),
+        failure(Code::FailedPrecondition, message)
+    );
     let before = rig.state().applied_index();
     rig.cluster().set_mode(mode(1, "draining")).await.unwrap();
-    assert_eq!(rig.state().applied_index(), before, "what is so already needs no agreement");
+    assert_eq!(rig.state().applied_index(), before, "a no-op is not proposed");
     rig.cluster().set_mode(mode(1, "active")).await.unwrap();
-    let wrong = said(rig.cluster().set_mode(mode(1, "Active")).await);
-    assert_eq!(wrong, is(Code::InvalidArgument, "mode: must be active, draining or leaving, got \"Active\""));
+    let wrong = error_of(rig.cluster().set_mode(mode(1, "Active")).await);
     assert_eq!(
-        said(rig.cluster().set_mode(mode(9, "active")).await),
-        is(Code::NotFound, "there is no node 9")
+        wrong,
+        failure(Code::InvalidArgument, "mode: must be active, draining or leaving, got \"Active\"")
+    );
+    assert_eq!(
+        error_of(rig.cluster().set_mode(mode(9, "active")).await),
+        failure(Code::NotFound, "there is no node 9")
     );
 
     let weight = |node_id, weight| SetWeightRequest { node_id, weight };
     rig.cluster().set_weight(weight(2, 300)).await.unwrap();
-    let wrong = said(rig.cluster().set_weight(weight(2, 0)).await);
-    assert_eq!(wrong, is(Code::InvalidArgument, "weight: must be 1 to 10000, got 0"));
-    let active = said(rig.cluster().forget(ForgetRequest { node_id: 2 }).await);
-    assert_eq!(active, is(Code::FailedPrecondition, "node 2 is active and up: let it leave first"));
+    let wrong = error_of(rig.cluster().set_weight(weight(2, 0)).await);
+    assert_eq!(wrong, failure(Code::InvalidArgument, "weight: must be 1 to 10000, got 0"));
+    let active = error_of(rig.cluster().forget(ForgetRequest { node_id: 2 }).await);
+    assert_eq!(active, failure(Code::FailedPrecondition, "node 2 is active and up: let it leave first"));
     rig.cluster().set_mode(forced(2, "leaving")).await.unwrap();
     let status =
         rig.cluster().status(StatusRequest { stale: true, copying: false }).await.unwrap().into_inner();
     let second = &status.nodes[1];
     assert_eq!((second.mode.as_str(), second.weight, second.seats), ("leaving", 300, 0));
     rig.cluster().forget(ForgetRequest { node_id: 2 }).await.unwrap();
-    let held = said(rig.cluster().forget(ForgetRequest { node_id: 2 }).await);
-    assert_eq!(held, is(Code::NotFound, "there is no node 2"));
+    let unknown = error_of(rig.cluster().forget(ForgetRequest { node_id: 2 }).await);
+    assert_eq!(unknown, failure(Code::NotFound, "there is no node 2"));
 }
 
 #[tokio::test]
-async fn a_majority_that_is_there_is_not_given_up() {
+async fn majority_recovery_is_rejected_while_there_is_a_leader() {
     let rig = Rig::new().await;
     rig.join(2).await;
     for (lost, confirm) in [(vec![], false), (vec![2], false), (vec![2], true)] {
-        let asked = rig.cluster().recover_majority(RecoverMajorityRequest { lost, confirm }).await;
-        let (code, words) = said(asked);
+        let result = rig.cluster().recover_majority(RecoverMajorityRequest { lost, confirm }).await;
+        let (code, message) = error_of(result);
         assert_eq!(code, Code::FailedPrecondition);
-        assert!(words.starts_with("node 1 heard from a leader"), "{words}");
+        assert!(message.starts_with("node 1 heard from a leader"), "{message}");
     }
     assert!(rig.state().node(NodeId(2)).unwrap().is_up());
 }
 
 #[tokio::test]
-async fn where_data_is_at_home_others_do_not_make_up_for_a_copy() {
+async fn only_the_home_region_counts_toward_the_replication_factor() {
     let rig = Rig::new().await;
     let mode = |node_id, force| SetModeRequest { node_id, mode: "draining".into(), force };
     for (node, region) in [(2, "eu"), (3, "eu"), (4, "us"), (5, "us")] {
@@ -86,15 +94,15 @@ async fn where_data_is_at_home_others_do_not_make_up_for_a_copy() {
     }
     let home = SetConfigRequest { name: "home-region".into(), value: Some("eu".into()) };
     rig.config().set(home).await.unwrap();
-    let few = said(rig.cluster().set_mode(mode(2, false)).await).1;
+    let too_few = error_of(rig.cluster().set_mode(mode(2, false)).await).1;
     assert!(
-        few.contains("needs 2 nodes that are active and up in the home region eu besides node 2"),
-        "{few}"
+        too_few.contains("needs 2 nodes that are active and up in the home region eu besides node 2"),
+        "{too_few}"
     );
     rig.cluster().set_mode(mode(4, false)).await.unwrap();
     rig.cluster().set_mode(mode(5, false)).await.unwrap();
     rig.cluster().set_mode(mode(2, true)).await.unwrap();
-    let last = said(rig.cluster().set_mode(mode(3, true)).await).1;
+    let last = error_of(rig.cluster().set_mode(mode(3, true)).await).1;
     assert!(last.contains("no other node is active and up in the home region eu"), "{last}");
 }
 
@@ -114,7 +122,7 @@ async fn tenants_are_created_changed_and_removed() {
     assert_eq!(tenant.settings.policy, "lru", "that of the default tenant");
     assert_eq!((tenant.settings.ack, tenant.settings.memory_bytes), (Ack::Async, Some(1 << 20)));
 
-    assert_eq!(said(rig.tenants().create(acme.clone()).await).0, Code::AlreadyExists);
+    assert_eq!(error_of(rig.tenants().create(acme.clone()).await).0, Code::AlreadyExists);
     let wrong = [
         (CreateTenantRequest { name: "a b".into(), ..acme.clone() }, Code::InvalidArgument, "got a b"),
         (
@@ -138,9 +146,9 @@ async fn tenants_are_created_changed_and_removed() {
             "memory_bytes: must be above 0, or absent for no limit, got 0",
         ),
     ];
-    for (request, code, words) in wrong {
-        let (said_code, said_words) = said(rig.tenants().create(request).await);
-        assert!(said_code == code && said_words.contains(words), "{said_code:?} {said_words}");
+    for (request, code, message) in wrong {
+        let (actual_code, actual_message) = error_of(rig.tenants().create(request).await);
+        assert!(actual_code == code && actual_message.contains(message), "{actual_code:?} {actual_message}");
     }
 
     let change = UpdateTenantRequest {
@@ -155,55 +163,61 @@ async fn tenants_are_created_changed_and_removed() {
     assert_eq!((settings.policy.as_str(), settings.memory_bytes), ("s3fifo", None));
     assert_eq!(settings.max_ops_per_second, Some(1000));
     let unknown = UpdateTenantRequest { name: "b".into(), ..change };
-    assert_eq!(said(rig.tenants().update(unknown).await), is(Code::NotFound, "there is no tenant \"b\""));
+    assert_eq!(
+        error_of(rig.tenants().update(unknown).await),
+        failure(Code::NotFound, "there is no tenant \"b\"")
+    );
 
     rig.create_user("", "eve", "acme", "admin").await.unwrap();
     let remove = || RemoveTenantRequest { name: "acme".into() };
-    let used = said(rig.tenants().remove(remove()).await);
-    assert_eq!(used, is(Code::FailedPrecondition, "tenant 1 still has the user eve"));
+    let used = error_of(rig.tenants().remove(remove()).await);
+    assert_eq!(used, failure(Code::FailedPrecondition, "tenant 1 still has the user eve"));
     rig.users().remove(RemoveUserRequest { name: "eve".into() }).await.unwrap();
     rig.tenants().remove(remove()).await.unwrap();
     let default = RemoveTenantRequest { name: "default".into() };
-    let kept = said(rig.tenants().remove(default).await);
-    assert_eq!(kept, is(Code::FailedPrecondition, "the default tenant cannot be removed"));
+    let kept = error_of(rig.tenants().remove(default).await);
+    assert_eq!(kept, failure(Code::FailedPrecondition, "the default tenant cannot be removed"));
 }
 
 #[tokio::test]
-async fn users_and_tokens_come_and_go() {
+async fn users_and_tokens_are_created_and_removed() {
     let rig = Rig::new().await;
     rig.create_user("", "ann", "", "read_write").await.unwrap();
-    assert_eq!(said(rig.create_user("", "ann", "", "admin").await).0, Code::AlreadyExists);
+    assert_eq!(error_of(rig.create_user("", "ann", "", "admin").await).0, Code::AlreadyExists);
     let wrong = [
         ("bob", "", "owner", "role must be one of read_only read_write operator admin, got \"owner\""),
         ("default", "", "admin", "name: must not be default, which is reserved for unauthenticated clients"),
         ("b b", "", "admin", "name: must be 1 to 64 letters, digits, '.', '_' or '-', got b b"),
     ];
-    for (name, tenant, role, words) in wrong {
-        assert_eq!(said(rig.create_user("", name, tenant, role).await), is(Code::InvalidArgument, words));
+    for (name, tenant, role, message) in wrong {
+        assert_eq!(
+            error_of(rig.create_user("", name, tenant, role).await),
+            failure(Code::InvalidArgument, message)
+        );
     }
-    let stranger = said(rig.create_user("", "bob", "nowhere", "admin").await);
-    assert_eq!(stranger, is(Code::NotFound, "there is no tenant \"nowhere\""));
+    let unknown_tenant = error_of(rig.create_user("", "bob", "nowhere", "admin").await);
+    assert_eq!(unknown_tenant, failure(Code::NotFound, "there is no tenant \"nowhere\""));
 
-    // The token in place of its digest is refused, and not repeated.
-    let mut slip = new_token("second", &token("slip"));
-    slip.sha256 = token("slip").expose().to_owned();
-    let slip = AddTokenRequest { user: "ann".into(), token: Some(slip), others_expire_at_ms: None };
-    let refused = said(rig.users().add_token(slip).await);
-    let words = "sha256: must be 64 lower-case hexadecimal digits, got 20 bytes";
-    assert_eq!(refused, is(Code::InvalidArgument, words));
-    let taken = AddTokenRequest {
+    // A token that is sent instead of its digest is rejected, and the error does not echo it.
+    let mut unhashed = new_token("second", &token("slip"));
+    unhashed.sha256 = token("slip").expose().to_owned();
+    let unhashed = AddTokenRequest { user: "ann".into(), token: Some(unhashed), others_expire_at_ms: None };
+    let error = error_of(rig.users().add_token(unhashed).await);
+    let message = "sha256: must be 64 lower-case hexadecimal digits, got 20 bytes";
+    assert_eq!(error, failure(Code::InvalidArgument, message));
+    let duplicate = AddTokenRequest {
         user: "ann".into(),
         token: Some(new_token("second", &token("ann"))),
         others_expire_at_ms: None,
     };
     assert_eq!(
-        said(rig.users().add_token(taken.clone()).await),
-        is(Code::AlreadyExists, "that token is in use already")
+        error_of(rig.users().add_token(duplicate.clone()).await),
+        failure(Code::AlreadyExists, "that token is in use already")
     );
     let second = AddTokenRequest {
         token: Some(new_token("second", &token("ann's second"))),
         others_expire_at_ms: Some(START_MS + 60_000),
-        ..taken
+        ..duplicate
     };
     rig.users().add_token(second).await.unwrap();
     let listed = rig.users().list(ListUsersRequest::default()).await.unwrap().into_inner();
@@ -216,19 +230,19 @@ async fn users_and_tokens_come_and_go() {
     let revoke = |id: &str| RevokeTokenRequest { user: "ann".into(), id: id.into() };
     rig.users().revoke_token(revoke("second")).await.unwrap();
     assert_eq!(
-        said(rig.users().revoke_token(revoke("second")).await),
-        is(Code::NotFound, "user ann has no token second")
+        error_of(rig.users().revoke_token(revoke("second")).await),
+        failure(Code::NotFound, "user ann has no token second")
     );
     let off = UpdateUserRequest { name: "ann".into(), role: None, enabled: Some(false) };
     rig.users().update(off).await.unwrap();
     assert!(!rig.state().users()["ann"].enabled);
     rig.users().remove(RemoveUserRequest { name: "ann".into() }).await.unwrap();
-    let gone = said(rig.users().remove(RemoveUserRequest { name: "ann".into() }).await);
-    assert_eq!(gone, is(Code::NotFound, "there is no user ann"));
+    let gone = error_of(rig.users().remove(RemoveUserRequest { name: "ann".into() }).await);
+    assert_eq!(gone, failure(Code::NotFound, "there is no user ann"));
 }
 
 #[tokio::test]
-async fn whose_name_is_as_long_as_one_may_be_can_act_in_it() {
+async fn a_user_with_a_name_of_the_maximum_length_can_make_changes() {
     let rig = Rig::new().await;
     let tokens = vec![new_token("t", &token("long"))];
     let long = CreateUserRequest { name: "x".repeat(64), role: "admin".into(), tokens, ..Default::default() };
@@ -238,18 +252,18 @@ async fn whose_name_is_as_long_as_one_may_be_can_act_in_it() {
 }
 
 #[tokio::test]
-async fn settings_are_named_explained_and_checked() {
+async fn settings_are_listed_and_validated() {
     let rig = Rig::new().await;
     let all = rig.config().get(GetConfigRequest {}).await.unwrap().into_inner().settings;
     let require_auth = all.iter().find(|setting| setting.name == "require-auth").unwrap();
     assert_eq!((require_auth.value.as_str(), require_auth.rule.as_str()), ("no", "yes or no"));
     let set = |name: &str, value: &str| SetConfigRequest { name: name.into(), value: Some(value.into()) };
-    let wrong = said(rig.config().set(set("require-auth", "true")).await);
-    assert_eq!(wrong, is(Code::InvalidArgument, "require-auth: must be yes or no, got \"true\""));
-    let unknown = said(rig.config().set(set("colour", "red")).await);
+    let wrong = error_of(rig.config().set(set("require-auth", "true")).await);
+    assert_eq!(wrong, failure(Code::InvalidArgument, "require-auth: must be yes or no, got \"true\""));
+    let unknown = error_of(rig.config().set(set("colour", "red")).await);
     assert_eq!(
         unknown,
-        is(
+        failure(
             Code::NotFound,
             "name: must be one of appendfsync appendonly auto-aof-rewrite-min-size auto-aof-rewrite-percentage \
          busy-timeout copy-rate drift-thresholds evict-for-moves home-region lost-after max-staleness-ms \

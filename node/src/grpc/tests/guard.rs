@@ -1,6 +1,6 @@
-//! Who may call what: every method of the descriptors, every role, tenants, tokens, and what is noted of refusals.
+//! Tests of authorization: every admin method with every role, tenant isolation, tokens and the denial log.
 
-use super::{Rig, START_MS, by, new_token, token};
+use super::{Rig, START_MS, as_user, new_token, token};
 use crate::grpc::{
     Caller,
     guard::{Guarded, METHODS, Method, Scope},
@@ -23,11 +23,11 @@ use std::{
 };
 use tonic::{Code, Request, body::Body, codegen::Service};
 
-/// Answers everything, and counts what reached it.
+/// A service that accepts every request and counts them.
 #[derive(Clone)]
-struct Answers(std::sync::Arc<AtomicUsize>);
+struct CountingService(std::sync::Arc<AtomicUsize>);
 
-impl Service<http::Request<Body>> for Answers {
+impl Service<http::Request<Body>> for CountingService {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = Ready<Result<Self::Response, Infallible>>;
@@ -42,24 +42,24 @@ impl Service<http::Request<Body>> for Answers {
     }
 }
 
-/// Calls a path with somebody's token; the code that the guard answered, or OK when it let the call pass.
-async fn knock(rig: &Rig, path: &str, who: &str) -> Code {
+/// Calls a path with the named user's token. Returns the guard's status code, or OK if the call reached the service.
+async fn call_guard(rig: &Rig, path: &str, caller: &str) -> Code {
     let reached = std::sync::Arc::new(AtomicUsize::new(0));
-    let mut guarded = Guarded::new(&rig.shared.access, Answers(reached.clone()));
+    let mut guarded = Guarded::new(&rig.shared.access, CountingService(reached.clone()));
     let mut request = http::Request::builder().uri(path).body(Body::empty()).unwrap();
     request.extensions_mut().insert(Caller { addr: ([10, 0, 0, 9], 5).into(), peer: Peer::Member });
-    if !who.is_empty() {
-        let header = format!("bearer {}", token(who).expose()).parse().unwrap();
+    if !caller.is_empty() {
+        let header = format!("bearer {}", token(caller).expose()).parse().unwrap();
         request.headers_mut().insert("authorization", header);
     }
-    let answer = guarded.call(request).await.unwrap();
-    let status = answer.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
-    assert_eq!(reached.load(Relaxed), usize::from(status.is_none()), "{path} by {who:?}");
+    let response = guarded.call(request).await.unwrap();
+    let status = response.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
+    assert_eq!(reached.load(Relaxed), usize::from(status.is_none()), "{path} by {caller:?}");
     status.unwrap_or(Code::Ok)
 }
 
-/// The paths of all methods of the admin API, from the descriptors that reflection serves.
-fn described() -> BTreeSet<String> {
+/// Returns the paths of all admin API methods, from the descriptors that reflection serves.
+fn method_paths() -> BTreeSet<String> {
     use prost::Message;
     let set = prost_types::FileDescriptorSet::decode(predis_proto::DESCRIPTORS).unwrap();
     let admin = set.file.iter().filter(|file| file.package() == "predis.admin.v1");
@@ -73,21 +73,21 @@ async fn every_method_has_a_row_and_every_row_a_method() {
     let rows: BTreeSet<String> =
         METHODS.iter().map(|m| format!("/predis.admin.v1.{}/{}", m.service, m.name)).collect();
     assert_eq!(rows.len(), METHODS.len());
-    assert_eq!(rows, described());
+    assert_eq!(rows, method_paths());
     let rig = Rig::with_users().await;
     for path in &rows {
-        assert_eq!(knock(&rig, path, "").await, Code::Unauthenticated, "{path}");
-        assert_eq!(knock(&rig, path, "nobody").await, Code::Unauthenticated, "{path}");
-        assert_eq!(knock(&rig, path, "admin").await, Code::Ok, "{path}");
+        assert_eq!(call_guard(&rig, path, "").await, Code::Unauthenticated, "{path}");
+        assert_eq!(call_guard(&rig, path, "nobody").await, Code::Unauthenticated, "{path}");
+        assert_eq!(call_guard(&rig, path, "admin").await, Code::Ok, "{path}");
     }
     for unknown in ["/predis.admin.v1.Cluster/Nope", "/predis.admin.v1.Nope/Status", "/x.Cluster/Status", "/"]
     {
-        assert_eq!(knock(&rig, unknown, "admin").await, Code::Unimplemented, "{unknown}");
+        assert_eq!(call_guard(&rig, unknown, "admin").await, Code::Unimplemented, "{unknown}");
     }
 }
 
 #[tokio::test]
-async fn roles_and_tenants_are_held_against_the_row() {
+async fn roles_and_tenants_are_checked_against_the_table() {
     let rig = Rig::with_users().await;
     let roles = [
         ("read_only", Role::ReadOnly),
@@ -95,16 +95,16 @@ async fn roles_and_tenants_are_held_against_the_row() {
         ("operator", Role::Operator),
         ("admin", Role::Admin),
     ];
-    for path in &described() {
+    for path in &method_paths() {
         let method = Method::of(path).unwrap();
-        for (who, role) in roles {
-            let wanted = if role >= method.role { Code::Ok } else { Code::PermissionDenied };
-            assert_eq!(knock(&rig, path, who).await, wanted, "{path} by {who}");
+        for (caller, role) in roles {
+            let expected = if role >= method.role { Code::Ok } else { Code::PermissionDenied };
+            assert_eq!(call_guard(&rig, path, caller).await, expected, "{path} by {caller}");
         }
         let admin_of_acme = if method.scope == Scope::Tenant { Code::Ok } else { Code::PermissionDenied };
-        assert_eq!(knock(&rig, path, "eve").await, admin_of_acme, "{path}");
+        assert_eq!(call_guard(&rig, path, "eve").await, admin_of_acme, "{path}");
     }
-    // The rows say what the comments of the .proto say.
+    // Spot-check the table against the permissions that `admin.proto` documents.
     let row = |service: &str, name: &str| Method::of(&format!("/predis.admin.v1.{service}/{name}")).unwrap();
     assert_eq!(row("Cluster", "Status").role, Role::Operator);
     assert_eq!(row("Cluster", "Status").scope, Scope::Cluster);
@@ -113,23 +113,24 @@ async fn roles_and_tenants_are_held_against_the_row() {
 }
 
 #[tokio::test]
-async fn without_required_authentication_everybody_is_an_admin_but_a_wrong_token_is_wrong() {
+async fn optional_authentication_allows_anonymous_admins_but_rejects_invalid_tokens() {
     let rig = Rig::new().await;
-    for path in &described() {
-        assert_eq!(knock(&rig, path, "").await, Code::Ok, "{path}");
-        assert_eq!(knock(&rig, path, "nobody").await, Code::Unauthenticated, "{path}");
+    for path in &method_paths() {
+        assert_eq!(call_guard(&rig, path, "").await, Code::Ok, "{path}");
+        assert_eq!(call_guard(&rig, path, "nobody").await, Code::Unauthenticated, "{path}");
     }
-    // Whoever shows a token is who it says, with no more than that.
+    // A caller that sends a token gets only that user's permissions.
     rig.create_user("", "reader", "", "read_only").await.unwrap();
-    let refused = rig.cluster().status(by("reader", StatusRequest::default())).await.unwrap_err();
-    assert_eq!(refused.code(), Code::PermissionDenied);
-    assert_eq!(refused.message(), "Cluster.Status needs role operator, user reader has read_only");
+    let error = rig.cluster().status(as_user("reader", StatusRequest::default())).await.unwrap_err();
+    assert_eq!(error.code(), Code::PermissionDenied);
+    assert_eq!(error.message(), "Cluster.Status needs role operator, user reader has read_only");
 }
 
 #[tokio::test]
-async fn every_caller_learns_who_it_is() {
-    let who_am_i =
-        async |rig: &Rig, who| rig.cluster().who_am_i(by(who, WhoAmIRequest {})).await.unwrap().into_inner();
+async fn who_am_i_returns_the_callers_identity() {
+    let who_am_i = async |rig: &Rig, caller| {
+        rig.cluster().who_am_i(as_user(caller, WhoAmIRequest {})).await.unwrap().into_inner()
+    };
     let anonymous = WhoAmIReply {
         user: "default".into(),
         tenant: "default".into(),
@@ -151,7 +152,7 @@ async fn every_caller_learns_who_it_is() {
 }
 
 #[tokio::test]
-async fn the_status_tells_a_clean_stop_from_a_crash() {
+async fn the_status_distinguishes_a_clean_stop_from_a_crash() {
     let rig = Rig::new().await;
     for (node, actor) in [(2, "node:2"), (3, "supervisor")] {
         rig.join(node).await;
@@ -166,14 +167,14 @@ async fn the_status_tells_a_clean_stop_from_a_crash() {
 }
 
 #[tokio::test]
-async fn an_authorization_that_is_no_bearer_is_refused_and_never_repeated() {
+async fn a_malformed_authorization_header_is_rejected_and_not_echoed() {
     let rig = Rig::with_users().await;
     for header in ["Basic YWRtaW46YWRtaW4=", "predis_token-of-admin", "Bearer", "Bearer  "] {
         let mut request = Request::new(ListTenantsRequest {});
         request.metadata_mut().insert("authorization", header.parse().unwrap());
-        let refused = rig.tenants().list(request).await.unwrap_err();
-        assert_eq!(refused.code(), Code::Unauthenticated, "{header}");
-        assert!(!refused.message().contains("token-of") && !refused.message().contains("YWRt"), "{refused}");
+        let error = rig.tenants().list(request).await.unwrap_err();
+        assert_eq!(error.code(), Code::Unauthenticated, "{header}");
+        assert!(!error.message().contains("token-of") && !error.message().contains("YWRt"), "{error}");
     }
     for scheme in ["bearer", "BEARER"] {
         let mut request = Request::new(ListTenantsRequest {});
@@ -184,34 +185,38 @@ async fn an_authorization_that_is_no_bearer_is_refused_and_never_repeated() {
 }
 
 #[tokio::test]
-async fn refusals_are_noted_with_who_what_and_why() {
+async fn denials_are_recorded_with_user_method_and_reason() {
     let rig = Rig::with_users().await;
-    assert_eq!(knock(&rig, "/predis.admin.v1.Cluster/Status", "stranger").await, Code::Unauthenticated);
-    assert_eq!(knock(&rig, "/predis.admin.v1.Cluster/SetMode", "operator").await, Code::PermissionDenied);
-    assert_eq!(knock(&rig, "/predis.admin.v1.Cluster/Status", "eve").await, Code::PermissionDenied);
+    assert_eq!(call_guard(&rig, "/predis.admin.v1.Cluster/Status", "stranger").await, Code::Unauthenticated);
+    assert_eq!(
+        call_guard(&rig, "/predis.admin.v1.Cluster/SetMode", "operator").await,
+        Code::PermissionDenied
+    );
+    assert_eq!(call_guard(&rig, "/predis.admin.v1.Cluster/Status", "eve").await, Code::PermissionDenied);
     let role = Some("admin".to_owned());
-    let crossing = UpdateUserRequest { name: "read_only".into(), role, enabled: None };
-    let refused = rig.users().update(by("eve", crossing)).await.unwrap_err();
-    assert_eq!(refused.message(), "tenant acme has no user \"read_only\"");
-    let noted = |entry: &DenialEntry| {
-        let refusal = entry.denial.clone();
-        assert_eq!(refusal.context, "grpc");
-        (refusal.reason, refusal.object, refusal.user, refusal.client)
+    let cross_tenant = UpdateUserRequest { name: "read_only".into(), role, enabled: None };
+    let error = rig.users().update(as_user("eve", cross_tenant)).await.unwrap_err();
+    assert_eq!(error.message(), "tenant acme has no user \"read_only\"");
+    let recorded = |entry: &DenialEntry| {
+        let denial = entry.denial.clone();
+        assert_eq!(denial.context, "grpc");
+        (denial.reason, denial.object, denial.user, denial.client)
     };
-    let noted: Vec<_> = rig.shared.access.denials().iter().map(noted).collect();
-    let wanted = [
+    let recorded: Vec<_> = rig.shared.access.denials().iter().map(recorded).collect();
+    let expected = [
         (DenialReason::Auth, "Cluster/Status", "", "10.0.0.9:5"),
         (DenialReason::Command, "Cluster/SetMode", "operator", "10.0.0.9:5"),
         (DenialReason::Tenant, "Cluster/Status", "eve", "10.0.0.9:5"),
         (DenialReason::Tenant, "Users/Update", "eve", ""),
     ];
-    let wanted = wanted.map(|(reason, object, user, client)| {
+    let expected = expected.map(|(reason, object, user, client)| {
         (reason, format!("predis.admin.v1.{object}"), user.to_owned(), client.to_owned())
     });
-    assert_eq!(noted, wanted);
-    // The admin sees them, and what was agreed on.
-    let listed = rig.audit().list(by("admin", ListAuditRequest { limit: 2 })).await.unwrap().into_inner();
-    let reasons: Vec<&str> = listed.refusals.iter().map(|refusal| refusal.reason.as_str()).collect();
+    assert_eq!(recorded, expected);
+    // An admin can list the denials and the committed changes.
+    let listed =
+        rig.audit().list(as_user("admin", ListAuditRequest { limit: 2 })).await.unwrap().into_inner();
+    let reasons: Vec<&str> = listed.refusals.iter().map(|denial| denial.reason.as_str()).collect();
     assert_eq!((listed.node_id, reasons), (1, vec!["tenant", "tenant"]));
     let changes: Vec<&str> = listed.changes.iter().map(|change| change.subject.as_str()).collect();
     assert_eq!(changes, ["user rob tenant 1 read_only", "config require-auth"]);
@@ -223,16 +228,16 @@ async fn an_admin_of_a_tenant_manages_its_users_only() {
     let names = |listed: predis_proto::admin::ListUsersReply| {
         listed.users.into_iter().map(|user| (user.name, user.tenant)).collect::<Vec<_>>()
     };
-    let mine = rig.users().list(by("eve", ListUsersRequest::default())).await.unwrap().into_inner();
+    let mine = rig.users().list(as_user("eve", ListUsersRequest::default())).await.unwrap().into_inner();
     assert_eq!(names(mine), [("eve".into(), "acme".into()), ("rob".into(), "acme".into())]);
     let theirs = ListUsersRequest { tenant: "default".into() };
-    assert_eq!(rig.users().list(by("eve", theirs)).await.unwrap_err().code(), Code::PermissionDenied);
-    // Another tenant's user, one that does not exist: the same answer.
+    assert_eq!(rig.users().list(as_user("eve", theirs)).await.unwrap_err().code(), Code::PermissionDenied);
+    // Another tenant's user causes the same error as a user that does not exist.
     for name in ["read_only", "nobody"] {
         let update = UpdateUserRequest { name: name.into(), role: None, enabled: Some(false) };
-        let refused = rig.users().update(by("eve", update)).await.unwrap_err();
-        assert_eq!(refused.code(), Code::PermissionDenied, "{name}");
-        assert_eq!(refused.message(), format!("tenant acme has no user {name:?}"));
+        let error = rig.users().update(as_user("eve", update)).await.unwrap_err();
+        assert_eq!(error.code(), Code::PermissionDenied, "{name}");
+        assert_eq!(error.message(), format!("tenant acme has no user {name:?}"));
     }
     assert_eq!(
         rig.create_user("eve", "spy", "default", "admin").await.unwrap_err().code(),
@@ -240,34 +245,35 @@ async fn an_admin_of_a_tenant_manages_its_users_only() {
     );
     rig.create_user("eve", "tom", "", "read_write").await.unwrap();
     assert_eq!(rig.state().users()["tom"].tenant.0, 1, "the caller's tenant is meant");
-    let tenants = rig.tenants().list(by("rob", ListTenantsRequest {})).await.unwrap().into_inner().tenants;
+    let tenants =
+        rig.tenants().list(as_user("rob", ListTenantsRequest {})).await.unwrap().into_inner().tenants;
     assert_eq!(tenants.iter().map(|t| (t.name.as_str(), t.users)).collect::<Vec<_>>(), [("acme", 3)]);
     let actors: BTreeSet<String> = rig.state().audit().iter().map(|entry| entry.actor.clone()).collect();
     assert!(actors.contains("user:eve") && actors.contains("default"), "{actors:?}");
 }
 
 #[tokio::test]
-async fn a_token_that_is_revoked_elsewhere_changes_nothing_any_more() {
+async fn a_token_revoked_through_another_node_cannot_make_changes() {
     let rig = Rig::with_users().await;
-    // This node's directory has not heard yet; what is changed is decided by the state that a majority has.
+    // `Access` is not updated, so the guard still accepts the token. The check after the linearizable read must reject it.
     let action = Action::RevokeToken { user: "eve".into(), id: "first".into() };
     let command = predis_meta::MetaCommand { at_ms: START_MS, actor: "test".to_owned(), action };
-    rig.shared.meta.propose(&command, super::LIMIT).await.unwrap();
-    let more = AddTokenRequest {
+    rig.shared.meta.propose(&command, super::TIMEOUT).await.unwrap();
+    let request = AddTokenRequest {
         user: "eve".into(),
         token: Some(new_token("second", &token("again"))),
         others_expire_at_ms: None,
     };
-    let refused = rig.users().add_token(by("eve", more)).await.unwrap_err();
-    assert_eq!(refused.code(), Code::Unauthenticated, "{refused}");
+    let error = rig.users().add_token(as_user("eve", request)).await.unwrap_err();
+    assert_eq!(error.code(), Code::Unauthenticated, "{error}");
     assert_eq!(rig.state().users()["eve"].tokens, []);
 }
 
 #[tokio::test]
-async fn a_watch_shows_what_is_agreed_on_and_ends_with_the_right_to_watch() {
+async fn a_watch_streams_committed_changes_until_the_caller_loses_permission() {
     let rig = Rig::with_users().await;
-    let mut events = rig.cluster().watch(by("operator", WatchRequest {})).await.unwrap().into_inner();
-    let weight = |weight| by("admin", SetWeightRequest { node_id: 1, weight });
+    let mut events = rig.cluster().watch(as_user("operator", WatchRequest {})).await.unwrap().into_inner();
+    let weight = |weight| as_user("admin", SetWeightRequest { node_id: 1, weight });
     rig.cluster().set_weight(weight(50)).await.unwrap();
     rig.cluster().set_weight(weight(50)).await.unwrap();
     rig.cluster().set_weight(weight(60)).await.unwrap();
@@ -278,11 +284,11 @@ async fn a_watch_shows_what_is_agreed_on_and_ends_with_the_right_to_watch() {
     }
     let role = Some("read_write".to_owned());
     let demoted = UpdateUserRequest { name: "operator".into(), role, enabled: None };
-    rig.users().update(by("admin", demoted)).await.unwrap();
+    rig.users().update(as_user("admin", demoted)).await.unwrap();
     let ended = events.message().await.unwrap_err();
     assert_eq!(ended.code(), Code::PermissionDenied, "{ended}");
 
-    let mut events = rig.cluster().watch(by("admin", WatchRequest {})).await.unwrap().into_inner();
+    let mut events = rig.cluster().watch(as_user("admin", WatchRequest {})).await.unwrap().into_inner();
     rig.stop.send_replace(true);
     assert!(events.message().await.unwrap().is_none(), "it ends when the node stops");
 }

@@ -1,4 +1,4 @@
-//! Who is let in as a member.
+//! Tests of the metadata version check on nodes that join.
 
 use super::Rig;
 use crate::grpc::{describe, membership::Membership};
@@ -8,7 +8,7 @@ use predis_types::NodeId;
 use tonic::{Code, Request, Status};
 
 impl Rig {
-    async fn asks_to_join(&self, name: &str, metadata_version: u32) -> Result<NodeId, Status> {
+    async fn request_join(&self, name: &str, metadata_version: u32) -> Result<NodeId, Status> {
         let at = |kind: &str| format!("{name}:{kind}");
         let addrs = Addresses { resp: at("1"), grpc: at("2"), metrics: at("3") };
         let request = JoinRequest { metadata_version, ..describe(name, &addrs, "", "", 100) };
@@ -18,25 +18,25 @@ impl Rig {
 }
 
 #[tokio::test]
-async fn whoever_reads_less_than_the_cluster_writes_is_refused() {
+async fn a_node_with_an_older_metadata_version_is_rejected() {
     let rig = Rig::new().await;
-    let refused = rig.asks_to_join("old", VERSION - 1).await.unwrap_err();
-    assert_eq!(refused.code(), Code::FailedPrecondition);
-    let words =
+    let error = rig.request_join("old", VERSION - 1).await.unwrap_err();
+    assert_eq!(error.code(), Code::FailedPrecondition);
+    let message =
         "the cluster metadata has version 8, but the node supports only versions up to 7: upgrade the node";
-    assert_eq!(refused.message(), words);
-    assert_eq!(rig.state().nodes().len(), 1, "nothing was agreed on");
+    assert_eq!(error.message(), message);
+    assert_eq!(rig.state().nodes().len(), 1, "nothing was committed");
 }
 
 #[tokio::test]
-async fn whoever_reads_more_is_let_in_and_the_level_stays() {
-    for level in [VERSION, VERSION + 1] {
-        let rig = Rig::at(level).await;
-        for (name, version) in [("same", level), ("newer", level + 1)] {
-            let node = rig.asks_to_join(name, version).await.unwrap();
-            assert_eq!(rig.asks_to_join(name, version).await.unwrap(), node, "asking again gets the same id");
+async fn a_newer_node_joins_without_raising_the_metadata_version() {
+    for cluster_version in [VERSION, VERSION + 1] {
+        let rig = Rig::with_version(cluster_version).await;
+        for (name, version) in [("same", cluster_version), ("newer", cluster_version + 1)] {
+            let node = rig.request_join(name, version).await.unwrap();
+            assert_eq!(rig.request_join(name, version).await.unwrap(), node, "asking again gets the same id");
             assert_eq!(rig.state().node(node).unwrap().metadata_version, version);
         }
-        assert_eq!(rig.state().level(), level);
+        assert_eq!(rig.state().level(), cluster_version);
     }
 }

@@ -1,19 +1,19 @@
-//! Nobody locks everybody out: the last admin stays one while authentication is required.
+//! Tests of lockout prevention: while authentication is required, at least one admin must be able to log in.
 
-use super::{Rig, START_MS, by, new_token, token};
+use super::{Rig, START_MS, as_user, new_token, token};
 use predis_proto::admin::{
     AddTokenRequest, RemoveUserRequest, RevokeTokenRequest, SetConfigRequest, UpdateUserRequest,
 };
 use tonic::Code;
 
 #[tokio::test]
-async fn authentication_is_not_required_before_somebody_could_pass_it() {
+async fn authentication_cannot_be_required_before_an_admin_exists() {
     let rig = Rig::new().await;
-    let refused = rig.require_auth("", "yes").await.unwrap_err();
-    assert_eq!(refused.code(), Code::FailedPrecondition);
+    let error = rig.require_auth("", "yes").await.unwrap_err();
+    assert_eq!(error.code(), Code::FailedPrecondition);
     let rule = "at least one enabled admin of the default tenant with a valid token must be left";
-    assert_eq!(refused.message(), format!("require-auth is yes: {rule}"));
-    // Neither a lesser role nor another tenant's admin will do.
+    assert_eq!(error.message(), format!("require-auth is yes: {rule}"));
+    // Neither an operator nor an admin of another tenant is sufficient.
     let acme = predis_proto::admin::CreateTenantRequest { name: "acme".into(), ..Default::default() };
     rig.tenants().create(acme).await.unwrap();
     rig.create_user("", "ops", "", "operator").await.unwrap();
@@ -28,44 +28,47 @@ async fn authentication_is_not_required_before_somebody_could_pass_it() {
 async fn the_last_admin_is_neither_removed_nor_disabled_nor_demoted_nor_left_without_a_token() {
     let rig = Rig::with_users().await;
     let named = |name: &str| name.to_owned();
-    let refused = [
-        rig.users().remove(by("admin", RemoveUserRequest { name: named("admin") })).await.err(),
+    let errors = [
+        rig.users().remove(as_user("admin", RemoveUserRequest { name: named("admin") })).await.err(),
         rig.users()
-            .update(by("admin", UpdateUserRequest { name: named("admin"), role: None, enabled: Some(false) }))
+            .update(as_user(
+                "admin",
+                UpdateUserRequest { name: named("admin"), role: None, enabled: Some(false) },
+            ))
             .await
             .err(),
         rig.users()
-            .update(by(
+            .update(as_user(
                 "admin",
                 UpdateUserRequest { name: named("admin"), role: Some(named("operator")), enabled: None },
             ))
             .await
             .err(),
         rig.users()
-            .revoke_token(by("admin", RevokeTokenRequest { user: named("admin"), id: named("first") }))
+            .revoke_token(as_user("admin", RevokeTokenRequest { user: named("admin"), id: named("first") }))
             .await
             .err(),
     ];
-    for refused in refused {
-        assert_eq!(refused.unwrap().code(), Code::FailedPrecondition);
+    for error in errors {
+        assert_eq!(error.unwrap().code(), Code::FailedPrecondition);
     }
-    // A new token may take the old one's place at once.
+    // The last admin may rotate its token, even if the old one expires immediately.
     let rotated = AddTokenRequest {
         user: named("admin"),
         token: Some(new_token("second", &token("admin again"))),
         others_expire_at_ms: Some(START_MS),
     };
-    rig.users().add_token(by("admin", rotated)).await.unwrap();
-    let gone = rig.users().remove(by("admin", RemoveUserRequest { name: named("rob") })).await;
-    assert_eq!(gone.unwrap_err().code(), Code::Unauthenticated, "the first token has ended");
-    rig.users().remove(by("admin again", RemoveUserRequest { name: named("rob") })).await.unwrap();
+    rig.users().add_token(as_user("admin", rotated)).await.unwrap();
+    let expired = rig.users().remove(as_user("admin", RemoveUserRequest { name: named("rob") })).await;
+    assert_eq!(expired.unwrap_err().code(), Code::Unauthenticated, "the first token has expired");
+    rig.users().remove(as_user("admin again", RemoveUserRequest { name: named("rob") })).await.unwrap();
 
-    // With another one, the first may go; without the requirement, anyone may.
+    // An admin can be removed once there is another. The last one can be removed once authentication is optional.
     rig.create_user("admin again", "ann", "", "admin").await.unwrap();
-    rig.users().remove(by("ann", RemoveUserRequest { name: named("admin") })).await.unwrap();
+    rig.users().remove(as_user("ann", RemoveUserRequest { name: named("admin") })).await.unwrap();
     let unset = SetConfigRequest { name: named("require-auth"), value: None };
-    rig.config().set(by("ann", unset)).await.unwrap();
-    rig.users().remove(by("", RemoveUserRequest { name: named("ann") })).await.unwrap();
+    rig.config().set(as_user("ann", unset)).await.unwrap();
+    rig.users().remove(as_user("", RemoveUserRequest { name: named("ann") })).await.unwrap();
 }
 
 #[tokio::test]
@@ -80,7 +83,7 @@ async fn a_token_that_has_expired_does_not_count() {
         }),
         others_expire_at_ms: Some(START_MS),
     };
-    rig.users().add_token(by("", short)).await.unwrap();
+    rig.users().add_token(as_user("", short)).await.unwrap();
     rig.clock.advance_ms(1000);
     assert_eq!(rig.require_auth("", "yes").await.unwrap_err().code(), Code::FailedPrecondition);
 }

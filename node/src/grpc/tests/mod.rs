@@ -1,17 +1,17 @@
-//! The admin API from the outside: clients call the guarded services of a cluster of one, without sockets.
+//! Tests of the gRPC services. Clients call the guarded services of a single-node cluster in process, without sockets.
 
 mod backup;
 mod changes;
-mod gone;
 mod guard;
 mod joining;
+mod keep_alive;
 mod lockout;
 mod recover;
 mod replica;
 
 use super::{Shared, audit, backup::Backup, change::Admin, cluster, config, guard::Guarded, tenants, users};
 use crate::config::Profile;
-use crate::node::Status as Running;
+use crate::node::Status as NodeStatus;
 use crate::supervisor::{Damping, Desk};
 use predis_access::Access;
 use predis_engine::steady::SteadyTime;
@@ -36,12 +36,12 @@ use tokio::sync::watch;
 use tonic::{Request, Status};
 
 const CLUSTER: ClusterId = ClusterId(7);
-const LIMIT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const START_MS: u64 = 1_700_000_000_000;
 
-struct Refuses;
+struct RefusingConnector;
 
-impl Connector for Refuses {
+impl Connector for RefusingConnector {
     fn connect(&self, _: &str) -> Pending<'static, io::Result<BoxedStream>> {
         Box::pin(std::future::ready(Err(io::ErrorKind::ConnectionRefused.into())))
     }
@@ -60,7 +60,7 @@ fn member(node: u64) -> NewMember {
     }
 }
 
-fn founding(metadata_version: u32) -> MetaCommand {
+fn bootstrap_command(metadata_version: u32) -> MetaCommand {
     let partitions = PartitionCount::new(4).unwrap();
     let action = Action::CreateCluster {
         info: ClusterInfo { id: CLUSTER, created_at_ms: 1, partitions, copies: 2, hash_key: [1, 2] },
@@ -79,14 +79,14 @@ fn founding(metadata_version: u32) -> MetaCommand {
     MetaCommand { at_ms: 1, actor: "test".to_owned(), action }
 }
 
-/// The state of a cluster that was just founded.
+/// Returns the metadata of a newly bootstrapped cluster.
 pub(crate) fn founded_state() -> ClusterState {
     let mut state = ClusterState::new();
-    state.apply(1, &founding(VERSION)).unwrap();
+    state.apply(1, &bootstrap_command(VERSION)).unwrap();
     state
 }
 
-/// A member that leads a cluster of its own.
+/// Starts a single-member Raft group and waits until the member is its leader.
 async fn leader() -> MetaRaft {
     let timing = Timing {
         heartbeat: Duration::from_millis(50),
@@ -100,7 +100,7 @@ async fn leader() -> MetaRaft {
         timing,
         snapshot_every: 1000,
         disk: MetadataDisk::new(Arc::new(MemoryDisk::new())),
-        connector: Arc::new(Refuses),
+        connector: Arc::new(RefusingConnector),
         probe: Arc::new(NoProbe),
         seeds: BTreeMap::new(),
         places: Vec::new(),
@@ -108,9 +108,9 @@ async fn leader() -> MetaRaft {
     };
     let meta = MetaRaft::start(options).await.unwrap();
     meta.initialize("10.0.0.1:2").await.unwrap();
-    let mut seen = meta.leadership();
-    while !seen.is_me {
-        seen = meta.leadership_changed(seen).await;
+    let mut leadership = meta.leadership();
+    while !leadership.is_me {
+        leadership = meta.leadership_changed(leadership).await;
     }
     meta
 }
@@ -122,7 +122,7 @@ struct Rig {
     stop: watch::Sender<bool>,
 }
 
-/// A token that only the tests know, by the name of whom it is for.
+/// Returns the test token of the named user.
 fn token(name: &str) -> Secret {
     Secret::new(format!("predis_token-of-{name}"))
 }
@@ -131,8 +131,8 @@ fn new_token(id: &str, secret: &Secret) -> NewToken {
     NewToken { id: id.to_owned(), sha256: secret.digest().to_string(), expires_at_ms: None }
 }
 
-/// A request with somebody's token; nobody's when the name is empty.
-fn by<T>(name: &str, message: T) -> Request<T> {
+/// Builds a request with the named user's token, or without a token if the name is empty.
+fn as_user<T>(name: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     if !name.is_empty() {
         let header = format!("Bearer {}", token(name).expose()).parse().unwrap();
@@ -142,41 +142,41 @@ fn by<T>(name: &str, message: T) -> Request<T> {
 }
 
 impl Rig {
-    /// A cluster of one node, without users.
+    /// Creates a single-node cluster without users.
     async fn new() -> Rig {
-        Rig::at(VERSION).await
+        Rig::with_version(VERSION).await
     }
 
-    /// The same with a node that reads this version of the metadata and no newer one.
-    async fn at(version: u32) -> Rig {
+    /// Creates a single-node cluster whose node supports metadata versions up to `version`.
+    async fn with_version(version: u32) -> Rig {
         let meta = leader().await;
-        meta.propose(&founding(version), LIMIT).await.unwrap();
+        meta.propose(&bootstrap_command(version), TIMEOUT).await.unwrap();
         let clock = Arc::new(ManualClock::new(START_MS));
         let access = Arc::new(Access::new(clock.clone(), false));
         access.update(&meta.published());
-        let desk = Arc::new(Desk::new(meta.clone(), clock.clone(), Profile::lan()));
+        let lease_manager = Arc::new(Desk::new(meta.clone(), clock.clone(), Profile::lan()));
         let tunables = Tunables::new(None, 100, 0);
-        let status = Arc::new(Running::new(meta.clone(), desk.clone(), None, tunables));
+        let status = Arc::new(NodeStatus::new(meta.clone(), lease_manager.clone(), None, tunables));
         let shared = Shared {
             node: NodeId(1),
             announcer: String::new(),
             meta,
             access,
-            desk,
+            desk: lease_manager,
             status,
             clock: clock.clone(),
             time: Arc::new(SteadyTime::new(clock.clone())),
             round_trip_ms: 0,
             damping: Damping::default(),
-            limit: LIMIT,
-            patience: LIMIT,
+            limit: TIMEOUT,
+            patience: TIMEOUT,
             members_only: false,
         };
         Rig { admin: Admin::new(shared.clone()), shared, clock, stop: watch::channel(false).0 }
     }
 
-    /// The same with a tenant `acme`, a user of each role in the default tenant by the role's name, the admin `eve`
-    /// and the reader `rob` of acme, and authentication required.
+    /// Creates a cluster that requires authentication. The default tenant has one user for each role, named after the role. The
+    /// tenant `acme` has the admin `eve` and the read-only user `rob`.
     async fn with_users() -> Rig {
         let rig = Rig::new().await;
         let acme = CreateTenantRequest { name: "acme".into(), ..CreateTenantRequest::default() };
@@ -190,19 +190,19 @@ impl Rig {
         rig
     }
 
-    async fn create_user(&self, who: &str, name: &str, tenant: &str, role: &str) -> Result<(), Status> {
+    async fn create_user(&self, caller: &str, name: &str, tenant: &str, role: &str) -> Result<(), Status> {
         let user = CreateUserRequest {
             name: name.into(),
             tenant: tenant.into(),
             role: role.into(),
             tokens: vec![new_token("first", &token(name))],
         };
-        self.users().create(by(who, user)).await.map(|_| ())
+        self.users().create(as_user(caller, user)).await.map(|_| ())
     }
 
-    async fn require_auth(&self, who: &str, value: &str) -> Result<(), Status> {
+    async fn require_auth(&self, caller: &str, value: &str) -> Result<(), Status> {
         let request = SetConfigRequest { name: "require-auth".into(), value: Some(value.into()) };
-        self.config().set(by(who, request)).await.map(|_| ())
+        self.config().set(as_user(caller, request)).await.map(|_| ())
     }
 
     fn cluster(&self) -> ClusterClient<Guarded<ClusterServer<cluster::Cluster>>> {
@@ -239,23 +239,23 @@ impl Rig {
         self.shared.meta.published().state
     }
 
-    async fn agree(&self, action: Action) {
+    async fn commit(&self, action: Action) {
         let command = MetaCommand { at_ms: START_MS, actor: "test".to_owned(), action };
-        self.shared.meta.propose(&command, LIMIT).await.unwrap();
+        self.shared.meta.propose(&command, TIMEOUT).await.unwrap();
         self.shared.access.update(&self.shared.meta.published());
     }
 
-    /// Lets a second node join and boot.
+    /// Commits the join and the first boot of another node.
     async fn join(&self, node: u64) {
         self.join_in(node, "").await;
     }
 
-    /// Lets one more node join and boot in a region.
+    /// Commits the join and the first boot of another node in `region`.
     async fn join_in(&self, node: u64, region: &str) {
         let joining = NewMember { region: region.to_owned(), ..member(node) };
         let NewMember { id, addrs, zone, region, metadata_version, .. } = joining.clone();
-        self.agree(Action::IssueNode { member: joining }).await;
+        self.commit(Action::IssueNode { member: joining }).await;
         let incarnation = Incarnation(1);
-        self.agree(Action::Boot { node: id, incarnation, addrs, zone, region, metadata_version }).await;
+        self.commit(Action::Boot { node: id, incarnation, addrs, zone, region, metadata_version }).await;
     }
 }

@@ -1,4 +1,4 @@
-//! A caller that is gone without a word.
+//! Tests that keep-alive pings detect a caller that disappears without closing its connection.
 
 use super::Rig;
 use crate::{
@@ -15,9 +15,9 @@ use tokio::{
 const ADDR: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
 /// Accepts one connection.
-struct One(Option<DuplexStream>);
+struct OneShotListener(Option<DuplexStream>);
 
-impl Listener for One {
+impl Listener for OneShotListener {
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(ADDR)
     }
@@ -31,17 +31,21 @@ impl Listener for One {
 }
 
 #[tokio::test(start_paused = true)]
-async fn it_is_let_go_when_it_does_not_answer() {
+async fn an_unresponsive_connection_is_closed() {
     let rig = Rig::new().await;
     let (mut caller, node) = duplex(1 << 16);
-    let serving =
-        tokio::spawn(serve(rig.shared.clone(), Box::new(One(Some(node))), None, rig.stop.subscribe()));
-    let begun = Instant::now();
-    // HTTP/2's first words and empty settings, and nothing after.
+    let serving = tokio::spawn(serve(
+        rig.shared.clone(),
+        Box::new(OneShotListener(Some(node))),
+        None,
+        rig.stop.subscribe(),
+    ));
+    let started = Instant::now();
+    // Send the HTTP/2 preface and an empty SETTINGS frame, and then ignore the server's pings.
     caller.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
     caller.read_to_end(&mut Vec::new()).await.unwrap();
-    let lasted = begun.elapsed();
-    assert!((2 * KEEP_ALIVE..3 * KEEP_ALIVE).contains(&lasted), "{lasted:?}");
+    let elapsed = started.elapsed();
+    assert!((2 * KEEP_ALIVE..3 * KEEP_ALIVE).contains(&elapsed), "{elapsed:?}");
     rig.stop.send_replace(true);
     serving.await.unwrap().unwrap();
 }
