@@ -48,6 +48,10 @@ impl Admin {
         if published.state.cluster().is_none() {
             return Err(Status::unavailable("the cluster is still bootstrapping"));
         }
+        debug_assert!(
+            self.shared.access.version() >= published.index,
+            "the caller must be authorized against metadata at least as new as the read"
+        );
         Ok(published)
     }
 

@@ -53,6 +53,7 @@ fn events_after(state: &ClusterState, seen_index: u64) -> Unseen {
     if audit.len() >= MAX_AUDIT_ENTRIES && audit.front().is_some_and(|oldest| oldest.index > seen_index) {
         return Unseen::Truncated;
     }
+    debug_assert!(audit.iter().is_sorted_by_key(|entry| entry.index), "audit entries must be in log order");
     // The audit log is sorted by index, so the unseen entries are a suffix, which is usually short.
     let first_unseen = audit.partition_point(|entry| entry.index <= seen_index);
     Unseen::Events(audit.range(first_unseen..).map(|entry| event(state, entry)).collect())
