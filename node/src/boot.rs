@@ -1,12 +1,12 @@
-//! How a node comes up: identity, sockets, Raft, then one life after the other.
+//! Starts a node: its sockets, its identity, Raft, and then its incarnations.
 //!
 //! ```text
-//! bind sockets -> who am I (data directory, or join), and alone? -> count the boot, durably -> start Raft
-//!   -> gRPC and HTTP are up -> life: found or announce the incarnation -> serve
+//! bind sockets -> load the identity, or join -> check for a duplicate process -> persist the boot counter -> start Raft
+//!   -> start gRPC and HTTP -> life.rs: bootstrap the cluster or announce the incarnation -> serve
 //! ```
-//! Nothing is served before the state that has this incarnation is applied here.
+//! No key is served until this node has applied metadata that includes its incarnation.
 
-pub(crate) mod elsewhere;
+pub(crate) mod duplicate;
 mod error;
 mod joining;
 mod ports;
@@ -19,7 +19,7 @@ use crate::grpc;
 use crate::http;
 use crate::identity::Identity;
 use crate::io::{Io, Listener, SharedListener};
-use crate::life::{Lives, announcer};
+use crate::life::{Lifecycle, announcer};
 use crate::links;
 use crate::node::{Node, Status};
 use crate::planes::Planes;
@@ -35,10 +35,10 @@ use predis_rollout::Labels;
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet};
 
-/// What of a node ends with an error when it cannot go on.
+/// The node's long-running tasks. An error from any of them is fatal to the node.
 type Tasks = JoinSet<Result<(), String>>;
 
-/// Brings a node up. It goes on coming up in the background: see [`Node::ready`].
+/// Starts a node. The start continues in the background, and [`Node::ready`] reports when it is complete.
 ///
 /// # Errors
 /// See [`BootError`].
@@ -56,10 +56,10 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     let disk = MetadataDisk::new(io.disk.clone());
     let identify = async {
         let mut identity = joining::identify(&config, &addrs, &io).await?;
-        let is_alone = |members: BTreeMap<u64, String>| {
+        let is_sole_member = |members: BTreeMap<u64, String>| {
             members.keys().eq([&identity.node.0]) || members.is_empty() && identity.founded.is_some()
         };
-        disk.set_sole_member(last_known(&io.disk).is_ok_and(is_alone));
+        disk.set_sole_member(last_known(&io.disk).is_ok_and(is_sole_member));
         let incarnation = identity.boot(&*disk).await?;
         Ok::<_, BootError>((identity, incarnation))
     };
@@ -73,7 +73,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
 
     let meta = planes.for_control(start_raft(&config, &identity, &addrs.grpc, disk, &io)).await?;
     access.update(&meta.published());
-    let desk = Arc::new(
+    let lease_manager = Arc::new(
         planes.for_control(async { Desk::new(meta.clone(), io.clock.clone(), config.profile) }).await,
     );
     let time = Arc::new(SteadyTime::new(io.clock.clone()));
@@ -82,27 +82,28 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     let standalone = config.standalone.clone().zip(user_sockets);
     let standalone =
         standalone.map(|(config, sockets)| Arc::new(Standalone::new(config, sockets, &tunables)));
-    let status = Arc::new(Status::new(meta.clone(), desk.clone(), tls, tunables).with_standalone(standalone));
+    let status =
+        Arc::new(Status::new(meta.clone(), lease_manager.clone(), tls, tunables).with_standalone(standalone));
     let announcer = announcer(identity.node, io.random());
     let shared = grpc::Shared {
         node: identity.node,
         announcer: announcer.clone(),
         meta: meta.clone(),
         access: access.clone(),
-        desk: desk.clone(),
+        desk: lease_manager.clone(),
         status: status.clone(),
         clock: io.clock.clone(),
         time: time.clone(),
         limit: config.profile.propose,
-        patience: config.profile.leaderless(),
+        patience: config.profile.leaderless_timeout(),
         round_trip_ms: identity.round_trip_ms,
         damping: config.profile.damping,
         members_only: config.tls.is_some(),
     };
-    let mut tasks = spawn_tasks(shared, [grpc, metrics], config.profile, &io, &planes, &stopped);
+    let mut tasks = spawn_tasks(shared, grpc, metrics, config.profile, &io, &planes, &stopped);
     let device = io.device.clone();
     let log = Arc::new(LogService::new(io.log_directory.clone(), io.disk.clone(), status.clone()));
-    let lives = Lives {
+    let lifecycle = Lifecycle {
         labels: Labels {
             group: config.group.clone(),
             inner_resp,
@@ -114,7 +115,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         addrs: addrs.clone(),
         meta: meta.clone(),
         access,
-        desk,
+        lease_manager,
         time,
         io,
         resp,
@@ -126,10 +127,10 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         loaded_scripts: BTreeMap::new(),
         counters: predis_server::InheritedCounters::default(),
     };
-    let living = JoinSet::from_iter([lives.run(incarnation)]);
-    tasks.spawn(fail_with(meta.clone(), device));
+    let lifecycle_task = JoinSet::from_iter([lifecycle.run(incarnation)]);
+    tasks.spawn(wait_for_fatal_error(meta.clone(), device));
     tasks.spawn(log.clone().run());
-    Ok(Node::new(addrs, status, log, stop, living, tasks, control))
+    Ok(Node::new(addrs, status, log, stop, lifecycle_task, tasks, control))
 }
 
 /// Replies LOADING on the RESP ports until it is dropped.
@@ -148,27 +149,29 @@ async fn reject_clients(
     tokio::join!(predis_server::reject_all_commands(vec![resp.clone()]), reject_at_proxy).0
 }
 
-/// Starts what outlives incarnations.
+/// Spawns the tasks that outlive incarnations.
 fn spawn_tasks(
     shared: grpc::Shared,
-    [grpc, metrics]: [Box<dyn Listener>; 2],
+    grpc: Box<dyn Listener>,
+    metrics: Box<dyn Listener>,
     profile: Profile,
     io: &Io,
     Planes { control, data }: &Planes,
     stopped: &watch::Receiver<bool>,
 ) -> Tasks {
-    let grpc::Shared { meta, desk, status, access, round_trip_ms, .. } = shared.clone();
+    let grpc::Shared { meta, desk: lease_manager, status, access, round_trip_ms, .. } = shared.clone();
     let gate_log = status.gate_log.clone();
     let mut tasks = Tasks::new();
     let served = grpc::serve(shared, grpc, data.clone(), stopped.clone());
     tasks.spawn_on(async { served.await.map_err(|error| format!("gRPC: {error}")) }, control);
-    tasks.spawn_on(quietly(http::serve(status, metrics, data.clone(), stopped.clone())), control);
-    tasks.spawn_on(quietly(Supervisor::new(meta.clone(), desk.clone(), io, profile).run()), control);
-    tasks.spawn_on(quietly(desk.watch_time()), control);
-    tasks.spawn_on(quietly(links::watch(meta.clone(), round_trip_ms)), control);
-    tasks.spawn(quietly(access.follow(meta.watch())));
-    tasks.spawn(quietly(warn_of_being_given_up(meta.clone(), profile.propose)));
-    tasks.spawn(quietly(steer(meta, io.clock.clone(), profile, gate_log)));
+    tasks.spawn_on(infallible(http::serve(status, metrics, data.clone(), stopped.clone())), control);
+    let supervisor = Supervisor::new(meta.clone(), lease_manager.clone(), io, profile);
+    tasks.spawn_on(infallible(supervisor.run()), control);
+    tasks.spawn_on(infallible(lease_manager.watch_time()), control);
+    tasks.spawn_on(infallible(links::watch(meta.clone(), round_trip_ms)), control);
+    tasks.spawn(infallible(access.follow(meta.watch())));
+    tasks.spawn(infallible(warn_if_excluded(meta.clone(), profile.propose)));
+    tasks.spawn(infallible(steer(meta, io.clock.clone(), profile, gate_log)));
     tasks
 }
 
@@ -180,7 +183,7 @@ async fn start_raft(
     io: &Io,
 ) -> Result<MetaRaft, BootError> {
     let places = match &config.start {
-        Start::Join(places) | Start::JoinOrBootstrap(places, _) => places.clone(),
+        Start::Join(seeds) | Start::JoinOrBootstrap(seeds, _) => seeds.clone(),
         Start::Bootstrap(_) | Start::Resume => Vec::new(),
     };
     let options = Options {
@@ -198,9 +201,9 @@ async fn start_raft(
     MetaRaft::start(options).await.map_err(|error| BootError::Raft(Box::new(error)))
 }
 
-/// Says so when the cluster went on without this node, which goes on with what it has: if that was a mistake, it has all
-/// that there is. Never ends.
-async fn warn_of_being_given_up(meta: MetaRaft, limit: Duration) {
+/// Announces this node's address while it has no leader, and logs a warning if a majority recovery has excluded it. The node
+/// keeps running, because it may have the only copy of its data if the recovery was a mistake. Never returns.
+async fn warn_if_excluded(meta: MetaRaft, timeout: Duration) {
     let warn = async {
         let generation = meta.given_up().await;
         tracing::warn!(
@@ -208,11 +211,11 @@ async fn warn_of_being_given_up(meta: MetaRaft, limit: Duration) {
             "a majority recovery excluded this node: stop the nodes that should not continue as the cluster"
         );
     };
-    tokio::join!(warn, meta.knock(limit));
+    tokio::join!(warn, meta.knock(timeout));
 }
 
-/// Ends when Raft or the device cannot go on.
-async fn fail_with(meta: MetaRaft, device: Option<Arc<DeviceQueue>>) -> Result<(), String> {
+/// Waits until Raft or the GPU fails, and returns the error.
+async fn wait_for_fatal_error(meta: MetaRaft, device: Option<Arc<DeviceQueue>>) -> Result<(), String> {
     tokio::select! {
         biased;
         error = meta.failed() => Err(format!("Raft: {error}")),
@@ -222,7 +225,7 @@ async fn fail_with(meta: MetaRaft, device: Option<Arc<DeviceQueue>>) -> Result<(
     }
 }
 
-async fn quietly(work: impl Future<Output = ()>) -> Result<(), String> {
+async fn infallible(work: impl Future<Output = ()>) -> Result<(), String> {
     work.await;
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! What a node is told before it starts: addresses, place, memory, and how fast it judges others.
+//! A node's startup configuration: addresses, location, memory limits and timeouts.
 //!
-//! Plain values, already merged from file, environment and flags by the caller. What nodes must agree on is
-//! not here but in the cluster's metadata.
+//! The caller has already merged the file, the environment and the flags. Settings on which all nodes must agree are in the
+//! cluster metadata instead.
 
 pub use crate::links::MOST_ROUND_TRIP_MS;
 pub use predis_meta::{Ack, TenantPlacement, limits::MAX_WEIGHT};
@@ -23,53 +23,53 @@ use predis_server::tunables::Tunables;
 use predis_types::{PartitionCount, TenantId};
 use std::time::Duration;
 
-/// How many round trips leases last longer where members are far from each other: one renewal may be lost.
+/// The number of round trips that are added to the lease duration, so that a lease survives one lost renewal on a slow link.
 const LEASE_ROUND_TRIPS: u64 = 8;
 
-/// How the node comes to be a member.
+/// How a node becomes a member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// It founds a cluster, unless its data directory already belongs to one.
+    /// Creates a cluster, unless the data directory already belongs to one.
     Bootstrap(Founding),
-    /// It joins the cluster that these gRPC addresses belong to, unless it already has.
+    /// Joins the cluster at these gRPC addresses, unless the node is already a member.
     Join(Vec<String>),
-    /// It joins them if one of them is a member of a cluster, and else founds one.
+    /// Joins if a cluster member replies at one of these addresses, and otherwise creates a cluster.
     JoinOrBootstrap(Vec<String>, Founding),
-    /// It goes on as what its data directory says.
+    /// Resumes the membership that the data directory records.
     Resume,
 }
 
-/// How others reach a node.
+/// The addresses that a node advertises, where they differ from those that it listens on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Advertise {
     /// The host, for all ports.
     pub host: Option<String>,
-    /// Host and port that clients are told; members go by `host`, if there is one.
+    /// The RESP host and port for clients. Other members use `host` instead, if that is set.
     pub resp: Option<String>,
-    /// Host and port that members and operators are told.
+    /// The gRPC host and port for members and operators.
     pub grpc: Option<String>,
-    /// Host and port that scrapers are told.
+    /// The HTTP host and port for metrics scrapers.
     pub metrics: Option<String>,
 }
 
-/// What is fixed when a cluster is founded.
+/// The parameters with which a cluster is bootstrapped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Founding {
-    /// How many partitions the slots are cut into.
+    /// The number of partitions into which the hash slots are divided.
     pub partitions: PartitionCount,
     /// How many replicas a partition should have, its primary included.
     pub copies: u8,
     /// The eviction policy of the default tenant.
     pub policy: String,
-    /// When the default tenant's replies are given.
+    /// The default tenant's acknowledgement mode.
     pub ack: Ack,
     /// Whether the default tenant's keys are spread over all partitions or colocated in one.
     pub placement: TenantPlacement,
-    /// The longest round trip between members that is to be taken for granted, in milliseconds, up to
-    /// [`MOST_ROUND_TRIP_MS`]; 0 for members near each other. By it members judge who is gone.
+    /// The longest round trip between members that timeouts allow for, in milliseconds, up to [`MAX_ROUND_TRIP_MS`]. It is 0 on
+    /// a local network. Failure detection depends on it.
     pub round_trip_ms: u32,
-    /// The digest of the token of the user `admin`, as [`predis_types::TokenDigest`] writes it. With it the cluster
-    /// has that user from the first moment and requires that everyone authenticates; without it, neither.
+    /// The token digest of the user `admin`, in the format of [`predis_types::TokenDigest`]. If it is set, the cluster starts
+    /// with that user and requires authentication. Otherwise it starts without users or authentication.
     pub admin: Option<String>,
 }
 
@@ -88,10 +88,10 @@ impl Default for Founding {
 }
 
 impl Founding {
-    /// What a cluster has now of all that is fixed or begun with at its founding, but for the first user; `None` before there
-    /// is one.
+    /// Returns a cluster's current values of these parameters, except `admin`. Returns `None` before the bootstrap.
     pub fn of(state: &ClusterState) -> Option<Founding> {
-        let (info, tenant) = (state.cluster()?, state.tenants().get(&TenantId::default())?);
+        let info = state.cluster()?;
+        let tenant = state.tenants().get(&TenantId::default())?;
         Some(Founding {
             partitions: info.partitions,
             copies: info.copies,
@@ -104,51 +104,51 @@ impl Founding {
     }
 }
 
-/// Everything a node is told.
+/// The complete configuration of a node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Its name, unique among the members that are up.
+    /// The node's name, which is unique among the members that are up.
     pub name: String,
-    /// Where it listens for RESP.
+    /// The listen address of the cluster port (RESP).
     pub listen: String,
-    /// Where it listens for RESP from clients that know nothing of clusters; `None`: nowhere.
+    /// The listen address of the proxy endpoint, for clients without cluster support. `None` disables it.
     pub proxy_listen: Option<String>,
-    /// Where it listens for gRPC.
+    /// The listen address for gRPC.
     pub grpc: String,
-    /// Where it serves metrics and health.
+    /// The listen address for metrics and health checks.
     pub metrics: String,
-    /// How others reach it, when that differs from where it listens.
+    /// The advertised addresses, where they differ from the listen addresses.
     pub advertise: Advertise,
-    /// Its group: partitions come to another than the serving one by a rollout alone.
+    /// The node's rollout group. Only a rollout moves partitions from the serving group to another.
     pub group: String,
     /// The failure zone, or empty.
     pub zone: String,
     /// The region, or empty.
     pub region: String,
-    /// Its share of the partitions; 100 is usual.
+    /// The node's relative share of the partitions. The default is 100.
     pub weight: u32,
-    /// How many bytes its shards may take, `None` for no bound.
+    /// The memory limit for keys, or `None` for no limit.
     pub memory_bytes: Option<u64>,
     /// The part of the keys' memory that may be host memory, on a node with a device. `None` means no separate limit.
     pub host_memory_bytes: Option<u64>,
-    /// Its certificates; `None` to speak to everybody without TLS.
+    /// The node's certificates. `None` disables TLS.
     pub tls: Option<TlsConfig>,
-    /// How it comes to be a member.
+    /// How the node becomes a member.
     pub start: Start,
-    /// The most client connections at a time.
+    /// The maximum number of client connections.
     pub max_clients: usize,
-    /// After how many seconds without a request a connection is closed; 0 for never.
+    /// The idle time in seconds after which a client connection is closed. 0 disables the timeout.
     pub timeout_s: u64,
-    /// How much a client may send ahead of the replies that it reads, in bytes: at least [`LEAST_QUERY_BUFFER_BYTES`].
+    /// How many bytes a client may send ahead of the replies that it reads. The minimum is [`MIN_QUERY_BUFFER_BYTES`].
     pub query_buffer_bytes: usize,
     /// The limit on the buffers of all clients together.
     pub client_memory_limit: ClientMemoryLimit,
-    /// Whether it can be reached from beyond this machine and was not told that this is fine without authentication.
+    /// Whether the node insists on authentication, because other machines can reach it and `--insecure` was not given.
     pub exposed: bool,
     /// The configuration of standalone mode, if the node runs in it. The user's port then takes the place of `proxy_listen`,
     /// and `listen` is the internal port through which members forward commands.
     pub standalone: Option<StandaloneConfig>,
-    /// How fast leaders and leases are judged.
+    /// The timeouts of elections, leases and replication.
     pub profile: Profile,
 }
 
@@ -163,33 +163,33 @@ impl NodeConfig {
     }
 }
 
-/// The constants that belong together, most of them times.
+/// The timeouts and related constants of the control plane, which must be consistent with each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Profile {
-    /// Raft's.
+    /// Raft's heartbeat interval and timeouts.
     pub raft: Timing,
-    /// The leases'.
+    /// The lease duration and the renewal interval.
     pub lease: LeaseConfig,
     /// How long one attempt at a metadata proposal may take.
     pub propose: Duration,
-    /// How often the leader looks at the cluster.
+    /// How often the leader's supervisor checks the cluster.
     pub supervise: Duration,
     /// How long a member may be down before another one votes in its place.
     pub replace_voter: Duration,
-    /// The longest round trip between members that is taken for granted, beyond a millisecond or so.
+    /// The longest round trip between members that the timeouts allow for, beyond about a millisecond.
     pub round_trip: Duration,
-    /// How patient hand-overs are.
-    pub hand_over: HandOverConfig,
-    /// How patient replication is, and what it keeps.
+    /// The timeouts of switchovers.
+    pub switchover: HandOverConfig,
+    /// The timeouts and buffer limits of replication.
     pub stream: StreamConfig,
-    /// How long members are given nothing that end again and again.
+    /// How long members that fail repeatedly are quarantined.
     pub damping: Damping,
-    /// How many entries of the metadata's log go into a snapshot.
+    /// The number of Raft log entries between two snapshots.
     pub snapshot_every: u64,
 }
 
 impl Profile {
-    /// For members within a millisecond or so of each other.
+    /// Returns the profile for members within about a millisecond of each other.
     pub fn lan() -> Profile {
         Profile {
             raft: Timing::LAN,
@@ -198,46 +198,46 @@ impl Profile {
             supervise: Duration::from_millis(50),
             replace_voter: Duration::from_secs(10),
             round_trip: Duration::ZERO,
-            hand_over: HandOverConfig::default(),
+            switchover: HandOverConfig::default(),
             stream: StreamConfig::default(),
             damping: Damping::default(),
             snapshot_every: 1000,
         }
     }
 
-    /// The same for members whose messages and answers take up to `round_trip` more: what their cluster agreed on, or
-    /// less if that was raised since they started.
+    /// Extends the timeouts for round trips that take up to `round_trip` longer. A node passes the `round-trip-ms` that it
+    /// knows at startup, so it uses less than the cluster's value if that is raised later.
     #[must_use]
     pub fn over(mut self, round_trip: Duration) -> Profile {
         let us = round_trip.as_micros() as u64;
-        // A heartbeat may need a connection first. How often there is one does not change: those who judge by less must
-        // be able to follow this one while members are started anew, one after the other.
+        // A heartbeat may have to connect first. The heartbeat interval stays the same, so that members which still have
+        // shorter timeouts can follow this one during a rolling restart.
         self.raft.answer += 2 * round_trip;
-        // Votes cross the link too: the more so must those who stand for election not do it at once.
+        // Votes take longer too, so the election timeouts must be spread more widely to avoid split votes.
         self.raft.election_min += 2 * round_trip;
         self.raft.election_max += 3 * round_trip;
         self.raft.connect += 4 * round_trip;
-        // A renewal waits for a round trip to the leader, and there for the rest of one round and the whole of the next.
+        // A renewal takes one round trip to the leader, where it waits for the rest of one ReadIndex round and all of the next.
         self.lease.renew_every_us += 3 * us;
         self.lease.lease_us += LEASE_ROUND_TRIPS * us;
         self.propose += 20 * round_trip;
         self.round_trip += round_trip;
-        self.hand_over.hold_us += 2 * us;
-        self.hand_over.retry_us += 2 * us;
+        self.switchover.hold_us += 2 * us;
+        self.switchover.retry_us += 2 * us;
         self.stream.patience_us += 4 * us;
         self.stream.retry_us += 2 * us;
         self
     }
 
-    /// How long leases last, in microseconds, for those who judge by the longer one of `round_trip` and this.
+    /// Returns the lease duration in microseconds for `round_trip` or this profile's round trip, whichever is longer.
     pub fn longest_lease_us(&self, round_trip: Duration) -> u64 {
         let more_us = round_trip.saturating_sub(self.round_trip).as_micros() as u64;
         self.lease.lease_us + LEASE_ROUND_TRIPS * more_us
     }
 
-    /// Who heard of no leader for so long is without one, though it were just being elected; and no lease that one granted
-    /// lasts any more.
-    pub fn leaderless(&self) -> Duration {
+    /// Returns how long a member must go without hearing from a leader to conclude that there is none. By then, an election
+    /// would have finished, and every lease has expired.
+    pub fn leaderless_timeout(&self) -> Duration {
         2 * (self.raft.election_max + Duration::from_micros(self.lease.lease_us))
     }
 }
@@ -258,13 +258,13 @@ mod tests {
                 raft.answer > 2 * round_trip && raft.answer + round_trip / 2 < raft.election_min,
                 "{ms} ms"
             );
-            assert!(raft.heartbeat < lan.raft.election_min, "members that judge by less follow too");
+            assert!(raft.heartbeat < lan.raft.election_min, "members with shorter timeouts can follow");
             assert_eq!(lan.longest_lease_us(round_trip), lease.lease_us);
             assert_eq!(far.longest_lease_us(Duration::ZERO), lease.lease_us);
             assert!(raft.election_min < raft.election_max);
             // One renewal may be lost.
-            let answered_us = 2 * lease.renew_every_us + 2 * round_trip.as_micros() as u64;
-            assert!(answered_us < lease.lease_us, "{ms} ms");
+            let renewed_us = 2 * lease.renew_every_us + 2 * round_trip.as_micros() as u64;
+            assert!(renewed_us < lease.lease_us, "{ms} ms");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The HTTP port: `/metrics`, `/healthz`, `/servingz`, `/readyz`.
 //!
-//! Knows how to answer, not what is measured.
+//! The content comes from an implementation of [`Pages`].
 
 use crate::io::Listener;
 use bytes::Bytes;
@@ -11,23 +11,23 @@ use hyper_util::rt::TokioIo;
 use std::{sync::Arc, time::Duration};
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
-/// What the pages tell.
+/// The content of the HTTP endpoints.
 pub trait Pages: Send + Sync + 'static {
-    /// The metrics in Prometheus's text format.
+    /// Renders the metrics in Prometheus's text format.
     fn metrics(&self) -> String;
 
-    /// `Ok` when clients may be sent here, even if some partitions are unavailable, else what is missing.
+    /// Returns `Ok` if clients may be sent to this node, even if some partitions are unavailable, or else the reason.
     fn serving(&self) -> Result<(), String>;
 
-    /// `Ok` when a write to any key would be accepted here, else what is missing.
+    /// Returns `Ok` if a write to any key would be accepted, or else the reason.
     fn ready(&self) -> Result<(), String>;
 }
 
-/// The most connections at a time; others wait to be accepted.
-const MOST: usize = 64;
+/// The maximum number of open connections. Further ones wait to be accepted.
+const MAX_CONNECTIONS: usize = 64;
 
-/// How long a connection may last: scrapers and probes come back.
-const LIMIT: Duration = Duration::from_secs(30);
+/// The maximum lifetime of a connection. Scrapers and probes reconnect.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serves until `stop` turns true. Metrics need the partitions' locks, so they are rendered on `data` if there is one.
 pub async fn serve(
@@ -41,7 +41,7 @@ pub async fn serve(
         let accepted = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
             Some(_) = connections.join_next() => continue,
-            accepted = listener.accept(), if connections.len() < MOST => accepted,
+            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => accepted,
         };
         match accepted {
             Ok(incoming) => {
@@ -57,18 +57,19 @@ pub async fn serve(
 
 async fn connection(pages: Arc<dyn Pages>, data: Option<Handle>, stream: predis_raft::BoxedStream) {
     let service = service_fn(move |request: Request<Incoming>| {
-        let (pages, data) = (pages.clone(), data.clone().filter(|_| request.uri().path() == "/metrics"));
-        let answer = async move { answer(pages.as_ref(), &request) };
-        async move { if let Some(data) = data { data.spawn(answer).await } else { Ok(answer.await) } }
+        let pages = pages.clone();
+        let data = data.clone().filter(|_| request.uri().path() == "/metrics");
+        let response = async move { respond(pages.as_ref(), &request) };
+        async move { if let Some(data) = data { data.spawn(response).await } else { Ok(response.await) } }
     });
     let serving = hyper::server::conn::http1::Builder::new()
         .max_buf_size(64 * 1024)
         .serve_connection(TokioIo::new(stream), service);
-    // A client that breaks off, or takes too long, is no concern of ours.
-    let _ = tokio::time::timeout(LIMIT, serving).await;
+    // A client that disconnects or times out is not an error of the node.
+    let _ = tokio::time::timeout(CONNECTION_TIMEOUT, serving).await;
 }
 
-fn answer(pages: &dyn Pages, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+fn respond(pages: &dyn Pages, request: &Request<Incoming>) -> Response<Full<Bytes>> {
     const TEXT: &str = "text/plain; charset=utf-8";
     if request.method() != Method::GET && request.method() != Method::HEAD {
         return page(
@@ -96,9 +97,9 @@ fn answer(pages: &dyn Pages, request: &Request<Incoming>) -> Response<Full<Bytes
     }
 }
 
-fn page(status: StatusCode, kind: &'static str, text: String) -> Response<Full<Bytes>> {
+fn page(status: StatusCode, content_type: &'static str, text: String) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(text)));
     *response.status_mut() = status;
-    response.headers_mut().insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(kind));
+    response.headers_mut().insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(content_type));
     response
 }

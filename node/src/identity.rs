@@ -1,7 +1,7 @@
-//! Who a node is across boots: the file `node.json` in its data directory.
+//! A node's persistent identity: the file `node.json` in its data directory.
 //!
-//! Written durably before anything is done in its name. The boot counter is the node's incarnation: it is on
-//! disk before it is proposed, so no two boots can ever share one.
+//! The file is synced before the node acts under that identity. Its boot counter is the node's incarnation number, and is on
+//! disk before it is proposed, so two boots never share one.
 
 use crate::config::{Ack, Founding, TenantPlacement};
 use predis_raft::Disk;
@@ -17,40 +17,40 @@ pub const FILE: &str = "node.json";
 
 const VERSION: u32 = 1;
 
-/// Who a node is.
+/// The contents of the identity file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Identity {
     version: u32,
-    /// The cluster it belongs to, for good.
+    /// The node's cluster, which never changes.
     pub cluster: ClusterId,
-    /// Its id in that cluster.
+    /// The node's id in that cluster.
     pub node: NodeId,
-    /// How often it has booted.
+    /// The boot counter, which is the number of the latest incarnation.
     pub boots: u64,
-    /// What it founded the cluster with, if it did.
+    /// The bootstrap parameters, if this node created the cluster.
     pub founded: Option<Founded>,
-    /// The members it was told of when it joined: id to gRPC address.
+    /// The gRPC address of each member at the time when this node joined, by node id.
     pub peers: BTreeMap<u64, String>,
-    /// The longest round trip between members that is agreed on, in milliseconds, as far as the node has heard. It judges
-    /// by what this was when its process started. Left out where it is 0.
+    /// The highest `round-trip-ms` that this node has seen. Its timeouts use the value from when the process started. The file
+    /// omits 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub round_trip_ms: u32,
-    /// Whether it is a member no more, for good.
+    /// Whether the node has left the cluster, which is permanent.
     pub left: bool,
 }
 
-/// What a cluster was founded with, so that a founding cut short can be finished.
+/// The stored bootstrap parameters, with which an interrupted bootstrap can be completed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Founded {
-    /// How many partitions.
+    /// The number of partitions.
     pub partitions: PartitionCount,
-    /// How many copies of each.
+    /// The replication factor.
     pub copies: u8,
     /// The default tenant's eviction policy.
     pub policy: String,
-    /// When the default tenant's replies are given.
+    /// The default tenant's acknowledgement mode.
     #[serde(default = "asynchronous", skip_serializing_if = "is_asynchronous")]
     pub ack: Ack,
     /// Whether the default tenant is spread or colocated. It is omitted if spread, so that older releases can read the file.
@@ -58,12 +58,12 @@ pub struct Founded {
     pub placement: TenantPlacement,
     /// The key of the hash that orders keys.
     pub hash_key: [u64; 2],
-    /// The digest of the token of the user `admin`, if the cluster was founded to require authentication.
+    /// The token digest of the user `admin`, if the cluster was bootstrapped with authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin: Option<String>,
 }
 
-/// What is noted by saying nothing.
+/// Returns the acknowledgement mode for a file that omits it.
 fn asynchronous() -> Ack {
     Ack::Async
 }
@@ -85,22 +85,22 @@ fn is_zero(ms: &u32) -> bool {
 }
 
 impl Identity {
-    /// A founder's identity, before its first boot.
-    pub fn founder(cluster: ClusterId, founding: &Founding, hash_key: [u64; 2]) -> Identity {
+    /// Creates the identity of the node that bootstraps a cluster, before its first boot.
+    pub fn bootstrapped(cluster: ClusterId, config: &Founding, hash_key: [u64; 2]) -> Identity {
         let founded = Founded {
-            partitions: founding.partitions,
-            copies: founding.copies,
-            policy: founding.policy.clone(),
-            ack: founding.ack,
-            placement: founding.placement,
+            partitions: config.partitions,
+            copies: config.copies,
+            policy: config.policy.clone(),
+            ack: config.ack,
+            placement: config.placement,
             hash_key,
-            admin: founding.admin.clone(),
+            admin: config.admin.clone(),
         };
         let peers = BTreeMap::new();
-        Identity::new(cluster, NodeId(1), Some(founded), peers, founding.round_trip_ms)
+        Identity::new(cluster, NodeId(1), Some(founded), peers, config.round_trip_ms)
     }
 
-    /// The identity of a node that was given an id by its cluster, before its first boot.
+    /// Creates the identity of a node that has joined a cluster, before its first boot.
     pub fn joined(
         cluster: ClusterId,
         node: NodeId,
@@ -120,10 +120,10 @@ impl Identity {
         Identity { version: VERSION, cluster, node, boots: 0, founded, peers, round_trip_ms, left: false }
     }
 
-    /// What the disk holds; `None` when the node belongs to no cluster yet.
+    /// Reads the identity file. Returns `None` if the node belongs to no cluster yet.
     ///
     /// # Errors
-    /// When the file cannot be read or is not what this version writes.
+    /// Fails if the file cannot be read, is malformed, or has an unsupported version.
     pub fn load(disk: &dyn Disk) -> io::Result<Option<Identity>> {
         let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidData, format!("{FILE}: {text}"));
         let Some(content) = disk.get_file(FILE)? else { return Ok(None) };
@@ -135,10 +135,10 @@ impl Identity {
         Ok(Some(identity))
     }
 
-    /// Counts a boot, durably, and gives the incarnation that it has for its lifetime.
+    /// Increments and persists the boot counter, and returns the new incarnation.
     ///
     /// # Errors
-    /// When it cannot be made durable: then the node must not go on.
+    /// Fails if the file cannot be persisted. The node must then stop.
     pub async fn boot(&mut self, disk: &dyn Disk) -> io::Result<Incarnation> {
         if !(planted::active(Bug::IncarnationReused) && self.boots > 0) {
             self.boots += 1;
@@ -147,19 +147,19 @@ impl Identity {
         Ok(Incarnation(self.boots))
     }
 
-    /// Notes, durably, a longer round trip for the next start.
+    /// Persists a higher `round-trip-ms` for the next start.
     ///
     /// # Errors
-    /// When it cannot be made durable.
-    pub async fn judge_by(&mut self, round_trip_ms: u32, disk: &dyn Disk) -> io::Result<()> {
+    /// Fails if the file cannot be persisted.
+    pub async fn raise_round_trip(&mut self, round_trip_ms: u32, disk: &dyn Disk) -> io::Result<()> {
         self.round_trip_ms = self.round_trip_ms.max(round_trip_ms);
         self.save(disk).await
     }
 
-    /// Notes, durably, that the node is a member no more.
+    /// Records that the node has left the cluster.
     ///
     /// # Errors
-    /// When it cannot be made durable.
+    /// Fails if the file cannot be persisted.
     pub async fn leave(&mut self, disk: &dyn Disk) -> io::Result<()> {
         self.left = true;
         self.save(disk).await
@@ -179,7 +179,7 @@ mod tests {
     async fn every_boot_has_an_incarnation_of_its_own() {
         let disk = MemoryDisk::new();
         assert_eq!(Identity::load(&disk).unwrap(), None);
-        let mut identity = Identity::founder(ClusterId(9), &Founding::default(), [1, 2]);
+        let mut identity = Identity::bootstrapped(ClusterId(9), &Founding::default(), [1, 2]);
         for boot in 1..=3 {
             assert_eq!(identity.boot(&disk).await.unwrap(), Incarnation(boot));
             disk.crash(0);
@@ -192,14 +192,14 @@ mod tests {
     #[tokio::test]
     async fn the_digest_of_the_first_token_is_kept() {
         let disk = MemoryDisk::new();
-        let founding = Founding { admin: Some("0a".repeat(32)), ..Founding::default() };
-        let mut identity = Identity::founder(ClusterId(9), &founding, [1, 2]);
+        let config = Founding { admin: Some("0a".repeat(32)), ..Founding::default() };
+        let mut identity = Identity::bootstrapped(ClusterId(9), &config, [1, 2]);
         identity.boot(&disk).await.unwrap();
-        assert_eq!(Identity::load(&disk).unwrap().unwrap().founded.unwrap().admin, founding.admin);
+        assert_eq!(Identity::load(&disk).unwrap().unwrap().founded.unwrap().admin, config.admin);
     }
 
     #[tokio::test]
-    async fn that_a_node_left_is_remembered() {
+    async fn leaving_the_cluster_survives_a_crash() {
         let disk = MemoryDisk::new();
         let mut identity = Identity::joined(ClusterId(9), NodeId(3), BTreeMap::new(), 200);
         identity.boot(&disk).await.unwrap();
@@ -209,7 +209,7 @@ mod tests {
         assert!(Identity::load(&disk).unwrap().unwrap().left);
     }
 
-    /// What is as in most clusters is left out.
+    /// Fields that were added later are omitted while they have their default values.
     #[tokio::test]
     async fn a_file_of_the_first_release_is_read_and_written_the_same_again() {
         let content = r#"{
@@ -240,15 +240,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_not_as_in_most_clusters_is_kept() {
+    async fn non_default_values_are_stored() {
         let disk = MemoryDisk::new();
-        let founding = Founding {
+        let config = Founding {
             round_trip_ms: 200,
             ack: Ack::Quorum,
             placement: TenantPlacement::Colocated,
             ..Founding::default()
         };
-        Identity::founder(ClusterId(9), &founding, [1, 2]).boot(&disk).await.unwrap();
+        Identity::bootstrapped(ClusterId(9), &config, [1, 2]).boot(&disk).await.unwrap();
         let loaded = Identity::load(&disk).unwrap().unwrap();
         let founded = loaded.founded.unwrap();
         assert_eq!((loaded.round_trip_ms, founded.ack), (200, Ack::Quorum));
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_of_another_shape_is_refused() {
+    async fn a_malformed_file_is_rejected() {
         for content in ["", "{}", r#"{"version":2}"#, "[1,2,3]"] {
             let disk = MemoryDisk::new();
             disk.put_file(FILE, content.into()).await.unwrap();

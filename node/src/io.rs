@@ -1,11 +1,11 @@
-//! The seam between a node and the world: sockets, time, randomness, disk, device.
+//! A node's interface to its environment: sockets, clocks, randomness, the disk and the GPU.
 //!
 //! ```text
 //! boot(config, io):  io = system()      production and `predis up`
 //!                    io = turmoil's     the simulator
 //! ```
-//! Everything a node does to or learns from the outside comes through here; tasks run on the tokio runtime
-//! that called `boot`, except those of the control plane.
+//! All of a node's I/O goes through [`Io`]. Its tasks run on the Tokio runtime that called `boot`, except those of the control
+//! plane.
 
 use predis_device::{DeviceQueue, Rings};
 use predis_log::Directory;
@@ -23,7 +23,7 @@ pub trait Binder: Send + Sync + 'static {
     /// Listens on `host:port`.
     ///
     /// # Errors
-    /// When the address is in use or not this machine's.
+    /// Fails if the address is in use or does not belong to this machine.
     fn bind<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>>;
 
     /// Like [`Binder::bind`], but an IPv6 address does not also accept IPv4, so that both wildcards can share a port.
@@ -35,43 +35,42 @@ pub trait Binder: Send + Sync + 'static {
     }
 }
 
-/// Does long calculations apart from everything else: what a task works out on a thread of the node holds up whoever is
-/// behind it, leases among them.
+/// Runs long computations outside the node's runtimes, where they would delay other tasks, including lease renewals.
 pub trait Worker: Send + Sync + 'static {
-    /// Has the work done. Who wants to know when, or what came of it, has the work say so.
+    /// Schedules `work`. If the caller needs its result or completion, the closure must send that itself.
     fn run(&self, work: Box<dyn FnOnce() + Send>);
 }
 
-/// All that a node reaches the world through.
+/// The environment of a node, which is either the operating system or the simulator.
 pub struct Io {
-    /// Listens.
+    /// Opens listeners.
     pub binder: Arc<dyn Binder>,
-    /// Connects.
+    /// Opens outgoing connections.
     pub connector: Arc<dyn Connector>,
-    /// Tells the time.
+    /// The wall clock and the monotonic clock.
     pub clock: Arc<dyn Clock>,
-    /// Draws random numbers; not for secrets.
+    /// The random number generator, which must not be used for secrets.
     pub rng: Mutex<Box<dyn Rng>>,
-    /// Keeps what must survive a crash.
+    /// The durable storage of the data directory.
     pub disk: Arc<dyn Disk>,
     /// Holds the append-only log.
     pub log_directory: Arc<dyn Directory>,
-    /// Does long calculations.
+    /// Runs long computations.
     pub worker: Arc<dyn Worker>,
-    /// The threads of Raft, leases and health checks; `None`: they run with everything else.
+    /// The runtime of Raft, leases and health checks. With `None`, they share the runtime of the data plane.
     pub control: Option<crate::ControlRuntime>,
-    /// Holds strings; `None`: the host holds all.
+    /// The GPU that stores string values. With `None`, all values are in host memory.
     pub device: Option<Arc<DeviceQueue>>,
-    /// Where programs on this machine come in.
+    /// The listener of the Unix socket, if there is one.
     pub unixsocket: Option<SharedListener>,
-    /// The memory that is shared with them.
+    /// The shared-memory rings for clients of the Unix socket.
     pub rings: Arc<Rings>,
-    /// Watches.
+    /// The observer of internal events, with which the simulator checks invariants.
     pub probe: Arc<dyn Probe>,
 }
 
 impl Io {
-    /// 64 random bits.
+    /// Returns 64 random bits.
     pub fn random(&self) -> u64 {
         lock(&self.rng).next_u64()
     }

@@ -1,4 +1,4 @@
-//! One incarnation after the other, until the node stops.
+//! Runs a node's incarnations, one after another, until the node stops.
 //!
 //! An incarnation ends when the cluster has declared it dead. The node then retains its replicas, advances its boot counter
 //! and announces the next incarnation, which inherits them. Raft and the sockets stay.
@@ -6,7 +6,7 @@
 mod announce;
 mod bootstrap;
 mod holders;
-mod meanwhile;
+mod interim;
 
 pub use announce::announcer;
 
@@ -42,45 +42,45 @@ use tokio::{
     task::JoinSet,
 };
 
-/// Why a node that others can reach does not go on in a cluster that lets everybody in.
-const OPEN: &str = "a port listens on a non-loopback address, but the cluster does not require \
-                    authentication: create an admin and run `predis ctl config set require-auth yes`, listen \
-                    on loopback, or pass --insecure if the network is trusted";
+/// The error with which a node stops if other machines can reach it and the cluster does not require authentication.
+const AUTH_REQUIRED: &str = "a port listens on a non-loopback address, but the cluster does not require \
+                             authentication: create an admin and run `predis ctl config set require-auth yes`, listen \
+                             on loopback, or pass --insecure if the network is trusted";
 
 /// How long to wait for a change of leadership before a proposal is tried again.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What all lives of a node share.
-pub struct Lives {
-    /// What it was told.
+/// The state that all incarnations of a node's process share.
+pub struct Lifecycle {
+    /// The node's configuration.
     pub config: NodeConfig,
-    /// Who it is.
+    /// The node's persistent identity.
     pub identity: Identity,
-    /// In whose name this process, and no other, announces what it boots as.
+    /// The actor name under which this process proposes its incarnations. No other process has the same one.
     pub announcer: String,
-    /// Where it is reached.
+    /// The node's advertised addresses.
     pub addrs: Addresses,
-    /// What else it says of itself.
+    /// The other attributes that the node records in the metadata, such as its rollout group.
     pub labels: predis_rollout::Labels,
-    /// The agreed metadata.
+    /// The Raft member that replicates the cluster metadata.
     pub meta: MetaRaft,
-    /// Who is who.
+    /// Authentication and authorization of users.
     pub access: Arc<Access>,
-    /// Where leases are granted while it leads.
-    pub desk: Arc<Desk>,
-    /// The time that keys expire by.
+    /// Grants leases while this node is the Raft leader.
+    pub lease_manager: Arc<Desk>,
+    /// The clock by which keys expire.
     pub time: Arc<SteadyTime>,
-    /// The world.
+    /// The network, clocks, disk and randomness.
     pub io: Io,
-    /// Where clients come in that know where keys live.
+    /// The listener of the cluster port.
     pub resp: SharedListener,
-    /// Where those come in that do not.
+    /// The listener of the proxy endpoint, if there is one.
     pub proxy: Option<SharedListener>,
-    /// How far it has come.
+    /// The status that health checks and metrics read.
     pub status: Arc<Status>,
     /// Turns true when the node stops.
     pub stop: watch::Receiver<bool>,
-    /// Where its tasks run.
+    /// The runtimes of the control plane and the data plane.
     pub planes: Planes,
     /// The append-only log.
     pub(crate) log: Arc<LogService>,
@@ -90,48 +90,49 @@ pub struct Lives {
     pub counters: InheritedCounters,
 }
 
-/// How a node's lives ended.
+/// The reason why a node starts no further incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
-    /// It was told to stop.
+pub enum LifecycleEnd {
+    /// The node was asked to stop.
     Stopped,
-    /// It is no member any more.
+    /// The node is no longer a member.
     Left,
 }
 
-impl Lives {
-    /// Lives until the node stops or has left the cluster; an error is a reason not to go on.
-    pub async fn run(mut self, mut incarnation: Incarnation) -> Result<End, String> {
+impl Lifecycle {
+    /// Runs incarnations until the node stops or has left the cluster. Any error is fatal to the node.
+    pub async fn run(mut self, mut incarnation: Incarnation) -> Result<LifecycleEnd, String> {
         let first = incarnation;
         let mut stop = self.stop.clone();
         loop {
-            let serving = tokio::select! {
+            let node = tokio::select! {
                 biased;
-                _ = stop.wait_for(|stop| *stop) => return Ok(End::Stopped),
-                // Whoever begins has nothing yet. One that has keys is for an operator to stop.
-                generation = self.meta.given_up() => return Err(given_up(self.identity.node, generation)),
-                begun = self.begin(incarnation) => begun?,
-                never = self.answer_meanwhile(incarnation) => match never {},
+                _ = stop.wait_for(|stop| *stop) => return Ok(LifecycleEnd::Stopped),
+                // A node that a majority recovery excluded stops by itself only here, before it serves keys. Once it serves
+                // them, stopping it is the operator's decision.
+                generation = self.meta.given_up() => return Err(exclusion_error(self.identity.node, generation)),
+                started = self.start_incarnation(incarnation) => started?,
+                never = self.serve_interim(incarnation) => match never {},
             };
-            let Some(serving) = serving else {
+            let Some(node) = node else {
                 self.leave().await?;
                 if incarnation > first {
-                    return Ok(End::Left);
+                    return Ok(LifecycleEnd::Left);
                 }
                 let node = self.identity.node;
                 return Err(format!(
                     "node {node} is no longer a member: it left the cluster or was forgotten"
                 ));
             };
-            if self.live(serving).await? {
-                return Ok(End::Stopped);
+            if self.run_incarnation(node).await? {
+                return Ok(LifecycleEnd::Stopped);
             }
-            if current(&self.meta.published(), self.identity.node).is_none() {
+            if incarnation_of(&self.meta.published(), self.identity.node).is_none() {
                 self.leave().await?;
-                return Ok(End::Left);
+                return Ok(LifecycleEnd::Left);
             }
             if self.status.is_retiring() {
-                return Ok(End::Stopped);
+                return Ok(LifecycleEnd::Stopped);
             }
             let boot = self.identity.boot(self.meta.disk()).await;
             incarnation = boot.map_err(|error| format!("data directory: {error}"))?;
@@ -142,30 +143,31 @@ impl Lives {
         }
     }
 
-    /// Notes that the node is a member no more: the next start says so, instead of knocking in vain.
+    /// Records on disk that the node has left the cluster, so that the next start fails at once instead of trying to rejoin.
     async fn leave(&mut self) -> Result<(), String> {
-        self.status.doing("the node has left the cluster");
+        self.status.set_phase("the node has left the cluster");
         self.status.latest.store(None);
         let left = self.identity.leave(self.meta.disk()).await;
         left.map_err(|error| format!("data directory: {error}"))
     }
 
-    /// Comes to be a member in this incarnation, as the state applied here says; `None` when the node is none any more.
-    async fn begin(&self, incarnation: Incarnation) -> Result<Option<Arc<NodeState>>, String> {
-        if let Some(founded) = self.identity.founded.clone() {
-            self.status.doing("bootstrapping the cluster");
-            self.found(&founded, incarnation).await?;
+    /// Commits the incarnation, and builds its state from metadata that includes it. Returns `None` if the node is no longer a
+    /// member.
+    async fn start_incarnation(&self, incarnation: Incarnation) -> Result<Option<Arc<NodeState>>, String> {
+        if let Some(record) = self.identity.founded.clone() {
+            self.status.set_phase("bootstrapping the cluster");
+            self.bootstrap(&record, incarnation).await?;
         }
-        self.status.doing("registering with the cluster");
+        self.status.set_phase("registering with the cluster");
         let Some(mut published) = self.announce(incarnation).await? else { return Ok(None) };
         let previous = self.status.latest.load_full();
         if let Some(standalone) = self.status.standalone().filter(|_| previous.is_none()) {
-            self.status.doing("applying the configuration");
+            self.status.set_phase("applying the configuration");
             published = self.apply_startup_settings(standalone).await?;
         }
         self.access.update(&published);
         if self.config.exposed && !access::requires_auth(&published.state) {
-            return Err(OPEN.to_owned());
+            return Err(AUTH_REQUIRED.to_owned());
         }
         let identity = Replica { node: self.identity.node, incarnation };
         let saves = match &previous {
@@ -177,19 +179,19 @@ impl Lives {
                 Arc::new(opened.map_err(|error| format!("data directory: {error}"))?)
             }
         };
-        let serving =
-            self.serving(identity, &published, saves, previous.as_ref().map(|previous| &*previous.engine))?;
+        let node =
+            self.new_state(identity, &published, saves, previous.as_ref().map(|previous| &*previous.engine))?;
         if previous.is_none() && self.log.exists().await? {
             // Saved keys are loaded afterwards, for the partitions that the log does not have.
-            serving.engine.log.begin_loading(self.io.clock.wall_ms() / 1000);
+            node.engine.log.begin_loading(self.io.clock.wall_ms() / 1000);
         } else if previous.is_none() {
-            saving::begin_loading(&serving);
+            saving::begin_loading(&node);
         }
-        self.status.latest.store(Some(serving.clone()));
-        agent::check_metadata_disk(&serving);
-        agent::apply(&serving, &published);
-        self.log.attach(&serving);
-        Ok(Some(serving))
+        self.status.latest.store(Some(node.clone()));
+        agent::check_metadata_disk(&node);
+        agent::apply(&node, &published);
+        self.log.attach(&node);
+        Ok(Some(node))
     }
 
     /// Commits those settings of standalone mode that are part of the cluster metadata, and returns metadata that has them.
@@ -203,60 +205,64 @@ impl Lives {
                 Err(ProposeError::Rejected(rejected)) if !rejected.may_retry() => {
                     return Err(format!("the cluster rejected this node's configuration: {rejected}"));
                 }
-                Err(_) => self.pause().await,
+                Err(_) => self.wait_before_retry().await,
             }
         }
     }
 
-    /// One life; returns when it is over, with whether the node stops.
-    async fn live(&mut self, serving: Arc<NodeState>) -> Result<bool, String> {
-        let incarnation = serving.identity.incarnation;
-        let server = serving.new_server(std::mem::take(&mut self.counters));
+    /// Serves until the incarnation ends. Returns true if it ended because the node was asked to stop.
+    async fn run_incarnation(&mut self, node: Arc<NodeState>) -> Result<bool, String> {
+        let incarnation = node.identity.incarnation;
+        let server = node.new_server(std::mem::take(&mut self.counters));
         server.restore_loaded_scripts(std::mem::take(&mut self.loaded_scripts));
-        let mut agents = self.agents(&serving);
-        let (over, life) = watch::channel(false);
+        let mut agents = self.spawn_agents(&node);
+        let (stop_listeners, stopped) = watch::channel(false);
         let mut accepting = JoinSet::new();
         accepting.spawn(server.clone().serve(
             ListenerKind::Cluster,
             Box::new(self.resp.clone()),
-            life.clone(),
+            stopped.clone(),
         ));
         for proxy in self.proxy.iter().chain(&self.io.unixsocket) {
-            accepting.spawn(server.clone().serve(ListenerKind::Proxy, Box::new(proxy.clone()), life.clone()));
+            accepting.spawn(server.clone().serve(
+                ListenerKind::Proxy,
+                Box::new(proxy.clone()),
+                stopped.clone(),
+            ));
         }
-        self.status.set_running(Some(Arc::new(Running { serving: serving.clone(), server: server.clone() })));
+        self.status.set_running(Some(Arc::new(Running { serving: node.clone(), server: server.clone() })));
         tracing::info!(%incarnation, "serving");
 
         let mut stop = self.stop.clone();
         let ended = loop {
-            let agreed_ms = tokio::select! {
+            let round_trip_ms = tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => break None,
                 reason = agents.join_next() => break Some(reason),
-                agreed_ms = links::longer_than(&self.meta, self.identity.round_trip_ms) => agreed_ms,
+                round_trip_ms = links::wait_for_increase(&self.meta, self.identity.round_trip_ms) => round_trip_ms,
             };
-            let noted = self.identity.judge_by(agreed_ms, self.meta.disk()).await;
-            noted.map_err(|error| format!("data directory: {error}"))?;
+            let saved = self.identity.raise_round_trip(round_trip_ms, self.meta.disk()).await;
+            saved.map_err(|error| format!("data directory: {error}"))?;
             tracing::info!(
-                round_trip_ms = agreed_ms,
+                round_trip_ms,
                 "round-trip-ms was raised: the new value takes effect when this node restarts"
             );
         };
         if ended.is_some() {
-            // Nothing may be acknowledged from here on, and nobody is left to renew the lease.
+            // No write may be acknowledged from now on. The agents stop first, so that no renewal can restore the lease.
             agents.shutdown().await;
-            serving.lease.set(0);
+            node.lease.set(0);
         }
-        self.status.doing("stopping");
+        self.status.set_phase("stopping");
         self.status.set_running(None);
-        // Clients get the replies that are under way, then they are disconnected.
-        over.send_replace(true);
+        // Clients receive the replies that are in flight, and are then disconnected.
+        stop_listeners.send_replace(true);
         while accepting.join_next().await.is_some() {}
         self.loaded_scripts = server.loaded_scripts();
         agents.shutdown().await;
         self.counters = server.counters_to_inherit();
-        agent::retain_replicas(&serving).await;
-        if let Some(reason) = serving.saves.fatal_error() {
+        agent::retain_replicas(&node).await;
+        if let Some(reason) = node.saves.fatal_error() {
             return Err(reason.clone());
         }
         match ended {
@@ -272,13 +278,13 @@ impl Lives {
         }
     }
 
-    /// What runs in the background of a life; each ends with why the life is over.
-    fn agents(&self, serving: &Arc<NodeState>) -> JoinSet<String> {
-        let (moves, wanted) = mpsc::unbounded_channel();
+    /// Spawns the background tasks of an incarnation. A task returns only to end the incarnation, and gives the reason.
+    fn spawn_agents(&self, node: &Arc<NodeState>) -> JoinSet<String> {
+        let (moves, requested_moves) = mpsc::unbounded_channel();
         let mut agents = JoinSet::new();
         let lease = LeaseAgent {
-            serving: serving.clone(),
-            desk: self.desk.clone(),
+            node: node.clone(),
+            lease_manager: self.lease_manager.clone(),
             config: self.config.profile.lease,
             moves,
             probe: self.io.probe.clone(),
@@ -286,27 +292,27 @@ impl Lives {
         let data_plane = self.planes.data.as_ref().filter(|_| planted::active(Bug::LeaseWaitsForData));
         let plane = data_plane.unwrap_or(&self.planes.control);
         agents.spawn_on(async move { agent::hold_lease(lease).await.to_string() }, plane);
-        agents.spawn(agent::follow(serving.clone()));
-        agents.spawn(agent::give_away(serving.clone(), wanted));
-        agents.spawn(replication::send(serving.clone()));
-        agents.spawn(replication::keep_in_sync(serving.clone(), self.desk.clone()));
-        agents.spawn(predis_server::cluster_bus::run(serving.context.clone()));
-        agents.spawn(saving::keep(serving.clone()));
-        agents.spawn(saving::persist_flushes(serving.clone()));
-        agents.spawn(agent::watch_disk(serving.clone()));
-        agents.spawn(agent::expire(serving.clone()));
-        agents.spawn(agent::budget(serving.clone()));
-        agents.spawn(agent::track_full_caches(serving.clone()));
-        agents.spawn(agent::watch_busy(serving.clone()));
-        agents.spawn(agent::learn(serving.clone()));
-        agents.spawn(agent::end_trials(serving.clone()));
+        agents.spawn(agent::follow(node.clone()));
+        agents.spawn(agent::run_switchovers(node.clone(), requested_moves));
+        agents.spawn(replication::send(node.clone()));
+        agents.spawn(replication::keep_in_sync(node.clone(), self.lease_manager.clone()));
+        agents.spawn(predis_server::cluster_bus::run(node.context.clone()));
+        agents.spawn(saving::keep(node.clone()));
+        agents.spawn(saving::persist_flushes(node.clone()));
+        agents.spawn(agent::watch_disk(node.clone()));
+        agents.spawn(agent::expire(node.clone()));
+        agents.spawn(agent::budget(node.clone()));
+        agents.spawn(agent::track_full_caches(node.clone()));
+        agents.spawn(agent::watch_busy(node.clone()));
+        agents.spawn(agent::learn(node.clone()));
+        agents.spawn(agent::end_experiments(node.clone()));
         if self.io.device.is_some() {
-            agents.spawn(agent::sweep(serving.clone()));
+            agents.spawn(agent::sweep(node.clone()));
         }
         agents
     }
 
-    fn serving(
+    fn new_state(
         &self,
         identity: Replica,
         published: &Published,
@@ -316,7 +322,8 @@ impl Lives {
         let cluster = published.state.cluster().ok_or("the cluster metadata is not available")?;
         let clock = self.io.clock.clone();
         let lease = Arc::new(Lease::new(clock.clone()));
-        let (tracking, channels) = (Tracking::new(cluster.partitions), Arc::<Channels>::default());
+        let tracking = Tracking::new(cluster.partitions);
+        let channels = Arc::<Channels>::default();
         let config = EngineConfig {
             identity,
             partitions: cluster.partitions,
@@ -324,12 +331,12 @@ impl Lives {
             memory_bytes: self.status.tunables().memory_bytes(),
             time: self.time.clone(),
             probe: self.io.probe.clone(),
-            switchover: self.config.profile.hand_over,
+            switchover: self.config.profile.switchover,
             stream: self.config.profile.stream,
             device: self.io.device.clone(),
             sink: Some(Box::new(Subscribers::new(tracking.clone(), channels.clone()))),
         };
-        let shards = Arc::new(Engine::after(previous, config, clock.clone(), lease.clone(), self.rng()));
+        let engine = Arc::new(Engine::after(previous, config, clock.clone(), lease.clone(), self.rng()));
         let topology = topology::from_metadata(published).ok_or("the cluster metadata is not available")?;
         Ok(Arc::new(NodeState::new(
             NodeContext {
@@ -341,7 +348,7 @@ impl Lives {
                 lease,
                 config_epoch: topology.epochs().into(),
                 topology: Arc::new(topology).into(),
-                engine: shards,
+                engine,
                 rings: self.io.rings.clone(),
                 tracking,
                 channels,
@@ -371,22 +378,22 @@ impl Lives {
         self.meta.propose(&command, self.config.profile.propose).await.map(|_| ())
     }
 
-    /// Until leadership changes, or a moment at most.
-    async fn pause(&self) {
+    /// Waits until the Raft leadership changes, or for [`RETRY_DELAY`].
+    async fn wait_before_retry(&self) {
         let changed = self.meta.leadership_changed(self.meta.leadership());
-        let _ = tokio::time::timeout(RETRY, changed).await;
+        let _ = tokio::time::timeout(RETRY_DELAY, changed).await;
     }
 }
 
-/// What is said of a node whose cluster went on without it.
-fn given_up(node: NodeId, generation: Generation) -> String {
+/// Returns the error for a node that a majority recovery has excluded.
+fn exclusion_error(node: NodeId, generation: Generation) -> String {
     format!(
         "a majority recovery excluded node {node} from the cluster (generation {generation}): to rejoin as \
          a new node, use --join with an empty directory"
     )
 }
 
-/// The incarnation of a node in a state, unless the node is unknown there.
-fn current(published: &Published, node: NodeId) -> Option<Incarnation> {
+/// Returns a node's incarnation according to the metadata, or `None` if it is not a member.
+fn incarnation_of(published: &Published, node: NodeId) -> Option<Incarnation> {
     published.state.node(node).map(|member| member.incarnation)
 }

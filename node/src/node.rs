@@ -1,9 +1,9 @@
-//! A running node, as whoever booted it holds it.
+//! The handle of a running node, with which its owner observes and stops it.
 
 use crate::agent;
 use crate::append_log::LogService;
 use crate::http::Pages;
-use crate::life::End;
+use crate::life::LifecycleEnd;
 use crate::metrics;
 use crate::planes::ControlRuntime;
 use crate::readiness;
@@ -28,28 +28,28 @@ use std::{
 };
 use tokio::{sync::watch, task::JoinSet};
 
-/// How long others may take to go on with what a stopping node has.
-const RETIRE_LIMIT: Duration = Duration::from_secs(4);
+/// How long a stopping node waits for other nodes to take over its roles.
+const RETIRE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How long they may take to replicate the partitions that only a stopping node has, if it may not save them.
-const REPLICATE_LIMIT: Duration = Duration::from_secs(60);
+/// How long a stopping node that may not save its keys waits for others to replicate the partitions that only it has.
+const REPLICATE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a stopping node waits for its tasks.
-const STOP_LIMIT: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What serves requests during one life.
+/// The incarnation that is serving requests.
 pub struct Running {
-    /// The state shared by fronts and agents.
+    /// The state that request handlers and background tasks share.
     pub serving: Arc<NodeState>,
     /// The RESP server.
     pub server: Arc<Server>,
 }
 
-/// How far a node has come; feeds readiness and metrics.
+/// A node's status across incarnations, from which health checks and metrics are derived.
 pub struct Status {
     node: NodeId,
     meta: MetaRaft,
-    desk: Arc<Desk>,
+    lease_manager: Arc<Desk>,
     tls: Option<Arc<Tls>>,
     tunables: Arc<Tunables>,
     standalone: Option<Arc<Standalone>>,
@@ -60,7 +60,7 @@ pub struct Status {
     pub(crate) gate_log: Arc<Mutex<GateLog>>,
     /// The exported counters whose sources can restart.
     pub(crate) continued_counters: Mutex<metrics::ContinuedCounters>,
-    doing: Mutex<&'static str>,
+    phase: Mutex<&'static str>,
     retiring: AtomicBool,
     startup: Mutex<readiness::Startup>,
     /// The wait of `/servingz`, which can end before that of `/readyz`.
@@ -68,11 +68,16 @@ pub struct Status {
 }
 
 impl Status {
-    pub(crate) fn new(meta: MetaRaft, desk: Arc<Desk>, tls: Option<Arc<Tls>>, tunables: Tunables) -> Status {
+    pub(crate) fn new(
+        meta: MetaRaft,
+        lease_manager: Arc<Desk>,
+        tls: Option<Arc<Tls>>,
+        tunables: Tunables,
+    ) -> Status {
         Status {
             node: meta.node(),
             meta,
-            desk,
+            lease_manager,
             tls,
             tunables: Arc::new(tunables),
             standalone: None,
@@ -82,7 +87,7 @@ impl Status {
             continued_counters: Mutex::default(),
             startup: Mutex::default(),
             serving_startup: Mutex::default(),
-            doing: Mutex::new("starting"),
+            phase: Mutex::new("starting"),
             retiring: AtomicBool::new(false),
         }
     }
@@ -97,27 +102,27 @@ impl Status {
         self.standalone.as_ref()
     }
 
-    /// Says what the node is waiting for.
-    pub(crate) fn doing(&self, what: &'static str) {
-        *lock(&self.doing) = what;
+    /// Sets the phase that health checks report while no incarnation is running.
+    pub(crate) fn set_phase(&self, phase: &'static str) {
+        *lock(&self.phase) = phase;
     }
 
-    /// Begins or ends a life.
+    /// Sets the running incarnation, or clears it with `None`.
     pub(crate) fn set_running(&self, running: Option<Arc<Running>>) {
         self.running.store(running);
     }
 
-    /// Whether the node is about to stop: it begins no other life.
+    /// Returns true if the node is about to stop, and so starts no further incarnation.
     pub(crate) fn is_retiring(&self) -> bool {
         self.retiring.load(Ordering::Relaxed)
     }
 
-    /// Who it is.
+    /// Returns the node's id.
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// What the keys of all tenants take, copies included.
+    /// Returns the memory that the keys of all tenants use on this node, including replicas.
     pub fn used_bytes(&self) -> u64 {
         let Some(running) = self.running() else { return 0 };
         let memory = &running.serving.engine.memory;
@@ -129,39 +134,39 @@ impl Status {
             .sum()
     }
 
-    /// The agreed metadata.
+    /// Returns the Raft member that replicates the cluster metadata.
     pub fn meta(&self) -> &MetaRaft {
         &self.meta
     }
 
-    /// Where it grants leases while it leads.
+    /// Returns the lease manager, which grants leases while this node is the Raft leader.
     pub(crate) fn desk(&self) -> &Desk {
-        &self.desk
+        &self.lease_manager
     }
 
-    /// Its TLS, if it speaks that.
+    /// Returns the node's TLS state, if TLS is enabled.
     pub(crate) fn tls(&self) -> Option<&Tls> {
         self.tls.as_deref()
     }
 
-    /// What may change while it runs; every life keeps it.
+    /// Returns the settings that can change at run time. They persist across incarnations.
     pub fn tunables(&self) -> &Arc<Tunables> {
         &self.tunables
     }
 
-    /// The life that serves now.
+    /// Returns the incarnation that is serving, if there is one.
     pub fn running(&self) -> Option<Arc<Running>> {
         self.running.load_full()
     }
 
-    /// Like [`Node::ready`], but a node that only serves reads because of its disk has started too.
+    /// Like [`Node::ready`], but also succeeds if a failing disk has made the node read-only.
     ///
     /// # Errors
-    /// What the node waits for.
+    /// Describes what the node is waiting for.
     pub fn started(&self) -> Result<(), String> {
         let running = self.available()?;
         let state = self.meta.published().state;
-        readiness::missing(&state).map_or(Ok(()), Err)?;
+        readiness::unwritable_reason(&state).map_or(Ok(()), Err)?;
         let now_us = running.serving.clock.mono_us();
         lock(&self.startup).waits_for(&readiness::unreplicated(&state), now_us).map_or(Ok(()), Err)
     }
@@ -178,7 +183,7 @@ impl Status {
     /// Returns the current incarnation if it can execute commands, or else the reason why it cannot.
     fn available(&self) -> Result<Arc<Running>, String> {
         let Some(running) = self.running() else {
-            return Err((*lock(&self.doing)).to_owned());
+            return Err((*lock(&self.phase)).to_owned());
         };
         if self.is_retiring() {
             return Err("the node is about to stop".to_owned());
@@ -223,12 +228,12 @@ impl Pages for Status {
     }
 }
 
-/// Why a node does not go on by itself.
+/// The reason why a node stopped by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// It has left the cluster, as it was asked to.
+    /// The node has left the cluster, as requested.
     Left,
-    /// It cannot go on, for this reason.
+    /// The node had a fatal error.
     Failed(String),
 }
 
@@ -239,9 +244,9 @@ pub struct Node {
     status: Arc<Status>,
     log: Arc<LogService>,
     stop: watch::Sender<bool>,
-    lives: JoinSet<Result<End, String>>,
+    lifecycle: JoinSet<Result<LifecycleEnd, String>>,
     tasks: JoinSet<Result<(), String>>,
-    /// Dropped last, with whatever still runs on it.
+    /// The control plane's runtime. It is dropped last, which cancels its remaining tasks.
     _control: Option<ControlRuntime>,
 }
 
@@ -251,29 +256,29 @@ impl Node {
         status: Arc<Status>,
         log: Arc<LogService>,
         stop: watch::Sender<bool>,
-        lives: JoinSet<Result<End, String>>,
+        lifecycle: JoinSet<Result<LifecycleEnd, String>>,
         tasks: JoinSet<Result<(), String>>,
         control: Option<ControlRuntime>,
     ) -> Node {
-        Node { addrs, meta: status.meta.clone(), status, log, stop, lives, tasks, _control: control }
+        Node { addrs, meta: status.meta.clone(), status, log, stop, lifecycle, tasks, _control: control }
     }
 
-    /// Where it is reached.
+    /// Returns the node's advertised addresses.
     pub fn addresses(&self) -> &Addresses {
         &self.addrs
     }
 
-    /// The agreed metadata.
+    /// Returns the Raft member that replicates the cluster metadata.
     pub fn meta(&self) -> &MetaRaft {
         &self.meta
     }
 
-    /// What it is doing; outlives the node.
+    /// Returns the node's status, which may outlive this handle.
     pub fn status(&self) -> &Arc<Status> {
         &self.status
     }
 
-    /// What may change while it runs, for this node alone.
+    /// Returns this node's settings that can change at run time.
     pub fn tunables(&self) -> &Arc<Tunables> {
         self.status.tunables()
     }
@@ -290,41 +295,42 @@ impl Node {
         }
     }
 
-    /// `Ok` when a write to any key would be accepted here, else what is missing.
+    /// Returns `Ok` if a write to any key would be accepted.
     ///
     /// # Errors
-    /// A few words on what the node waits for.
+    /// Describes what the node is waiting for.
     pub fn ready(&self) -> Result<(), String> {
         self.status.ready()
     }
 
-    /// Reads the files with certificates and key anew; connections from now on use what they hold, those that are
-    /// open go on. Without TLS there is nothing to do.
+    /// Reloads the certificates and the key. New connections use them, and open connections are unaffected. Does nothing
+    /// without TLS.
     ///
     /// # Errors
-    /// When a file cannot be used; then none is, and everything stays as it was.
+    /// Fails if any file cannot be used. The node then keeps all of its previous certificates.
     pub fn reload_certificates(&self) -> Result<(), TlsError> {
         self.status.tls().map_or(Ok(()), Tls::reload)
     }
 
-    /// Resolves when the node does not go on by itself, with the reason; it is still to be shut down.
+    /// Waits until the node stops by itself, and returns the reason. The caller must still call [`Node::shutdown`].
     pub async fn ended(&mut self) -> Ending {
         loop {
             let ended = tokio::select! {
-                Some(ended) = self.tasks.join_next() => ended.map(|ended| ended.map(|()| End::Stopped)),
-                Some(ended) = self.lives.join_next() => ended,
+                Some(ended) = self.tasks.join_next() => ended.map(|ended| ended.map(|()| LifecycleEnd::Stopped)),
+                Some(ended) = self.lifecycle.join_next() => ended,
                 else => return Ending::Failed("all tasks of the node ended".to_owned()),
             };
             match ended {
-                Ok(Ok(End::Stopped)) => {}
-                Ok(Ok(End::Left)) => return Ending::Left,
+                Ok(Ok(LifecycleEnd::Stopped)) => {}
+                Ok(Ok(LifecycleEnd::Left)) => return Ending::Left,
                 Ok(Err(reason)) => return Ending::Failed(reason),
                 Err(error) => return Ending::Failed(format!("a task of the node failed: {error}")),
             }
         }
     }
 
-    /// Has its copies made elsewhere, for this long at most, so that stopping it leaves no partition with fewer.
+    /// Moves the node's replicas to other nodes, so that stopping it leaves no partition under-replicated. Waits at most
+    /// `limit`.
     pub async fn drain(&self, limit: Duration) {
         let Some(running) = self.status.running().filter(|_| !limit.is_zero()) else { return };
         if tokio::time::timeout(limit, agent::drain(&running.serving)).await.is_err() {
@@ -332,19 +338,19 @@ impl Node {
         }
     }
 
-    /// Lets others go on with what this node does before it is shut down: its partitions go to those that have them in
-    /// sync, it is agreed on that it is gone, and if it leads, another member is elected. Takes a few seconds at most
-    /// (a minute under `save no`),
-    /// and next to nothing where the node is alone or all others stop as well. Dropping the future ends that at once;
-    /// what is left then fails over. Afterwards the node is only good for [`Node::shutdown`].
+    /// Prepares a clean stop: switches primaries over to in-sync replicas, transfers the Raft leadership, and commits that the
+    /// node is down. Afterwards, the node can only be [shut down](Node::shutdown).
+    ///
+    /// This takes a few seconds at most (a minute under `save no`), and almost no time if the node is alone or all others are
+    /// stopping too. Dropping the future cancels it, and the remaining partitions then fail over.
     pub fn retire(&self) -> impl Future<Output = ()> + Send + use<> {
         let status = self.status.clone();
         async move {
             status.retiring.store(true, Ordering::Relaxed);
             let Some(running) = status.running() else { return };
-            let _ =
-                tokio::time::timeout(REPLICATE_LIMIT, agent::hand_over_last_replicas(&running.serving)).await;
-            if tokio::time::timeout(RETIRE_LIMIT, agent::retire(&running.serving)).await.is_err() {
+            let moved = agent::wait_for_last_replicas_to_move(&running.serving);
+            let _ = tokio::time::timeout(REPLICATE_TIMEOUT, moved).await;
+            if tokio::time::timeout(RETIRE_TIMEOUT, agent::retire(&running.serving)).await.is_err() {
                 tracing::warn!(
                     "the switchover to other nodes timed out: the remaining partitions will fail over"
                 );
@@ -352,37 +358,39 @@ impl Node {
         }
     }
 
-    /// Stops serving, closes the append-only log, stops Raft, and saves the keys that are nowhere else.
-    /// Clients get the replies under way and are disconnected.
+    /// Stops serving, closes the append-only log, stops Raft, and saves the keys that no other node has. Clients receive the
+    /// replies that are in flight, and are then disconnected.
     ///
     /// # Errors
     /// When the keys cannot be saved. The error names the file and the cause, and the previous save is still there.
     pub async fn shutdown(mut self) -> std::io::Result<()> {
         self.stop.send_replace(true);
-        // What does not end in time is cut off, except for a script that has written.
-        while tokio::time::timeout(STOP_LIMIT, async { while self.lives.join_next().await.is_some() {} })
-            .await
-            .is_err()
+        // Tasks that exceed the timeout are cancelled, but a script that has already written is allowed to finish.
+        while tokio::time::timeout(STOP_TIMEOUT, async {
+            while self.lifecycle.join_next().await.is_some() {}
+        })
+        .await
+        .is_err()
             && self
                 .status
                 .latest
                 .load()
                 .as_ref()
-                .is_some_and(|serving| serving.engine.executor.has_unfinished_writes())
+                .is_some_and(|node| node.engine.executor.has_unfinished_writes())
         {}
-        self.lives.shutdown().await;
+        self.lifecycle.shutdown().await;
         let closed = self.log.close().await;
         self.meta.shutdown().await;
         self.tasks.shutdown().await;
         self.status.set_running(None);
-        let Some(serving) = self.status.latest.swap(None) else { return Ok(()) };
-        serving.lease.release_permanently();
-        agent::retain_replicas(&serving).await;
+        let Some(node) = self.status.latest.swap(None) else { return Ok(()) };
+        node.lease.release_permanently();
+        agent::retain_replicas(&node).await;
         // Without a `save` rule, a standalone node leaves its last snapshot as it is, as Redis does.
-        if serving.standalone.as_ref().is_some_and(|standalone| !standalone.saves_at_stop()) {
+        if node.standalone.as_ref().is_some_and(|standalone| !standalone.saves_at_stop()) {
             return closed.map(drop);
         }
-        let saved = crate::saving::at_stop(&serving, matches!(closed, Ok(true))).await;
+        let saved = crate::saving::at_stop(&node, matches!(closed, Ok(true))).await;
         closed.and(saved)
     }
 }

@@ -1,17 +1,17 @@
-//! Whether an ordinary write to any key would be taken, and whether the next node may be restarted; pure.
+//! Pure readiness checks: whether a write to any key would be accepted, and whether a rolling restart may continue.
 
 use crate::{agent::min_in_sync, regions};
 use predis_meta::{Ack, ClusterState, PartitionState};
 use predis_types::NodeId;
 
-/// What is missing for that, by the agreed state.
-pub fn missing(state: &ClusterState) -> Option<String> {
+/// Returns the reason why some partition cannot accept writes according to the metadata, or `None` if all can.
+pub fn unwritable_reason(state: &ClusterState) -> Option<String> {
     let needed = needed_in_sync(state);
     (0..).zip(state.partitions()).find_map(|(id, partition): (u16, _)| {
-        let led = partition.primary.is_some_and(|primary| state.is_live(primary));
+        let has_primary = partition.primary.is_some_and(|primary| state.is_live(primary));
         let in_sync = partition.in_sync.len();
         match () {
-            () if !led => Some(format!("partition {id} has no primary")),
+            () if !has_primary => Some(format!("partition {id} has no primary")),
             () if in_sync < needed => Some(format!(
                 "partition {id} has {in_sync} replicas in sync, but quorum writes need {needed}"
             )),
@@ -30,10 +30,10 @@ fn needed_in_sync(state: &ClusterState) -> usize {
 /// fit into memory. Stopping the next node is safe all the same, because it saves the replicas that only it has.
 const STALLED_US: u64 = 30_000_000;
 
-/// Keeps a node that has just started unready while replicas are on their way, so that a rolling restart waits for them.
+/// Keeps a node that has just started unready while replicas are syncing, so that a rolling restart waits for them.
 #[derive(Default)]
 pub struct Startup {
-    /// A replica that another node loses after this must not make the node unready.
+    /// Whether the wait has ended. A replica that another node loses later must not make this node unready.
     is_over: bool,
     /// The fewest partitions that have lacked a replica, and since when, in microseconds.
     fewest: Option<(usize, u64)>,
@@ -45,7 +45,7 @@ impl Startup {
         self.is_over
     }
 
-    /// What the node still waits for. `unreplicated` is the result of [`unreplicated`] or [`recovering`].
+    /// Describes what the node is still waiting for. `unreplicated` is the result of [`unreplicated`] or [`recovering`].
     pub fn waits_for(&mut self, unreplicated: &[u16], now_us: u64) -> Option<String> {
         let unchanged = self.fewest.filter(|(fewest, _)| *fewest <= unreplicated.len());
         let (_, since_us) = *self.fewest.insert(unchanged.unwrap_or((unreplicated.len(), now_us)));
@@ -57,7 +57,7 @@ impl Startup {
     }
 }
 
-/// The partitions that have a single replica in sync while another is on its way.
+/// Returns the partitions that have fewer than two in-sync replicas while another assigned replica is still syncing.
 pub fn unreplicated(state: &ClusterState) -> Vec<u16> {
     let home = regions::home(state);
     let lacks_replica = |partition: &PartitionState| {

@@ -24,7 +24,7 @@ pub struct NodeState {
     pub library: Library,
     /// Whether the node is about to stop, so that it should not be given any more partitions.
     pub stopping: AtomicBool,
-    /// When the data plane last got through all partitions' locks, in microseconds of the monotonic clock.
+    /// When the data plane last finished a scan that locks every partition, in microseconds of the monotonic clock.
     pub scanned_us: AtomicU64,
 }
 

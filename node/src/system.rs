@@ -1,6 +1,6 @@
-//! The world as the operating system gives it: TCP, CLOCK_BOOTTIME, a data directory.
+//! The operating system's implementation of [`Io`]: TCP, CLOCK_BOOTTIME and a data directory.
 //!
-//! What production, `predis up` and tests over real sockets pass to [`crate::boot`].
+//! Production, `predis up` and tests over real sockets pass it to [`crate::boot`].
 
 mod orphans;
 mod unixsocket;
@@ -31,52 +31,52 @@ use std::{
 };
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// The name of the file in a data directory with the token of the first user of a cluster that requires
-/// authentication. Whoever has the cluster founded writes it; the node only takes it for its own.
+/// The file in the data directory that holds the first user's token, if the cluster requires authentication. The program that
+/// bootstraps the cluster writes it. The node only needs to know that it is not a foreign file.
 pub const ADMIN_TOKEN_FILE: &str = "admin.token";
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// It cannot be created, listed or written.
+    /// The directory cannot be created, listed or written.
     #[error("data directory {path} cannot be used")]
     Unusable {
-        /// Which one.
+        /// The directory's path.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// It holds something else.
+    /// The directory contains files of another program.
     #[error(
         "data directory {path} contains {found:?}, which does not belong to Predis: use a dedicated \
          directory"
     )]
     Foreign {
-        /// Which one.
+        /// The directory's path.
         path: PathBuf,
-        /// One of the strange files.
+        /// The name of one foreign file.
         found: String,
     },
-    /// The threads that would use it cannot be started.
+    /// The control plane's threads cannot be started.
     #[error("cannot start threads")]
     NoThreads(#[source] io::Error),
-    /// Another process uses it.
+    /// Another process has locked the directory.
     #[error("data directory {path} is in use by another process")]
     InUse {
-        /// Which one.
+        /// The directory's path.
         path: PathBuf,
     },
 }
 
-/// The system, with this data directory, created if it is missing.
+/// Opens the data directory, creating it if necessary, and returns an [`Io`] that uses it.
 ///
 /// # Errors
 /// See [`DataDirError`].
 pub fn open(data_dir: &Path) -> Result<Io, DataDirError> {
     let unusable = |source| DataDirError::Unusable { path: data_dir.to_owned(), source };
-    // What is in it is nobody else's business: digests of tokens, the key that orders keys.
+    // Only the owner may read the directory, because it holds token digests and the secret hash key.
     DirBuilder::new().recursive(true).mode(0o700).create(data_dir).map_err(unusable)?;
-    check_ours(data_dir)?;
+    ensure_not_foreign(data_dir)?;
     let disk = open_disk(data_dir)?;
     Ok(Io {
         binder: Arc::new(Tcp),
@@ -106,23 +106,23 @@ fn open_disk(data_dir: &Path) -> Result<FileDisk, DataDirError> {
     })
 }
 
-/// Descriptors that a node needs besides those of its clients: listeners, members, metrics, files.
+/// The file descriptors that a node needs besides those of its clients: for listeners, members, metrics and files.
 const RESERVED_DESCRIPTORS: u64 = 128;
 
-/// Descriptors of connections whose TLS handshake is under way, which count as nobody's yet; had if the hard limit
-/// allows it.
+/// Extra file descriptors for connections in their TLS handshake, which do not count as clients yet. They are reserved only if
+/// the hard limit allows it.
 const SPARE_DESCRIPTORS: u64 = 1024;
 
-/// How many client connections of the `wanted` the process may have, having raised its soft limit on open files
-/// as far as that takes, and can.
+/// Raises the soft limit on open files as far as necessary and possible, and returns how many of the `wanted` client
+/// connections fit within it.
 pub fn affordable_clients(wanted: usize) -> usize {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let needed = (wanted as u64).saturating_add(RESERVED_DESCRIPTORS);
     let limit = getrlimit(Resource::Nofile);
     let mut soft = limit.current.unwrap_or(u64::MAX);
-    let comfortable = needed.saturating_add(SPARE_DESCRIPTORS);
-    if soft < comfortable {
-        let raised = comfortable.min(limit.maximum.unwrap_or(u64::MAX));
+    let preferred = needed.saturating_add(SPARE_DESCRIPTORS);
+    if soft < preferred {
+        let raised = preferred.min(limit.maximum.unwrap_or(u64::MAX));
         if setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum: limit.maximum }).is_ok() {
             soft = raised;
         }
@@ -131,11 +131,11 @@ pub fn affordable_clients(wanted: usize) -> usize {
     usize::try_from(affordable).unwrap_or(wanted)
 }
 
-/// Sees to it that no core dump of this process is written, which would hold keys, values and secrets, and that no
-/// other process of the same user can read its memory.
+/// Disables core dumps, which would contain keys, values and secrets, and prevents other processes of the same user from
+/// reading this one's memory.
 ///
 /// # Errors
-/// When the system does not allow it.
+/// Fails if the operating system denies the change.
 pub fn forbid_core_dumps() -> io::Result<()> {
     use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
     setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?;
@@ -143,28 +143,28 @@ pub fn forbid_core_dumps() -> io::Result<()> {
     Ok(())
 }
 
-/// Refuses a directory that has files but none of ours.
-fn check_ours(path: &Path) -> Result<(), DataDirError> {
+/// Rejects a directory that contains other files, but no state of a node.
+fn ensure_not_foreign(path: &Path) -> Result<(), DataDirError> {
     let unusable = |source| DataDirError::Unusable { path: path.to_owned(), source };
-    let mut strange = None;
+    let mut foreign = None;
     for entry in std::fs::read_dir(path).map_err(unusable)? {
         let name = entry.map_err(unusable)?.file_name().to_string_lossy().into_owned();
         match name.as_str() {
             identity::FILE | "raft" => return Ok(()),
-            // A token that was written before the founding that it is for says nothing of other files.
+            // The token is written before the bootstrap, so it does not prove that the directory belongs to a node.
             ADMIN_TOKEN_FILE | "lost+found" => {}
             // The log's own disk may be mounted here before the first start.
             DEFAULT_DIRECTORY => {}
-            _ => strange = strange.or(Some(name)),
+            _ => foreign = foreign.or(Some(name)),
         }
     }
-    match strange {
+    match foreign {
         Some(found) => Err(DataDirError::Foreign { path: path.to_owned(), found }),
         None => Ok(()),
     }
 }
 
-/// A generator seeded by the operating system.
+/// Returns a generator that is seeded by the operating system.
 fn os_rng() -> Box<dyn Rng> {
     let mut seed = [0; 8];
     // The flag-less call blocks until the pool is ready and then always fills a buffer this small.
@@ -198,25 +198,24 @@ impl Clock for SystemClock {
     }
 }
 
-/// How long whoever connected may be silent before the system asks whether it is there still, and in how many thirds of that
-/// it has to answer: as Redis does by its `tcp-keepalive`.
+/// The idle time after which TCP keepalive probes start. As with Redis's `tcp-keepalive`, three probes are sent, at intervals
+/// of a third of that time.
 const KEEPALIVE: Duration = Duration::from_secs(300);
-const ASKED: u32 = 3;
+const KEEPALIVE_PROBES: u32 = 3;
 
-/// The longest silence that Linux accepts for TCP keepalive.
+/// The longest idle time that Linux accepts for TCP keepalive.
 const MAX_KEEPALIVE: Duration = Duration::from_secs(32_767);
 
-/// How many connections may wait to be accepted; the system may allow fewer. Of those beyond it the first packet is lost, and
-/// sent again after a second.
+/// The listen backlog, which the kernel may cap. When it is full, a client's SYN is dropped, and retransmitted after a second.
 const BACKLOG: u32 = 4096;
 
 /// Kernel TCP.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tcp;
 
-struct Accepting(TcpListener);
+struct TcpAcceptor(TcpListener);
 
-impl Listener for Accepting {
+impl Listener for TcpAcceptor {
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
@@ -234,20 +233,20 @@ impl Listener for Accepting {
         sockopt::set_socket_keepalive(&self.0, idle.is_some())?;
         if let Some(idle) = idle.map(|idle| idle.min(MAX_KEEPALIVE)) {
             sockopt::set_tcp_keepidle(&self.0, idle)?;
-            sockopt::set_tcp_keepintvl(&self.0, (idle / ASKED).max(Duration::from_secs(1)))?;
-            sockopt::set_tcp_keepcnt(&self.0, ASKED)?;
+            sockopt::set_tcp_keepintvl(&self.0, (idle / KEEPALIVE_PROBES).max(Duration::from_secs(1)))?;
+            sockopt::set_tcp_keepcnt(&self.0, KEEPALIVE_PROBES)?;
         }
         Ok(())
     }
 }
 
-/// Listens on the first of the addresses of `host:port` that it can. With `is_one_family`, an IPv6 socket does not accept IPv4.
+/// Listens on the first usable address that `host:port` resolves to. With `is_one_family`, an IPv6 socket does not accept IPv4.
 async fn listen(addr: &str, is_one_family: bool) -> io::Result<Box<dyn Listener>> {
-    let mut failed = io::ErrorKind::AddrNotAvailable.into();
+    let mut last_error = io::ErrorKind::AddrNotAvailable.into();
     for addr in tokio::net::lookup_host(addr).await? {
         let bound = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
         let bound = bound.and_then(|socket| {
-            // A restart need not wait until the kernel has forgotten the connections of the process before.
+            // This lets a restarted node bind while the previous process's connections are still in TIME_WAIT.
             socket.set_reuseaddr(true)?;
             if is_one_family && addr.is_ipv6() {
                 sockopt::set_ipv6_v6only(&socket, true)?;
@@ -257,14 +256,14 @@ async fn listen(addr: &str, is_one_family: bool) -> io::Result<Box<dyn Listener>
         });
         match bound {
             Ok(listener) => {
-                let listener = Accepting(listener);
+                let listener = TcpAcceptor(listener);
                 listener.set_keepalive(Some(KEEPALIVE))?;
                 return Ok(Box::new(listener));
             }
-            Err(error) => failed = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(failed)
+    Err(last_error)
 }
 
 impl Binder for Tcp {
@@ -288,7 +287,7 @@ impl Connector for Tcp {
     }
 }
 
-/// Threads beside those that tasks run on.
+/// Runs work on Tokio's pool of blocking threads.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Threads;
 
@@ -303,15 +302,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_with_other_files_is_refused_by_name() {
+    fn a_foreign_file_is_named_in_the_error() {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("holiday.jpg"), "x").unwrap();
-        let refused = open(directory.path()).err().unwrap().to_string();
-        assert!(refused.contains("holiday.jpg"), "{refused}");
+        let error = open(directory.path()).err().unwrap().to_string();
+        assert!(error.contains("holiday.jpg"), "{error}");
     }
 
     #[test]
-    fn a_process_without_core_dumps_still_sees_itself() {
+    fn proc_self_stays_readable_without_core_dumps() {
         use rustix::process::{DumpableBehavior, Resource, dumpable_behavior, getrlimit};
         forbid_core_dumps().unwrap();
         assert_eq!(dumpable_behavior().unwrap(), DumpableBehavior::NotDumpable);
@@ -322,17 +321,17 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_waits_for_its_founding_is_ours() {
+    fn an_admin_token_before_the_bootstrap_is_not_foreign() {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join(ADMIN_TOKEN_FILE), "x").unwrap();
-        assert!(check_ours(directory.path()).is_ok());
+        assert!(ensure_not_foreign(directory.path()).is_ok());
         std::fs::write(directory.path().join("holiday.jpg"), "x").unwrap();
-        assert!(check_ours(directory.path()).is_err());
+        assert!(ensure_not_foreign(directory.path()).is_err());
     }
 
     #[tokio::test]
     async fn accepted_connections_have_the_keepalive_of_their_listener() {
-        let listener = Accepting(TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let listener = TcpAcceptor(TcpListener::bind("127.0.0.1:0").await.unwrap());
         for (idle_s, expected_s) in [(Some(1), Some(1)), (None, None), (Some(1 << 30), Some(32_767))] {
             listener.set_keepalive(idle_s.map(Duration::from_secs)).unwrap();
             let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
@@ -343,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_in_use_is_refused() {
+    fn a_directory_in_use_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let first = open(directory.path()).unwrap();
         let second = open(directory.path()).err().unwrap();
@@ -352,9 +351,9 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_cannot_be_a_directory_is_refused() {
+    fn a_path_that_cannot_be_a_directory_is_rejected() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let refused = open(&file.path().join("data")).err().unwrap();
-        assert!(matches!(refused, DataDirError::Unusable { .. }), "{refused}");
+        let error = open(&file.path().join("data")).err().unwrap();
+        assert!(matches!(error, DataDirError::Unusable { .. }), "{error}");
     }
 }

@@ -20,27 +20,27 @@ fn limit_bytes(node: &NodeState, memory_bytes: Option<u64>) -> Option<u64> {
 }
 
 /// Applies the memory limit and every change to it, for as long as the incarnation lasts.
-pub async fn budget(serving: Arc<NodeState>) -> String {
-    let mut wanted = serving.tunables.watch_memory_bytes();
+pub async fn budget(node: Arc<NodeState>) -> String {
+    let mut memory_setting = node.tunables.watch_memory_bytes();
     let follows_device =
-        serving.tunables.host_memory_bytes().is_some() && serving.engine.partitions.device().is_some();
-    let mut check = Box::pin(next_tick(&*serving.clock, CHECK_INTERVAL));
+        node.tunables.host_memory_bytes().is_some() && node.engine.partitions.device().is_some();
+    let mut check = Box::pin(next_tick(&*node.clock, CHECK_INTERVAL));
     loop {
-        let bytes = limit_bytes(&serving, *wanted.borrow_and_update());
-        if serving.engine.memory.limit_bytes() != bytes {
-            serving.engine.memory.set_limit_bytes(bytes);
+        let bytes = limit_bytes(&node, *memory_setting.borrow_and_update());
+        if node.engine.memory.limit_bytes() != bytes {
+            node.engine.memory.set_limit_bytes(bytes);
         }
         tokio::select! {
             biased;
-            changed = wanted.changed() => if changed.is_err() {
+            changed = memory_setting.changed() => if changed.is_err() {
                 return "the node's runtime settings were dropped".to_owned();
             },
             () = &mut check => {
-                serving.engine.memory.adjust_primary_caps();
-                serving.engine.replication.trim_backlogs(serving.tunables.host_limit_bytes());
-                check.set(next_tick(&*serving.clock, CHECK_INTERVAL));
+                node.engine.memory.adjust_primary_caps();
+                node.engine.replication.trim_backlogs(node.tunables.host_limit_bytes());
+                check.set(next_tick(&*node.clock, CHECK_INTERVAL));
             }
-            () = next_tick(&*serving.clock, DEVICE_INTERVAL), if follows_device => {}
+            () = next_tick(&*node.clock, DEVICE_INTERVAL), if follows_device => {}
         }
     }
 }

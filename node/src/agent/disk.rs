@@ -13,24 +13,23 @@ use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a disk must have failed before the node steps aside.
+/// How long a disk must have been failing before the node reports it, and thereby gives up its partitions.
 const FAILING_AFTER: Duration = Duration::from_millis(500);
 
-/// How long it must have worked before the node returns. Giving partitions away can itself free the space, so the delay doubles
-/// whenever the disk fails again within the longest delay.
+/// How long the disk must have worked before the node takes partitions again. Moving partitions away can itself free the space,
+/// so the delay doubles whenever the disk fails again within the longest delay.
 const SHORTEST_RETURN_DELAY: Duration = Duration::from_secs(2);
 const LONGEST_RETURN_DELAY: Duration = Duration::from_secs(300);
 
 /// Describes why this node cannot persist what it has to, if it cannot.
-pub fn disk_problem(serving: &NodeState) -> Option<String> {
-    match serving.engine.partitions.write_gate().reason()? {
-        ReadOnlyReason::Log => Some(format!(
-            "the append-only log cannot be written: {}",
-            serving.engine.log.status().write_error?
-        )),
-        ReadOnlyReason::Snapshot => Some(format!("snapshots fail: {}", serving.saves.disk_error()?)),
+pub fn disk_problem(node: &NodeState) -> Option<String> {
+    match node.engine.partitions.write_gate().reason()? {
+        ReadOnlyReason::Log => {
+            Some(format!("the append-only log cannot be written: {}", node.engine.log.status().write_error?))
+        }
+        ReadOnlyReason::Snapshot => Some(format!("snapshots fail: {}", node.saves.disk_error()?)),
         ReadOnlyReason::Metadata => {
-            Some(format!("the cluster metadata cannot be stored: {}", serving.meta.disk().error()?))
+            Some(format!("the cluster metadata cannot be stored: {}", node.meta.disk().error()?))
         }
         ReadOnlyReason::Stopping => None,
     }
@@ -38,37 +37,36 @@ pub fn disk_problem(serving: &NodeState) -> Option<String> {
 
 /// Rejects writes while the metadata is only in memory, because the next start would take the saved keys for complete. A
 /// standalone node accepts them until a snapshot fails, as Redis does.
-pub fn check_metadata_disk(serving: &NodeState) {
-    let must_reject = serving.standalone.is_none() && serving.meta.disk().error().is_some();
-    serving.engine.partitions.write_gate().set(ReadOnlyReason::Metadata, must_reject);
+pub fn check_metadata_disk(node: &NodeState) {
+    let must_reject = node.standalone.is_none() && node.meta.disk().error().is_some();
+    node.engine.partitions.write_gate().set(ReadOnlyReason::Metadata, must_reject);
 }
 
 /// Watches the disk for as long as the incarnation lasts.
-pub async fn watch_disk(serving: Arc<NodeState>) -> String {
-    let Replica { node, incarnation } = serving.identity;
-    let mut agreed_at = Instant::now();
+pub async fn watch_disk(node: Arc<NodeState>) -> String {
+    let Replica { node: id, incarnation } = node.identity;
+    let mut last_matched_at = Instant::now();
     let mut return_delay = SHORTEST_RETURN_DELAY;
     let mut returned_at: Option<Instant> = None;
     loop {
-        next_tick(&*serving.clock, CHECK_INTERVAL).await;
+        next_tick(&*node.clock, CHECK_INTERVAL).await;
         // The disk keeps its error until this succeeds.
-        let _ = serving.meta.disk().flush().await;
-        check_metadata_disk(&serving);
+        let _ = node.meta.disk().flush().await;
+        check_metadata_disk(&node);
 
-        let state = serving.meta.published().state;
-        let can_step_aside = state.nodes().len() > 1
+        let state = node.meta.published().state;
+        let can_move_partitions = state.nodes().len() > 1
             && state.level() >= DISK_HEALTH_VERSION
             && !planted::active(Bug::BadDiskKeepsPartitions);
-        let problem = disk_problem(&serving).filter(|_| can_step_aside);
+        let problem = disk_problem(&node).filter(|_| can_move_partitions);
         let failing = problem.is_some();
-        if state.node(node).is_none_or(|member| member.disk_failing == failing) {
-            agreed_at = Instant::now();
+        if state.node(id).is_none_or(|member| member.disk_failing == failing) {
+            last_matched_at = Instant::now();
         }
-        if agreed_at.elapsed() < if failing { FAILING_AFTER } else { return_delay } {
+        if last_matched_at.elapsed() < if failing { FAILING_AFTER } else { return_delay } {
             continue;
         }
-        match serving.propose(&node_actor(node), Action::SetDiskFailing { node, incarnation, failing }).await
-        {
+        match node.propose(&node_actor(id), Action::SetDiskFailing { node: id, incarnation, failing }).await {
             Ok(_) if failing => {
                 tracing::warn!(problem, "handing this node's partitions to nodes with healthy disks");
                 let is_relapse = returned_at.is_some_and(|at| at.elapsed() < LONGEST_RETURN_DELAY);

@@ -1,4 +1,4 @@
-//! Follows the agreed state: topology, shards and tenants are what it says.
+//! Applies the cluster metadata to this node's topology, partitions and tenants.
 
 use crate::redundancy;
 use crate::regions;
@@ -12,73 +12,74 @@ use predis_server::{append_log, topology};
 use predis_types::{PartitionId, Replica, parse_size};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-/// The setting that says how many copies must be in sync for writes under quorum.
+/// The cluster setting for the number of in-sync replicas that quorum writes need.
 pub const MIN_IN_SYNC: &str = "min-in-sync";
 
-/// The setting that says how old a copy may be that reads are answered from.
+/// The cluster setting for the maximum staleness of a replica that serves reads.
 pub const MAX_STALENESS: &str = "max-staleness-ms";
 
-/// The setting that says how many bytes a second a node sends in pages of copies.
+/// The cluster setting that limits the bytes per second that a node sends in full syncs.
 pub const COPY_RATE: &str = "copy-rate";
 
-/// How often a partition that a long command occupies is tried again.
-const RETAIN_AGAIN: Duration = Duration::from_millis(10);
+/// How often to retry retaining a replica whose partition is occupied by a long command.
+const RETAIN_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The policy of a tenant whose policy this version does not know.
-const FALLBACK: PolicyKind = PolicyKind::S3fifo;
+/// The eviction policy for a tenant whose configured policy is unknown to this release.
+const FALLBACK_POLICY: PolicyKind = PolicyKind::S3fifo;
 
-/// Applies every state that is published, until one says that this incarnation is over.
-pub async fn follow(serving: Arc<NodeState>) -> String {
-    let mut published = serving.meta.watch();
-    let mut before = None;
+/// Applies each new version of the metadata, until one shows that this incarnation has ended. Returns the reason.
+pub async fn follow(node: Arc<NodeState>) -> String {
+    let mut published = node.meta.watch();
+    let mut previous = None;
     loop {
-        let now = published.borrow_and_update().clone();
-        if let Some(over) = verdict(&serving, &now) {
-            return over;
+        let current = published.borrow_and_update().clone();
+        if let Some(reason) = end_reason(&node, &current) {
+            return reason;
         }
-        // A node that is down for its wrong clock goes on following the state, in which it has no replicas any more.
-        if !now.state.is_live(serving.identity) {
-            retain_replicas(&serving).await;
+        // A node that is down because of clock skew keeps applying the metadata, which no longer assigns it any replicas.
+        if !current.state.is_live(node.identity) {
+            retain_replicas(&node).await;
         }
-        apply_since(&serving, &now, before.as_ref());
-        before = Some(now);
+        apply_since(&node, &current, previous.as_ref());
+        previous = Some(current);
         if published.changed().await.is_err() {
             return "Raft stopped".to_owned();
         }
     }
 }
 
-/// Keeps the replicas of an incarnation that serves nothing any more, for the next one or for the disk.
-pub async fn retain_replicas(serving: &NodeState) {
-    while !serving.engine.replicas.retain_all() {
-        tokio::time::sleep(RETAIN_AGAIN).await;
+/// Retains the replicas of an incarnation that has stopped serving, so that the next one can inherit them or a stop can save
+/// them.
+pub async fn retain_replicas(node: &NodeState) {
+    while !node.engine.replicas.retain_all() {
+        tokio::time::sleep(RETAIN_RETRY_INTERVAL).await;
     }
 }
 
-/// Why the state has this incarnation over, if it does.
-fn verdict(serving: &NodeState, published: &Published) -> Option<String> {
-    let me = serving.identity;
+/// Returns the reason why this incarnation has ended according to the metadata, or `None` if it continues.
+fn end_reason(node: &NodeState, published: &Published) -> Option<String> {
+    let me = node.identity;
     let Some(member) = published.state.node(me.node) else {
         return Some("the node is no longer a member".to_owned());
     };
     if member.incarnation != me.incarnation {
         return Some(format!("the cluster metadata has incarnation {} of this node", member.incarnation));
     }
-    // Begun anew with a wrong clock it would be taken to be dead again: the lease agent hears when that is over.
-    (!member.is_up() && !serving.lease.is_clock_wrong())
+    // While the clock is skewed, a new incarnation would be declared dead too. The lease agent notices when the skew is gone.
+    (!member.is_up() && !node.lease.is_clock_wrong())
         .then(|| "the cluster declared this node dead".to_owned())
 }
 
-/// Makes topology, tenants and shards those of the state.
-pub fn apply(serving: &NodeState, published: &Published) {
-    apply_since(serving, published, None);
+/// Updates the topology, the tenants and all partitions to match the metadata.
+pub fn apply(node: &NodeState, published: &Published) {
+    apply_since(node, published, None);
 }
 
-/// The same where all was as in the state before: of many partitions few change at a time.
-fn apply_since(serving: &NodeState, published: &Published, before: Option<&Published>) {
-    serving.failovers.observe(published);
-    serving.engine.replicas.begin_update(published.index);
-    serving.access.update(published);
+/// Like [`apply`], but skips the partitions that are unchanged since `previous`, because usually only a few change at a time.
+fn apply_since(node: &NodeState, published: &Published, previous: Option<&Published>) {
+    node.failovers.observe(published);
+    node.engine.replicas.begin_update(published.index);
+    node.access.update(published);
     for tenant in published.state.tenants().values() {
         let policy = tenant.settings.policy.parse().unwrap_or_else(|_| {
             tracing::warn!(
@@ -86,68 +87,66 @@ fn apply_since(serving: &NodeState, published: &Published, before: Option<&Publi
                 policy = %tenant.settings.policy,
                 "unknown eviction policy"
             );
-            FALLBACK
+            FALLBACK_POLICY
         });
         let quorum = tenant.settings.ack == Ack::Quorum;
-        serving.engine.memory.configure_tenant(tenant.id, policy, tenant.settings.memory_bytes, quorum);
-        let models = serving.library.of_tenant(&published.state, tenant.id);
-        serving.engine.memory.set_models(tenant.id, models);
+        node.engine.memory.configure_tenant(tenant.id, policy, tenant.settings.memory_bytes, quorum);
+        let models = node.library.of_tenant(&published.state, tenant.id);
+        node.engine.memory.set_models(tenant.id, models);
     }
-    serving.channels.apply_notification_settings(&published.state);
-    serving.library.keep(&published.state);
-    for tenant in serving.engine.memory.tenants() {
+    node.channels.apply_notification_settings(&published.state);
+    node.library.prune(&published.state);
+    for tenant in node.engine.memory.tenants() {
         if !published.state.tenants().contains_key(&tenant) {
-            serving.engine.memory.remove_tenant(tenant);
+            node.engine.memory.remove_tenant(tenant);
             // This removes the tenant's keys from the disk too.
-            serving.engine.log.schedule_compaction();
+            node.engine.log.schedule_compaction();
         }
     }
-    serving.engine.replicas.configure_log(append_log::settings(&published.state));
-    serving.engine.replication.set_min_in_sync(min_in_sync(&published.state));
-    let copies = published.state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
-    serving.engine.replication.set_replication_factor(copies.min(published.state.nodes().len()));
-    let eviction = redundancy::move_eviction(
-        &published.state,
-        serving.node(),
-        &serving.damping,
-        serving.clock.wall_ms(),
-    );
-    serving.engine.memory.set_move_eviction(eviction);
-    serving.engine.executor.set_max_staleness_us(max_staleness_us(&published.state));
-    serving.engine.executor.set_metadata_version(published.state.level());
-    let copy_rate = published.state.config().get(COPY_RATE);
-    serving.engine.replication.set_full_sync_rate(copy_rate.and_then(|text| parse_size(text).ok()));
-    // Shards first: a request that sees the new topology finds its shard.
+    node.engine.replicas.configure_log(append_log::settings(&published.state));
+    node.engine.replication.set_min_in_sync(min_in_sync(&published.state));
+    let replication_factor = published.state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
+    node.engine.replication.set_replication_factor(replication_factor.min(published.state.nodes().len()));
+    let eviction =
+        redundancy::move_eviction(&published.state, node.node(), &node.damping, node.clock.wall_ms());
+    node.engine.memory.set_move_eviction(eviction);
+    node.engine.executor.set_max_staleness_us(max_staleness_us(&published.state));
+    node.engine.executor.set_metadata_version(published.state.level());
+    let full_sync_rate = published.state.config().get(COPY_RATE);
+    node.engine.replication.set_full_sync_rate(full_sync_rate.and_then(|text| parse_size(text).ok()));
+    // Partitions are updated before the topology, so that a request that sees the new topology finds its shard.
     let state = &published.state;
-    // What members and settings have to do with it concerns all partitions.
-    let alike = |before: &&Published| {
-        (before.state.nodes(), before.state.config()) == (state.nodes(), state.config())
+    // A change of members or settings can affect every partition.
+    let same_members_and_config = |previous: &&Published| {
+        (previous.state.nodes(), previous.state.config()) == (state.nodes(), state.config())
     };
-    let known = before.filter(alike).map_or(&[][..], |before| before.state.partitions());
+    let applied =
+        previous.filter(same_members_and_config).map_or(&[][..], |previous| previous.state.partitions());
     let partitions = (0..).map(PartitionId).zip(state.partitions());
-    let partitions = partitions.filter(|(id, now)| known.get(usize::from(id.0)) != Some(*now));
+    let partitions = partitions.filter(|(id, current)| applied.get(usize::from(id.0)) != Some(*current));
     let home = regions::home(state);
-    let owners = partitions.map(|(id, p)| Assignment {
+    let assignments = partitions.map(|(id, partition)| Assignment {
         partition: id,
-        owner: ownership(p),
-        members: members(state, p, home),
+        owner: ownership(partition),
+        members: members(state, partition, home),
     });
-    serving.engine.replicas.update(published.index, owners);
+    node.engine.replicas.update(published.index, assignments);
     if let Some(topology) = topology::from_metadata(published) {
-        serving.set_topology(topology);
+        node.set_topology(topology);
     }
 }
 
-/// How many copies must be in sync for writes under quorum: as it is set, or more than half of them.
+/// Returns how many in-sync replicas quorum writes need: `min-in-sync` if it is set, or else a majority of the replication
+/// factor.
 pub fn min_in_sync(state: &ClusterState) -> usize {
-    let set = state.config().get(MIN_IN_SYNC).and_then(|text| text.parse().ok());
-    set.unwrap_or_else(|| state.cluster().map_or(1, |cluster| usize::from(cluster.copies / 2 + 1)))
+    let configured = state.config().get(MIN_IN_SYNC).and_then(|text| text.parse().ok());
+    configured.unwrap_or_else(|| state.cluster().map_or(1, |cluster| usize::from(cluster.copies / 2 + 1)))
 }
 
-/// How old a copy may be that reads are answered from, in microseconds; `None`: as old as it may be.
+/// Returns the maximum staleness of a replica that serves reads, in microseconds, or `None` if there is no limit.
 fn max_staleness_us(state: &ClusterState) -> Option<u64> {
-    let set_ms: u64 = state.config().get(MAX_STALENESS)?.parse().ok()?;
-    Some(set_ms.saturating_mul(1000))
+    let configured_ms: u64 = state.config().get(MAX_STALENESS)?.parse().ok()?;
+    Some(configured_ms.saturating_mul(1000))
 }
 
 fn ownership(partition: &PartitionState) -> Ownership {
@@ -157,12 +156,18 @@ fn ownership(partition: &PartitionState) -> Ownership {
 fn members(state: &ClusterState, partition: &PartitionState, home: Option<&str>) -> Members {
     let in_sync = partition.in_sync.clone();
     let up = |node| state.node(node).filter(|member| member.is_up());
-    let seated = partition.replicas.iter().filter_map(|node| up(*node));
-    let seated = seated.map(|member| Replica { node: member.id, incarnation: member.incarnation });
-    let seated: BTreeSet<Replica> = seated.chain(in_sync.iter().copied()).collect();
-    let is_apart = |life: &&Replica| state.node(life.node).is_some_and(|m| regions::is_apart(home, m));
-    let apart = seated.iter().filter(is_apart).copied().collect();
-    let (version, lost) = (partition.version, partition.lost);
+    let assigned = partition.replicas.iter().filter_map(|node| up(*node));
+    let assigned = assigned.map(|member| Replica { node: member.id, incarnation: member.incarnation });
+    let assigned: BTreeSet<Replica> = assigned.chain(in_sync.iter().copied()).collect();
+    let is_apart = |replica: &&Replica| state.node(replica.node).is_some_and(|m| regions::is_apart(home, m));
+    let asynchronous = assigned.iter().filter(is_apart).copied().collect();
     let recovered = partition.lost_at_ms.is_some_and(|at_ms| regions::is_recovery(state, at_ms));
-    Members { version, lost, recovered, in_sync, seated, apart }
+    Members {
+        version: partition.version,
+        lost: partition.lost,
+        recovered,
+        in_sync,
+        seated: assigned,
+        apart: asynchronous,
+    }
 }

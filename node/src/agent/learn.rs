@@ -1,4 +1,4 @@
-//! Learning in the background: policies draw conclusions, shadows see the traffic, and trials end when their time is over.
+//! Background learning: updates the eviction policies, feeds the shadow caches, and ends experiments that have expired.
 
 use crate::state::NodeState;
 use predis_meta::Action;
@@ -6,43 +6,44 @@ use predis_server::cadence::next_tick;
 use predis_types::planted::{self, Bug};
 use std::{sync::Arc, time::Duration};
 
-/// The setting that says from which change on the tests of drift vote.
+/// The cluster setting for the thresholds at which the drift tests report a change in the traffic.
 pub const DRIFT_THRESHOLDS: &str = "drift-thresholds";
 
-const PACE: Duration = Duration::from_millis(100);
+const LEARN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often the leader looks for trials whose time is over.
-const TRIALS: Duration = Duration::from_secs(1);
+/// How often the leader checks for expired experiments.
+const EXPERIMENT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Learns for as long as the life lasts.
-pub async fn learn(serving: Arc<NodeState>) -> String {
-    let memory = &serving.engine.memory;
+/// Runs the engine's periodic learning step for as long as the incarnation lasts.
+pub async fn learn(node: Arc<NodeState>) -> String {
+    let memory = &node.engine.memory;
     loop {
         if !memory.is_learning_manual() {
-            // Without a lease this node would not hear of a rollback.
-            memory.suspend_models(!serving.lease.is_valid() && !planted::active(Bug::ModelOutlivesLease));
-            let state = serving.meta.published().state;
+            // A node without a lease might miss a rollback, so it stops using its models.
+            memory.suspend_models(!node.lease.is_valid() && !planted::active(Bug::ModelOutlivesLease));
+            let state = node.meta.published().state;
             memory.learn(
                 state.config().get(DRIFT_THRESHOLDS).and_then(|text| text.parse().ok()).unwrap_or_default(),
             );
         }
-        next_tick(&*serving.clock, PACE).await;
+        next_tick(&*node.clock, LEARN_INTERVAL).await;
     }
 }
 
-/// Ends trials whose time is over while this node leads: they must not need a trainer for that.
-pub async fn end_trials(serving: Arc<NodeState>) -> String {
+/// Ends expired experiments while this node is the Raft leader, so that they end even if no trainer is running.
+pub async fn end_experiments(node: Arc<NodeState>) -> String {
     loop {
-        next_tick(&*serving.clock, TRIALS).await;
-        let (state, now_ms) = (serving.meta.published().state, serving.clock.wall_ms());
-        let over = state
+        next_tick(&*node.clock, EXPERIMENT_CHECK_INTERVAL).await;
+        let state = node.meta.published().state;
+        let now_ms = node.clock.wall_ms();
+        let expired = state
             .models()
             .iter()
             .find(|(_, model)| model.trial.as_ref().is_some_and(|trial| trial.ends_at_ms <= now_ms));
-        if let Some((id, _)) = over.filter(|_| serving.meta.leadership().is_me) {
+        if let Some((id, _)) = expired.filter(|_| node.meta.leadership().is_me) {
             let reason = "its trial was over before there was a verdict".to_owned();
             if let Err(error) =
-                serving.propose("supervisor", Action::RefuseModel { id: id.clone(), reason }).await
+                node.propose("supervisor", Action::RefuseModel { id: id.clone(), reason }).await
             {
                 tracing::debug!(%error, "cannot end a model experiment yet");
             }

@@ -1,4 +1,6 @@
-//! Keeps the node's lease: renewals to whoever leads, one at a time.
+//! Renews the node's lease with the Raft leader, with one request in flight at a time.
+//!
+//! This is the holder's side of the protocol that `node/replica/src/lease/mod.rs` proves safe.
 
 use crate::links;
 use crate::state::NodeState;
@@ -12,64 +14,65 @@ use predis_types::{
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 
-/// What the lease agent works with.
+/// The dependencies of [`hold_lease`].
 pub struct LeaseAgent {
-    /// The node.
-    pub serving: Arc<NodeState>,
-    /// This member's own desk, for when it leads.
-    pub desk: Arc<Desk>,
-    /// How long leases last.
+    /// The incarnation that holds the lease.
+    pub node: Arc<NodeState>,
+    /// The local lease manager, which handles the renewals while this node is the leader.
+    pub lease_manager: Arc<Desk>,
+    /// The lease duration and the renewal interval.
     pub config: LeaseConfig,
-    /// Where moves go.
+    /// Passes the switchovers that the leader requests in its grants to the switchover agent.
     pub moves: mpsc::UnboundedSender<Vec<Move>>,
-    /// Who watches.
+    /// The observer that is notified of each granted lease.
     pub probe: Arc<dyn Probe>,
 }
 
-/// Renews until the lease is refused for good; says why.
+/// Renews the lease until it is denied permanently, and returns that denial.
 pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
-    let serving = &agent.serving;
-    let identity = serving.identity;
+    let node = &agent.node;
+    let identity = node.identity;
     let mut holder = Holder::new(identity.node, identity.incarnation, agent.config);
-    let (mut answered, mut was_stuck) = (None, false);
+    let mut last_reply = None;
+    let mut was_stuck = false;
     loop {
-        let is_stuck = super::busy::is_stuck(serving);
+        let is_stuck = super::busy::is_stuck(node);
         if !std::mem::replace(&mut was_stuck, is_stuck) && is_stuck {
             tracing::warn!(
                 "the data plane has stalled for longer than busy-timeout: the node stops renewing its lease"
             );
         }
         // While Raft waits for disk space, the node cannot follow the metadata, so its partitions have to fail over.
-        if is_stuck || serving.meta.disk().is_stalled() {
+        if is_stuck || node.meta.disk().is_stalled() {
             tokio::time::sleep(Duration::from_micros(agent.config.renew_every_us / 4)).await;
             continue;
         }
-        let Some(renewal) = holder.poll(serving.clock.mono_us()) else {
-            if let Some(over) = holder.over() {
-                serving.lease.set(0);
-                return over;
+        let Some(renewal) = holder.poll(node.clock.mono_us()) else {
+            if let Some(denial) = holder.over() {
+                node.lease.set(0);
+                return denial;
             }
-            let wait_us = holder.next_poll().unwrap_or(0).saturating_sub(serving.clock.mono_us());
+            let wait_us = holder.next_poll().unwrap_or(0).saturating_sub(node.clock.mono_us());
             tokio::time::sleep(Duration::from_micros(wait_us.max(1))).await;
             continue;
         };
-        match agent.ask(renewal, &mut answered).await {
+        match agent.send_renewal(renewal, &mut last_reply).await {
             Some(RenewAnswer::Granted { lease_us, moves }) => {
-                holder.granted(renewal.seq, serving.clock.mono_us(), lease_us);
-                serving.lease.set(holder.until());
-                serving.lease.set_clock_skew_ms(0);
+                holder.granted(renewal.seq, node.clock.mono_us(), lease_us);
+                node.lease.set(holder.until());
+                node.lease.set_clock_skew_ms(0);
                 let incarnation = identity.incarnation;
                 agent.probe.event(Event::Leased { incarnation, until_us: holder.until() });
                 if !moves.is_empty() {
-                    // Without a receiver the life is ending.
+                    // Sending fails only if the incarnation is ending.
                     let _ = agent.moves.send(moves);
                 }
             }
-            Some(RenewAnswer::Refused(refusal)) => holder.refused(renewal.seq, refusal),
+            Some(RenewAnswer::Refused(denial)) => holder.refused(renewal.seq, denial),
             Some(RenewAnswer::WrongClock { off_us }) => {
-                // A clock can be set right, and then there are leases again.
+                // This denial is not final, because leases are granted again once the clock is corrected.
                 holder.refused(renewal.seq, Refusal::Unknown);
-                if serving.lease.set_clock_skew_ms(off_us / 1000) == 0 {
+                if node.lease.set_clock_skew_ms(off_us / 1000) == 0 {
                     let off_ms = off_us / 1000;
                     tracing::warn!(
                         off_ms,
@@ -80,7 +83,7 @@ pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
             }
             Some(RenewAnswer::NotLeader(_)) | None => {
                 holder.refused(renewal.seq, Refusal::NotLeader);
-                agent.leader_change().await;
+                agent.wait_for_leader_change().await;
                 holder.renew_at_once();
             }
         }
@@ -88,118 +91,124 @@ pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
 }
 
 impl LeaseAgent {
-    /// One attempt; `None` when there was no answer. The last one that there was is in `answered`.
-    async fn ask(&self, renewal: Renewal, answered: &mut Option<Answered>) -> Option<RenewAnswer> {
-        let (meta, clock) = (&self.serving.meta, &self.serving.clock);
+    /// Sends one renewal to the leader, and updates `last_reply`. Returns `None` if there is no usable reply.
+    async fn send_renewal(
+        &self,
+        renewal: Renewal,
+        last_reply: &mut Option<LastReply>,
+    ) -> Option<RenewAnswer> {
+        let meta = &self.node.meta;
+        let clock = &self.node.clock;
         if meta.leadership().is_me {
-            self.others_say_the_time().await;
+            self.wait_for_time_sync().await;
         }
-        // In this order: what the wall clock shows is of no earlier time than is said.
-        let (now_us, wall_ms) = (clock.mono_us(), clock.wall_ms());
-        let judges_by_ms = Some(self.serving.round_trip.as_millis() as u32);
-        let furthest = links::slowest(meta).map(|(node, took)| (node, took.as_micros() as u64));
+        // The order matters for the leader's skew estimate: the wall clock must be read no earlier than `now_us`.
+        let now_us = clock.mono_us();
+        let wall_ms = clock.wall_ms();
+        let judges_by_ms = Some(self.node.round_trip.as_millis() as u32);
+        let furthest = links::slowest(meta).map(|(node, round_trip)| (node, round_trip.as_micros() as u64));
         let leadership = meta.leadership();
         if leadership.is_me {
             let sent = Sent { wall_ms, answered_us: now_us, since_us: 0 };
-            let answer = self.desk.renew(renewal, Said { sent, judges_by_ms, furthest }).await;
-            if matches!(answer, RenewAnswer::Granted { .. }) {
-                self.serving.time.adopt_wall_clock();
+            let outcome = self.lease_manager.renew(renewal, Said { sent, judges_by_ms, furthest }).await;
+            if matches!(outcome, RenewAnswer::Granted { .. }) {
+                self.node.time.adopt_wall_clock();
             }
-            return Some(answer);
+            return Some(outcome);
         }
         let leader = leadership.leader?;
         let addr = meta.address(leader)?;
-        let last = answered.filter(|answered| answered.by == leader);
+        let last = last_reply.filter(|reply| reply.leader == leader);
         let request = RenewRequest {
-            cluster: self.serving.topology.load().cluster.to_string(),
+            cluster: self.node.topology.load().cluster.to_string(),
             node_id: renewal.node.0,
             incarnation: renewal.incarnation.0,
             sequence: renewal.seq,
             wall_ms,
             answered_us: last.map_or(0, |last| last.at_us),
-            since_us: last.map_or(0, |last| now_us.saturating_sub(last.came_us)),
+            since_us: last.map_or(0, |last| now_us.saturating_sub(last.received_us)),
             judges_by_ms,
             furthest: furthest.map_or(0, |(node, _)| node.0),
             furthest_us: furthest.map_or(0, |(_, us)| us),
-            steady_ms: self.serving.time.synchronized_ms_at(now_us),
+            steady_ms: self.node.time.synchronized_ms_at(now_us),
         };
-        let limit = Duration::from_micros(self.config.renew_every_us);
-        let called = meta
+        let timeout = Duration::from_micros(self.config.renew_every_us);
+        let call = meta
             .channels()
-            .call(&addr, limit, |channel| async move { NodeClient::new(channel).renew(request).await });
-        let reply = called.await.ok()?;
-        let came_us = clock.mono_us();
-        *answered = Some(Answered { by: leader, at_us: reply.at_us, came_us });
+            .call(&addr, timeout, |channel| async move { NodeClient::new(channel).renew(request).await });
+        let reply = call.await.ok()?;
+        let received_us = clock.mono_us();
+        *last_reply = Some(LastReply { leader, at_us: reply.at_us, received_us });
         match reply.result? {
             renew_reply::Result::Granted(granted) => {
                 if reply.steady_ms > 0 {
-                    let has_keys = self.serving.lease.is_valid();
-                    self.serving.time.sync_with_leader(reply.steady_ms, now_us, came_us, has_keys);
+                    let has_keys = self.node.lease.is_valid();
+                    self.node.time.sync_with_leader(reply.steady_ms, now_us, received_us, has_keys);
                 } else {
-                    self.serving.time.adopt_wall_clock();
+                    self.node.time.adopt_wall_clock();
                 }
-                let moves = granted.moves.iter().filter_map(|wanted| {
-                    let partition = PartitionId(u16::try_from(wanted.partition).ok()?);
-                    Some(Move { partition, to: NodeId(wanted.to) })
+                let moves = granted.moves.iter().filter_map(|requested| {
+                    let partition = PartitionId(u16::try_from(requested.partition).ok()?);
+                    Some(Move { partition, to: NodeId(requested.to) })
                 });
                 Some(RenewAnswer::Granted { lease_us: granted.lease_us, moves: moves.collect() })
             }
             renew_reply::Result::Refused(refused) if refused.reason == WRONG_CLOCK => {
                 Some(RenewAnswer::WrongClock { off_us: refused.clock_off_us })
             }
-            renew_reply::Result::Refused(refused) => refusal(&refused.reason).map(RenewAnswer::Refused),
+            renew_reply::Result::Refused(refused) => parse_denial(&refused.reason).map(RenewAnswer::Refused),
             renew_reply::Result::NotLeader(leader) => {
                 Some(RenewAnswer::NotLeader((leader != 0).then_some(NodeId(leader))))
             }
         }
     }
 
-    /// Waits until this leader knows the time that the others' keys expire by, if it has only just started: they say it when
-    /// they renew, which each does at once when the leader has changed.
-    async fn others_say_the_time(&self) {
-        const LOOKS: u32 = 10;
-        let alone = self.serving.meta.published().state.nodes().len() < 2;
-        for _ in 0..LOOKS {
-            if alone || self.serving.time.is_synchronized() {
+    /// Waits, for at most one renewal interval, until a leader that has just started knows the cluster's expiry clock. The
+    /// other members report it in their renewals, which they send immediately after a change of leader.
+    async fn wait_for_time_sync(&self) {
+        const POLLS: u32 = 10;
+        let is_sole_member = self.node.meta.published().state.nodes().len() < 2;
+        for _ in 0..POLLS {
+            if is_sole_member || self.node.time.is_synchronized() {
                 return;
             }
-            tokio::time::sleep(Duration::from_micros(self.config.renew_every_us) / LOOKS).await;
+            tokio::time::sleep(Duration::from_micros(self.config.renew_every_us) / POLLS).await;
         }
     }
 
-    /// Waits until somebody else leads, or until it is time to ask again anyway.
-    async fn leader_change(&self) {
-        let meta = &self.serving.meta;
-        let limit = Duration::from_micros(self.config.renew_every_us / 4);
-        let _ = tokio::time::timeout(limit, meta.leadership_changed(meta.leadership())).await;
+    /// Waits until the Raft leadership changes, or for a quarter of the renewal interval.
+    async fn wait_for_leader_change(&self) {
+        let meta = &self.node.meta;
+        let timeout = Duration::from_micros(self.config.renew_every_us / 4);
+        let _ = tokio::time::timeout(timeout, meta.leadership_changed(meta.leadership())).await;
     }
 }
 
-/// The last answer of a leader.
+/// The last reply from a leader. The next renewal refers to it, so that the leader can estimate this node's clock skew.
 #[derive(Clone, Copy)]
-struct Answered {
-    by: NodeId,
-    /// When it was given, by the leader's clock.
+struct LastReply {
+    leader: NodeId,
+    /// When the reply was sent, on the leader's clock.
     at_us: u64,
-    /// When it came, by this node's.
-    came_us: u64,
+    /// When the reply arrived, on this node's clock.
+    received_us: u64,
 }
 
-/// The name on the wire of the refusal that passes once the node's clock is right.
+/// The wire name of a denial for clock skew, which ends once the node's clock is corrected.
 pub const WRONG_CLOCK: &str = "clock";
 
-/// The refusals that cross the wire, by name.
-const REFUSALS: [(&str, Refusal); 3] = [
+/// The wire names of the other denials.
+const DENIAL_NAMES: [(&str, Refusal); 3] = [
     ("unknown", Refusal::Unknown),
     ("old_incarnation", Refusal::OldIncarnation),
     ("judged", Refusal::Judged),
 ];
 
-/// A refusal's name on the wire.
-pub fn refusal_name(refusal: Refusal) -> &'static str {
-    REFUSALS.iter().find(|(_, known)| *known == refusal).map_or("unknown", |(name, _)| name)
+/// Returns the wire name of a denial.
+pub fn refusal_name(denial: Refusal) -> &'static str {
+    DENIAL_NAMES.iter().find(|(_, known)| *known == denial).map_or("unknown", |(name, _)| name)
 }
 
-fn refusal(name: &str) -> Option<Refusal> {
-    REFUSALS.iter().find(|(known, _)| *known == name).map(|(_, refusal)| *refusal)
+fn parse_denial(name: &str) -> Option<Refusal> {
+    DENIAL_NAMES.iter().find(|(known, _)| *known == name).map(|(_, denial)| *denial)
 }

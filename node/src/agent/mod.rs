@@ -1,18 +1,18 @@
-//! What a node does on its own account, in the background of one life (one incarnation).
+//! The background tasks of one incarnation, and the steps of a clean stop. If a task returns, the incarnation ends.
 //!
 //! ```text
-//! follow     agreed state -> topology, shards, tenants      ends the life when the state says it is over
-//! lease      renewals to the leader -> Lease                ends the life when it is refused for good
-//! hand_over  moves that came with a lease -> stop, drain, commit, resume or redirect
-//! expiry     expired keys, a bounded number at a time
-//! budget     the shards' budget, whenever the node's tunables change
+//! follow       applies the cluster metadata; returns when that shows the incarnation as down or replaced
+//! lease        renews the lease with the Raft leader; returns when it is denied permanently
+//! switchover   transfers the primary roles that the leader asks for in its lease grants
+//! expiry       removes expired keys, a bounded number at a time
+//! budget       applies the node's memory limit whenever it changes
 //! full_caches  records in the metadata which tenants are full caches
-//! busy       partitions that a command occupies for too long fail over
-//! disk       a node whose disk fails steps aside until it works again
-//! learn      policies draw conclusions, shadows see the traffic; trials end in time
-//! tiers      the warmest strings to the device, the coldest to the host
-//! drain      before the node stops, if it has the time: its copies are made elsewhere
-//! retire     before the node stops: what others have in sync is given away, the life is taken down
+//! busy         fails over partitions that a command occupies for too long
+//! disk         reports a failing disk, so that partitions move away until it works again
+//! learn        updates eviction policies, feeds shadow caches, and ends expired experiments
+//! tiers        moves hot strings to the GPU, and cold ones to host memory
+//! drain        before a stop, if there is time: moves the node's replicas to other nodes
+//! retire       before a stop: switches primaries over, and commits that the incarnation is down
 //! ```
 
 mod budget;
@@ -22,11 +22,11 @@ mod drain;
 mod expiry;
 mod follow;
 mod full_caches;
-mod hand_over;
 mod learn;
 mod lease;
 mod models;
 mod retire;
+mod switchover;
 mod tiers;
 
 pub use budget::budget;
@@ -36,9 +36,9 @@ pub use drain::{drain, end_draining};
 pub use expiry::expire;
 pub use follow::{COPY_RATE, MAX_STALENESS, MIN_IN_SYNC, apply, follow, min_in_sync, retain_replicas};
 pub use full_caches::{track_full_caches, utilization};
-pub use hand_over::{carry_out, give_away};
-pub use learn::{DRIFT_THRESHOLDS, end_trials, learn};
+pub use learn::{DRIFT_THRESHOLDS, end_experiments, learn};
 pub use lease::{LeaseAgent, WRONG_CLOCK, hold_lease, refusal_name};
 pub use models::{ANYBODY, Library, MODEL_SIGNERS, is_trusted};
-pub use retire::{hand_over_last_replicas, retire};
+pub use retire::{retire, wait_for_last_replicas_to_move};
+pub use switchover::{propose_switchovers, run_switchovers};
 pub use tiers::sweep;

@@ -22,7 +22,7 @@ pub const ANYBODY: &str = "any";
 
 /// Returns true if the setting's value `signers` accepts the models that `signer` has signed.
 pub fn is_trusted(signers: Option<&String>, signer: &str) -> bool {
-    signers.is_none_or(|known| known == ANYBODY || known.split(',').any(|known| known.trim() == signer))
+    signers.is_none_or(|keys| keys == ANYBODY || keys.split(',').any(|key| key.trim() == signer))
 }
 
 /// A verified model and its signer's public key.
@@ -35,37 +35,37 @@ pub struct Library(Mutex<BTreeMap<String, Option<Verified>>>);
 impl Library {
     /// Returns a tenant's models, without those that are invalid or not trusted.
     pub fn of_tenant(&self, state: &ClusterState, tenant: TenantId) -> Models {
-        let known = |tenant: TenantId, status: ModelStatus| {
+        let find = |tenant: TenantId, status: ModelStatus| {
             let (id, model) = state.model_of(tenant, status)?;
-            let (known, signer) = self.verify(id, model.document.as_ref()?)?;
+            let (verified, signer) = self.verify(id, model.document.as_ref()?)?;
             let is_trusted = is_trusted(state.config().get(MODEL_SIGNERS), &signer);
-            is_trusted.then(|| (NamedModel { id: id.to_owned(), model: known }, model))
+            is_trusted.then(|| (NamedModel { id: id.to_owned(), model: verified }, model))
         };
-        let own = known(tenant, ModelStatus::Production);
+        let own = find(tenant, ModelStatus::Production);
         // A frozen table was chosen for the default tenant's traffic, and is no basis for another tenant's statistics.
-        let shared = known(TenantId::default(), ModelStatus::Production)
+        let shared = find(TenantId::default(), ModelStatus::Production)
             .filter(|(named, _)| !named.model.settings().is_frozen);
         Models {
             is_shared: own.is_none() && shared.is_some(),
-            production: own.or(shared).map(|(known, _)| known),
-            experiment: known(tenant, ModelStatus::Trial).and_then(|(known, model)| {
+            production: own.or(shared).map(|(named, _)| named),
+            experiment: find(tenant, ModelStatus::Trial).and_then(|(named, model)| {
                 let trial = model.trial.as_ref()?;
-                Some(ModelExperiment { treatment: known, share: trial.share, salt: trial.salt })
+                Some(ModelExperiment { treatment: named, share: trial.share, salt: trial.salt })
             }),
-            candidate: known(tenant, ModelStatus::Candidate).map(|(known, _)| known),
+            candidate: find(tenant, ModelStatus::Candidate).map(|(named, _)| named),
         }
     }
 
     /// Forgets the models that are no longer in the metadata.
-    pub fn keep(&self, state: &ClusterState) {
+    pub fn prune(&self, state: &ClusterState) {
         let mut verified = lock(&self.0);
         verified.retain(|id, _| state.models().contains_key(id));
     }
 
     fn verify(&self, id: &str, document: &str) -> Option<Verified> {
         let mut verified = lock(&self.0);
-        if let Some(known) = verified.get(id) {
-            return known.clone();
+        if let Some(cached) = verified.get(id) {
+            return cached.clone();
         }
         let read = match Document::read(document) {
             Ok(read) if read.id == id => Some((read.model, read.signer)),
@@ -111,30 +111,32 @@ mod tests {
         );
         apply(&mut state, Action::TryModel { id: id.clone(), share: 1000, salt: 3, ends_at_ms: 9 });
         apply(&mut state, Action::PromoteModel { id, reason: "a test".into() });
-        let library = Library::default();
-        assert!(library.of_tenant(&state, TenantId(0)).production.unwrap().model.settings().is_frozen);
-        assert_eq!(library.of_tenant(&state, TenantId(5)), Models::default());
+        let cache = Library::default();
+        assert!(cache.of_tenant(&state, TenantId(0)).production.unwrap().model.settings().is_frozen);
+        assert_eq!(cache.of_tenant(&state, TenantId(5)), Models::default());
     }
 
     #[test]
-    fn what_cannot_be_used_decides_nothing() {
+    fn invalid_or_untrusted_models_are_not_used() {
         let key = predis_model::document::key_of_seed(7);
         let good = predis_model::document::sign(&Default::default(), &Model::start(), &key).unwrap();
         let (id, signer) = Document::read(&good).map(|read| (read.id, read.signer)).unwrap();
         for (document, is_used) in
             [(good.clone(), true), (good.replace("intervals\":0", "intervals\":1"), false)]
         {
-            let (mut state, library, tenant) = (founded_state(), Library::default(), TenantId(0));
+            let mut state = founded_state();
+            let cache = Library::default();
+            let tenant = TenantId(0);
             apply(&mut state, Action::AddModel { id: id.clone(), tenant, document, source: String::new() });
-            assert_eq!(library.of_tenant(&state, tenant).candidate.is_some(), is_used);
+            assert_eq!(cache.of_tenant(&state, tenant).candidate.is_some(), is_used);
             apply(&mut state, Action::TryModel { id: id.clone(), share: 1000, salt: 3, ends_at_ms: 9 });
-            let models = library.of_tenant(&state, tenant);
+            let models = cache.of_tenant(&state, tenant);
             assert_eq!((models.experiment.is_some(), models.candidate), (is_used, None));
             apply(&mut state, Action::PromoteModel { id: id.clone(), reason: "a test".into() });
-            assert_eq!(library.of_tenant(&state, tenant).production.is_some(), is_used);
-            assert_eq!(library.of_tenant(&state, TenantId(5)).production.is_some(), is_used, "it is shared");
-            library.keep(&founded_state());
-            assert!(library.0.lock().unwrap().is_empty());
+            assert_eq!(cache.of_tenant(&state, tenant).production.is_some(), is_used);
+            assert_eq!(cache.of_tenant(&state, TenantId(5)).production.is_some(), is_used, "it is shared");
+            cache.prune(&founded_state());
+            assert!(cache.0.lock().unwrap().is_empty());
         }
         let signers = |text: &str| Some(text.to_owned());
         assert!(is_trusted(None, &signer) && is_trusted(signers("any").as_ref(), &signer));

@@ -1,15 +1,15 @@
-//! Keeps the warmest strings on the device, at a pace that follows what there is to do.
+//! Keeps the hottest strings on the GPU.
 
 use crate::state::NodeState;
 use std::{sync::Arc, time::Duration};
 
-/// The pace while the device has room for strings of the host, and otherwise.
-const BUSY: Duration = Duration::from_millis(2);
-const IDLE: Duration = Duration::from_millis(50);
+/// The intervals between sweeps: short while there is free GPU memory to fill, and longer otherwise.
+const BUSY_INTERVAL: Duration = Duration::from_millis(2);
+const IDLE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Sweeps for as long as the life lasts.
-pub async fn sweep(serving: Arc<NodeState>) -> String {
+/// Moves strings between host and GPU memory for as long as the incarnation lasts.
+pub async fn sweep(node: Arc<NodeState>) -> String {
     loop {
-        tokio::time::sleep(if serving.engine.tiers.sweep().await { BUSY } else { IDLE }).await;
+        tokio::time::sleep(if node.engine.tiers.sweep().await { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
     }
 }

@@ -1,21 +1,21 @@
-//! Why a node does not come up.
+//! The errors that prevent a node from starting.
 
 use crate::tls::TlsError;
 use predis_raft::StartError;
 use predis_types::{ClusterId, NodeId};
 use std::{io as stdio, time::Duration};
 
-/// Why a node did not come up.
+/// The reason why a node failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum BootError {
     /// An address cannot be listened on.
     #[error("{what} cannot listen on {addr}")]
     Bind {
-        /// Which port.
+        /// The name of the port.
         what: &'static str,
-        /// Which address.
+        /// The listen address.
         addr: String,
-        /// What the operating system said.
+        /// The operating system's error.
         source: stdio::Error,
     },
     /// The certificates cannot be used.
@@ -24,39 +24,39 @@ pub enum BootError {
     /// The data directory cannot be read or written.
     #[error("the data directory cannot be read or written")]
     Data(#[from] stdio::Error),
-    /// The directory's node is a member no more.
+    /// The data directory belongs to a node that is no longer a member.
     #[error(
         "the data directory belongs to node {node}, which left cluster {cluster} or was forgotten: to \
          rejoin as a new node, use --join with an empty directory; --bootstrap would create a separate \
          cluster"
     )]
     Left {
-        /// Whose directory it is.
+        /// The directory's node.
         node: NodeId,
-        /// Of which cluster.
+        /// The directory's cluster.
         cluster: ClusterId,
     },
-    /// Of the directory's node something is left, but not its log.
+    /// The data directory has an identity, but its Raft log is missing.
     #[error(
         "the data directory is incomplete: it belongs to node {node} of cluster {cluster}, but its Raft log \
          and vote are missing, and without them the node could contradict its earlier votes; restore the \
          raft/ directory, or join a new node with an empty directory and forget node {node}"
     )]
     NoLog {
-        /// Whose directory it is.
+        /// The directory's node.
         node: NodeId,
-        /// Of which cluster.
+        /// The directory's cluster.
         cluster: ClusterId,
     },
-    /// Joining was asked for in a directory of another cluster.
+    /// A seed address belongs to a different cluster than the data directory.
     #[error(
         "{addr} belongs to cluster {theirs}, but the data directory belongs to node {node} of cluster \
          {ours}: a node cannot move to another cluster"
     )]
     OtherCluster {
-        /// Who was asked.
+        /// The seed's address.
         addr: String,
-        /// Its cluster.
+        /// The seed's cluster.
         theirs: String,
         /// The directory's node.
         node: NodeId,
@@ -72,26 +72,26 @@ pub enum BootError {
     RunsElsewhere {
         /// The directory's node.
         node: NodeId,
-        /// Of which cluster.
+        /// The directory's cluster.
         cluster: ClusterId,
-        /// Where it answers.
+        /// The gRPC address of the other process.
         addr: String,
     },
-    /// The directory is empty and nothing says where to belong.
+    /// The data directory is empty, and the node is configured neither to join nor to bootstrap.
     #[error(
         "the data directory is empty: check its path, or name a member of the cluster with --join; \
          --bootstrap creates a new, empty cluster"
     )]
     NoCluster,
-    /// A member refused the node.
+    /// A member rejected the request to join.
     #[error("{addr} rejected this node: {reason}")]
     Refused {
-        /// Who refused.
+        /// The member's address.
         addr: String,
-        /// Why.
+        /// The reason that the member gave.
         reason: String,
     },
-    /// No member took the node in.
+    /// No member accepted the request to join in time.
     #[error(
         "could not join the cluster within {limit:?}; --join takes gRPC addresses (port 7379 by default); \
          last error: {last}"
@@ -99,15 +99,15 @@ pub enum BootError {
     JoinTimedOut {
         /// The time limit.
         limit: Duration,
-        /// What went wrong last.
+        /// The error of the last attempt.
         last: String,
     },
-    /// A member answered with nonsense.
+    /// A member replied with an invalid cluster id.
     #[error("{addr} replied with an invalid cluster id: {text:?}")]
     BadAnswer {
-        /// Who answered.
+        /// The member's address.
         addr: String,
-        /// With what.
+        /// The invalid cluster id.
         text: String,
     },
     /// Raft could not start.

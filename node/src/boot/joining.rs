@@ -1,6 +1,6 @@
-//! Who a node is: what its data directory says, or what a cluster makes it.
+//! Determines a node's identity: loads it from the data directory, or creates it by joining or bootstrapping a cluster.
 
-use super::{BootError, elsewhere};
+use super::{BootError, duplicate};
 use crate::{
     config::{NodeConfig, Start},
     grpc::{describe, is_refusal, join_through},
@@ -14,24 +14,24 @@ use predis_raft::{CallError, Channels, Disk, Generation, is_whole};
 use predis_types::{ClusterId, NodeId};
 use std::{collections::BTreeMap, time::Duration};
 
-/// How long a joining node looks for a member that takes it in.
-const JOIN_LIMIT: Duration = Duration::from_secs(60);
+/// How long a node keeps trying to join.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long one member is given to answer a request to join.
-const JOIN_CALL_LIMIT: Duration = Duration::from_secs(3);
+/// The timeout for one call to a seed.
+const JOIN_CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The node's identity, before this boot is counted.
+/// Returns the node's identity. Its boot counter does not include this boot yet.
 pub(super) async fn identify(config: &NodeConfig, addrs: &Addresses, io: &Io) -> Result<Identity, BootError> {
-    // How far the members are is known once one of them has answered.
+    // The cluster's round-trip time is unknown until a member replies, so the connect timeout assumes the maximum.
     let farthest = config.profile.over(Duration::from_millis(MOST_ROUND_TRIP_MS.into()));
     let channels = &Channels::new(io.connector.clone()).connect_within(farthest.raft.connect);
     let identity = match Identity::load(io.disk.as_ref())? {
         Some(identity) => {
-            let identity = known(config, identity, addrs, channels).await?;
-            elsewhere::refuse_copy(&identity, &addrs.grpc, &io.disk, channels).await?;
+            let identity = check_existing(config, identity, addrs, channels).await?;
+            duplicate::ensure_no_duplicate(&identity, &addrs.grpc, &io.disk, channels).await?;
             identity
         }
-        None => new(config, addrs, io, channels).await?,
+        None => create_identity(config, addrs, io, channels).await?,
     };
     if is_whole(io.disk.as_ref(), identity.boots > 0).await? {
         Ok(identity)
@@ -40,8 +40,8 @@ pub(super) async fn identify(config: &NodeConfig, addrs: &Addresses, io: &Io) ->
     }
 }
 
-/// A node whose data directory says who it is.
-async fn known(
+/// Checks that a stored identity has not left its cluster, and that the seeds belong to the same cluster.
+async fn check_existing(
     config: &NodeConfig,
     identity: Identity,
     addrs: &Addresses,
@@ -51,10 +51,10 @@ async fn known(
         return Err(BootError::Left { node: identity.node, cluster: identity.cluster });
     }
     match &config.start {
-        // Whoever starts nodes gives the same command each time: it has founded its cluster.
+        // Process managers repeat the same command at every start, so `--bootstrap` is ignored once the node has an identity.
         Start::Resume | Start::Bootstrap(_) => {}
         Start::Join(seeds) | Start::JoinOrBootstrap(seeds, _) => {
-            // A seed that does not answer says nothing against going on.
+            // An unreachable seed does not prevent the start.
             let mut clusters = clusters(seeds, addrs, channels).await.into_iter();
             if let Some((addr, theirs)) = clusters.find(|(_, theirs)| *theirs != identity.cluster.to_string())
             {
@@ -70,50 +70,52 @@ async fn known(
     Ok(identity)
 }
 
-/// A node that belongs to no cluster yet.
-async fn new(
+/// Creates the identity of a node that belongs to no cluster yet.
+async fn create_identity(
     config: &NodeConfig,
     addrs: &Addresses,
     io: &Io,
     channels: &Channels,
 ) -> Result<Identity, BootError> {
     let start = match &config.start {
-        Start::JoinOrBootstrap(seeds, founding) if clusters(seeds, addrs, channels).await.is_empty() => {
-            &Start::Bootstrap(founding.clone())
+        Start::JoinOrBootstrap(seeds, bootstrap) if clusters(seeds, addrs, channels).await.is_empty() => {
+            &Start::Bootstrap(bootstrap.clone())
         }
         start => start,
     };
     match start {
         Start::Resume => Err(BootError::NoCluster),
-        Start::Bootstrap(founding) => {
-            let word = || io.random();
-            let cluster = ClusterId(u128::from(word()) << 64 | u128::from(word()));
-            let hash_key = [word(), word()];
+        Start::Bootstrap(bootstrap) => {
+            let random = || io.random();
+            let cluster = ClusterId(u128::from(random()) << 64 | u128::from(random()));
+            let hash_key = [random(), random()];
             tracing::info!(%cluster, "the data directory is empty: bootstrapping a new cluster");
-            Ok(Identity::founder(cluster, founding, hash_key))
+            Ok(Identity::bootstrapped(cluster, bootstrap, hash_key))
         }
         Start::Join(seeds) | Start::JoinOrBootstrap(seeds, _) => {
-            let joining = join(config, addrs, seeds, (channels, io.disk.as_ref()));
+            let joining = join(config, addrs, seeds, channels, io.disk.as_ref());
             let mut last = "no address was tried".to_owned();
-            let joined = tokio::time::timeout(JOIN_LIMIT, joining(&mut last)).await;
-            joined.unwrap_or(Err(BootError::JoinTimedOut { limit: JOIN_LIMIT, last }))
+            let joined = tokio::time::timeout(JOIN_TIMEOUT, joining(&mut last)).await;
+            joined.unwrap_or(Err(BootError::JoinTimedOut { limit: JOIN_TIMEOUT, last }))
         }
     }
 }
 
-/// Asks one seed after the other until one takes the node in or refuses it.
+/// Returns a closure that tries the seeds in turn until one accepts or rejects the node. It stores the last error in its
+/// argument.
 fn join<'a>(
     config: &'a NodeConfig,
     addrs: &'a Addresses,
     seeds: &'a [String],
-    (channels, disk): (&'a Channels, &'a dyn Disk),
+    channels: &'a Channels,
+    disk: &'a dyn Disk,
 ) -> impl AsyncFnOnce(&mut String) -> Result<Identity, BootError> + 'a {
     async move |last: &mut String| {
         let request = describe(&config.name, addrs, &config.zone, &config.region, config.weight);
-        let mut pause = Duration::from_millis(50);
+        let mut backoff = Duration::from_millis(50);
         loop {
             for addr in seeds.iter().filter(|addr| **addr != addrs.grpc) {
-                match join_through(channels, addr, request.clone(), JOIN_CALL_LIMIT).await {
+                match join_through(channels, addr, request.clone(), JOIN_CALL_TIMEOUT).await {
                     Ok(reply) => {
                         let cluster = reply.cluster.parse().map_err(|_| BootError::BadAnswer {
                             addr: addr.clone(),
@@ -122,7 +124,8 @@ fn join<'a>(
                         let peers: BTreeMap<u64, String> =
                             reply.members.into_iter().map(|peer| (peer.node_id, peer.grpc_addr)).collect();
                         let node = NodeId(reply.node_id);
-                        // Noted first: whoever is known to have joined must not be of an earlier one.
+                        // The generation is saved before the identity, so that a crash cannot leave a member with an older
+                        // generation.
                         Generation(reply.generation).note(disk).await?;
                         return Ok(Identity::joined(cluster, node, peers, reply.round_trip_ms));
                     }
@@ -136,19 +139,19 @@ fn join<'a>(
                     }
                 }
             }
-            // There is no event for a stranger's coming up.
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_secs(1));
+            // Nothing notifies this node when a seed starts, so it has to poll.
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(Duration::from_secs(1));
         }
     }
 }
 
-/// The seeds that say which cluster they are of, with it. The node's own address may be among them.
+/// Returns the address and cluster id of each seed that replies. The node's own address may be a seed, and is skipped.
 async fn clusters(seeds: &[String], own: &Addresses, channels: &Channels) -> Vec<(String, String)> {
-    let asks = seeds.iter().filter(|addr| **addr != own.grpc).map(|addr| async move {
+    let queries = seeds.iter().filter(|addr| **addr != own.grpc).map(|addr| async move {
         let call =
             |channel| async move { NodeClient::new(channel).identify(IdentifyRequest::default()).await };
-        Some((addr.clone(), channels.call(addr, JOIN_CALL_LIMIT, call).await.ok()?.cluster))
+        Some((addr.clone(), channels.call(addr, JOIN_CALL_TIMEOUT, call).await.ok()?.cluster))
     });
-    futures_util::future::join_all(asks).await.into_iter().flatten().collect()
+    futures_util::future::join_all(queries).await.into_iter().flatten().collect()
 }

@@ -11,7 +11,7 @@ use crate::{
 use predis_meta::Addresses;
 use std::{io as stdio, sync::Arc};
 
-/// One listener a port, finished with TLS where there is some.
+/// The listener of each port, wrapped in TLS if that is enabled.
 pub(super) struct Ports {
     pub(super) resp: SharedListener,
     /// The proxy endpoint, which in standalone mode is the user's port.
@@ -20,9 +20,9 @@ pub(super) struct Ports {
     pub(super) user_sockets: Option<Arc<UserSockets>>,
     pub(super) grpc: Box<dyn Listener>,
     pub(super) metrics: Box<dyn Listener>,
-    /// As others should dial them.
+    /// The advertised addresses.
     pub(super) addrs: Addresses,
-    /// Where members reach RESP, if clients do elsewhere.
+    /// The RESP address for other members, if clients use a different one.
     pub(super) inner_resp: Option<String>,
 }
 
@@ -55,20 +55,21 @@ impl Ports {
             }
             (None, None) => None,
         };
-        let (told, bound) = (config.advertise.clone(), advertised(config, &config.listen, resp.as_ref())?);
-        let inner_resp = (told.resp.is_some() && told.host.is_some()).then(|| bound.clone());
+        let overrides = config.advertise.clone();
+        let bound = advertised(config, &config.listen, resp.as_ref())?;
+        let inner_resp = (overrides.resp.is_some() && overrides.host.is_some()).then(|| bound.clone());
         let addrs = Addresses {
-            resp: told.resp.unwrap_or(bound),
-            grpc: told.grpc.unwrap_or(advertised(config, &config.grpc, grpc.as_ref())?),
-            metrics: told.metrics.unwrap_or(advertised(config, &config.metrics, metrics.as_ref())?),
+            resp: overrides.resp.unwrap_or(bound),
+            grpc: overrides.grpc.unwrap_or(advertised(config, &config.grpc, grpc.as_ref())?),
+            metrics: overrides.metrics.unwrap_or(advertised(config, &config.metrics, metrics.as_ref())?),
         };
         Ok(Ports { resp: SharedListener::new(resp), proxy, user_sockets, grpc, metrics, addrs, inner_resp })
     }
 }
 
-/// The advertised host, or the one listened on, with the port bound.
-fn advertised(config: &NodeConfig, asked: &str, listener: &dyn Listener) -> stdio::Result<String> {
-    let host = asked.rsplit_once(':').map_or(asked, |(host, _)| host);
+/// Returns the address to advertise: the advertised host or else the listen host, with the port that was actually bound.
+fn advertised(config: &NodeConfig, listen_addr: &str, listener: &dyn Listener) -> stdio::Result<String> {
+    let host = listen_addr.rsplit_once(':').map_or(listen_addr, |(host, _)| host);
     let host = config.advertise.host.as_deref().unwrap_or(host);
     Ok(format!("{host}:{}", listener.local_addr()?.port()))
 }

@@ -1,13 +1,13 @@
-//! How a new incarnation is agreed on, and that it is this process that has it.
+//! Commits a new incarnation to the cluster metadata, and verifies that it belongs to this process.
 //!
-//! A data directory that was copied counts the same boots as the one that it was copied from. So a boot is proposed in a
-//! name that no other process has, and whoever finds its incarnation agreed on in another one's is not who it says.
+//! A copied data directory has the same boot counter as its original, so two processes could propose the same incarnation. Each
+//! process therefore proposes under a unique actor name, and stops if its incarnation was committed under another.
 
-use super::{Lives, current};
+use super::{Lifecycle, incarnation_of};
 use crate::agent::end_draining;
 use crate::boot::{
     BootError,
-    elsewhere::{Me, runs_at},
+    duplicate::{LocalProcess, find_duplicate},
 };
 use predis_meta::{Action, Rejected, VERSION};
 use predis_raft::{ProposeError, Published};
@@ -16,14 +16,14 @@ use predis_types::{
     planted::{self, Bug},
 };
 
-/// The name in which one process of a node announces itself, made with a random word.
+/// Returns the actor name of one process: the node's actor name with a random suffix.
 pub fn announcer(node: NodeId, random: u64) -> String {
     format!("{}#{:08x}", predis_meta::node_actor(node), random >> 32)
 }
 
-impl Lives {
-    /// Commits this incarnation and waits until the state that has it is applied here; `None` when the node is no
-    /// member any more.
+impl Lifecycle {
+    /// Commits this incarnation, and returns the locally applied metadata that includes it (rule R7 in
+    /// `node/replica/src/lease/mod.rs`). Returns `None` if the node is no longer a member.
     pub(super) async fn announce(&self, incarnation: Incarnation) -> Result<Option<Published>, String> {
         let me = self.identity.node;
         let boot = Action::Boot {
@@ -38,14 +38,16 @@ impl Lives {
         let mut may_boot = self.status.latest.load().is_some() || !self.log.exists().await?;
         loop {
             let published = self.meta.published();
-            let (is_booted, state) = (current(&published, me) == Some(incarnation), &published.state);
+            let is_booted = incarnation_of(&published, me) == Some(incarnation);
+            let state = &published.state;
             if self.config.standalone.is_some() {
                 crate::standalone::ensure_colocated(state)?;
             }
             if !is_booted {
-                self.ensure_alone(&published).await?;
+                self.ensure_no_duplicate(&published).await?;
             }
-            // Before the boot: once it is up it is given partitions by its group.
+            // Labels are committed before `Boot`, because the leader assigns partitions by rollout group as soon as the node is
+            // up.
             if let Some(action) = self
                 .labels
                 .announce(state, me)
@@ -57,12 +59,12 @@ impl Lives {
                     Err(ProposeError::Rejected(rejected)) if !rejected.may_retry() => {
                         return Err(format!("the cluster rejected this node: {rejected}"));
                     }
-                    Err(_) => self.pause().await,
+                    Err(_) => self.wait_before_retry().await,
                 }
                 continue;
             }
             if is_booted {
-                return self.own(published, incarnation).map(Some);
+                return self.verify_own_boot(published, incarnation).map(Some);
             }
             if !may_boot {
                 may_boot = self.wait_for_primaries(incarnation).await;
@@ -72,51 +74,54 @@ impl Lives {
                 Ok(_) => {}
                 Err(ProposeError::Rejected(Rejected::UnknownNode { .. })) => return Ok(None),
                 Err(ProposeError::Rejected(rejected)) => {
-                    // The state that refused is applied here: it says what is wrong.
+                    // The metadata that caused the rejection has been applied locally, so it shows the reason.
                     let published = self.meta.published();
-                    match current(&published, me) {
+                    match incarnation_of(&published, me) {
                         None => return Ok(None),
-                        Some(seen) if seen == incarnation => return self.own(published, seen).map(Some),
-                        Some(seen) if seen > incarnation => return Err(another(me, seen)),
-                        _ if rejected.may_retry() => self.pause().await,
+                        Some(seen) if seen == incarnation => {
+                            return self.verify_own_boot(published, seen).map(Some);
+                        }
+                        Some(seen) if seen > incarnation => return Err(duplicate_error(me, seen)),
+                        _ if rejected.may_retry() => self.wait_before_retry().await,
                         _ => return Err(format!("the cluster rejected this node: {rejected}")),
                     }
                 }
                 Err(error) => {
                     tracing::info!(%error, "cannot register with the cluster yet, retrying");
-                    self.pause().await;
+                    self.wait_before_retry().await;
                 }
             }
         }
     }
 
-    /// The state, which has this incarnation, unless another process booted as it.
-    fn own(&self, published: Published, incarnation: Incarnation) -> Result<Published, String> {
+    /// Returns `published`, unless its audit log shows that another process committed this incarnation.
+    fn verify_own_boot(&self, published: Published, incarnation: Incarnation) -> Result<Published, String> {
         let node = self.identity.node;
         let subject = format!("node {}", Replica { node, incarnation });
         let mut audit = published.state.audit().iter().rev();
         let boot = audit.find(|entry| entry.action == "boot" && entry.subject == subject);
-        // The founder's first boot is that of the cluster.
+        // The bootstrap node's first incarnation has no `boot` entry, because it is part of `CreateCluster`.
         if boot.is_none_or(|boot| boot.actor == self.announcer) || planted::active(Bug::IncarnationReused) {
             return Ok(published);
         }
-        Err(another(node, incarnation))
+        Err(duplicate_error(node, incarnation))
     }
 
-    /// Refuses to take over from a process that runs as this node: when this one was started, nobody may have been there to
-    /// ask, or both were. The others speak to one of the two only, and the state here may be what it was.
-    async fn ensure_alone(&self, published: &Published) -> Result<(), String> {
-        let (cluster, node) = (self.identity.cluster, self.identity.node);
-        let me = Me { cluster, node, here: &self.addrs.grpc, process: &self.announcer };
+    /// Fails if another process is running as this node. The check at startup can miss that, if no member was reachable or both
+    /// processes started together. The local metadata may not show it either, because Raft replicates to only one of the two.
+    async fn ensure_no_duplicate(&self, published: &Published) -> Result<(), String> {
+        let cluster = self.identity.cluster;
+        let node = self.identity.node;
+        let me = LocalProcess { cluster, node, grpc_addr: &self.addrs.grpc, process: &self.announcer };
         let members = published.addresses.iter().map(|(node, addr)| (*node, addr.clone())).collect();
-        match runs_at(self.meta.channels(), members, me, self.config.profile.round_trip).await {
+        match find_duplicate(self.meta.channels(), members, me, self.config.profile.round_trip).await {
             Some(addr) => Err(BootError::RunsElsewhere { node, cluster, addr }.to_string()),
             None => Ok(()),
         }
     }
 }
 
-fn another(node: NodeId, seen: Incarnation) -> String {
+fn duplicate_error(node: NodeId, seen: Incarnation) -> String {
     format!(
         "another process has started as node {node} (incarnation {seen}): two processes are using copies of \
          one data directory; delete the copy"

@@ -1,6 +1,6 @@
-//! How the first node creates its cluster.
+//! Bootstraps a new cluster on its first node.
 
-use super::Lives;
+use super::Lifecycle;
 use crate::identity::Founded;
 use crate::links;
 use predis_access::REQUIRE_AUTH;
@@ -10,9 +10,9 @@ use predis_meta::{
 use predis_types::{Incarnation, TenantId};
 use std::collections::BTreeMap;
 
-impl Lives {
+impl Lifecycle {
     /// Creates the cluster, if that has not happened yet.
-    pub(super) async fn found(&self, founded: &Founded, incarnation: Incarnation) -> Result<(), String> {
+    pub(super) async fn bootstrap(&self, record: &Founded, incarnation: Incarnation) -> Result<(), String> {
         self.meta.initialize(&self.addrs.grpc).await.map_err(|error| error.to_string())?;
         loop {
             let published = match self.meta.read(self.config.profile.propose).await {
@@ -20,23 +20,25 @@ impl Lives {
                 Err(_) if self.meta.published().state.cluster().is_some() => return Ok(()),
                 Err(error) => {
                     tracing::debug!(%error, "waiting for a Raft majority");
-                    self.pause().await;
+                    self.wait_before_retry().await;
                     continue;
                 }
             };
             if published.state.cluster().is_some() {
                 return Ok(());
             }
-            if let Err(error) = self.propose("bootstrap", self.creation(founded, incarnation)).await {
+            if let Err(error) =
+                self.propose("bootstrap", self.create_cluster_action(record, incarnation)).await
+            {
                 tracing::info!(%error, "cannot bootstrap the cluster yet, retrying");
-                self.pause().await;
+                self.wait_before_retry().await;
             }
         }
     }
 
-    fn creation(&self, founded: &Founded, incarnation: Incarnation) -> Action {
-        let settings = TenantSettings::unlimited(founded.ack, &founded.policy);
-        let (mut config, users) = founded.admin.as_deref().map(guarded).unwrap_or_default();
+    fn create_cluster_action(&self, record: &Founded, incarnation: Incarnation) -> Action {
+        let settings = TenantSettings::unlimited(record.ack, &record.policy);
+        let (mut config, users) = record.admin.as_deref().map(initial_auth).unwrap_or_default();
         if self.identity.round_trip_ms > 0 {
             config.insert(links::ROUND_TRIP.to_owned(), self.identity.round_trip_ms.to_string());
         }
@@ -44,9 +46,9 @@ impl Lives {
             info: ClusterInfo {
                 id: self.identity.cluster,
                 created_at_ms: self.io.clock.wall_ms(),
-                partitions: founded.partitions,
-                copies: founded.copies,
-                hash_key: founded.hash_key,
+                partitions: record.partitions,
+                copies: record.copies,
+                hash_key: record.hash_key,
             },
             founder: NewMember {
                 id: self.identity.node,
@@ -61,19 +63,19 @@ impl Lives {
             tenant: NewTenant {
                 id: TenantId(0),
                 name: "default".to_owned(),
-                placement: founded.placement,
+                placement: record.placement,
                 settings,
             },
-            placement: vec![vec![self.identity.node]; usize::from(founded.partitions.get())],
+            placement: vec![vec![self.identity.node]; usize::from(record.partitions.get())],
             config,
             users,
         }
     }
 }
 
-/// The settings and users of a cluster that requires authentication: one user, whose token has this digest.
-fn guarded(admin: &str) -> (BTreeMap<String, String>, Vec<NewUser>) {
-    let token = NewToken { id: "bootstrap".to_owned(), hash: admin.to_owned(), expires_at_ms: None };
+/// Returns the initial settings and users of a cluster that requires authentication. Its only user is `admin`.
+fn initial_auth(token_digest: &str) -> (BTreeMap<String, String>, Vec<NewUser>) {
+    let token = NewToken { id: "bootstrap".to_owned(), hash: token_digest.to_owned(), expires_at_ms: None };
     let user =
         NewUser { name: "admin".to_owned(), tenant: TenantId(0), role: UserRole::Admin, tokens: vec![token] };
     (BTreeMap::from([(REQUIRE_AUTH.to_owned(), "yes".to_owned())]), vec![user])

@@ -4,15 +4,15 @@
 //! primary may commit writes without this replica, so its log no longer counts as complete. After a crash of all nodes, the
 //! primary is dead too. So the boot waits until every primary is known to be alive or has lost its role.
 
-use super::Lives;
-use crate::replication::alive;
+use super::Lifecycle;
+use crate::replication::live_members;
 use predis_meta::{Action, DEPOSE_VERSION};
 use predis_proto::node::{RenewRequest, node_client::NodeClient};
 use predis_raft::ProposeError;
 use predis_types::{Incarnation, Replica};
 use std::time::Duration;
 
-impl Lives {
+impl Lifecycle {
     /// Returns true when `next` may be announced, and false if the caller should try again. The wait ends at the latest when the
     /// leader declares the previous incarnation dead.
     pub(super) async fn wait_for_primaries(&self, next: Incarnation) -> bool {
@@ -28,13 +28,15 @@ impl Lives {
         {
             Ok(()) => {}
             Err(ProposeError::Unavailable(_) | ProposeError::Unknown(_)) => {
-                self.pause().await;
+                self.wait_before_retry().await;
                 return false;
             }
-            Err(_) => return super::current(&self.meta.published(), node) == Some(previous.incarnation),
+            Err(_) => {
+                return super::incarnation_of(&self.meta.published(), node) == Some(previous.incarnation);
+            }
         }
         loop {
-            let alive = alive(&self.meta, &self.desk, self.config.profile.round_trip).await;
+            let alive = live_members(&self.meta, &self.lease_manager, self.config.profile.round_trip).await;
             let state = self.meta.published().state;
             let replicated =
                 state.partitions().iter().filter(|partition| partition.in_sync.contains(&previous));
@@ -45,12 +47,12 @@ impl Lives {
                 return true;
             }
             self.contact_leader(next).await;
-            self.pause().await;
+            self.wait_before_retry().await;
         }
     }
 
-    /// Asks for a lease, which is denied before the boot. A leader that a majority does not ask concludes that it cannot be
-    /// reached, and would step down instead of declaring the absent primaries dead.
+    /// Requests a lease, which is denied before the boot. A leader that gets no renewals from a majority concludes that it is
+    /// unreachable, and would step down instead of declaring the absent primaries dead.
     async fn contact_leader(&self, next: Incarnation) {
         let leader = self.meta.leadership().leader.filter(|leader| *leader != self.identity.node);
         let Some(addr) = leader.and_then(|leader| self.meta.address(leader)) else { return };

@@ -1,38 +1,39 @@
-//! Replication between nodes: what the shards have to tell, carried to the members that hold copies, and back.
+//! Replication between nodes: carries the engine's changes to replicas, and their acknowledgements back.
 //!
 //! ```text
-//! Streams::watch_replicas -> one sender each: Queue::next -> Streams::parts -> Replica.Converse -> acknowledged | unheard
-//! Streams::changes -> Raft -> the next applied state, or not_changed
-//! grpc/replica.rs -> receive -> Copies::receive
+//! sender     one task per replica: build_message -> Replica.Converse -> handle_replies or handle_send_failure
+//! in_sync    check_in_sync_sets -> Raft -> new metadata, or in_sync_change_failed
+//! receiver   grpc/replica.rs -> receive -> the engine applies the changes
 //! ```
-//! One message at a time to each replica, so what comes while one is under way goes together in the next. Does not know
-//! what a change says, nor when one is committed: `predis_replica` does.
+//! Only one message is in flight to each replica, so the changes that arrive in the meantime are batched into the next. A
+//! message has one *part* for each partition that it covers. Changes are opaque here, and `predis_replica` decides when they
+//! are committed.
 
-mod agenda;
-mod exchange;
+mod connection;
+mod in_sync;
+mod liveness;
 mod pieces;
 mod receiver;
-mod room;
+mod schedule;
 mod sender;
-mod sets;
-mod silence;
+mod window;
 mod wire;
 
+pub use in_sync::keep_in_sync;
+pub use liveness::live_members;
 pub use pieces::Gathered;
 pub use receiver::{copies, receive, survey};
 pub use sender::send;
-pub use sets::keep_in_sync;
-pub use silence::alive;
 
-/// How many bytes of entries and pages go into one message, about.
-const ROOM_BYTES: usize = 256 << 10;
+/// The initial size limit of a message to a replica in the same region. It is approximate, and counts changes and pages.
+const NEARBY_MESSAGE_BYTES: usize = 256 << 10;
 
-/// The same for a message to another region.
-const FAR_ROOM_BYTES: usize = 4 << 20;
+/// The size limit of a message to another region. The limit within a region can also grow to this size.
+const REMOTE_MESSAGE_BYTES: usize = 4 << 20;
 
-/// After messages that were not answered there is less and less room, down to this much: on a new connection over a long link
-/// few bytes arrive in the time that an answer is waited for.
-const LEAST_ROOM_BYTES: usize = 16 << 10;
+/// The size to which failed sends can shrink the limit. A new connection over a long-distance link delivers few bytes before
+/// the reply times out.
+const MIN_MESSAGE_BYTES: usize = 16 << 10;
 
-/// A message of more has a single large value: it is in the way of others for long, and takes memory that usual ones do not.
-const LARGE_BYTES: usize = 2 * FAR_ROOM_BYTES;
+/// A message above this size contains a single large value. It delays other changes, and needs unusually large buffers.
+const LARGE_MESSAGE_BYTES: usize = 2 * REMOTE_MESSAGE_BYTES;

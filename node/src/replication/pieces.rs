@@ -1,5 +1,5 @@
-//! A part with a long value travels in pieces, ahead of its message: the sender copies one piece at a time, and the receiver
-//! gathers them where the value stays.
+//! Transfers a part that contains a large value in pieces, ahead of its message. The sender copies only one piece at a time,
+//! and the receiver assembles them in the buffer that will store the value.
 
 use bytes::Bytes;
 use predis_proto::replica::ReplicateRequest;
@@ -8,28 +8,29 @@ use tonic::Status;
 
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The messages that bring a part, which is these bytes one behind the other.
-pub(super) fn cut(part: &[Bytes]) -> Vec<ReplicateRequest> {
+/// Splits an encoded part, given as consecutive buffers, into requests that carry one piece each.
+pub(super) fn split(part: &[Bytes]) -> Vec<ReplicateRequest> {
     let long_part_bytes = part.iter().map(Bytes::len).sum::<usize>() as u64;
     let pieces = part.iter().flat_map(|bytes| bytes.chunks(PIECE_BYTES).map(|piece| bytes.slice_ref(piece)));
     pieces.map(|piece| ReplicateRequest { piece, long_part_bytes, ..Default::default() }).collect()
 }
 
-/// The pieces that have come since the last message.
+/// Collects the pieces that have arrived since the last complete message.
 #[derive(Default)]
 pub struct Gathered(Vec<u8>);
 
 impl Gathered {
-    /// Takes what comes next on a stream; the message, once it is whole.
+    /// Consumes the next request on a stream. Returns `None` for a piece, or else the message with any assembled part appended.
     pub fn add(&mut self, mut message: ReplicateRequest) -> Result<Option<ReplicateRequest>, Status> {
         if message.piece.is_empty() {
             message.parts.extend((!self.0.is_empty()).then(|| std::mem::take(&mut self.0).into()));
             return Ok(Some(message));
         }
-        let (least, len) = (self.0.len() + message.piece.len(), message.long_part_bytes as usize);
-        if !(least..=MAX_MESSAGE_BYTES).contains(&len) {
+        let min_len = self.0.len() + message.piece.len();
+        let len = message.long_part_bytes as usize;
+        if !(min_len..=MAX_MESSAGE_BYTES).contains(&len) {
             return Err(Status::invalid_argument(format!(
-                "long_part_bytes: must be {least} to {MAX_MESSAGE_BYTES}, got {len}"
+                "long_part_bytes: must be {min_len} to {MAX_MESSAGE_BYTES}, got {len}"
             )));
         }
         self.0
@@ -45,14 +46,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_make_the_last_part_of_the_next_message_and_no_more_than_they_say() {
+    fn pieces_become_the_last_part_and_cannot_exceed_their_declared_length() {
         let part = [Bytes::from("head"), (0..1_000_000).map(|at| (at % 251) as u8).collect(), Bytes::new()];
-        let (mut gathered, message) =
-            (Gathered::default(), ReplicateRequest { parts: vec!["first".into()], ..Default::default() });
-        cut(&part).into_iter().for_each(|piece| assert_eq!(gathered.add(piece).unwrap(), None));
-        gathered.add(cut(&part).remove(0)).unwrap_err();
-        assert_eq!(gathered.add(message.clone()).unwrap().unwrap().parts, [&b"first"[..], &part.concat()]);
-        assert_eq!(gathered.add(message.clone()).unwrap(), Some(message));
-        gathered.add(ReplicateRequest { long_part_bytes: u64::MAX, ..cut(&part).remove(0) }).unwrap_err();
+        let mut assembler = Gathered::default();
+        let message = ReplicateRequest { parts: vec!["first".into()], ..Default::default() };
+        split(&part).into_iter().for_each(|piece| assert_eq!(assembler.add(piece).unwrap(), None));
+        assembler.add(split(&part).remove(0)).unwrap_err();
+        assert_eq!(assembler.add(message.clone()).unwrap().unwrap().parts, [&b"first"[..], &part.concat()]);
+        assert_eq!(assembler.add(message.clone()).unwrap(), Some(message));
+        assembler.add(ReplicateRequest { long_part_bytes: u64::MAX, ..split(&part).remove(0) }).unwrap_err();
     }
 }

@@ -1,10 +1,10 @@
-//! One task a replica: tells it what is new, one message after the other, and takes its answers to the shards.
+//! Runs one task for each replica, which sends it changes one message at a time and passes its replies to the engine.
 
 use super::{
-    FAR_ROOM_BYTES, LARGE_BYTES,
-    agenda::Agenda,
-    exchange::Exchange,
-    room::{NearbyLimit, Room},
+    LARGE_MESSAGE_BYTES, REMOTE_MESSAGE_BYTES,
+    connection::ReplicaConnection,
+    schedule::Schedule,
+    window::{NearbyLimit, SendWindow},
     wire,
 };
 use crate::state::NodeState;
@@ -15,47 +15,46 @@ use predis_types::{Epoch, PartitionId, Replica, Sequence, TenantId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::task::{AbortHandle, JoinSet};
 
-/// How often a replica is told of everything that it follows here, even where nothing is new: by that it knows how
-/// fresh its copies are.
-const BEAT: Duration = Duration::from_millis(200);
+/// How often every partition is sent to its replicas even if it has no changes. Replicas derive their staleness from this.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How fast a large message is taken to be carried, in bytes a millisecond.
+/// The assumed throughput for a large message, in bytes per millisecond.
 const LARGE_BYTES_PER_MS: u64 = 50_000;
 
-/// How long a replica may be late after such a message.
-const EXCUSED: Duration = Duration::from_millis(500);
+/// How long a replica's acknowledgement timeout stays suspended after a large message.
+const LARGE_MESSAGE_GRACE: Duration = Duration::from_millis(500);
 
-/// How long a replica is left alone after a message to it failed.
-const PAUSE: Duration = Duration::from_millis(50);
+/// The delay before the next message after a failed send.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Tells every replica what is new, for as long as the life lasts.
-pub async fn send(serving: Arc<NodeState>) -> String {
-    // Channels of its own: a page on its way must not be in the way of Raft and leases.
-    let channels = Arc::new(serving.meta.channels().anew());
-    let mut replicas = serving.engine.replication.watch_replicas();
+/// Keeps a sender running for every replica, for as long as the incarnation lasts.
+pub async fn send(node: Arc<NodeState>) -> String {
+    // Replication has its own connections, so that a full sync cannot delay Raft or lease renewals.
+    let channels = Arc::new(node.meta.channels().anew());
+    let mut replicas = node.engine.replication.watch_replicas();
     let mut senders: JoinSet<()> = JoinSet::new();
     let mut running: BTreeMap<Replica, AbortHandle> = BTreeMap::new();
     loop {
-        let lives = replicas.borrow_and_update().clone();
-        running.retain(|life, task| lives.contains(life) && !task.is_finished());
-        for life in lives {
+        let current = replicas.borrow_and_update().clone();
+        running.retain(|replica, task| current.contains(replica) && !task.is_finished());
+        for replica in current {
             let Some(queue) =
-                serving.engine.replication.queue_to(life).filter(|_| !running.contains_key(&life))
+                node.engine.replication.queue_to(replica).filter(|_| !running.contains_key(&replica))
             else {
                 continue;
             };
-            let exchange = Exchange::new(channels.clone(), serving.round_trip);
+            let connection = ReplicaConnection::new(channels.clone(), node.round_trip);
             let sender = Sender {
-                serving: serving.clone(),
+                node: node.clone(),
                 queue,
-                exchange,
-                answered_us: 0,
-                is_heard: false,
+                connection,
+                last_reply_us: 0,
+                got_reply: false,
                 sync_requests: 0,
-                room: Room::default(),
+                window: SendWindow::default(),
                 nearby_limit: NearbyLimit::default(),
             };
-            running.insert(life, senders.spawn(sender.run()));
+            running.insert(replica, senders.spawn(sender.run()));
         }
         tokio::select! {
             changed = replicas.changed() => if changed.is_err() {
@@ -71,62 +70,68 @@ pub async fn send(serving: Arc<NodeState>) -> String {
 }
 
 struct Sender {
-    serving: Arc<NodeState>,
+    node: Arc<NodeState>,
     queue: Arc<ReplicationQueue>,
-    exchange: Exchange,
-    /// What its last answer said of when it was given; 0: there was none yet.
-    answered_us: u64,
-    /// Whether the last message was answered.
-    is_heard: bool,
+    connection: ReplicaConnection,
+    /// When the replica sent its last reply, on its own clock, or 0 before the first. The next request echoes it.
+    last_reply_us: u64,
+    /// Whether the last message got a reply.
+    got_reply: bool,
     /// How many requests to sync the append-only log have been passed on.
     sync_requests: u64,
-    /// How much arrives, by what did.
-    room: Room,
+    /// The size limit that follows from recent successes and failures.
+    window: SendWindow,
     nearby_limit: NearbyLimit,
 }
 
 impl Sender {
     async fn run(mut self) {
-        let (mut agenda, mut beaten_us) = (Agenda::default(), 0);
+        let mut schedule = Schedule::default();
+        let mut last_heartbeat_us = 0;
         let mut ticks = ReplicationQueue::ticks();
-        while let Some(news) = self.queue.next(&mut ticks).await {
-            let now_us = self.serving.clock.mono_us();
-            if now_us.saturating_sub(beaten_us) >= BEAT.as_micros() as u64 {
-                beaten_us = now_us;
-                agenda.beat(self.serving.engine.replication.partitions_replicated_to(self.queue.to));
+        while let Some(changed) = self.queue.next(&mut ticks).await {
+            let now_us = self.node.clock.mono_us();
+            if now_us.saturating_sub(last_heartbeat_us) >= HEARTBEAT_INTERVAL.as_micros() as u64 {
+                last_heartbeat_us = now_us;
+                schedule
+                    .queue_heartbeats(self.node.engine.replication.partitions_replicated_to(self.queue.to));
             }
-            let due = agenda.due(news);
-            let (outgoing, told) =
-                self.serving.engine.replication.build_message(&self.queue, &due, self.room.of(self.most()));
-            agenda.told(&due, told);
+            let due = schedule.due(changed);
+            let max_bytes = self.window.bytes(self.max_message_bytes());
+            let (outgoing, processed) =
+                self.node.engine.replication.build_message(&self.queue, &due, max_bytes);
+            schedule.mark_sent(&due, processed);
             if outgoing.is_empty() {
                 continue;
             }
-            let sent: Vec<(PartitionId, Epoch, bool)> =
-                outgoing.iter().map(|told| (told.partition, told.part.epoch, told.is_heartbeat)).collect();
-            let change_bytes: usize = outgoing.iter().map(|told| told.part.entries.row().size_bytes()).sum();
+            let sent: Vec<(PartitionId, Epoch, bool)> = outgoing
+                .iter()
+                .map(|update| (update.partition, update.part.epoch, update.is_heartbeat))
+                .collect();
+            let change_bytes: usize =
+                outgoing.iter().map(|update| update.part.entries.row().size_bytes()).sum();
             let page_bytes: usize =
-                outgoing.iter().flat_map(|told| &told.page).map(|page| page.change.len()).sum();
-            let began = tokio::time::Instant::now();
-            let answered = self.ask(outgoing).await;
-            let shards = &self.serving.engine;
-            self.nearby_limit.record(change_bytes, began.elapsed());
-            // Over a long link it is not the nodes that take long. Nor would pausing the pages speed up a message that consists
-            // mostly of changes.
-            if page_bytes > change_bytes && self.is_near() {
-                shards
+                outgoing.iter().flat_map(|update| &update.page).map(|page| page.change.len()).sum();
+            let started = tokio::time::Instant::now();
+            let result = self.send(outgoing).await;
+            let engine = &self.node.engine;
+            self.nearby_limit.record(change_bytes, started.elapsed());
+            // Latency throttles full syncs only within a region, because across regions it reflects the link and not the nodes'
+            // load. Nor would pausing the pages speed up a message that consists mostly of changes.
+            if page_bytes > change_bytes && self.is_in_same_region() {
+                engine
                     .replication
-                    .record_full_sync_latency(began.elapsed().saturating_sub(self.serving.round_trip));
+                    .record_full_sync_latency(started.elapsed().saturating_sub(self.node.round_trip));
             }
-            match answered {
+            match result {
                 Ok(reply) if reply.acks.len() == sent.len() => {
-                    self.answered_us = reply.at_us;
+                    self.last_reply_us = reply.at_us;
                     self.queue.set_stopping(reply.stopping);
                     let full = reply.full.iter().map(|full| (TenantId(full.tenant), full.permille));
-                    shards.memory.record_replica_utilization(&self.queue, full.collect());
+                    engine.memory.record_replica_utilization(&self.queue, full.collect());
                     for ((id, epoch, _), ack) in sent.iter().zip(&reply.acks) {
                         if let Some(synced) = ack.synced {
-                            shards.replication.record_replica_sync(
+                            engine.replication.record_replica_sync(
                                 self.queue.to,
                                 *id,
                                 *epoch,
@@ -134,75 +139,80 @@ impl Sender {
                             );
                         }
                     }
-                    let answers = sent.into_iter().zip(&reply.acks);
-                    let answers = answers.map(|((id, epoch, _), ack)| (id, epoch, wire::heard(ack)));
-                    shards.replication.handle_replies(&self.queue, answers);
+                    let replies = sent.into_iter().zip(&reply.acks);
+                    let replies = replies.map(|((id, epoch, _), ack)| (id, epoch, wire::decode_ack(ack)));
+                    engine.replication.handle_replies(&self.queue, replies);
                 }
                 failed => {
                     let reason = failed
                         .err()
                         .unwrap_or_else(|| "the replica did not acknowledge every part".to_owned());
                     tracing::debug!(to = %self.queue.to.node, reason, "cannot send changes to a replica");
-                    // Of what was told before it is known that it was heard.
-                    for (id, epoch, _) in sent.into_iter().filter(|(_, _, beat)| !beat) {
-                        shards.replication.handle_send_failure(&self.queue, id, epoch);
+                    // A lost heartbeat needs no recovery, because the partition's earlier changes were already acknowledged.
+                    for (id, epoch, _) in sent.into_iter().filter(|(_, _, is_heartbeat)| !is_heartbeat) {
+                        engine.replication.handle_send_failure(&self.queue, id, epoch);
                     }
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    /// How much goes into one message at most: over a long link there are few.
-    fn most(&self) -> usize {
-        if self.is_near() {
-            self.nearby_limit.bytes().min(self.serving.engine.replication.max_message_bytes())
+    /// Returns the cap on the size of a message. It is higher across regions, where each round trip takes longer.
+    fn max_message_bytes(&self) -> usize {
+        if self.is_in_same_region() {
+            self.nearby_limit.bytes().min(self.node.engine.replication.max_message_bytes())
         } else {
-            FAR_ROOM_BYTES
+            REMOTE_MESSAGE_BYTES
         }
     }
 
-    /// Whether the replica is in this node's region.
-    fn is_near(&self) -> bool {
-        let topology = self.serving.topology.load();
+    /// Returns true if the replica is in this node's region.
+    fn is_in_same_region(&self) -> bool {
+        let topology = self.node.topology.load();
         let region = |node| topology.node(node).map(|info| info.region.as_str());
-        region(self.queue.to.node) == region(self.serving.node())
+        region(self.queue.to.node) == region(self.node.node())
     }
 
-    fn excuse(&self, lasts: Duration) {
-        self.queue.suspend_timeout_until(self.serving.clock.mono_us() + lasts.as_micros() as u64);
+    fn suspend_ack_timeout(&self, duration: Duration) {
+        self.queue.suspend_timeout_until(self.node.clock.mono_us() + duration.as_micros() as u64);
     }
 
-    async fn ask(&mut self, mut outgoing: Vec<PartitionUpdate>) -> Result<ReplicateReply, String> {
-        let meta = &self.serving.meta;
+    async fn send(&mut self, mut outgoing: Vec<PartitionUpdate>) -> Result<ReplicateReply, String> {
+        let meta = &self.node.meta;
         let to = self.queue.to;
         let addr = meta.address(to.node).ok_or("the replica's address is unknown")?;
         let size_bytes: usize = outgoing.iter().map(PartitionUpdate::size_bytes).sum();
-        let is_large = size_bytes > LARGE_BYTES;
-        // Encoding it takes its time, too.
-        if is_large && self.is_heard {
-            self.excuse(EXCUSED + Duration::from_millis(size_bytes as u64 / LARGE_BYTES_PER_MS));
+        let is_large = size_bytes > LARGE_MESSAGE_BYTES;
+        // The timeout is suspended before the message is encoded, because encoding takes time too.
+        if is_large && self.got_reply {
+            self.suspend_ack_timeout(
+                LARGE_MESSAGE_GRACE + Duration::from_millis(size_bytes as u64 / LARGE_BYTES_PER_MS),
+            );
         }
-        // What takes all the room of a message is its last part.
-        let long = outgoing.pop_if(|last| last.part.entries.row().largest_bytes() > 0).map(wire::long_part);
-        let sync_requests = self.serving.engine.log.replica_sync_requests();
+        // A large value fills its message, so it is in the last part.
+        let long_part =
+            outgoing.pop_if(|last| last.part.entries.row().largest_bytes() > 0).map(wire::encode_long_part);
+        let sync_requests = self.node.engine.log.replica_sync_requests();
         let request = ReplicateRequest {
-            cluster: self.serving.topology.load().cluster.to_string(),
-            from: Some(wire::life(self.serving.identity)),
-            to: Some(wire::life(to)),
-            metadata_index: self.serving.engine.replicas.applying_index(),
-            parts: wire::parts(outgoing),
-            answered_us: self.answered_us,
+            cluster: self.node.topology.load().cluster.to_string(),
+            from: Some(wire::encode_replica(self.node.identity)),
+            to: Some(wire::encode_replica(to)),
+            metadata_index: self.node.engine.replicas.applying_index(),
+            parts: wire::encode_parts(outgoing),
+            answered_us: self.last_reply_us,
             wants_sync: std::mem::replace(&mut self.sync_requests, sync_requests) != sync_requests,
             ..Default::default()
         };
-        let asked = self.exchange.ask(&addr, meta.generation(), request, long.unwrap_or_default()).await;
-        self.is_heard = asked.is_ok();
-        self.room.sent(size_bytes, self.most(), self.is_heard);
+        let result =
+            self.connection.send(&addr, meta.generation(), request, long_part.unwrap_or_default()).await;
+        self.got_reply = result.is_ok();
+        self.window.record(size_bytes, self.max_message_bytes(), self.got_reply);
         if is_large {
-            // What had to wait for it has its turn now; but if it failed, the replica may be out of reach.
-            self.excuse(if self.is_heard { EXCUSED } else { Duration::ZERO });
+            // The changes that queued behind this message need time to be sent. After a failure there is no grace period,
+            // because the replica may be unreachable.
+            self.suspend_ack_timeout(if self.got_reply { LARGE_MESSAGE_GRACE } else { Duration::ZERO });
         }
-        asked.map_err(|error| error.to_string())
+        result.map_err(|error| error.to_string())
     }
 }

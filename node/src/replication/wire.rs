@@ -1,4 +1,4 @@
-//! What replicas are told and answer, between protocol buffers and the domain's types.
+//! Converts replication messages between their protobuf form and the engine's types.
 
 use bytes::Bytes;
 use predis_changes::Changes;
@@ -8,45 +8,39 @@ use predis_replica::{Ack, Cursor, Entries, EpochEnd, PageHead, Part, Row, Run};
 use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica, Sequence, TenantId};
 use prost::Message;
 
-pub(super) fn life(life: Replica) -> wire::Life {
-    wire::Life { node_id: life.node.0, incarnation: life.incarnation.0 }
+pub(super) fn encode_replica(replica: Replica) -> wire::Life {
+    wire::Life { node_id: replica.node.0, incarnation: replica.incarnation.0 }
 }
 
-pub(super) fn life_of(life: &wire::Life) -> Replica {
-    Replica { node: NodeId(life.node_id), incarnation: Incarnation(life.incarnation) }
+pub(super) fn decode_replica(replica: &wire::Life) -> Replica {
+    Replica { node: NodeId(replica.node_id), incarnation: Incarnation(replica.incarnation) }
 }
 
-/// Each an encoded [`wire::Part`], all in one piece of memory: most of them are small.
-pub(super) fn parts(told: Vec<PartitionUpdate>) -> Vec<Bytes> {
-    let parts: Vec<(wire::Part, Changes)> = told.into_iter().map(part).collect();
+/// Encodes each update as a [`wire::Part`]. Most parts are small, so they share one allocation.
+pub(super) fn encode_parts(updates: Vec<PartitionUpdate>) -> Vec<Bytes> {
+    let parts: Vec<(wire::Part, Changes)> = updates.into_iter().map(split_update).collect();
     let lens: Vec<usize> =
         parts.iter().map(|(head, changes)| head.encoded_len() + changes.size_bytes()).collect();
-    let mut all = Vec::with_capacity(lens.iter().sum());
+    let mut buffer = Vec::with_capacity(lens.iter().sum());
     for (head, changes) in parts {
-        // There is room for all of it.
-        let _ = head.encode(&mut all);
-        changes.put_into(&mut all);
+        // Encoding into a `Vec` cannot fail.
+        let _ = head.encode(&mut buffer);
+        changes.put_into(&mut buffer);
     }
-    let mut all = Bytes::from(all);
-    lens.into_iter().map(|len| all.split_to(len)).collect()
+    let mut buffer = Bytes::from(buffer);
+    lens.into_iter().map(|len| buffer.split_to(len)).collect()
 }
 
-/// One encoded part in pieces: its long values are not copied.
-pub(super) fn long_part(told: PartitionUpdate) -> Vec<Bytes> {
-    let (head, changes) = part(told);
+/// Encodes one update as consecutive buffers, without copying its large values.
+pub(super) fn encode_long_part(update: PartitionUpdate) -> Vec<Bytes> {
+    let (head, changes) = split_update(update);
     [head.encode_to_vec().into()].into_iter().chain(changes.into_pieces()).collect()
 }
 
-/// A part without its entries, and these.
-fn part(told: PartitionUpdate) -> (wire::Part, Changes) {
-    let PartitionUpdate {
-        partition,
-        part,
-        page,
-        primary_was_serving: vouched,
-        is_heartbeat: _,
-        bytes_by_tenant: sizes,
-    } = told;
+/// Splits an update into a protobuf part without entries, and the entries, which are already encoded.
+fn split_update(update: PartitionUpdate) -> (wire::Part, Changes) {
+    let PartitionUpdate { partition, part, page, primary_was_serving, is_heartbeat: _, bytes_by_tenant } =
+        update;
     let runs = part.entries.runs().iter().map(|run| wire::Run { epoch: run.epoch.0, count: run.count });
     let page = part.page.zip(page).map(|(head, page)| wire::Page {
         copy: head.copy,
@@ -67,13 +61,13 @@ fn part(told: PartitionUpdate) -> (wire::Part, Changes) {
         last: part.last.0,
         page,
         session: part.session,
-        vouched,
+        vouched: primary_was_serving,
         history: part
             .history
             .iter()
             .map(|end| wire::EpochEnd { epoch: end.epoch.0, last: end.last.0 })
             .collect(),
-        sizes: sizes
+        sizes: bytes_by_tenant
             .into_iter()
             .map(|(tenant, bytes)| wire::TenantSize { tenant: tenant.0, bytes })
             .collect(),
@@ -81,22 +75,22 @@ fn part(told: PartitionUpdate) -> (wire::Part, Changes) {
     (head, part.entries.into_row())
 }
 
-/// `None` when it is no part: damaged, of a partition that cannot be, or with entries of which it is not said where they are
-/// from.
-pub(super) fn part_of(part: &Bytes) -> Option<PartitionUpdate> {
+/// Decodes a part. Returns `None` if it is malformed, its partition id is out of range, or its epoch runs do not match its
+/// entries.
+pub(super) fn decode_part(part: &Bytes) -> Option<PartitionUpdate> {
     let (changes, rest) = Changes::take_out(part)?;
     let part = wire::Part::decode(rest).ok()?;
     let partition = PartitionId(u16::try_from(part.partition).ok()?);
-    let vouched = part.vouched;
-    let sizes = part.sizes.iter().map(|size| (TenantId(size.tenant), size.bytes)).collect();
+    let primary_was_serving = part.vouched;
+    let bytes_by_tenant = part.sizes.iter().map(|size| (TenantId(size.tenant), size.bytes)).collect();
     let runs = part.runs.iter().map(|run| Run { epoch: Epoch(run.epoch), count: run.count });
     let entries = Entries::new(runs, changes)?;
     let cursor = |tenant, position| Cursor { tenant: TenantId(tenant), position };
     let (head, page) = match part.page {
         None => (None, None),
         Some(page) => {
-            let (copy, index, at) = (page.copy, page.index, Sequence(page.at));
-            let head = PageHead { copy, index, at, from: cursor(page.tenant, page.position) };
+            let from = cursor(page.tenant, page.position);
+            let head = PageHead { copy: page.copy, index: page.index, at: Sequence(page.at), from };
             let next = page.next.map(|next| cursor(next.tenant, next.position));
             (Some(head), Some(Page { change: page.change, next }))
         }
@@ -115,19 +109,12 @@ pub(super) fn part_of(part: &Bytes) -> Option<PartitionUpdate> {
             .map(|end| EpochEnd { epoch: Epoch(end.epoch), last: Sequence(end.last) })
             .collect(),
     };
-    Some(PartitionUpdate {
-        partition,
-        part,
-        page,
-        primary_was_serving: vouched,
-        is_heartbeat: false,
-        bytes_by_tenant: sizes,
-    })
+    Some(PartitionUpdate { partition, part, page, primary_was_serving, is_heartbeat: false, bytes_by_tenant })
 }
 
-pub(super) fn ack(partition: PartitionId, heard: ReplicaReply) -> wire::Ack {
+pub(super) fn encode_ack(partition: PartitionId, reply: ReplicaReply) -> wire::Ack {
     let partition = u32::from(partition.0);
-    match heard {
+    match reply {
         ReplicaReply::OtherEpoch(epoch) => {
             wire::Ack { partition, other_epoch: Some(epoch.0), ..wire::Ack::default() }
         }
@@ -142,7 +129,7 @@ pub(super) fn ack(partition: PartitionId, heard: ReplicaReply) -> wire::Ack {
     }
 }
 
-pub(super) fn heard(ack: &wire::Ack) -> ReplicaReply {
+pub(super) fn decode_ack(ack: &wire::Ack) -> ReplicaReply {
     match ack.other_epoch {
         Some(_) if ack.disk_busy => ReplicaReply::DiskBusy,
         Some(epoch) => ReplicaReply::OtherEpoch(Epoch(epoch)),
@@ -162,8 +149,8 @@ mod tests {
         Run { epoch: Epoch(epoch), count }
     }
 
-    /// As a member of any version may have encoded it.
-    fn plain(entries: &[&'static [u8]]) -> wire::Part {
+    /// Builds a part with the generated protobuf type, as a member of any release may send it.
+    fn generated_part(entries: &[&'static [u8]]) -> wire::Part {
         let entries = entries.iter().map(|entry| Bytes::from_static(entry)).collect();
         let runs = vec![wire::Run { epoch: 5, count: 2 }, wire::Run { epoch: 7, count: 1 }];
         wire::Part {
@@ -179,58 +166,61 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sent_is_what_is_received() {
+    fn parts_survive_a_round_trip() {
         let from = Cursor { tenant: TenantId(3), position: 9 };
         let head = PageHead { copy: 4, index: 2, at: Sequence(8), from };
         let page = || Page { change: Bytes::from_static(b"page"), next: Some(from) };
-        let received = || part_of(&plain(&[b"a", b"", b"c"]).encode_to_vec().into()).unwrap();
-        let got = received();
-        assert_eq!(got.part.entries.runs(), [run(5, 2), run(7, 1)]);
-        let changes: Vec<Vec<u8>> = got.part.entries.row().iter().map(|change| change.to_vec()).collect();
+        let received = || decode_part(&generated_part(&[b"a", b"", b"c"]).encode_to_vec().into()).unwrap();
+        let decoded = received();
+        assert_eq!(decoded.part.entries.runs(), [run(5, 2), run(7, 1)]);
+        let changes: Vec<Vec<u8>> = decoded.part.entries.row().iter().map(|change| change.to_vec()).collect();
         assert_eq!(changes, [&b"a"[..], b"", b"c"]);
         let sent = Part {
             session: 3,
             page: Some(head),
             history: vec![EpochEnd { epoch: Epoch(5), last: Sequence(6) }],
-            ..got.part
+            ..decoded.part
         };
-        let told = PartitionUpdate {
+        let update = PartitionUpdate {
             part: sent.clone(),
             page: Some(page()),
             primary_was_serving: true,
             is_heartbeat: false,
-            ..got
+            ..decoded
         };
-        let encoded = parts(vec![told, received()]);
+        let encoded = encode_parts(vec![update, received()]);
         let generated: Vec<_> =
             encoded.iter().map(|part| wire::Part::decode(part.clone()).unwrap()).collect();
-        assert_eq!(generated[0].entries, plain(&[b"a", b"", b"c"]).entries);
-        assert_eq!(generated[1..], [plain(&[b"a", b"", b"c"])]);
-        let got = part_of(&encoded[0]).unwrap();
-        assert_eq!((got.partition, got.part, got.primary_was_serving), (PartitionId(2), sent, true));
-        let got = got.page.unwrap();
-        assert_eq!((got.change, got.next), (page().change, page().next));
+        assert_eq!(generated[0].entries, generated_part(&[b"a", b"", b"c"]).entries);
+        assert_eq!(generated[1..], [generated_part(&[b"a", b"", b"c"])]);
+        let decoded = decode_part(&encoded[0]).unwrap();
+        assert_eq!(
+            (decoded.partition, decoded.part, decoded.primary_was_serving),
+            (PartitionId(2), sent, true)
+        );
+        let decoded = decoded.page.unwrap();
+        assert_eq!((decoded.change, decoded.next), (page().change, page().next));
     }
 
     #[test]
-    fn what_is_no_part_is_refused() {
+    fn malformed_parts_are_rejected() {
         for entries in [&[&b"a"[..], b"b"][..], &[b"a", b"b", b"c", b"d"]] {
-            assert!(part_of(&plain(entries).encode_to_vec().into()).is_none(), "runs say three");
+            assert!(decode_part(&generated_part(entries).encode_to_vec().into()).is_none(), "runs say three");
         }
-        let whole = plain(&[b"a", b"b", b"c"]).encode_to_vec();
-        assert!(part_of(&Bytes::from(whole).slice(..20)).is_none());
+        let whole = generated_part(&[b"a", b"b", b"c"]).encode_to_vec();
+        assert!(decode_part(&Bytes::from(whole).slice(..20)).is_none());
     }
 
     #[test]
-    fn answers_come_back() {
-        for heard_before in [
+    fn acks_survive_a_round_trip() {
+        for reply in [
             ReplicaReply::OtherEpoch(Epoch(3)),
             ReplicaReply::OutOfMemory,
             ReplicaReply::DiskBusy,
             ReplicaReply::Ack(Ack { session: 2, matched: Sequence(4), copying: None }),
             ReplicaReply::Ack(Ack { session: 1, matched: Sequence(0), copying: Some((1, 0)) }),
         ] {
-            assert_eq!(heard(&ack(PartitionId(5), heard_before)), heard_before);
+            assert_eq!(decode_ack(&encode_ack(PartitionId(5), reply)), reply);
         }
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct UserSockets {
 #[derive(Default)]
 struct Open {
     sockets: Vec<Socket>,
-    /// The TLS of the sockets on `tls-port`, once there have been any.
+    /// The TLS configuration of `tls-port`. It is `None` until that port is first opened.
     tls: Option<Arc<UserTls>>,
 }
 
@@ -80,7 +80,7 @@ impl UserSockets {
         Box::new(AnySocket { sockets: self.clone(), first })
     }
 
-    /// Listens as `settings` say, or else keeps listening as before.
+    /// Opens and closes sockets to match `settings`. On failure, restores the previous sockets.
     async fn listen(&self, settings: &ListenSettings) -> Result<(), BootError> {
         let tls = (settings.tls_port > 0).then(|| UserTls::load(&settings.tls, self.clock.clone()));
         let tls = tls.transpose()?.map(Arc::new);
@@ -213,7 +213,7 @@ async fn accept_any(sockets: &mut [Socket]) -> io::Result<Incoming> {
     if sockets.is_empty() {
         return std::future::pending().await;
     }
-    // The first socket wins a tie, so each takes its turn at being first.
+    // `select_all` prefers the first socket, so rotating them keeps a busy one from starving the others.
     sockets.rotate_left(1);
     let accepts: Vec<_> = sockets.iter_mut().map(|socket| socket.listener.accept()).collect();
     select_all(accepts).await.0

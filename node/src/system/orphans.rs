@@ -35,7 +35,7 @@ impl Orphaned {
     /// # Errors
     /// See [`DataDirError`].
     pub fn find(data_dir: &Path, log_dir: Option<&Path>) -> Result<Option<Orphaned>, DataDirError> {
-        // Opening the directory reports one that cannot be listed.
+        // An error is ignored here, because `system::open` reports a directory that cannot be listed.
         let names = names_in(data_dir).unwrap_or_default();
         let has_content = |name| fs::metadata(data_dir.join(name)).map_or(true, |file| file.len() > 0);
         let has_saved_keys = names.iter().any(|name| saving::is_segment(name) && has_content(name));

@@ -1,4 +1,4 @@
-//! The Unix socket, for programs of the node's own user on its machine.
+//! The Unix socket, for local programs that run as the same user as the node.
 
 use crate::io::{Incoming, Listener, SharedListener};
 use predis_raft::Pending;
@@ -19,14 +19,14 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{UnixListener, UnixSocket};
 
-struct Accepting(UnixListener, PathBuf);
+struct UnixAcceptor(UnixListener, PathBuf);
 
-/// Listens at a path, in place of a socket that nobody listens on any more.
+/// Listens on a Unix socket at `path`, replacing a stale socket file if there is one.
 ///
 /// # Errors
-/// When something else is there, or the path cannot be made.
+/// Fails if another file or a live socket is at that path, or if the socket cannot be created.
 pub fn listen_locally(path: &Path) -> io::Result<SharedListener> {
-    let is_socket = fs::symlink_metadata(path).is_ok_and(|there| there.file_type().is_socket());
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket());
     if is_socket
         && UnixStream::connect(path).is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
     {
@@ -36,10 +36,10 @@ pub fn listen_locally(path: &Path) -> io::Result<SharedListener> {
     // The file takes the socket's mode, so there is no moment in which it is open to others.
     fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
     socket.bind(path)?;
-    Ok(SharedListener::new(Box::new(Accepting(socket.listen(super::BACKLOG)?, path.to_owned()))))
+    Ok(SharedListener::new(Box::new(UnixAcceptor(socket.listen(super::BACKLOG)?, path.to_owned()))))
 }
 
-impl Listener for Accepting {
+impl Listener for UnixAcceptor {
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Err(io::ErrorKind::AddrNotAvailable.into())
     }
@@ -57,9 +57,9 @@ impl Listener for Accepting {
     }
 }
 
-impl Drop for Accepting {
+impl Drop for UnixAcceptor {
     fn drop(&mut self) {
-        // One that is left is replaced at the next start.
+        // If this fails, the next start replaces the stale file.
         let _ = fs::remove_file(&self.1);
     }
 }

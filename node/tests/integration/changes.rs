@@ -1,4 +1,4 @@
-//! Changes are written and read by hand; the generated code has to agree.
+//! Checks that the custom encoder and decoder of changes agree with the generated protobuf code.
 
 use bytes::Bytes;
 use predis_changes::{ChangeError, Draft, read};
@@ -7,13 +7,15 @@ use predis_shard::{DeleteReason, Effect, Value};
 use predis_types::TenantId;
 use prost::Message;
 
-/// The tags of a change's effects, and of a flush among them.
+/// The protobuf field numbers of `Change.effects` and `Effect.flush`.
 const EFFECTS: u8 = 3;
 const FLUSH: u8 = 5;
 
-/// Each kind of effect, and as the generated code has it.
-fn all() -> Vec<(Effect<&'static [u8]>, Kind)> {
-    let (key, value, bytes) = (b"k\0y", Bytes::from_static(b"v"), Bytes::from_static(b"x"));
+/// Returns every kind of effect, paired with its generated protobuf form.
+fn all_effects() -> Vec<(Effect<&'static [u8]>, Kind)> {
+    let key = b"k\0y";
+    let value = Bytes::from_static(b"v");
+    let bytes = Bytes::from_static(b"x");
     let name = Bytes::from_static(key);
     let set = |value: &'static [u8], expire_at_ms| Effect::Set {
         key: &key[..],
@@ -54,11 +56,12 @@ fn all() -> Vec<(Effect<&'static [u8]>, Kind)> {
 }
 
 #[test]
-fn they_are_as_the_generated_code_writes_and_reads_them() {
-    let (effects, kinds): (Vec<_>, Vec<_>) = all().into_iter().unzip();
-    let mut draft = Draft::default();
-    effects.iter().for_each(|effect| draft.add(effect, None));
-    let (change, mut bytes) = (draft.of(TenantId(3), 9), Vec::new());
+fn the_encoding_matches_the_generated_code() {
+    let (effects, kinds): (Vec<_>, Vec<_>) = all_effects().into_iter().unzip();
+    let mut encoder = Draft::default();
+    effects.iter().for_each(|effect| encoder.add(effect, None));
+    let change = encoder.of(TenantId(3), 9);
+    let mut bytes = Vec::new();
     change.put(&mut bytes);
     assert_eq!(bytes.len(), change.size_bytes());
     let effects_of = |kinds: Vec<Kind>| kinds.into_iter().map(|kind| wire::Effect { kind: Some(kind) });
@@ -70,13 +73,13 @@ fn they_are_as_the_generated_code_writes_and_reads_them() {
 }
 
 #[test]
-fn what_another_version_knows_besides_is_noticed_or_passed_over() {
+fn unknown_effects_are_rejected_and_unknown_fields_are_skipped() {
     let unknown = wire::Change { tenant: 1, at_ms: 1, effects: vec![wire::Effect { kind: None }] };
     assert_eq!(read(&unknown.encode_to_vec(), 0), Err(ChangeError::Unknown));
-    // Of tags 12 and 13, which no version has: a number, and bytes.
+    // No release defines fields 12 (here a varint) and 13 (here bytes).
     let bytes = [&[12 << 3, 7, 13 << 3 | 2, 14][..], b"of no interest"].concat();
     assert_eq!(read(&bytes, 0).unwrap().effects.len(), 0);
-    // An effect of a kind that is not known here, and one with more beside its kind.
+    // An effect with only unknown fields is an error, but they are skipped if it also has a known kind.
     let mut effect = bytes.clone();
     let with = |effect: &[u8]| [&bytes[..], &[EFFECTS << 3 | 2, effect.len() as u8], effect].concat();
     assert_eq!(read(&with(&effect), 0), Err(ChangeError::Unknown));

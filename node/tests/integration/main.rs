@@ -4,7 +4,7 @@
 
 mod changes;
 mod counters;
-mod lives;
+mod endpoints;
+mod lifecycle;
 mod proxy;
 mod tls;
-mod ways_in;

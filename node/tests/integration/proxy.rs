@@ -81,8 +81,9 @@ pub(crate) async fn until(condition: impl Fn() -> bool) {
 }
 
 pub(crate) async fn two_nodes(directory: &Path, placement: TenantPlacement) -> [Member; 2] {
-    let founding = Founding { partitions: PartitionCount::new(4).unwrap(), placement, ..Founding::default() };
-    let first = Member::start(directory, "first", Start::Bootstrap(founding)).await;
+    let bootstrap =
+        Founding { partitions: PartitionCount::new(4).unwrap(), placement, ..Founding::default() };
+    let first = Member::start(directory, "first", Start::Bootstrap(bootstrap)).await;
     let second =
         Member::start(directory, "second", Start::Join(vec![first.node.addresses().grpc.clone()])).await;
     until(|| first.is_settled() && second.is_settled()).await;

@@ -1,5 +1,4 @@
-//! Three nodes over real sockets with mutual TLS: they come up, serve, refuse whom they must, and go on while one
-//! authority replaces the other under them.
+//! Tests of three nodes with mutual TLS over real sockets: they serve, reject invalid certificates, and survive a CA rotation.
 
 #[allow(dead_code, reason = "shared with the tests beside the code")]
 #[path = "../../src/tls/tests/authority.rs"]
@@ -29,18 +28,18 @@ use tokio::{
 };
 use tonic::Code;
 
-/// How long anything may take on a busy machine.
-const LIMIT: Duration = Duration::from_secs(30);
+/// The timeout for each step, which allows for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a client trusts and presents.
+/// A TLS client with a trusted CA and an optional certificate.
 #[derive(Clone)]
 struct Client(Arc<ClientConfig>);
 
 impl Client {
-    fn new(authority: &Authority, presented: Option<Issued>) -> Client {
+    fn new(ca: &Authority, presented: Option<Issued>) -> Client {
         let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let mut roots = RootCertStore::empty();
-        roots.add(certificate(&authority.pem())).unwrap();
+        roots.add(certificate(&ca.pem())).unwrap();
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
@@ -61,22 +60,23 @@ impl Client {
     }
 
     /// Sends bytes and reads until the other side closes.
-    async fn ask(&self, addr: &str, bytes: &str) -> io::Result<String> {
-        let asking = async {
+    async fn request(&self, addr: &str, bytes: &str) -> io::Result<String> {
+        let exchange = async {
             let mut stream = self.open(addr).await?;
             stream.write_all(bytes.as_bytes()).await?;
             stream.flush().await?;
-            let mut said = Vec::new();
-            stream.read_to_end(&mut said).await?;
-            Ok(String::from_utf8(said).unwrap())
+            let mut reply = Vec::new();
+            stream.read_to_end(&mut reply).await?;
+            Ok(String::from_utf8(reply).unwrap())
         };
-        tokio::time::timeout(LIMIT, asking).await.unwrap()
+        tokio::time::timeout(TIMEOUT, exchange).await.unwrap()
     }
 }
 
 impl Connector for Client {
     fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>> {
-        let (client, addr) = (self.clone(), addr.to_owned());
+        let client = self.clone();
+        let addr = addr.to_owned();
         Box::pin(async move { Ok(Box::new(client.open(&addr).await?) as BoxedStream) })
     }
 }
@@ -119,9 +119,9 @@ async fn start(directory: &Path, number: usize, start: Start) -> Node {
     boot(config(directory, number, start), io).await.unwrap()
 }
 
-/// Waits until every node serves and all know `members`.
+/// Waits until every node is ready, and sees `members` members as up.
 async fn ready(nodes: &[Node], members: usize) {
-    let looking = async {
+    let polling = async {
         while !nodes.iter().all(|node| {
             let state = node.meta().published().state;
             node.ready().is_ok() && state.nodes().values().filter(|member| member.is_up()).count() == members
@@ -129,18 +129,18 @@ async fn ready(nodes: &[Node], members: usize) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(LIMIT, looking).await.unwrap();
+    tokio::time::timeout(TIMEOUT, polling).await.unwrap();
 }
 
-/// Three nodes that have found each other.
-async fn cluster(directory: &Path, authority: &Authority) -> Vec<Node> {
-    fs::write(directory.join("ca.crt"), authority.pem()).unwrap();
+/// Starts a cluster of three nodes, and waits until it is ready.
+async fn cluster(directory: &Path, ca: &Authority) -> Vec<Node> {
+    fs::write(directory.join("ca.crt"), ca.pem()).unwrap();
     for number in 1..=3 {
-        authority.issue(Kind::Member, ALWAYS).write(directory, &format!("node-{number}"));
+        ca.issue(Kind::Member, ALWAYS).write(directory, &format!("node-{number}"));
     }
     let partitions = PartitionCount::new(16).unwrap();
-    let founding = Founding { partitions, ..Founding::default() };
-    let mut nodes = vec![start(directory, 1, Start::Bootstrap(founding)).await];
+    let bootstrap = Founding { partitions, ..Founding::default() };
+    let mut nodes = vec![start(directory, 1, Start::Bootstrap(bootstrap)).await];
     let seed = vec![nodes[0].addresses().grpc.clone()];
     for number in 2..=3 {
         nodes.push(start(directory, number, Start::Join(seed.clone())).await);
@@ -149,49 +149,51 @@ async fn cluster(directory: &Path, authority: &Authority) -> Vec<Node> {
     nodes
 }
 
-/// Has every node asked to write, until exactly one does: the partition may be on its way, a lease may lapse.
-async fn serves(nodes: &[Node], client: &Client) {
+/// Sends a write to every node until exactly one accepts it. Retries are needed because the partition may be moving, or a lease
+/// may lapse.
+async fn wait_for_write(nodes: &[Node], client: &Client) {
     let serving = async {
         loop {
-            let mut taken = 0;
+            let mut accepted = 0;
             for node in nodes {
-                let said = client.ask(&node.addresses().resp, "SET key value\r\nQUIT\r\n").await.unwrap();
-                taken += usize::from(said.starts_with("+OK"));
+                let reply =
+                    client.request(&node.addresses().resp, "SET key value\r\nQUIT\r\n").await.unwrap();
+                accepted += usize::from(reply.starts_with("+OK"));
             }
-            if taken == 1 {
+            if accepted == 1 {
                 return;
             }
         }
     };
-    tokio::time::timeout(LIMIT, serving).await.unwrap();
+    tokio::time::timeout(TIMEOUT, serving).await.unwrap();
 }
 
 async fn metrics(node: &Node, client: &Client) -> String {
     let request = "GET /metrics HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
-    client.ask(&node.addresses().metrics, request).await.unwrap()
+    client.request(&node.addresses().metrics, request).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_with_mutual_tls_serves_those_who_prove_themselves() {
+async fn mutual_tls_admits_only_valid_certificates() {
     let directory = tempfile::tempdir().unwrap();
-    let authority = Authority::new();
-    let nodes = cluster(directory.path(), &authority).await;
-    let client = Client::new(&authority, Some(authority.issue(Kind::Client, ALWAYS)));
-    serves(&nodes, &client).await;
+    let ca = Authority::new();
+    let nodes = cluster(directory.path(), &ca).await;
+    let client = Client::new(&ca, Some(ca.issue(Kind::Client, ALWAYS)));
+    wait_for_write(&nodes, &client).await;
     let ready = "GET /readyz HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
-    let said = client.ask(&nodes[2].addresses().metrics, ready).await.unwrap();
-    assert!(said.starts_with("HTTP/1.1 200"), "{said}");
+    let reply = client.request(&nodes[2].addresses().metrics, ready).await.unwrap();
+    assert!(reply.starts_with("HTTP/1.1 200"), "{reply}");
 
     let past = 0..1_600_000_000;
     for (presented, trusted) in [
-        (None, &authority),
-        (Some(Authority::new().issue(Kind::Client, ALWAYS)), &authority),
-        (Some(authority.issue(Kind::Client, past)), &authority),
-        (Some(authority.issue(Kind::Client, ALWAYS)), &Authority::new()),
+        (None, &ca),
+        (Some(Authority::new().issue(Kind::Client, ALWAYS)), &ca),
+        (Some(ca.issue(Kind::Client, past)), &ca),
+        (Some(ca.issue(Kind::Client, ALWAYS)), &Authority::new()),
     ] {
-        let stranger = Client::new(trusted, presented);
+        let untrusted = Client::new(trusted, presented);
         for addr in [&nodes[0].addresses().resp, &nodes[0].addresses().grpc, &nodes[0].addresses().metrics] {
-            assert!(stranger.ask(addr, "PING\r\n").await.is_err(), "{addr}");
+            assert!(untrusted.request(addr, "PING\r\n").await.is_err(), "{addr}");
         }
     }
     let page = metrics(&nodes[0], &client).await;
@@ -206,30 +208,31 @@ async fn a_cluster_with_mutual_tls_serves_those_who_prove_themselves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_members_call_on_each_other_is_not_for_clients() {
+async fn client_certificates_cannot_call_member_rpcs() {
     let directory = tempfile::tempdir().unwrap();
-    let authority = Authority::new();
-    let nodes = cluster(directory.path(), &authority).await;
+    let ca = Authority::new();
+    let nodes = cluster(directory.path(), &ca).await;
     let addr = nodes[0].addresses().grpc.clone();
-    let call = |kind| Channels::new(Arc::new(Client::new(&authority, Some(authority.issue(kind, ALWAYS)))));
+    let call = |kind| Channels::new(Arc::new(Client::new(&ca, Some(ca.issue(kind, ALWAYS)))));
     let code = |called: Result<(), CallError>| match called {
         Ok(()) => Code::Ok,
         Err(CallError::Failed { status, .. }) => status.code(),
         Err(error) => panic!("{error}"),
     };
-    let (client, member) = (call(Kind::Client), call(Kind::Member));
-    let status = client.call(&addr, LIMIT, |channel| async move {
+    let client = call(Kind::Client);
+    let member = call(Kind::Member);
+    let status = client.call(&addr, TIMEOUT, |channel| async move {
         ClusterClient::new(channel).status(StatusRequest { stale: true, copying: false }).await
     });
     assert_eq!(status.await.unwrap().nodes.len(), 3);
 
-    // A member gets as far as being asked whether the message is for this node.
+    // A member certificate passes authorization, and the call then fails because it is addressed to another node or cluster.
     for (channels, expected) in [(&client, Code::PermissionDenied), (&member, Code::FailedPrecondition)] {
-        let vote = channels.call(&addr, LIMIT, |channel| async move {
+        let vote = channels.call(&addr, TIMEOUT, |channel| async move {
             RaftClient::new(channel).vote(Envelope { to: 99, ..Envelope::default() }).await
         });
         assert_eq!(code(vote.await.map(|_| ())), expected);
-        let renewal = channels.call(&addr, LIMIT, |channel| async move {
+        let renewal = channels.call(&addr, TIMEOUT, |channel| async move {
             let request = RenewRequest { cluster: "none".to_owned(), ..RenewRequest::default() };
             NodeClient::new(channel).renew(request).await
         });
@@ -241,9 +244,10 @@ async fn what_members_call_on_each_other_is_not_for_clients() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_authority_replaces_another_under_a_running_cluster() {
+async fn the_ca_can_be_rotated_while_the_cluster_runs() {
     let directory = tempfile::tempdir().unwrap();
-    let (old, new) = (Authority::new(), Authority::new());
+    let old = Authority::new();
+    let new = Authority::new();
     let mut nodes = cluster(directory.path(), &old).await;
     let old_client = Client::new(&old, Some(old.issue(Kind::Client, ALWAYS)));
     let mut open = old_client.open(&nodes[0].addresses().resp).await.unwrap();
@@ -252,36 +256,36 @@ async fn one_authority_replaces_another_under_a_running_cluster() {
     let ca = directory.path().join("ca.crt");
     fs::write(&ca, format!("{}{}", old.pem(), new.pem())).unwrap();
     reload(&nodes);
-    serves(&nodes, &old_client).await;
+    wait_for_write(&nodes, &old_client).await;
     for number in 1..=3 {
         new.issue(Kind::Member, ALWAYS).write(directory.path(), &format!("node-{number}"));
     }
     reload(&nodes);
     let new_client = Client::new(&new, Some(new.issue(Kind::Client, ALWAYS)));
-    serves(&nodes, &new_client).await;
+    wait_for_write(&nodes, &new_client).await;
     fs::write(&ca, new.pem()).unwrap();
     reload(&nodes);
-    serves(&nodes, &new_client).await;
+    wait_for_write(&nodes, &new_client).await;
 
-    // Who connected before goes on; who comes with the old certificate does not get in.
+    // Existing connections keep working, but a client of the old CA can no longer connect.
     open.write_all(b"PING\r\n").await.unwrap();
     open.flush().await.unwrap();
-    let mut said = [0; 7];
-    open.read_exact(&mut said).await.unwrap();
-    assert_eq!(&said, b"+PONG\r\n");
-    assert!(old_client.ask(&nodes[0].addresses().resp, "PING\r\n").await.is_err());
+    let mut reply = [0; 7];
+    open.read_exact(&mut reply).await.unwrap();
+    assert_eq!(&reply, b"+PONG\r\n");
+    assert!(old_client.request(&nodes[0].addresses().resp, "PING\r\n").await.is_err());
 
     // A half-written file is an error, and changes nothing.
     fs::write(directory.path().join("node-1.crt"), "-----BEGIN CERT").unwrap();
     assert!(nodes[0].reload_certificates().unwrap_err().to_string().contains("node-1.crt"));
-    serves(&nodes, &new_client).await;
+    wait_for_write(&nodes, &new_client).await;
 
-    // A member that comes and the others find each other by the new certificates.
+    // A new member can join with a certificate from the new CA.
     new.issue(Kind::Member, ALWAYS).write(directory.path(), "node-4");
     let seed = vec![nodes[1].addresses().grpc.clone()];
     nodes.push(start(directory.path(), 4, Start::Join(seed)).await);
     ready(&nodes, 4).await;
-    serves(&nodes, &new_client).await;
+    wait_for_write(&nodes, &new_client).await;
     let page = metrics(&nodes[3], &new_client).await;
     assert!(page.contains("predis_tls_handshakes_total{port=\"members\",result=\"completed\"}"), "{page}");
     for node in nodes {

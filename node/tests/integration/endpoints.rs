@@ -1,7 +1,7 @@
-//! One conformance suite for every way in: the RESP port, the proxy endpoint, the smart client.
+//! One conformance suite for the cluster port, the proxy endpoint and the smart client.
 //!
-//! The same commands, the same answers, on a real node over real sockets. Times are absolute, so that nothing depends
-//! on when a command is carried out.
+//! The same commands must get the same replies from a real node over real sockets. Expiry times are absolute, so that no reply
+//! depends on when its command is executed.
 
 use bytes::{Bytes, BytesMut};
 use predis_client::{Client, Config};
@@ -14,10 +14,9 @@ use tokio::{
     net::TcpStream,
 };
 
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Commands and what they answer, in the manner of a RESP3 client: `"text"`, `:number`, `nil`, `[...]`, a status or an
-/// error as it is.
+/// Commands and their expected RESP3 replies, written as `"text"`, `:number`, `nil`, `[...]`, `-error` or a plain status.
 const SCRIPT: &[(&str, &str)] = &[
     ("FLUSHALL", "OK"),
     ("GET k", "nil"),
@@ -79,7 +78,7 @@ const SCRIPT: &[(&str, &str)] = &[
     ("SCAN 0 COUNT 1000 MATCH *", "[\"0\" []]"),
 ];
 
-/// What only some answer: keys of several slots meet where somebody splits the command.
+/// Commands across slots, which work only where they are split: at the proxy endpoint and in the smart client.
 const SPLIT: &[(&str, &str)] = &[
     ("MSET a 1 b 2 c 3 d 4", "OK"),
     ("MSETEX 2 a 0 b 2 EX 100", ":1"),
@@ -94,14 +93,14 @@ const SPLIT: &[(&str, &str)] = &[
     ("DBSIZE", ":0"),
 ];
 
-fn shown(reply: &Reply) -> String {
+fn format_reply(reply: &Reply) -> String {
     match reply {
         Reply::Simple(text) => text.to_string(),
         Reply::Error(text) => format!("-{text}"),
         Reply::Integer(number) => format!(":{number}"),
         Reply::Bulk(bytes) => format!("\"{}\"", String::from_utf8_lossy(bytes)),
         Reply::Null | Reply::NullArray => "nil".to_owned(),
-        Reply::Array(items) => format!("[{}]", items.iter().map(shown).collect::<Vec<_>>().join(" ")),
+        Reply::Array(items) => format!("[{}]", items.iter().map(format_reply).collect::<Vec<_>>().join(" ")),
         other => panic!("no command of the script answers {other:?}"),
     }
 }
@@ -129,14 +128,14 @@ impl Connection {
             if let Some(reply) = self.decoder.decode(&mut self.input).unwrap() {
                 return reply;
             }
-            let read = tokio::time::timeout(LIMIT, self.stream.read_buf(&mut self.input)).await.unwrap();
+            let read = tokio::time::timeout(TIMEOUT, self.stream.read_buf(&mut self.input)).await.unwrap();
             assert!(read.unwrap() > 0, "the connection closed");
         }
     }
 
-    async fn conforms(&mut self, script: &[(&str, &str)]) {
+    async fn assert_replies(&mut self, script: &[(&str, &str)]) {
         for (line, expected) in script {
-            assert_eq!(shown(&self.call(line).await), *expected, "{line}");
+            assert_eq!(format_reply(&self.call(line).await), *expected, "{line}");
         }
     }
 }
@@ -175,34 +174,34 @@ async fn node(directory: &std::path::Path, proxy: &str) -> Node {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(LIMIT, waiting).await.unwrap();
+    tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
     node
 }
 
-/// A port that was free a moment ago.
+/// Returns a loopback address whose port was free a moment ago.
 fn free_port() -> String {
     std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_way_in_answers_alike() {
+async fn every_endpoint_gives_the_same_replies() {
     let directory = tempfile::tempdir().unwrap();
     let proxy = free_port();
     let node = node(directory.path(), &proxy).await;
 
     let mut resp = Connection::open(&node.addresses().resp).await;
-    resp.conforms(SCRIPT).await;
-    assert!(shown(&resp.call("MGET a b").await).starts_with("-CROSSSLOT"));
+    resp.assert_replies(SCRIPT).await;
+    assert!(format_reply(&resp.call("MGET a b").await).starts_with("-CROSSSLOT"));
 
     let mut proxied = Connection::open(&proxy).await;
-    proxied.conforms(SCRIPT).await;
-    proxied.conforms(SPLIT).await;
-    assert!(shown(&proxied.call("MSETNX a 1 b 2").await).starts_with("-CROSSSLOT"));
+    proxied.assert_replies(SCRIPT).await;
+    proxied.assert_replies(SPLIT).await;
+    assert!(format_reply(&proxied.call("MSETNX a 1 b 2").await).starts_with("-CROSSSLOT"));
 
     let client = Client::connect(Config::new([node.addresses().grpc.clone()])).await.unwrap();
     for (line, expected) in SCRIPT.iter().chain(SPLIT) {
         let args: Vec<Bytes> = line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
-        assert_eq!(shown(&client.call_raw(&args, LIMIT).await.unwrap()), *expected, "{line}");
+        assert_eq!(format_reply(&client.call_raw(&args, TIMEOUT).await.unwrap()), *expected, "{line}");
     }
     node.shutdown().await.unwrap();
 }

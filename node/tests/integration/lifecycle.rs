@@ -1,4 +1,4 @@
-//! A whole node over real sockets: what it founds a cluster with, and what outlives one of its lives.
+//! Tests of one node over real sockets: its bootstrap parameters, and the settings that outlive an incarnation.
 
 use predis_access::REQUIRE_AUTH;
 use predis_meta::{Action, MetaCommand, UserRole};
@@ -6,9 +6,9 @@ use predis_node::{Founding, Node, NodeConfig, Profile, Start, boot, system};
 use predis_types::{Clock, Incarnation, NodeId, Secret, TenantId};
 use std::{path::Path, time::Duration};
 
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn founder(directory: &Path, founding: Founding) -> Node {
+async fn bootstrap_node(directory: &Path, bootstrap: Founding) -> Node {
     let any = || "127.0.0.1:0".to_owned();
     let config = NodeConfig {
         name: "one".to_owned(),
@@ -22,7 +22,7 @@ async fn founder(directory: &Path, founding: Founding) -> Node {
         weight: 100,
         memory_bytes: Some(1 << 20),
         host_memory_bytes: None,
-        start: Start::Bootstrap(founding),
+        start: Start::Bootstrap(bootstrap),
         max_clients: 100,
         timeout_s: 7,
         query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
@@ -34,12 +34,12 @@ async fn founder(directory: &Path, founding: Founding) -> Node {
         profile: Profile::lan(),
     };
     let node = boot(config, system::open(directory).unwrap()).await.unwrap();
-    serves(&node, Incarnation(1)).await;
+    wait_for_incarnation(&node, Incarnation(1)).await;
     node
 }
 
 /// Waits until this incarnation serves.
-async fn serves(node: &Node, incarnation: Incarnation) {
+async fn wait_for_incarnation(node: &Node, incarnation: Incarnation) {
     let serving =
         || node.status().running().is_some_and(|running| running.serving.identity.incarnation == incarnation);
     let waiting = async {
@@ -47,28 +47,28 @@ async fn serves(node: &Node, incarnation: Incarnation) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(LIMIT, waiting).await.unwrap();
+    tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
 }
 
-/// Waits until the shards of the life that serves may take this much.
-async fn budget_is(node: &Node, bytes: Option<u64>) {
-    let is = || {
+/// Waits until the running incarnation has this memory limit.
+async fn wait_for_memory_limit(node: &Node, bytes: Option<u64>) {
+    let has_limit = || {
         node.status().running().is_some_and(|running| running.serving.engine.memory.limit_bytes() == bytes)
     };
     let waiting = async {
-        while !is() {
+        while !has_limit() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(LIMIT, waiting).await.unwrap();
+    tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_cluster_may_begin_with_a_user_and_require_authentication() {
+async fn a_cluster_can_be_bootstrapped_with_authentication() {
     let directory = tempfile::tempdir().unwrap();
     let digest = Secret::token(&[7; 32]).digest();
-    let founding = Founding { admin: Some(digest.to_string()), ..Founding::default() };
-    let node = founder(directory.path(), founding).await;
+    let bootstrap = Founding { admin: Some(digest.to_string()), ..Founding::default() };
+    let node = bootstrap_node(directory.path(), bootstrap).await;
     let state = node.meta().published().state;
     assert_eq!(state.config().get(REQUIRE_AUTH).map(String::as_str), Some("yes"));
     let user = &state.users()["admin"];
@@ -79,16 +79,16 @@ async fn a_cluster_may_begin_with_a_user_and_require_authentication() {
     node.shutdown().await.unwrap();
 
     let open = tempfile::tempdir().unwrap();
-    let node = founder(open.path(), Founding::default()).await;
+    let node = bootstrap_node(open.path(), Founding::default()).await;
     let state = node.meta().published().state;
     assert!(state.users().is_empty() && state.config().is_empty());
     node.shutdown().await.unwrap();
 }
 
 #[tokio::test]
-async fn what_is_set_while_a_node_runs_outlives_its_lives() {
+async fn runtime_settings_survive_a_new_incarnation() {
     let directory = tempfile::tempdir().unwrap();
-    let node = founder(directory.path(), Founding::default()).await;
+    let node = bootstrap_node(directory.path(), Founding::default()).await;
     let tunables = node.tunables();
     assert_eq!(
         (tunables.memory_bytes(), tunables.max_clients(), tunables.timeout_s()),
@@ -97,17 +97,17 @@ async fn what_is_set_while_a_node_runs_outlives_its_lives() {
     tunables.set_memory_bytes(Some(2 << 20));
     tunables.set_max_clients(200);
     tunables.set_timeout_s(0);
-    budget_is(&node, Some(2 << 20)).await;
+    wait_for_memory_limit(&node, Some(2 << 20)).await;
 
-    let judged = Action::NodeDown { node: NodeId(1), incarnation: Incarnation(1) };
+    let node_down = Action::NodeDown { node: NodeId(1), incarnation: Incarnation(1) };
     let at_ms = system::SystemClock.wall_ms();
-    let command = MetaCommand { at_ms, actor: "test".to_owned(), action: judged };
-    node.meta().propose(&command, LIMIT).await.unwrap();
-    serves(&node, Incarnation(2)).await;
+    let command = MetaCommand { at_ms, actor: "test".to_owned(), action: node_down };
+    node.meta().propose(&command, TIMEOUT).await.unwrap();
+    wait_for_incarnation(&node, Incarnation(2)).await;
     let running = node.status().running().unwrap();
     assert_eq!(running.serving.engine.memory.limit_bytes(), Some(2 << 20));
     assert_eq!((running.server.max_clients(), running.serving.tunables.timeout_s()), (200, 0));
     node.tunables().set_memory_bytes(None);
-    budget_is(&node, None).await;
+    wait_for_memory_limit(&node, None).await;
     node.shutdown().await.unwrap();
 }

@@ -1,0 +1,31 @@
+//! Asks the Raft leader which members are alive. It grants their leases, so it also knows about those that this node cannot
+//! reach.
+
+use crate::supervisor::Desk;
+use predis_proto::node::{HeardReply, HeardRequest, node_client::NodeClient};
+use predis_raft::MetaRaft;
+use predis_types::{Incarnation, NodeId, Replica};
+use std::{collections::BTreeSet, time::Duration};
+
+/// The timeout for the leader's reply, excluding round trips.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Returns the incarnations that the leader has heard from recently. The set is empty if no leader replies.
+pub async fn live_members(meta: &MetaRaft, lease_manager: &Desk, round_trip: Duration) -> BTreeSet<Replica> {
+    let leadership = meta.leadership();
+    if leadership.is_me {
+        return lease_manager.alive();
+    }
+    let Some(addr) = leadership.leader.and_then(|leader| meta.address(leader)) else {
+        return BTreeSet::new();
+    };
+    let timeout = REPLY_TIMEOUT + 4 * round_trip;
+    let call = meta
+        .channels()
+        .call(&addr, timeout, |channel| async move { NodeClient::new(channel).heard(HeardRequest {}).await });
+    let HeardReply { members, .. } = call.await.unwrap_or_default();
+    let alive = members.into_iter().filter(|member| member.alive > 0);
+    alive
+        .map(|member| Replica { node: NodeId(member.node_id), incarnation: Incarnation(member.alive) })
+        .collect()
+}
