@@ -135,7 +135,12 @@ impl Lifecycle {
                 return Ok(LifecycleEnd::Stopped);
             }
             let boot = self.identity.boot(self.meta.disk()).await;
-            incarnation = boot.map_err(|error| format!("data directory: {error}"))?;
+            let next = boot.map_err(|error| format!("data directory: {error}"))?;
+            debug_assert!(
+                next > incarnation || planted::active(Bug::IncarnationReused),
+                "an incarnation that has ended must never be reused"
+            );
+            incarnation = next;
             tracing::warn!(
                 %incarnation,
                 "the cluster declared this node dead: rejoining with the replicas that it still has"
@@ -160,6 +165,11 @@ impl Lifecycle {
         }
         self.status.set_phase("registering with the cluster");
         let Some(mut published) = self.announce(incarnation).await? else { return Ok(None) };
+        debug_assert_eq!(
+            incarnation_of(&published, self.identity.node),
+            Some(incarnation),
+            "an incarnation must be applied locally before it requests a lease"
+        );
         let previous = self.status.latest.load_full();
         if let Some(standalone) = self.status.standalone().filter(|_| previous.is_none()) {
             self.status.set_phase("applying the configuration");
@@ -251,6 +261,7 @@ impl Lifecycle {
         if ended.is_some() {
             // No write may be acknowledged from now on. The agents stop first, so that no renewal can restore the lease.
             agents.shutdown().await;
+            debug_assert!(agents.is_empty(), "no agent may renew the lease of an incarnation that has ended");
             node.lease.set(0);
         }
         self.status.set_phase("stopping");

@@ -78,6 +78,10 @@ impl ReplicaConnection {
         message: ReplicateRequest,
         long_part: &[Bytes],
     ) -> Result<ReplicateReply, CallError> {
+        debug_assert!(
+            long_part.is_empty() || self.open.as_ref().is_some_and(|open| open.takes_pieces),
+            "pieces must be sent on an open stream that accepts them"
+        );
         // The stream is put back only after a reply. Otherwise a late reply could be mistaken for that of the next request.
         let (reply, open) = match self.open.take() {
             Some(mut open) => {
