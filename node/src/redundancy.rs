@@ -1,25 +1,27 @@
-//! Which partitions are short of replicas, and which full syncs may evict keys; pure.
+//! Decides which partitions are under-replicated, and which full syncs may evict keys. Pure.
 
-use crate::{
-    regions,
-    supervisor::{Damping, left_out, stopped},
-};
 use predis_engine::MoveEviction;
+use predis_leader::{
+    damping::{Damping, left_out},
+    members::declared_itself_down,
+    regions,
+};
 use predis_meta::{ClusterState, Member, Mode, PartitionState};
 use predis_rollout::{Labels, Rollout, members_of};
 use predis_types::{Incarnation, NodeId, PartitionId};
 use std::collections::BTreeSet;
 
-/// The setting that says whether keys are evicted to make room for a replica.
+/// The setting that controls whether keys are evicted to free memory for a new replica.
 pub const EVICT_FOR_MOVES: &str = "evict-for-moves";
 
 /// How long a partition waits for a lost replica to return before keys are evicted to replace it, in microseconds.
 const FAILURE_WAIT_US: u64 = 10_000_000;
 
-/// The same while a node is expected back: after a clean stop, which is usually part of a restart, or during its quarantine.
+/// Replaces [`FAILURE_WAIT_US`] while a node is expected back: after a clean stop, which is usually part of a restart, or
+/// during its quarantine.
 const RETURN_WAIT_US: u64 = 60_000_000;
 
-/// Returns a test for whether a partition is served with fewer in-sync replicas than the replication factor. A cluster
+/// Returns a predicate for whether a partition is served with fewer in-sync replicas than the replication factor. A cluster
 /// with fewer members than that is expected to have one replica on each.
 pub fn is_under_replicated(state: &ClusterState) -> impl Fn(&PartitionState) -> bool {
     let home = regions::home(state);
@@ -39,15 +41,15 @@ pub fn move_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now_
     }
 }
 
-/// A drain never evicts, because an operator can cancel it or add memory first. It does not hold up the replacement of
-/// lost replicas either.
+/// Returns the default policy. A drain never evicts, because an operator can cancel it or add memory first. Full syncs that
+/// replace lost replicas may evict even during a drain.
 fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now_ms: u64) -> MoveEviction {
     let members = || state.nodes().values();
     let is_draining = members().any(|member| {
         member.is_up() && member.mode != Mode::Active && state.seats_of(member.id).next().is_some()
     });
     let restarting: BTreeSet<NodeId> = members()
-        .filter(|member| !member.is_up() && (member.stopping || stopped(state, member)))
+        .filter(|member| !member.is_up() && (member.stopping || declared_itself_down(state, member)))
         .map(|member| member.id)
         .collect();
     let is_rollout_target = Rollout::of(state)

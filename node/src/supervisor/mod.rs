@@ -1,133 +1,140 @@
-//! What the leader does for the cluster: judges leases, places partitions, chooses voters.
+//! The Raft leader's tasks: they collect the inputs for [`predis_leader`], and execute and log its decisions.
 //!
 //! ```text
-//! renewals --> Desk (Grantor) --overdue--> NodeDown --+
-//!                                                     v
-//! agreed state --> plan (pure) --> Place commands, and moves handed out with the leases
-//!              --> voters (pure) -> Raft membership
+//! lease renewals -> LeaseManager -> expired leases -> NodeDown commands
+//! cluster metadata, survey -> plan -> Place commands, and switchover requests that are sent with the leases
+//! cluster metadata -> members -> Raft membership changes
 //! ```
-//! Runs on every member and acts only while it leads. All that it decides is committed as data.
+//! The supervisor runs on every member, but acts only on the leader. Its commands contain the results of its decisions, so the
+//! members that apply them compute nothing.
 
-mod clocks;
-mod damping;
-mod desk;
+mod lease_manager;
 mod members;
-mod plan;
-mod resume;
-mod rounds;
-mod steer;
+mod read_index;
+mod retained;
+mod rollout;
 mod survey;
 #[cfg(test)]
 mod tests;
-mod unheard;
 mod vacancies;
-mod vacancy;
 
-pub use clocks::Sent;
-pub use damping::{Damping, has_ended, left_out};
-pub use desk::{Desk, Move, RenewAnswer, Said};
-pub use members::stopped;
-pub use plan::{Intentions, Plan, Settling, is_settled, plan, settling};
-pub use resume::{Candidate, Replies, rank_of};
-pub use steer::steer;
-pub use survey::{Answered, Has, ask_all, most};
-pub use vacancy::{LOST_AFTER, Resumption, resumption};
+pub use lease_manager::{Desk, RenewAnswer, Said};
+pub use predis_leader::{
+    clocks::Sent,
+    damping::{Damping, has_ended, left_out},
+    placement::{Move, Settling},
+    retained::{Candidate, rank_of},
+    survey::{Answered, Has, most},
+    vacancy::{LOST_AFTER, Resumption, resumption},
+};
+pub use retained::Replies;
+pub use rollout::steer;
+pub use survey::ask_all;
 
 use crate::config::Profile;
 use crate::io::{Io, Worker};
-use crate::regions;
-use predis_meta::{Action, DEPOSE_VERSION, MetaCommand, PlacementChange, limits::CHANGES_PER_COMMAND};
+use crate::{durations, regions};
+use predis_leader::{
+    Settings,
+    members::is_departing,
+    placement::{self, Plan, Planner},
+    vacancy::DEFAULT_LOST_AFTER,
+};
+use predis_meta::{
+    Action, ClusterState, DEPOSE_VERSION, MetaCommand, PlacementChange, limits::CHANGES_PER_COMMAND,
+};
 use predis_raft::{Leadership, MetaRaft, Published};
 use predis_types::{Clock, Incarnation, NodeId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
-/// How long a leader is silent that lets another one lead, besides round trips: longer than voters stand by it and then
-/// take to elect.
-const SILENCE: Duration = Duration::from_secs(4);
+/// How long a leader withholds its heartbeats to step down, before the allowance for round trips. It must exceed the time for
+/// which voters reject other candidates, plus an election.
+const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// When those who did not say what they have are asked again.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+/// The interval between surveys while a partition has no primary.
+const SURVEY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a plan is waited for before it is looked again who is alive.
-const PLAN: Duration = Duration::from_millis(100);
+/// How long one tick waits for a plan before it returns to failure detection.
+const PLAN_WAIT: Duration = Duration::from_millis(100);
 
-/// How long survivors of a primary may take to say what they have.
-const SURVEY: Duration = Duration::from_millis(250);
+/// How long replicas may take to reply to a survey, before the allowance for round trips.
+const SURVEY_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// In whose name the supervisor proposes.
+/// The actor that the audit log shows for the supervisor's commands.
 const ACTOR: &str = "supervisor";
 
 /// The supervisor of one member.
 pub struct Supervisor {
     meta: MetaRaft,
-    desk: Arc<Desk>,
+    leases: Arc<Desk>,
     clock: Arc<dyn Clock>,
     profile: Profile,
-    members: members::Members,
-    // The term in which it decides.
+    members: members::RaftMembership,
+    // The Raft term to which all proposals are restricted.
     term: u64,
-    intentions: Intentions,
+    planner: Planner,
     vacancies: vacancies::Vacancies,
-    // The index of the state that was last planned from, and found in order, and until when that holds.
+    // The applied index of the last plan without changes, and the time in microseconds at which to plan again anyway.
     settled: Option<(u64, u64)>,
-    // How many partitions were last said to wait for somebody to decide.
-    spared: usize,
+    // The last count of partitions with only asynchronous replicas, so that only changes are logged.
+    async_only: usize,
     worker: Arc<dyn Worker>,
-    planning: Option<Planning>,
+    pending_plan: Option<PendingPlan>,
 }
 
-/// A plan that is being worked out.
-type Planning = oneshot::Receiver<Planned>;
+/// A plan that the worker is still computing.
+type PendingPlan = oneshot::Receiver<Planned>;
 
-/// A plan from a state, and what is remembered for the next one.
+/// A plan for the metadata at `index`, and the planner's state for the next one.
 struct Planned {
     index: u64,
     plan: Plan,
-    intentions: Intentions,
+    planner: Planner,
 }
 
 impl Supervisor {
-    /// A supervisor that shares the desk with the gRPC service.
-    pub fn new(meta: MetaRaft, desk: Arc<Desk>, io: &Io, profile: Profile) -> Supervisor {
-        let members = members::Members::new(profile.replace_voter, profile.propose / 4);
+    /// Creates a supervisor, which shares the lease manager with the gRPC service.
+    pub fn new(meta: MetaRaft, leases: Arc<Desk>, io: &Io, profile: Profile) -> Supervisor {
+        let members = members::RaftMembership::new(profile.replace_voter, profile.propose / 4);
         Supervisor {
             meta,
-            desk,
+            leases,
             clock: io.clock.clone(),
             profile,
             members,
             term: 0,
-            intentions: Intentions::default(),
+            planner: Planner::default(),
             vacancies: vacancies::Vacancies::default(),
             settled: None,
-            spared: 0,
+            async_only: 0,
             worker: io.worker.clone(),
-            planning: None,
+            pending_plan: None,
         }
     }
 
-    /// Supervises for as long as the member runs.
+    /// Runs until the node stops. Every change of leadership resets the supervisor, and a new leader gets a new grantor (rule
+    /// R5 of the proof in `node/replica/src/lease/mod.rs`).
     pub async fn run(mut self) {
         let mut leadership = Leadership::default();
         loop {
-            let now = self.meta.leadership();
-            if now != leadership {
-                leadership = now;
-                self.desk.lead(leadership.is_me.then_some(leadership.term));
+            let current = self.meta.leadership();
+            if current != leadership {
+                leadership = current;
+                self.leases.set_term(leadership.is_me.then_some(leadership.term));
                 if leadership.leader.is_some_and(|leader| leader != self.meta.node()) {
-                    self.desk.follow();
+                    self.leases.record_other_leader();
                 }
                 self.term = leadership.term;
-                self.members.forget();
-                self.intentions = Intentions::default();
+                self.members.reset();
+                self.planner = Planner::default();
                 self.vacancies = vacancies::Vacancies::default();
                 self.settled = None;
-                self.spared = 0;
-                self.planning = None;
+                self.async_only = 0;
+                self.pending_plan = None;
             }
             if leadership.is_me {
-                self.tend().await;
+                self.tick().await;
                 predis_server::cadence::next_tick(&*self.clock, self.profile.supervise).await;
             } else {
                 // Nothing to do until leadership changes.
@@ -136,51 +143,52 @@ impl Supervisor {
         }
     }
 
-    async fn tend(&mut self) {
+    async fn tick(&mut self) {
         let published = self.meta.published();
-        let overdue = self.desk.judge().await;
-        if !self.depose(&overdue).await {
+        let dead = self.leases.declare_dead().await;
+        if !self.depose(&dead).await {
             return;
         }
-        for (node, incarnation) in overdue {
-            if !self.give_up_on(node, incarnation).await {
+        for (node, incarnation) in dead {
+            if !self.commit_node_down(node, incarnation).await {
                 return;
             }
         }
-        if self.desk.is_unheard() {
-            self.give_way().await;
+        if self.leases.should_step_down() {
+            self.step_down().await;
             return;
         }
-        self.members.tend(&self.meta, &published, self.clock.mono_us()).await;
-        self.dismiss().await;
-        // Before the waiting time is over it is not known who is alive.
-        let (published, now_us) = (self.meta.published(), self.clock.mono_us());
+        self.members.reconcile(&self.meta, &published, self.clock.mono_us()).await;
+        self.remove_departed().await;
+        // Placement waits until failure detection is active, because the leader does not know before then which nodes are
+        // alive.
+        let published = self.meta.published();
+        let now_us = self.clock.mono_us();
         let is_settled = |(index, until_us)| index == published.index && now_us < until_us;
-        if (self.desk.may_judge() || self.has_restarted_alone()) && !self.settled.is_some_and(is_settled) {
+        if (self.leases.is_detecting() || self.has_restarted_alone()) && !self.settled.is_some_and(is_settled)
+        {
             self.place(&published).await;
         }
     }
 
-    /// Lets another member lead, whom the others can reach. If none does, this one leads on as if just elected.
-    async fn give_way(&self) {
+    /// Steps down, so that a reachable member can be elected. If none is, this leader continues with a new grantor.
+    async fn step_down(&self) {
         tracing::warn!("members receive this Raft leader's heartbeats but cannot reach it: stepping down");
-        self.desk.lead(None);
-        if !self.meta.let_others_lead(silence(self.profile.round_trip)).await {
-            self.desk.lead(Some(self.term));
+        self.leases.set_term(None);
+        if !self.meta.let_others_lead(step_down_timeout(self.profile.round_trip)).await {
+            self.leases.set_term(Some(self.term));
         }
     }
 
     /// Takes the primary roles from nodes that have died together, before any of them leaves an in-sync set as a replica. All
     /// of them then become last holders, so any one's log can resume a partition. Returns false if a proposal fails.
-    async fn depose(&self, overdue: &[(NodeId, Incarnation)]) -> bool {
+    async fn depose(&self, dead: &[(NodeId, Incarnation)]) -> bool {
         let state = self.meta.published().state;
-        if overdue.len() < 2
-            || state.level() < DEPOSE_VERSION
-            || !predis_server::append_log::is_enabled(&state)
+        if dead.len() < 2 || state.level() < DEPOSE_VERSION || !predis_server::append_log::is_enabled(&state)
         {
             return true;
         }
-        for &(node, incarnation) in overdue {
+        for &(node, incarnation) in dead {
             if let Err(error) = self.propose(Action::Depose { node, incarnation }).await {
                 tracing::warn!(%node, %error, "cannot commit that a node is down");
                 return false;
@@ -193,11 +201,11 @@ impl Supervisor {
     /// have to run out first. A new cluster still waits, because further nodes are likely to join it.
     fn has_restarted_alone(&self) -> bool {
         self.meta.published().state.nodes().len() == 1
-            && self.desk.alive().iter().any(|replica| replica.incarnation > Incarnation(1))
+            && self.leases.alive().iter().any(|replica| replica.incarnation > Incarnation(1))
     }
 
-    /// Commits that a node is dead; false when that did not work, and nothing else will.
-    async fn give_up_on(&mut self, node: NodeId, incarnation: Incarnation) -> bool {
+    /// Commits `NodeDown`. Returns false if that fails, in which case further proposals would fail too.
+    async fn commit_node_down(&mut self, node: NodeId, incarnation: Incarnation) -> bool {
         tracing::warn!(%node, %incarnation, "lease expired: declaring the node dead");
         let proposed = self.propose(Action::NodeDown { node, incarnation }).await;
         if let Err(error) = &proposed {
@@ -206,8 +214,8 @@ impl Supervisor {
         proposed.is_ok()
     }
 
-    /// Ends the membership of those that are leaving, once they hold neither a seat nor a vote.
-    async fn dismiss(&self) {
+    /// Removes leaving members that have neither assigned replicas nor a vote, and the labels of former members.
+    async fn remove_departed(&self) {
         let state = self.meta.published().state;
         if let Some(action) = predis_rollout::Labels::clean_up(&state)
             && let Err(error) = self.propose(action).await
@@ -216,11 +224,15 @@ impl Supervisor {
         }
         let (voters, known) = self.meta.members();
         let leader = self.meta.leadership().leader;
-        let departing = state.nodes().values().filter(|member| members::is_departing(&state, member));
+        let departing = state.nodes().values().filter(|member| is_departing(&state, member));
         for member in departing {
-            // One that is up must be able to hear of it.
-            let hears = known.contains(&member.id) || !member.is_up();
-            if !hears || voters.contains(&member.id) || self.meta.is_joint() || leader == Some(member.id) {
+            // A running node must be a Raft learner, or it would never learn of its removal.
+            let can_be_notified = known.contains(&member.id) || !member.is_up();
+            if !can_be_notified
+                || voters.contains(&member.id)
+                || self.meta.is_joint()
+                || leader == Some(member.id)
+            {
                 continue;
             }
             tracing::info!(node = %member.id, name = member.name, "the node has left");
@@ -234,65 +246,70 @@ impl Supervisor {
         }
     }
 
-    /// Has it worked out who should hold what, and carries that out once it is known. Where that takes long, leases are judged
-    /// meanwhile.
+    /// Starts a plan unless one is pending, and executes it once it is ready. A slow plan is left for a later tick, so that it
+    /// does not block failure detection.
     async fn place(&mut self, published: &Published) {
-        let mut planning = match self.planning.take() {
-            Some(planning) => planning,
+        let mut pending_plan = match self.pending_plan.take() {
+            Some(pending_plan) => pending_plan,
             None => self.begin_plan(published).await,
         };
-        match tokio::time::timeout(PLAN, &mut planning).await {
-            Ok(Ok(planned)) => self.carry_out(planned).await,
+        match tokio::time::timeout(PLAN_WAIT, &mut pending_plan).await {
+            Ok(Ok(planned)) => self.execute(planned).await,
             Ok(Err(_)) => {}
-            Err(_) => self.planning = Some(planning),
+            Err(_) => self.pending_plan = Some(pending_plan),
         }
     }
 
-    async fn begin_plan(&mut self, published: &Published) -> Planning {
-        let (now_us, limit) = (self.clock.mono_us(), SURVEY + 4 * self.profile.round_trip);
-        self.intentions.found =
-            survey::survey(&self.meta, published, &mut self.vacancies, now_us, limit).await;
-        self.desk.set_waits(self.vacancies.report(&self.intentions.found.saved));
-        self.intentions.alive = Some(self.desk.alive());
-        self.warn_of_spared();
-        self.leave_out(published);
-        let (mut intentions, state, index) =
-            (std::mem::take(&mut self.intentions), published.state.clone(), published.index);
+    async fn begin_plan(&mut self, published: &Published) -> PendingPlan {
+        let now_us = self.clock.mono_us();
+        let timeout = SURVEY_TIMEOUT + 4 * self.profile.round_trip;
+        self.planner.survey =
+            survey::survey(&self.meta, published, &mut self.vacancies, now_us, timeout).await;
+        self.leases.set_waits(self.vacancies.report(&self.planner.survey.resumptions));
+        self.planner.alive = Some(self.leases.alive());
+        self.warn_of_async_only();
+        self.update_quarantines(published);
+        self.planner.settings = leader_settings(&published.state);
+        let mut planner = std::mem::take(&mut self.planner);
+        let state = published.state.clone();
+        let index = published.index;
         let (done, planned) = oneshot::channel();
         self.worker.run(Box::new(move || {
-            let plan = plan(&state, &mut intentions);
-            // Nobody waits for it any more once this member does not lead.
-            let _ = done.send(Planned { index, plan, intentions });
+            let plan = placement::plan(&state, &mut planner);
+            // The receiver is gone if the leadership has changed.
+            let _ = done.send(Planned { index, plan, planner });
         }));
         planned
     }
 
-    async fn carry_out(&mut self, Planned { index, plan: Plan { changes, moves }, intentions }: Planned) {
-        self.intentions = intentions;
-        // Nobody gives away what is about to be seated elsewhere: the two would refuse each other, and where the
-        // partition ends would depend on which came first.
-        let seated = changes.is_empty();
-        self.desk.hand_out(if seated { moves } else { BTreeMap::new() });
-        if seated {
-            let (now_us, now_ms) = (self.clock.mono_us(), self.clock.wall_ms());
-            let pause = if self.has_restarted_alone() { Duration::ZERO } else { ASK_AGAIN };
-            let ask_again_us = self.intentions.found.unanswered.then(|| now_us + pause.as_micros() as u64);
-            // Whose time to be left out is over is to be given something.
-            let left_out = self.intentions.left_out.values().min();
-            let over_us = left_out.map(|until_ms| now_us + 1000 * until_ms.saturating_sub(now_ms));
-            let until_us = ask_again_us.into_iter().chain(over_us).min().unwrap_or(u64::MAX);
+    async fn execute(&mut self, Planned { index, plan: Plan { changes, moves }, planner }: Planned) {
+        self.planner = planner;
+        // Switchovers wait until no placement change is pending. The two would conflict on a partition's epoch and version, and
+        // the outcome would depend on which was committed first.
+        let is_assigned = changes.is_empty();
+        self.leases.set_moves(if is_assigned { moves } else { BTreeMap::new() });
+        if is_assigned {
+            let now_us = self.clock.mono_us();
+            let now_ms = self.clock.wall_ms();
+            let pause = if self.has_restarted_alone() { Duration::ZERO } else { SURVEY_INTERVAL };
+            let next_survey_us = self.planner.survey.needs_retry.then(|| now_us + pause.as_micros() as u64);
+            // Plan again when the first quarantine ends, so that its node gets partitions.
+            let first_end_ms = self.planner.quarantined.values().min();
+            let quarantine_end_us =
+                first_end_ms.map(|until_ms| now_us + 1000 * until_ms.saturating_sub(now_ms));
+            let until_us = next_survey_us.into_iter().chain(quarantine_end_us).min().unwrap_or(u64::MAX);
             self.settled = Some((index, until_us));
             return;
         }
         let mut lost = 0;
         for chunk in changes.chunks(CHANGES_PER_COMMAND) {
-            // What has changed since would have all of them refused.
+            // Skip partitions that have changed since the plan, because one stale change would get the whole command rejected.
             let state = self.meta.published().state;
-            let holds = |change: &&PlacementChange| {
+            let is_current = |change: &&PlacementChange| {
                 let partition = state.partitions().get(usize::from(change.partition.0));
                 partition.is_some_and(|now| (now.epoch, now.version) == (change.epoch, change.version))
             };
-            let changes = chunk.iter().filter(holds).cloned().collect();
+            let changes = chunk.iter().filter(is_current).cloned().collect();
             match self.propose(Action::Place { changes }).await {
                 Ok(count) => lost += count,
                 Err(error) => {
@@ -306,12 +323,12 @@ impl Supervisor {
         }
     }
 
-    /// Finds out who is given nothing for now, and says so when that is news.
-    fn leave_out(&mut self, published: &Published) {
+    /// Updates the quarantined nodes, and logs each new quarantine.
+    fn update_quarantines(&mut self, published: &Published) {
         let now_ms = self.clock.wall_ms();
-        let left_out = left_out(&published.state, &self.profile.damping, now_ms);
-        for (node, until_ms) in &left_out {
-            if self.intentions.left_out.get(node) != Some(until_ms) {
+        let quarantined = left_out(&published.state, &self.profile.damping, now_ms);
+        for (node, until_ms) in &quarantined {
+            if self.planner.quarantined.get(node) != Some(until_ms) {
                 let seconds = until_ms.saturating_sub(now_ms) / 1000;
                 tracing::warn!(
                     %node,
@@ -320,37 +337,58 @@ impl Supervisor {
                 );
             }
         }
-        self.intentions.left_out = left_out;
+        self.planner.quarantined = quarantined;
     }
 
-    /// Says that partitions wait for somebody to decide, whenever it is found out that others do.
-    fn warn_of_spared(&mut self) {
-        let spared = self.intentions.found.spared.len();
-        if std::mem::replace(&mut self.spared, spared) != spared && spared > 0 {
+    /// Warns about partitions that have only asynchronous replicas, whenever their number changes.
+    fn warn_of_async_only(&mut self) {
+        let async_only = self.planner.survey.async_only.len();
+        if std::mem::replace(&mut self.async_only, async_only) != async_only && async_only > 0 {
             tracing::warn!(
-                partitions = spared,
+                partitions = async_only,
                 "partitions have only asynchronous replicas left: run predis ctl cluster recover to resume \
                  from them"
             );
         }
     }
 
-    /// Proposes once, in the term in which it was decided: another leader may have granted what this one took to
-    /// be over. How many partitions were lost by it.
+    /// Proposes `action` once, and returns the number of partitions that it records as lost. It takes effect only in this
+    /// leader's term (rule R6 of the lease proof), because another leader may have renewed a lease that this one saw expire.
     async fn propose(&self, action: Action) -> Result<usize, predis_raft::ProposeError> {
-        let now = self.meta.published();
-        // A partition that begins empty must not pass for one that was recovered.
-        let at_ms = (self.clock.wall_ms()..).find(|at_ms| !regions::is_recovery(&now.state, *at_ms));
+        let published = self.meta.published();
+        // Recoveries are identified by their timestamps. Avoid those, so that an empty restart is not mistaken for one.
+        let at_ms = (self.clock.wall_ms()..).find(|at_ms| !regions::is_recovery(&published.state, *at_ms));
         let command = MetaCommand { at_ms: at_ms.unwrap_or_default(), actor: ACTOR.to_owned(), action };
-        let agreed = self.meta.propose_in_term(&command, self.term, self.profile.propose).await?;
-        Ok(match agreed.outcome {
+        let committed = self.meta.propose_in_term(&command, self.term, self.profile.propose).await?;
+        Ok(match committed.outcome {
             predis_meta::Outcome::Placed { lost } => lost.len(),
             _ => 0,
         })
     }
 }
 
-/// How long a leader is silent in a cluster that was founded for this round trip: in proportion to its elections.
-fn silence(round_trip: Duration) -> Duration {
-    SILENCE + 16 * round_trip
+/// Returns how long a leader withholds its heartbeats to step down. Like the election timeout, it grows with the round trip.
+fn step_down_timeout(round_trip: Duration) -> Duration {
+    STEP_DOWN_TIMEOUT + 16 * round_trip
+}
+
+/// Reads the cluster settings on which the leader's decisions depend.
+fn leader_settings(state: &ClusterState) -> Settings {
+    let log = predis_server::append_log::settings(state);
+    Settings {
+        may_save: predis_server::snapshots::ensure_allowed(state).is_ok(),
+        is_log_enabled: log.is_enabled,
+        syncs_before_commit: log.syncs_before_commit(),
+        lost_after: durations::setting(state, LOST_AFTER, DEFAULT_LOST_AFTER),
+    }
+}
+
+/// Measures the progress towards the target placement.
+pub fn settling(state: &ClusterState, quarantined: BTreeMap<NodeId, u64>) -> Settling {
+    placement::progress(state, leader_settings(state), quarantined)
+}
+
+/// Returns true if every partition is on its target nodes, with all its replicas in sync.
+pub fn is_settled(state: &ClusterState, damping: &Damping, now_ms: u64) -> bool {
+    settling(state, left_out(state, damping, now_ms)).in_place == state.partitions().len()
 }

@@ -88,6 +88,12 @@ pub(crate) const CRATES: &[Crate] = &[
     },
     Crate { package: "predis-replica", folder: "node/replica", is_pure: true, may_use: &["predis-types"] },
     Crate {
+        package: "predis-leader",
+        folder: "node/leader",
+        is_pure: true,
+        may_use: &["predis-types", "predis-meta", "predis-router", "predis-replica", "predis-rollout"],
+    },
+    Crate {
         package: "predis-changes",
         folder: "node/changes",
         is_pure: true,
@@ -171,6 +177,7 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-replica",
             "predis-changes",
             "predis-rollout",
+            "predis-leader",
             "predis-emulator",
             "predis-kernels",
             "predis-device",

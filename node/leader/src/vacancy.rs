@@ -1,4 +1,5 @@
-//! What becomes of a vacant partition, one that has no replica in sync; pure.
+//! Decides how a *vacant* partition continues: one that has neither a primary nor an in-sync replica. Its *last holders* are
+//! its last primary and the replicas that were in sync when that primary failed.
 //!
 //! ```text
 //! a last holder has its replica ........................ resume from it: nothing committed is lost
@@ -8,50 +9,51 @@
 //! otherwise ............................................ restart from the most advanced replica, or empty
 //! ```
 
-use super::{
-    members::stopped,
-    resume::{Candidate, Replies},
+use crate::{
+    Settings,
+    members::declared_itself_down,
+    regions,
+    retained::{self, Candidate, Reports},
 };
-use crate::{durations, regions};
 use predis_meta::{Ack, ClusterState, Member, PartitionState, PlacementKind, Tenant, TenantPlacement};
 use predis_router::colocated_partition;
-use predis_server::append_log;
 use predis_types::{
     NodeId, PartitionId,
     planted::{self, Bug},
 };
 use std::{collections::BTreeSet, time::Duration};
 
-/// The setting that says how long a partition of async tenants waits for its last holder.
+/// The setting for how long a partition with only async tenants waits for its last holders.
 pub const LOST_AFTER: &str = "lost-after";
 
-const DEFAULT_LOST_AFTER: Duration = Duration::from_secs(10);
+/// The default of [`LOST_AFTER`].
+pub const DEFAULT_LOST_AFTER: Duration = Duration::from_secs(10);
 
-/// The least wait for a node that has stopped cleanly, and so has saved its keys.
-const AFTER_CLEAN_STOP: Duration = Duration::from_secs(60);
+/// The minimum wait for a node that has stopped cleanly, and so has saved its keys.
+const CLEAN_STOP_WAIT: Duration = Duration::from_secs(60);
 
-/// How long a member that is up and does not reply is taken to be starting.
-const STARTING: Duration = Duration::from_secs(3);
+/// How long to wait for a member that is up but does not reply, because it may still be starting.
+const STARTUP_WAIT: Duration = Duration::from_secs(3);
 
-/// What becomes of a vacant partition that does not restart empty now.
+/// The decision for a vacant partition that does not restart empty now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resumption {
-    /// It stays vacant.
+    /// The partition stays vacant.
     Wait(Wait),
-    /// This node has to load it first.
+    /// The given node must first load the partition from disk.
     Load(NodeId),
-    /// This node becomes its primary.
+    /// The given node becomes the primary.
     At(NodeId, PlacementKind),
 }
 
 /// Why a partition stays vacant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Wait {
-    /// What it waits for.
+    /// What the partition waits for.
     pub reason: Reason,
-    /// The nodes concerned.
+    /// The nodes that are awaited, or whose replicas an operator could resume from.
     pub nodes: Vec<NodeId>,
-    /// When it gives up; `None`: never by itself.
+    /// The time until the wait ends, or `None` if it has no limit.
     pub remaining: Option<Duration>,
 }
 
@@ -67,7 +69,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// Its name in the admin API.
+    /// Returns the reason's name in the admin API.
     pub fn name(self) -> &'static str {
         match self {
             Reason::Holder => "holder",
@@ -78,19 +80,20 @@ impl Reason {
 }
 
 /// One vacant partition, and what is known about it.
-pub(super) struct Vacancy<'a> {
-    pub(super) state: &'a ClusterState,
-    pub(super) id: PartitionId,
-    pub(super) partition: &'a PartitionState,
-    pub(super) replies: &'a Replies,
-    /// For how long this leader has seen it vacant.
-    pub(super) age: Duration,
+pub(crate) struct Vacancy<'a> {
+    pub(crate) state: &'a ClusterState,
+    pub(crate) id: PartitionId,
+    pub(crate) partition: &'a PartitionState,
+    pub(crate) reports: &'a Reports,
+    pub(crate) settings: Settings,
+    /// The time since this leader first saw the partition vacant.
+    pub(crate) age: Duration,
 }
 
 impl Vacancy<'_> {
-    /// `None`: it restarts empty.
-    pub(super) fn decide(&self) -> Option<Resumption> {
-        let candidates = self.replies.candidates(self.id, self.partition);
+    /// Returns the decision, or `None` if the partition should restart empty.
+    pub(crate) fn decide(&self) -> Option<Resumption> {
+        let candidates = retained::candidates(self.reports, self.id, self.partition);
         let best = candidates.first();
         if let Some(complete) = best.filter(|best| best.is_complete) {
             return Some(self.wait_for_primary().map_or_else(|| resumption(complete), Resumption::Wait));
@@ -101,8 +104,11 @@ impl Vacancy<'_> {
         if let Some(wait) = self.wait_for_running().or_else(|| self.wait_for_absent()) {
             return Some(Resumption::Wait(wait));
         }
-        let with_quorum_keys: BTreeSet<NodeId> =
-            candidates.iter().filter(|one| one.has_quorum_keys).map(|one| one.holder.node).collect();
+        let with_quorum_keys: BTreeSet<NodeId> = candidates
+            .iter()
+            .filter(|candidate| candidate.has_quorum_keys)
+            .map(|candidate| candidate.holder.node)
+            .collect();
         let decision = wait(Reason::Operator, with_quorum_keys.into_iter().collect(), None);
         decision.map(Resumption::Wait).or_else(|| best.map(resumption))
     }
@@ -113,56 +119,56 @@ impl Vacancy<'_> {
         let primary =
             self.state.node(*self.partition.replicas.first()?).filter(|_| self.has_tenant(Ack::Async))?;
         // Under `always`, every holder has every acknowledged write.
-        let may_have_more = !append_log::settings(self.state).syncs_before_commit();
-        match self.replies.0.get(&primary.id) {
-            Some(reply) if reply.is_loading => wait(Reason::Loading, vec![primary.id], None),
+        let may_have_more = !self.settings.syncs_before_commit;
+        match self.reports.get(&primary.id) {
+            Some(report) if report.is_loading => wait(Reason::Loading, vec![primary.id], None),
             Some(_) => None,
             None if may_have_more
                 && self.has_stopped_cleanly(primary)
-                && !regions::is_given_up(self.state, primary) =>
+                && !regions::is_abandoned(self.state, primary) =>
             {
-                self.wait_up_to(vec![primary.id], self.lost_after().max(AFTER_CLEAN_STOP))
+                self.wait_up_to(vec![primary.id], self.settings.lost_after.max(CLEAN_STOP_WAIT))
             }
-            None if primary.is_up() => self.wait_up_to(vec![primary.id], STARTING),
+            None if primary.is_up() => self.wait_up_to(vec![primary.id], STARTUP_WAIT),
             None => None,
         }
     }
 
-    /// Another last holder may have synced more of its log, or may still have its replica in memory.
+    /// Waits for the other last holders, which may have synced more of their logs, or still have their replicas in memory.
     fn wait_for_other_holders(&self) -> Option<Wait> {
         let holders = || self.state.nodes().values().filter(|member| self.is_holder(member.id));
         let loading =
-            holders().filter(|member| self.replies.0.get(&member.id).is_some_and(|reply| reply.is_loading));
-        let silent = holders().filter(|member| {
-            !self.replies.0.contains_key(&member.id) && !regions::is_given_up(self.state, member)
+            holders().filter(|member| self.reports.get(&member.id).is_some_and(|report| report.is_loading));
+        let unresponsive = holders().filter(|member| {
+            !self.reports.contains_key(&member.id) && !regions::is_abandoned(self.state, member)
         });
-        let silent: Vec<NodeId> = silent.map(|member| member.id).collect();
+        let unresponsive: Vec<NodeId> = unresponsive.map(|member| member.id).collect();
         // Only an operator may give up the quorum writes that the last primary may still have.
         let primary = self
             .partition
             .replicas
             .first()
-            .filter(|primary| silent.contains(primary) && self.has_tenant(Ack::Quorum));
+            .filter(|primary| unresponsive.contains(primary) && self.has_tenant(Ack::Quorum));
         wait(Reason::Loading, loading.map(|member| member.id).collect(), None)
             .or_else(|| wait(Reason::Holder, vec![*primary?], None))
-            .or_else(|| self.wait_up_to(silent, self.lost_after()))
+            .or_else(|| self.wait_up_to(unresponsive, self.settings.lost_after))
     }
 
-    /// Waits for members that are up, and have not said yet what they have.
+    /// Waits for members that are up, but have not reported their replicas yet.
     fn wait_for_running(&self) -> Option<Wait> {
-        let loading = self.replies.0.iter().filter(|(_, reply)| reply.is_loading).map(|(node, _)| *node);
-        let silent = || {
+        let loading = self.reports.iter().filter(|(_, report)| report.is_loading).map(|(node, _)| *node);
+        let unresponsive = || {
             self.state
                 .nodes()
                 .values()
-                .filter(|member| member.is_up() && !self.replies.0.contains_key(&member.id))
+                .filter(|member| member.is_up() && !self.reports.contains_key(&member.id))
         };
-        let silent_holders = silent()
+        let unresponsive_holders = unresponsive()
             .map(|member| member.id)
             .filter(|node| self.is_holder(*node) || self.is_former_replica(*node));
         wait(Reason::Loading, loading.collect(), None)
-            .or_else(|| wait(Reason::Holder, silent_holders.collect(), None))
-            .or_else(|| self.wait_up_to(silent().map(|member| member.id).collect(), STARTING))
+            .or_else(|| wait(Reason::Holder, unresponsive_holders.collect(), None))
+            .or_else(|| self.wait_up_to(unresponsive().map(|member| member.id).collect(), STARTUP_WAIT))
     }
 
     /// Waits for members that are down, and may still have the partition in memory or on disk.
@@ -172,19 +178,19 @@ impl Vacancy<'_> {
         }
         let limit = |member: &Member| {
             if self.is_holder(member.id) {
-                let least = if self.has_stopped_cleanly(member) { AFTER_CLEAN_STOP } else { Duration::ZERO };
-                return Some(self.lost_after().max(least));
+                let minimum = if self.has_stopped_cleanly(member) { CLEAN_STOP_WAIT } else { Duration::ZERO };
+                return Some(self.settings.lost_after.max(minimum));
             }
             // An out-of-date replica is not worth a long outage.
-            self.is_former_replica(member.id).then(|| self.lost_after().min(DEFAULT_LOST_AFTER))
+            self.is_former_replica(member.id).then(|| self.settings.lost_after.min(DEFAULT_LOST_AFTER))
         };
         let absent = self
             .state
             .nodes()
             .values()
-            .filter(|member| !member.is_up() && !regions::is_given_up(self.state, member));
+            .filter(|member| !member.is_up() && !regions::is_abandoned(self.state, member));
         let limits = absent.filter_map(|member| Some((member.id, limit(member)?)));
-        if self.has_tenant(Ack::Quorum) || append_log::settings(self.state).is_enabled {
+        if self.has_tenant(Ack::Quorum) || self.settings.is_log_enabled {
             return wait(Reason::Holder, limits.map(|(node, _)| node).collect(), None);
         }
         let (nodes, limits): (Vec<NodeId>, Vec<Duration>) =
@@ -200,7 +206,8 @@ impl Vacancy<'_> {
         )
     }
 
-    /// The last primary is still assigned first. Metadata 6 does not say who else was in sync, so every assigned node counts.
+    /// Returns true if `node` is a last holder, or the last primary, which is still the first assigned replica. Metadata
+    /// version 6 records no last holders, so there every assigned node counts.
     fn is_holder(&self, node: NodeId) -> bool {
         let PartitionState { replicas, last_holders, .. } = self.partition;
         let assigned =
@@ -212,11 +219,12 @@ impl Vacancy<'_> {
         self.partition.former_replicas.contains(&node)
     }
 
-    /// A node that is the last of its cluster to stop cannot announce that. The others then start with saved keys.
+    /// Returns true if `member` appears to have stopped cleanly. The last node of a cluster to stop has no majority to record
+    /// that, so it is inferred when other nodes report that the whole cluster is starting.
     fn has_stopped_cleanly(&self, member: &Member) -> bool {
         member.stopping
-            || stopped(self.state, member)
-            || self.replies.0.values().any(|reply| reply.expects_others)
+            || declared_itself_down(self.state, member)
+            || self.reports.values().any(|report| report.expects_others)
     }
 
     fn has_tenant(&self, ack: Ack) -> bool {
@@ -227,18 +235,14 @@ impl Vacancy<'_> {
             |tenant: &Tenant| tenant.placement == TenantPlacement::Spread || home(tenant) == Some(self.id);
         self.state.tenants().values().any(|tenant| tenant.settings.ack == ack && is_here(tenant))
     }
-
-    fn lost_after(&self) -> Duration {
-        durations::setting(self.state, LOST_AFTER, DEFAULT_LOST_AFTER)
-    }
 }
 
-/// `None` if there is no node to wait for.
+/// Returns a wait for `nodes`, or `None` if there are none.
 fn wait(reason: Reason, nodes: Vec<NodeId>, remaining: Option<Duration>) -> Option<Wait> {
     (!nodes.is_empty()).then_some(Wait { reason, nodes, remaining })
 }
 
-/// How a partition resumes from a replica.
+/// Returns the next step to resume a partition from `candidate`.
 pub fn resumption(candidate: &Candidate) -> Resumption {
     let to = candidate.holder;
     match (candidate.is_loaded, candidate.is_complete) {

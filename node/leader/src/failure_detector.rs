@@ -1,0 +1,150 @@
+//! Decides when the leader declares nodes dead, and when it suspects itself instead.
+//!
+//! The [`Grantor`] knows which leases have expired, which makes a failover safe. This module avoids needless failovers: an
+//! expired lease says nothing about a node if the leader was paused, cut off from the majority, or unreachable. All times are
+//! microseconds on the leader's monotonic clock.
+
+use crate::{
+    clocks::ClockMonitor,
+    members::members_up,
+    step_down::{StepDownAttempts, is_unreachable},
+};
+use predis_meta::ClusterState;
+use predis_replica::{Grantor, LeaseConfig, Refusal, Renewal};
+use predis_types::{Incarnation, NodeId, Replica};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One member's failure detector. It is idle unless the member is the leader.
+#[derive(Debug, Default)]
+pub struct FailureDetector {
+    /// The grantor of the current term, while this member is the leader.
+    pub grantor: Option<Grantor>,
+    /// The estimates of the members' wall clocks.
+    pub clocks: ClockMonitor,
+    config: LeaseConfig,
+    /// When this process was last known to be running.
+    awake_us: u64,
+    /// When the last successful ReadIndex round began.
+    confirmed_us: u64,
+    step_downs: StepDownAttempts,
+    /// When each member last requested a lease for an incarnation that is not in the metadata yet.
+    starting_us: BTreeMap<NodeId, u64>,
+}
+
+impl FailureDetector {
+    /// Creates an idle detector.
+    pub fn new(config: LeaseConfig) -> FailureDetector {
+        FailureDetector { config, ..FailureDetector::default() }
+    }
+
+    /// Starts over with a new grantor for `term`, or becomes idle if it is `None`.
+    pub fn set_term(&mut self, term: Option<u64>, now: u64) {
+        self.confirmed_us = now;
+        self.clocks = ClockMonitor::new(self.config.wait_us());
+        self.grantor = term.map(|term| Grantor::new(term, now, self.config));
+        self.starting_us.clear();
+    }
+
+    /// Records that another member is the leader, which shows that stepping down can succeed.
+    pub fn record_other_leader(&mut self) {
+        self.step_downs.reset();
+    }
+
+    /// Records that the process is running. If the leader was paused, suspends detection and returns the length of the pause.
+    pub fn record_awake(&mut self, now: u64) -> Option<u64> {
+        let gap_us = now.saturating_sub(std::mem::replace(&mut self.awake_us, now));
+        self.suspend_after(gap_us, now)
+    }
+
+    /// Records a successful ReadIndex round. A long gap since the previous one means that the leader was cut off, and may have
+    /// missed renewals. In that case, suspends detection and returns the gap.
+    pub fn record_confirmation(&mut self, began: u64, now: u64) -> Option<u64> {
+        let gap_us = began.saturating_sub(self.confirmed_us);
+        self.confirmed_us = self.confirmed_us.max(began);
+        self.suspend_after(gap_us, now)
+    }
+
+    fn suspend_after(&mut self, gap_us: u64, now: u64) -> Option<u64> {
+        if gap_us <= self.config.lease_us / 4 {
+            return None;
+        }
+        self.grantor.as_mut()?.stood_still(now);
+        Some(gap_us)
+    }
+
+    /// Returns true if a ReadIndex round is due. Rounds must run even without renewals, so that a gap means lost contact.
+    pub fn needs_confirmation(&self, now: u64) -> bool {
+        now.saturating_sub(self.confirmed_us) > self.config.lease_us / 8
+    }
+
+    /// Records that `node` requested a lease for an incarnation that is not in the metadata yet.
+    pub fn record_starting(&mut self, node: NodeId, now: u64) {
+        self.starting_us.insert(node, now);
+    }
+
+    /// Updates the grantor with the current members, and with the longest lease that an earlier leader may have granted.
+    pub fn observe(&mut self, state: &ClusterState, longest_lease_us: u64, now: u64) {
+        let Some(grantor) = &mut self.grantor else { return };
+        grantor.outlast(longest_lease_us);
+        grantor.forget_all_but(|node| state.node(node).is_some());
+        for member in state.nodes().values() {
+            grantor.observe(member.id, member.incarnation, member.is_up(), now);
+        }
+    }
+
+    /// Returns true if this member is the leader, and is not in the waiting period after its election or a suspension.
+    pub fn is_detecting(&self, now: u64) -> bool {
+        self.grantor.as_ref().is_some_and(|grantor| now >= grantor.judges_from())
+    }
+
+    /// Returns the nodes whose leases have expired, without declaring them dead.
+    pub fn suspects(&mut self, now: u64) -> BTreeSet<NodeId> {
+        let Some(grantor) = &self.grantor else { return BTreeSet::new() };
+        // Declaring a node dead is irreversible, so this uses a clone.
+        let expired = grantor.clone().overdue(now);
+        // By this time, the lease of any member that cannot reach this leader would have expired.
+        if expired.is_empty() && now >= grantor.judges_from() + self.config.wait_us() {
+            self.step_downs.reset();
+        }
+        expired.into_iter().map(|(node, _)| node).collect()
+    }
+
+    /// Returns true, and counts the attempt, if `leader` should step down instead of declaring the `suspects` dead. A majority
+    /// must just have confirmed its leadership.
+    pub fn decide_step_down(
+        &mut self,
+        state: &ClusterState,
+        leader: NodeId,
+        voters: &BTreeSet<NodeId>,
+        mut suspects: BTreeSet<NodeId>,
+        now: u64,
+    ) -> bool {
+        // A member that is denied its lease, for its clock or because it is still starting, does reach this leader.
+        let is_starting = |node: &NodeId| {
+            self.starting_us.get(node).is_some_and(|at_us| now < at_us + self.config.lease_us)
+        };
+        suspects.retain(|node| !self.clocks.was_recently_denied(*node, now) && !is_starting(node));
+        is_unreachable(leader, voters, &members_up(state), &suspects) && self.step_downs.try_again()
+    }
+
+    /// Declares dead the incarnations whose leases have expired, and returns them. A majority must just have confirmed the
+    /// leader, or one that is cut off would needlessly deny all further leases, including its own.
+    pub fn declare_dead(&mut self, now: u64) -> Vec<(NodeId, Incarnation)> {
+        self.grantor.as_mut().map(|grantor| grantor.overdue(now)).unwrap_or_default()
+    }
+
+    /// Returns the node's incarnation if it is up, and renewed its lease or was first observed within half a lease period.
+    pub fn alive(&self, node: NodeId, now: u64) -> Option<Replica> {
+        let member = self.grantor.as_ref()?.standing(node)?;
+        let is_recent = now <= member.heard.saturating_add(self.config.lease_us / 2);
+        (member.up && !member.judged && is_recent)
+            .then_some(Replica { node, incarnation: member.incarnation })
+    }
+}
+
+/// Returns the denial to send to a node. A final denial ends the incarnation, so it is sent only once the metadata agrees. Until
+/// then, the node keeps its replicas and retries, because another leader may still grant it a lease.
+pub fn denial_to_send(denial: Refusal, renewal: Renewal, state: &ClusterState) -> Refusal {
+    let is_live = state.is_live(Replica { node: renewal.node, incarnation: renewal.incarnation });
+    if denial.is_final() && is_live { Refusal::Unknown } else { denial }
+}

@@ -1,0 +1,49 @@
+//! The Raft leader's decisions: which nodes are dead, which replicas take over, and where partitions belong. Pure.
+//!
+//! ```text
+//! lease renewals -> failure_detector (clocks, step_down) -> the nodes to declare dead
+//! replica positions -> survey ---------------------------+
+//! retained replicas -> vacancies (vacancy, retained) ----+-> placement -> changes to commit, and switchovers
+//! cluster metadata -> damping, regions ------------------+
+//! ```
+//! The supervisor in `node/src/supervisor` collects the inputs, executes the decisions and logs them.
+
+pub mod clocks;
+pub mod damping;
+pub mod failure_detector;
+pub mod members;
+pub mod placement;
+pub mod regions;
+pub mod retained;
+mod step_down;
+pub mod survey;
+#[cfg(test)]
+mod tests;
+pub mod vacancies;
+pub mod vacancy;
+
+use std::time::Duration;
+
+/// The cluster settings that the caller parses for this crate. They must come from the metadata that is passed with them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// Whether nodes may save their keys to disk.
+    pub may_save: bool,
+    /// Whether the append-only log is on.
+    pub is_log_enabled: bool,
+    /// Whether the log is on with `appendfsync always`.
+    pub syncs_before_commit: bool,
+    /// The value of [`vacancy::LOST_AFTER`].
+    pub lost_after: Duration,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Settings {
+            may_save: true,
+            is_log_enabled: false,
+            syncs_before_commit: false,
+            lost_after: vacancy::DEFAULT_LOST_AFTER,
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! Plans failovers and rebalancing from the cluster metadata.
+//!
+//! [`predis_router::place`] chooses each partition's target nodes. A partition gets there without losing redundancy:
+//!
+//! 1. The target nodes are assigned, in addition to the primary and the old in-sync replicas.
+//! 2. Once the first target node is in sync, the primary is asked to switch over to it.
+//! 3. Once all target nodes are in sync and one of them is the primary, the old replicas are dropped.
+//!
+//! If a partition has no primary, an in-sync replica is promoted. If there is none, [`crate::vacancy`] decides.
+//!
+//! With a home region, all of this applies to that region's members. Each remote region is placed separately. Its replicas may
+//! lack acknowledged writes, so a partition that survives only there waits for an operator.
+
+use crate::{Settings, regions, survey::Survey, vacancy::Resumption};
+use predis_meta::{
+    ClusterState, Member, Mode, PartitionState, PlacementChange, PlacementKind, limits::MAX_SEATS,
+};
+use predis_rollout::{Rollout, members_of, serving_group};
+use predis_router::{PlacementNode, place};
+use predis_types::{NodeId, PartitionId, Replica};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A switchover that the leader requests from a partition's primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Move {
+    /// The partition to switch over.
+    pub partition: PartitionId,
+    /// The in-sync replica that should become the primary.
+    pub to: NodeId,
+}
+
+/// The next steps towards the target placement.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The placement changes to commit through Raft.
+    pub changes: Vec<PlacementChange>,
+    /// The switchovers to request from each primary.
+    pub moves: BTreeMap<NodeId, Vec<Move>>,
+}
+
+/// The inputs of [`plan`] besides the cluster metadata, and the state that it keeps between calls.
+#[derive(Clone, Debug, Default)]
+pub struct Planner {
+    /// The target nodes of partitions that are still moving, so that the next plan continues those moves.
+    goals: BTreeMap<PartitionId, Vec<NodeId>>,
+    /// Where partitions were before one of their nodes went down. That node retains its replicas, so it gets the same back.
+    displaced: BTreeMap<PartitionId, Vec<NodeId>>,
+    /// The incarnations that have renewed their leases recently. With `None`, all count as alive.
+    pub alive: Option<BTreeSet<Replica>>,
+    /// The latest survey of the partitions without a primary.
+    pub survey: Survey,
+    /// The [quarantined](crate::damping) nodes, each with the end of its quarantine.
+    pub quarantined: BTreeMap<NodeId, u64>,
+    /// The cluster settings.
+    pub settings: Settings,
+}
+
+impl Planner {
+    fn is_eligible(&self, member: &Member) -> bool {
+        // A stopping node that is not allowed to save its keys must move its partitions to other nodes.
+        let must_drain = member.stopping && !self.settings.may_save;
+        member.is_up()
+            && member.mode == Mode::Active
+            && !must_drain
+            && !member.disk_failing
+            && !self.quarantined.contains_key(&member.id)
+    }
+
+    /// Remembers the assignments of nodes that are down, and makes them the goal again once those nodes are back.
+    fn track_displaced(&mut self, state: &ClusterState, replication_factor: u8) {
+        for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
+            let assigned = self.goals.get(&id).unwrap_or(&partition.replicas);
+            let is_down = |node: &NodeId| state.node(*node).is_some_and(|member| !member.is_up());
+            if assigned.len() >= replication_factor.into() && assigned.iter().any(is_down) {
+                self.displaced.entry(id).or_insert_with(|| assigned.clone());
+            }
+        }
+        for (id, assigned) in std::mem::take(&mut self.displaced) {
+            let members: Option<Vec<&Member>> = assigned.iter().map(|node| state.node(*node)).collect();
+            match members {
+                Some(members) if members.iter().any(|member| !member.is_up()) => {
+                    _ = self.displaced.insert(id, assigned)
+                }
+                Some(members) if members.iter().all(|member| self.is_eligible(member)) => {
+                    _ = self.goals.insert(id, assigned)
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns false if the replica's node is about to stop or be declared dead. As the primary, it would become the
+    /// partition's only last holder.
+    fn may_promote(&self, state: &ClusterState, replica: &Replica) -> bool {
+        let saves = state.node(replica.node).is_some_and(|member| member.stopping) && self.settings.may_save;
+        !saves && self.alive.as_ref().is_none_or(|alive| alive.contains(replica))
+    }
+}
+
+/// Returns the next steps. The plan is empty if every partition is in place, or waits for something else, such as a full sync.
+pub fn plan(state: &ClusterState, planner: &mut Planner) -> Plan {
+    let Some(cluster) = state.cluster() else { return Plan::default() };
+    let mut plan = Plan::default();
+    planner.track_displaced(state, cluster.copies);
+    let targets = targets(state, cluster.copies, planner);
+    for ((id, partition), target) in (0..).map(PartitionId).zip(state.partitions()).zip(targets) {
+        let PartitionState { epoch, version, .. } = *partition;
+        if let Some((kind, replicas)) = next_change(state, partition, &target, id, planner) {
+            plan.changes.push(PlacementChange { partition: id, epoch, version, replicas, kind });
+        }
+        if let Some(primary) = partition.primary
+            && let Some(to) = next_primary(state, partition, primary.node, &target)
+        {
+            plan.moves.entry(primary.node).or_default().push(Move { partition: id, to });
+        }
+        let goal = target.assigned();
+        if partition.replicas == goal {
+            planner.goals.remove(&id);
+        } else {
+            planner.goals.insert(id, goal);
+        }
+    }
+    plan
+}
+
+fn has_failing_disk(state: &ClusterState, node: NodeId) -> bool {
+    state.node(node).is_some_and(|member| member.is_up() && member.disk_failing)
+}
+
+/// Returns the replica to which the primary should switch over now, if there is one.
+fn next_primary(
+    state: &ClusterState,
+    partition: &PartitionState,
+    primary: NodeId,
+    target: &Target,
+) -> Option<NodeId> {
+    let can_take_over = |node: &NodeId| *node != primary && is_in_sync(partition, *node);
+    if !has_failing_disk(state, primary) {
+        return target.home.first().copied().filter(can_take_over);
+    }
+    // The primary rejects writes, so it does not wait for the full sync of the preferred node.
+    target
+        .home
+        .iter()
+        .chain(&partition.replicas)
+        .copied()
+        .filter(can_take_over)
+        .find(|node| !has_failing_disk(state, *node))
+}
+
+/// The nodes that should hold one partition.
+#[derive(Clone, Debug, Default)]
+struct Target {
+    /// The nodes that should be in sync, with the preferred primary first.
+    home: Vec<NodeId>,
+    /// The nodes that a move does not wait for: those in remote regions, and those with failing disks that are not replaced
+    /// yet.
+    extra: Vec<NodeId>,
+}
+
+impl Target {
+    fn assigned(&self) -> Vec<NodeId> {
+        self.home.iter().chain(&self.extra).copied().take(MAX_SEATS).collect()
+    }
+}
+
+/// Returns every partition's target, staying as close as possible to the current placement and the moves in progress.
+fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> Vec<Target> {
+    let is_eligible = |member: &Member| planner.is_eligible(member);
+    let placed = |belongs: &dyn Fn(&Member) -> bool, replication_factor: u8, count: usize| {
+        let members = || state.nodes().values().filter(|member| belongs(member));
+        let node = |member: &Member| PlacementNode {
+            id: member.id,
+            weight: member.weight,
+            zone: member.zone.clone(),
+            region: member.region.clone(),
+            eligible: is_eligible(member),
+        };
+        let nodes: Vec<PlacementNode> = members().map(node).collect();
+        let may_stay = |node: &NodeId| state.node(*node).is_some_and(|m| is_eligible(m) && belongs(m));
+        let assigned = |(id, partition): (PartitionId, &PartitionState)| {
+            let assigned = planner.goals.get(&id).unwrap_or(&partition.replicas);
+            // Replicas that are being replaced come last, so `take` drops them first.
+            assigned.iter().copied().filter(may_stay).take(usize::from(replication_factor)).collect()
+        };
+        let current: Vec<Vec<NodeId>> =
+            (0..).map(PartitionId).zip(state.partitions()).take(count).map(assigned).collect();
+        place(&nodes, replication_factor, &current)
+    };
+    let region = regions::home(state);
+    let group =
+        |name: &str| -> BTreeSet<NodeId> { members_of(state, name).iter().map(|member| member.id).collect() };
+    let serving = group(&serving_group(state));
+    let all = state.partitions().len();
+    let at_home = |group: &BTreeSet<NodeId>, member: &Member| {
+        group.contains(&member.id) && !regions::is_apart(region, member)
+    };
+    let mut home = placed(&|member| at_home(&serving, member), replication_factor, all);
+    let rollout = Rollout::of(state)
+        .map(|last| (group(&last.terms.to), last.on_trial(state)))
+        .filter(|(_, count)| *count > 0);
+    if home.iter().all(Vec::is_empty) {
+        // If the serving group has no eligible node left, use the nodes of any group.
+        home = placed(&|member| !regions::is_apart(region, member), replication_factor, all);
+    } else if let Some((new, count)) = rollout.filter(|(new, _)| *new != serving) {
+        // During a rollout, the old group keeps its replicas, so that a rollback needs no full sync.
+        for (old, new) in
+            home.iter_mut().zip(placed(&|member| at_home(&new, member), replication_factor, count))
+        {
+            old.splice(..0, new);
+        }
+    }
+    let mut targets: Vec<Target> =
+        home.into_iter().map(|home| Target { home, ..Target::default() }).collect();
+    let remote = state.nodes().values().filter(|member| regions::is_apart(region, member));
+    let remote_regions: BTreeSet<&str> = remote.map(|member| member.region.as_str()).collect();
+    let per_region = regions::replicas_per_remote_region(state);
+    for region in remote_regions.into_iter().filter(|_| per_region > 0) {
+        let assigned =
+            placed(&|member| member.region == region && serving.contains(&member.id), per_region, all);
+        targets.iter_mut().zip(assigned).for_each(|(target, assigned)| target.extra.extend(assigned));
+    }
+    // Disks tend to fill at the same time, so a node with a failing disk keeps its replica until healthy nodes have replaced it.
+    for (target, partition) in targets.iter_mut().zip(state.partitions()) {
+        if target.home.iter().filter(|node| is_in_sync(partition, **node)).count()
+            < usize::from(replication_factor)
+        {
+            let is_active = |node| state.node(node).is_some_and(|member| member.mode == Mode::Active);
+            target.extra.extend(
+                partition.replicas.iter().filter(|node| has_failing_disk(state, **node) && is_active(**node)),
+            );
+        }
+    }
+    targets
+}
+
+/// The progress towards the target placement.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Settling {
+    /// The number of partitions that are on their target nodes, with all replicas in sync.
+    pub in_place: usize,
+    /// The number of assigned replicas that have yet to join their in-sync sets.
+    pub copies_due: usize,
+}
+
+/// Measures the progress towards the target placement. It needs no state of the leader, so any member can call it.
+pub fn progress(state: &ClusterState, settings: Settings, quarantined: BTreeMap<NodeId, u64>) -> Settling {
+    let Plan { changes, moves } = plan(state, &mut Planner { quarantined, settings, ..Planner::default() });
+    let moving: BTreeSet<PartitionId> = changes
+        .iter()
+        .map(|change| change.partition)
+        .chain(moves.values().flatten().map(|switchover| switchover.partition))
+        .collect();
+    let count_pending = count_pending_replicas(state);
+    let mut progress = Settling::default();
+    for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
+        let pending = count_pending(partition);
+        progress.copies_due += pending;
+        progress.in_place +=
+            usize::from(partition.primary.is_some() && pending == 0 && !moving.contains(&id));
+    }
+    progress
+}
+
+/// Returns a function that counts a partition's assigned replicas that are not in sync, except asynchronous ones.
+pub fn count_pending_replicas(state: &ClusterState) -> impl Fn(&PartitionState) -> usize {
+    let home = regions::home(state);
+    let is_remote =
+        move |node: NodeId| state.node(node).is_some_and(|member| regions::is_apart(home, member));
+    move |partition| {
+        partition.replicas.iter().filter(|node| !is_remote(**node) && !is_in_sync(partition, **node)).count()
+    }
+}
+
+fn is_in_sync(partition: &PartitionState, node: NodeId) -> bool {
+    partition.in_sync.iter().any(|replica| replica.node == node)
+}
+
+/// Returns the nodes to assign, in order: `primary`, the target's home nodes, the old in-sync replicas, and the target's extra
+/// nodes. The old replicas are dropped once all home nodes are in sync and one of them is the primary.
+fn assignment(partition: &PartitionState, primary: NodeId, target: &Target) -> Vec<NodeId> {
+    let Target { home, extra } = target;
+    let settled = home.contains(&primary) && home.iter().all(|node| is_in_sync(partition, *node));
+    let mut assigned = vec![primary];
+    let stay = partition.replicas.iter().filter(|node| !settled && is_in_sync(partition, **node));
+    for node in home.iter().chain(stay).chain(extra) {
+        if !assigned.contains(node) && assigned.len() < MAX_SEATS {
+            assigned.push(*node);
+        }
+    }
+    assigned
+}
+
+/// Returns the change that one partition needs now, if any, and its new assigned replicas.
+fn next_change(
+    state: &ClusterState,
+    partition: &PartitionState,
+    target: &Target,
+    id: PartitionId,
+    planner: &Planner,
+) -> Option<(PlacementKind, Vec<NodeId>)> {
+    if let Some(primary) = partition.primary {
+        let replicas = assignment(partition, primary.node, target);
+        return (replicas != partition.replicas).then_some((PlacementKind::Seats, replicas));
+    }
+    let survey = &planner.survey;
+    let survivors = || partition.in_sync.iter().filter(|replica| planner.may_promote(state, replica));
+    let holder = |node: NodeId| survivors().find(|replica| replica.node == node);
+    let preferred = survey
+        .most_advanced
+        .get(&id)
+        .copied()
+        .and_then(holder)
+        .or_else(|| target.home.iter().find_map(|node| holder(*node)));
+    if let Some(&to) = preferred.or_else(|| survivors().next()) {
+        return Some((PlacementKind::Promote { to }, assignment(partition, to.node, target)));
+    }
+    if !partition.is_vacant() {
+        return None;
+    }
+    let async_only = survey.async_only.contains(&id);
+    match survey.resumptions.get(&id) {
+        Some(Resumption::Wait(_) | Resumption::Load(_)) => return None,
+        Some(&Resumption::At(node, kind)) if !async_only || matches!(kind, PlacementKind::Resume { .. }) => {
+            return Some((kind, assignment(partition, node, target)));
+        }
+        _ => {}
+    }
+    if async_only {
+        // An asynchronous replica may have data, so an operator must choose between recovering it and restarting empty.
+        return None;
+    }
+    let node = state.node(*target.home.first()?)?;
+    let to = Replica { node: node.id, incarnation: node.incarnation };
+    Some((PlacementKind::Restart { to }, target.assigned()))
+}

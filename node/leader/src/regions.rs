@@ -1,0 +1,134 @@
+//! Interprets the region settings, and the records of operators' recoveries.
+//!
+//! If a home region is set, it holds all primaries and in-sync replicas. Members of the other, *remote* regions hold
+//! asynchronous replicas, for which no write waits.
+
+use predis_meta::{ClusterState, Member, PartitionState, limits::MAX_CONFIG_VALUE_BYTES};
+use predis_types::Replica;
+
+/// The setting that names the home region.
+pub const HOME_REGION: &str = "home-region";
+
+/// The setting for the number of replicas of each partition in each remote region.
+pub const REGION_COPIES: &str = "region-copies";
+
+/// An internal setting with the times of the latest recoveries. In a recovery, an operator restarts lost partitions from
+/// asynchronous replicas.
+pub const RECOVERIES: &str = "recoveries";
+
+/// The number of timestamps that [`RECOVERIES`] keeps.
+const MAX_RECOVERIES: usize = 16;
+
+/// An internal setting with one line for each recovery decision: its time and a description. The audit log shows that
+/// description for the change of this setting.
+pub const DECISIONS: &str = "recovery-decisions";
+
+/// The internal setting that a majority recovery changes. It must equal `predis_raft::GENERATION`.
+pub const GENERATION: &str = "generation";
+
+/// The maximum length of a line in [`DECISIONS`], chosen so that several lines fit into a setting.
+const MAX_DECISION_BYTES: usize = 1000;
+
+/// The value of [`HOME_REGION`] for a cluster without a home region.
+pub const NO_HOME: &str = "none";
+
+/// The maximum of [`REGION_COPIES`].
+pub const MOST_REGION_COPIES: u8 = 2;
+
+/// Returns the home region, or `None` if partitions may be placed anywhere. A region without members is ignored, because a
+/// misspelt name would otherwise leave no node to fail over to.
+pub fn home(state: &ClusterState) -> Option<&str> {
+    let home = state.config().get(HOME_REGION).map(String::as_str).filter(|home| *home != NO_HOME)?;
+    state.nodes().values().any(|member| member.region == home).then_some(home)
+}
+
+/// Returns true if there is a home region and `member` is outside it, so that its replicas are asynchronous.
+pub fn is_apart(home: Option<&str>, member: &Member) -> bool {
+    home.is_some_and(|home| member.region != home)
+}
+
+/// Returns how many replicas of each partition each remote region holds.
+pub fn replicas_per_remote_region(state: &ClusterState) -> u8 {
+    let set = state.config().get(REGION_COPIES).and_then(|text| text.parse().ok());
+    set.unwrap_or(0).min(MOST_REGION_COPIES)
+}
+
+/// Returns the times of the latest recoveries in Unix milliseconds, oldest first.
+fn recoveries(state: &ClusterState) -> Vec<u64> {
+    let times = state.config().get(RECOVERIES).map_or("", String::as_str);
+    times.split(',').filter_map(|time| time.parse().ok()).collect()
+}
+
+/// Returns true if a partition that restarted at `lost_at_ms` was recovered from its new primary's asynchronous replica.
+pub fn is_recovery(state: &ClusterState, lost_at_ms: u64) -> bool {
+    recoveries(state).contains(&lost_at_ms)
+}
+
+/// Returns the value of [`RECOVERIES`] with `at_ms` appended.
+pub fn with_recovery(state: &ClusterState, at_ms: u64) -> String {
+    let mut times = recoveries(state);
+    times.push(at_ms);
+    let kept = times.len().saturating_sub(MAX_RECOVERIES);
+    times[kept..].iter().map(u64::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// Returns the value of [`DECISIONS`] with a line appended, and without the oldest lines that no longer fit.
+pub fn with_decision(state: &ClusterState, at_ms: u64, description: &str) -> String {
+    let description: String =
+        description.chars().map(|c| if c.is_ascii_graphic() { c } else { ' ' }).collect();
+    let line = format!("{at_ms} {description}");
+    let mut kept = line[..line.len().min(MAX_DECISION_BYTES)].to_owned();
+    for line in state.config().get(DECISIONS).map_or("", String::as_str).lines().rev() {
+        if kept.len() + line.len() >= MAX_CONFIG_VALUE_BYTES {
+            break;
+        }
+        kept = format!("{line}\n{kept}");
+    }
+    kept
+}
+
+/// Returns the description of the recovery decision that was made at `at_ms`.
+pub fn decision(state: &ClusterState, at_ms: u64) -> Option<&str> {
+    let mut lines = state.config().get(DECISIONS)?.lines().filter_map(|line| line.split_once(' '));
+    lines.find(|(time, _)| time.parse() == Ok(at_ms)).map(|(_, description)| description)
+}
+
+/// Returns true if `member` has been down since an operator last decided to continue without the nodes that were down, by
+/// recovering a region or the majority, or by accepting a loss.
+pub fn is_abandoned(state: &ClusterState, member: &Member) -> bool {
+    let is_decision = |key: &str| key == DECISIONS || key == GENERATION;
+    let mut audit = state.audit().iter().rev();
+    let decision = audit.find(|entry| entry.subject.strip_prefix("config ").is_some_and(is_decision));
+    !member.is_up() && decision.is_some_and(|decision| decision.at_ms >= member.changed_at_ms)
+}
+
+/// Returns true if asynchronous replicas may exist. Either setting is enough, because the other may just have been changed.
+fn may_have_async_replicas(state: &ClusterState) -> bool {
+    home(state).is_some() || replicas_per_remote_region(state) > 0
+}
+
+/// Returns the region of the partition's last primary, which remains the first assigned replica after it fails.
+pub fn last_region<'a>(state: &'a ClusterState, partition: &PartitionState) -> Option<&'a str> {
+    partition.replicas.first().and_then(|node| state.node(*node)).map(|member| member.region.as_str())
+}
+
+/// Returns the live nodes that may have an asynchronous replica of a vacant partition: those assigned to it outside the home
+/// region or outside its last primary's region. The two differ if the home was changed while the primary was failing.
+pub fn spare_holders<'a>(
+    state: &'a ClusterState,
+    partition: &'a PartitionState,
+) -> impl Iterator<Item = Replica> + 'a {
+    let was_served = partition.is_vacant() && partition.epoch.0 > 0;
+    let holders = (was_served && may_have_async_replicas(state)).then(|| {
+        let home = home(state);
+        let last = last_region(state, partition);
+        let assigned = partition.replicas.iter().filter_map(|node| state.node(*node));
+        assigned.filter(move |m| m.is_up() && (is_apart(home, m) || is_apart(last, m)))
+    });
+    holders.into_iter().flatten().map(|member| Replica { node: member.id, incarnation: member.incarnation })
+}
+
+/// Returns the vacant partitions that may have an asynchronous replica. They wait for an operator's decision.
+pub fn waiting(state: &ClusterState) -> impl Iterator<Item = &PartitionState> {
+    state.partitions().iter().filter(|partition| spare_holders(state, partition).next().is_some())
+}

@@ -1,0 +1,146 @@
+//! Evaluates a survey, in which the leader queries the replicas of partitions without a primary before it fails them over.
+//!
+//! Every in-sync replica has all committed writes. Writes of async tenants are acknowledged earlier, and may have reached only
+//! one replica, so the most advanced one is promoted. If none is in sync, asynchronous replicas in other regions may still have
+//! data. A replica that replies to a survey accepts no more changes from the old primary.
+
+use crate::{regions::spare_holders, vacancy::Resumption};
+use predis_meta::{ClusterState, PartitionState};
+use predis_types::{NodeId, PartitionId, Replica};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+/// What the leader has learned about the partitions without a primary.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Survey {
+    /// For each partition with several in-sync replicas, the most advanced one that replied.
+    pub most_advanced: BTreeMap<PartitionId, NodeId>,
+    /// The vacant partitions that have, or may have, data on an asynchronous replica.
+    pub async_only: BTreeSet<PartitionId>,
+    /// The decisions for the vacant partitions that do not restart empty now.
+    pub resumptions: BTreeMap<PartitionId, Resumption>,
+    /// Whether any partition lacks a primary, so that the survey must be repeated soon.
+    pub needs_retry: bool,
+}
+
+impl Survey {
+    /// Combines the results of querying the [`targets`] with the decisions for vacant partitions.
+    pub fn new(
+        state: &ClusterState,
+        results: Vec<Answered>,
+        resumptions: BTreeMap<PartitionId, Resumption>,
+    ) -> Survey {
+        let is_vacant = |id: PartitionId| state.partition(id).is_some_and(PartitionState::is_vacant);
+        let needs_retry = state.partitions().iter().any(|partition| partition.primary.is_none());
+        Survey { needs_retry, resumptions, ..evaluate(results, is_vacant) }
+    }
+}
+
+/// Returns which nodes to query about which partitions. A sole in-sync replica is promoted without a query.
+pub fn targets(state: &ClusterState) -> BTreeMap<Replica, Vec<PartitionId>> {
+    let contested = |partition: &PartitionState| partition.primary.is_none() && partition.in_sync.len() > 1;
+    let mut targets: BTreeMap<Replica, Vec<PartitionId>> = BTreeMap::new();
+    for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
+        let survivors = partition.in_sync.iter().copied().filter(|_| contested(partition));
+        for holder in survivors.chain(spare_holders(state, partition)) {
+            targets.entry(holder).or_default().push(id);
+        }
+    }
+    targets
+}
+
+/// Finds the most advanced replicas, and the vacant partitions that may have asynchronous ones.
+fn evaluate(results: Vec<Answered>, is_vacant: impl Fn(PartitionId) -> bool) -> Survey {
+    let mut survey = Survey::default();
+    let mut survivors: BTreeMap<PartitionId, Vec<(Replica, Has)>> = BTreeMap::new();
+    for Answered { holder, partition, has: position } in results {
+        if !is_vacant(partition) {
+            survivors
+                .entry(partition)
+                .or_default()
+                .extend(position.flatten().map(|position| (holder, position)));
+            continue;
+        }
+        // A node that did not reply may have data. Only a reply can rule that out.
+        survey.needs_retry |= position.is_none();
+        if position.is_none_or(|position| position.is_some_and(|position| position.last > 0)) {
+            survey.async_only.insert(partition);
+        }
+    }
+    let best = survivors.into_iter().filter_map(|(id, replicas)| Some((id, most(&replicas)?.0.node)));
+    survey.most_advanced = best.collect();
+    survey
+}
+
+/// Returns the most advanced replica of a partition. As in Raft, the epoch of the last change counts first, because an earlier
+/// primary's surplus changes were discarded, and then the sequence number. Ties go to the lowest node id, so that the order of
+/// the replies does not matter.
+pub fn most(replicas: &[(Replica, Has)]) -> Option<(Replica, Has)> {
+    let rank =
+        |(holder, position): &(Replica, Has)| (position.last_epoch, position.last, Reverse(holder.node));
+    replicas.iter().copied().max_by_key(rank)
+}
+
+/// The result of querying one node about one partition.
+pub struct Answered {
+    /// The incarnation that was queried.
+    pub holder: Replica,
+    /// The partition that the query was about.
+    pub partition: PartitionId,
+    /// The replica's position. It is `None` if the node did not reply, and `Some(None)` if it has no complete replica.
+    pub has: Option<Option<Has>>,
+}
+
+/// A replica's position in its partition's replication stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Has {
+    /// The sequence number of the replica's last change.
+    pub last: u64,
+    /// The epoch of that change.
+    pub last_epoch: u64,
+    /// The highest sequence number that the primary is known to have reached.
+    pub known: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use predis_types::Incarnation;
+
+    fn replica_at(node: u64, last_epoch: u64, last: u64) -> (Replica, Has) {
+        let holder = Replica { node: NodeId(node), incarnation: Incarnation(1) };
+        (holder, Has { last, last_epoch, known: last })
+    }
+
+    fn best_node(replicas: &[(Replica, Has)]) -> u64 {
+        most(replicas).unwrap().0.node.0
+    }
+
+    #[test]
+    fn a_later_epoch_outranks_a_higher_sequence_number() {
+        assert_eq!(most(&[]), None);
+        assert_eq!(best_node(&[replica_at(1, 3, 9), replica_at(2, 4, 7)]), 2);
+        assert_eq!(best_node(&[replica_at(1, 4, 6), replica_at(2, 4, 7), replica_at(3, 3, 9)]), 2);
+        assert_eq!(best_node(&[replica_at(2, 4, 7), replica_at(1, 4, 7)]), 1);
+    }
+
+    #[test]
+    fn an_asynchronous_replica_counts_until_a_reply_rules_it_out() {
+        let (holder, position) = replica_at(1, 4, 7);
+        let evaluate = |position| {
+            evaluate(vec![Answered { holder, partition: PartitionId(3), has: position }], |_| true)
+        };
+        let async_only =
+            |needs_retry| Survey { async_only: [PartitionId(3)].into(), needs_retry, ..Survey::default() };
+        assert_eq!(evaluate(Some(Some(position))), async_only(false));
+        assert_eq!(evaluate(None), async_only(true));
+        assert_eq!(evaluate(Some(None)), Survey::default(), "the replica is incomplete");
+        assert_eq!(
+            evaluate(Some(Some(Has { last: 0, ..position }))),
+            Survey::default(),
+            "the replica is empty"
+        );
+    }
+}

@@ -1,0 +1,98 @@
+//! Tests when a leader declares nodes dead, suspends failure detection, or steps down.
+
+use super::*;
+use crate::failure_detector::{FailureDetector, denial_to_send};
+use predis_replica::{LeaseConfig, Refusal, Renewal};
+
+const LEASE_US: u64 = 1_000_000;
+
+/// Returns three nodes, and the detector of a leader that was elected at time 0.
+fn elected() -> (Fixture, FailureDetector) {
+    let fixture = Fixture::new(2, &["", "", ""]);
+    let mut detector =
+        FailureDetector::new(LeaseConfig { lease_us: LEASE_US, drift_ppm: 0, ..LeaseConfig::default() });
+    detector.set_term(Some(1), 0);
+    detector.observe(&fixture.state, LEASE_US, 0);
+    (fixture, detector)
+}
+
+fn renewal(node: u64) -> Renewal {
+    Renewal { node: NodeId(node), incarnation: Incarnation(1), seq: 1 }
+}
+
+fn renew(detector: &mut FailureDetector, node: u64, now: u64) {
+    let grantor = detector.grantor.as_mut().unwrap();
+    let ticket = grantor.renewal_arrived(renewal(node), now).unwrap();
+    grantor.majority_confirmed(ticket);
+}
+
+/// Returns true if node 1 steps down when the leases of both other voters have expired.
+fn steps_down(fixture: &Fixture, detector: &mut FailureDetector, now: u64) -> bool {
+    let voters = BTreeSet::from([1, 2, 3].map(NodeId));
+    detector.decide_step_down(&fixture.state, NodeId(1), &voters, [2, 3].map(NodeId).into(), now)
+}
+
+#[test]
+fn a_suspect_can_renew_until_it_is_declared_dead() {
+    let (_, mut detector) = elected();
+    renew(&mut detector, 1, LEASE_US / 2);
+    assert!(detector.suspects(LEASE_US - 1).is_empty());
+    assert_eq!(detector.suspects(LEASE_US), BTreeSet::from([2, 3].map(NodeId)));
+    renew(&mut detector, 2, LEASE_US);
+    assert_eq!(detector.declare_dead(LEASE_US), [(NodeId(3), Incarnation(1))]);
+}
+
+#[test]
+fn a_node_counts_as_alive_for_half_a_lease() {
+    let (_, mut detector) = elected();
+    renew(&mut detector, 2, 100_000);
+    assert!(detector.alive(NodeId(2), 600_000).is_some());
+    assert!(detector.alive(NodeId(2), 600_001).is_none());
+}
+
+#[test]
+fn a_pause_suspends_detection_for_one_lease() {
+    let (_, mut detector) = elected();
+    assert_eq!(detector.record_awake(250_000), None);
+    assert_eq!(detector.record_awake(2_000_000), Some(1_750_000));
+    assert!(detector.declare_dead(2_999_999).is_empty());
+    assert_eq!(detector.declare_dead(3_000_000).len(), 3);
+    detector.set_term(None, 3_000_000);
+    assert_eq!(detector.record_awake(9_000_000), None, "a follower has nothing to suspend");
+}
+
+#[test]
+fn lost_contact_with_the_majority_suspends_detection_for_one_lease() {
+    let (_, mut detector) = elected();
+    assert!(!detector.needs_confirmation(125_000) && detector.needs_confirmation(125_001));
+    assert_eq!(detector.record_confirmation(250_000, 300_000), None);
+    assert_eq!(detector.record_confirmation(900_000, 950_000), Some(650_000));
+    assert!(!detector.is_detecting(1_949_999) && detector.is_detecting(1_950_000));
+}
+
+#[test]
+fn attempts_to_step_down_are_counted_across_terms_until_another_member_leads() {
+    let (fixture, mut detector) = elected();
+    for (term, expected) in [(2, true), (3, true), (4, false)] {
+        detector.set_term(Some(term), 0);
+        assert_eq!(steps_down(&fixture, &mut detector, LEASE_US), expected);
+    }
+    detector.record_other_leader();
+    assert!(steps_down(&fixture, &mut detector, LEASE_US));
+}
+
+#[test]
+fn a_starting_voter_shows_that_the_leader_is_reachable() {
+    let (fixture, mut detector) = elected();
+    detector.record_starting(NodeId(2), LEASE_US);
+    assert!(!steps_down(&fixture, &mut detector, 2 * LEASE_US - 1));
+    assert!(steps_down(&fixture, &mut detector, 2 * LEASE_US));
+}
+
+#[test]
+fn a_denial_is_final_only_once_the_failure_is_committed() {
+    let (mut fixture, _) = elected();
+    assert_eq!(denial_to_send(Refusal::Judged, renewal(3), &fixture.state), Refusal::Unknown);
+    fixture.down(3);
+    assert_eq!(denial_to_send(Refusal::Judged, renewal(3), &fixture.state), Refusal::Judged);
+}

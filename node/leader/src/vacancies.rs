@@ -1,0 +1,87 @@
+//! Tracks how long each vacant partition has waited, and applies the rules of [`crate::vacancy`] to all of them.
+
+use crate::{
+    Settings,
+    retained::{Report, Reports},
+    vacancy::{Resumption, Vacancy},
+};
+use predis_meta::{ClusterState, Member};
+use predis_types::{Epoch, NodeId, PartitionId};
+use std::{collections::BTreeMap, time::Duration};
+
+/// How long a member counts as loading after it last reported that, in microseconds.
+const STILL_LOADING_US: u64 = 5_000_000;
+
+/// One leader's record of the vacant partitions. A new leader restarts every wait, which is safe because it only prolongs it.
+#[derive(Default)]
+pub struct VacancyTracker {
+    /// When each partition was first seen vacant in its current epoch, in microseconds.
+    since_us: BTreeMap<(PartitionId, Epoch), u64>,
+    /// The partitions that nodes must load from disk.
+    loads: Vec<(NodeId, PartitionId)>,
+    /// When each member last replied that it is loading, in microseconds.
+    loading_at_us: BTreeMap<NodeId, u64>,
+}
+
+impl VacancyTracker {
+    /// Records which partitions are vacant, except those that never had a primary. Returns true if there are any.
+    pub fn observe(&mut self, state: &ClusterState, now_us: u64) -> bool {
+        let partitions = (0..).map(PartitionId).zip(state.partitions());
+        let vacant = partitions.filter(|(_, partition)| partition.is_vacant() && partition.epoch > Epoch(0));
+        let before = std::mem::take(&mut self.since_us);
+        self.since_us = vacant
+            .map(|(id, partition)| (id, partition.epoch))
+            .map(|key| (key, before.get(&key).copied().unwrap_or(now_us)))
+            .collect();
+        !self.since_us.is_empty()
+    }
+
+    /// Returns the partitions that the next query must ask nodes to load from disk.
+    pub fn loads(&self) -> &[(NodeId, PartitionId)] {
+        &self.loads
+    }
+
+    /// Returns the decisions for the partitions that [`Self::observe`] found vacant. Those that restart empty are omitted.
+    pub fn decide(
+        &mut self,
+        state: &ClusterState,
+        settings: Settings,
+        mut reports: Reports,
+        now_us: u64,
+    ) -> BTreeMap<PartitionId, Resumption> {
+        self.add_unresponsive_loaders(state, &mut reports, now_us);
+        let decide = |(&(id, _), since_us): (&(PartitionId, Epoch), &u64)| {
+            let age = Duration::from_micros(now_us - since_us);
+            let partition = state.partition(id)?;
+            Some((id, Vacancy { state, id, partition, reports: &reports, settings, age }.decide()?))
+        };
+        let decided: BTreeMap<PartitionId, Resumption> = self.since_us.iter().filter_map(decide).collect();
+        let load = |(id, resumption): (&PartitionId, &Resumption)| match resumption {
+            Resumption::Load(node) => Some((*node, *id)),
+            _ => None,
+        };
+        self.loads = decided.iter().filter_map(load).collect();
+        decided
+    }
+
+    /// Adds a report for each member that did not reply, but was loading a moment ago and is still up. A loading node is busy
+    /// and may miss a request. Late in a long load, that would otherwise end the wait for it, and lose the writes that only it
+    /// has.
+    pub(crate) fn add_unresponsive_loaders(
+        &mut self,
+        state: &ClusterState,
+        reports: &mut Reports,
+        now_us: u64,
+    ) {
+        self.loading_at_us.retain(|node, at_us| {
+            !reports.contains_key(node)
+                && now_us < *at_us + STILL_LOADING_US
+                && state.node(*node).is_some_and(Member::is_up)
+        });
+        let loading = reports.iter().filter(|(_, report)| report.is_loading);
+        self.loading_at_us.extend(loading.map(|(node, _)| (*node, now_us)));
+        for node in self.loading_at_us.keys() {
+            reports.entry(*node).or_insert_with(|| Report { is_loading: true, ..Report::default() });
+        }
+    }
+}

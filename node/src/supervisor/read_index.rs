@@ -1,0 +1,39 @@
+//! Batches ReadIndex rounds: all callers that arrive during one round share the next.
+//!
+//! A caller never gets the result of a round that began before its call, as rule R3 of the lease proof requires.
+
+use predis_raft::MetaRaft;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+
+/// A handle to the task that runs the rounds.
+#[derive(Clone)]
+pub(super) struct ReadIndexBatcher(mpsc::UnboundedSender<oneshot::Sender<bool>>);
+
+impl ReadIndexBatcher {
+    /// Spawns the task. It runs one round at a time, and fails a round that exceeds `timeout`.
+    pub(super) fn start(meta: MetaRaft, timeout: Duration) -> ReadIndexBatcher {
+        let (sender, mut waiting) = mpsc::unbounded_channel::<oneshot::Sender<bool>>();
+        tokio::spawn(async move {
+            while let Some(first) = waiting.recv().await {
+                let mut callers = vec![first];
+                while let Ok(caller) = waiting.try_recv() {
+                    callers.push(caller);
+                }
+                let round = tokio::time::timeout(timeout, meta.confirm_leadership()).await;
+                let confirmed = matches!(round, Ok(Ok(_)));
+                for caller in callers {
+                    // The caller may have been cancelled.
+                    let _ = caller.send(confirmed);
+                }
+            }
+        });
+        ReadIndexBatcher(sender)
+    }
+
+    /// Returns true if a majority confirms this member's leadership in a round that begins after this call.
+    pub(super) async fn confirm(&self) -> bool {
+        let (sender, result) = oneshot::channel();
+        self.0.send(sender).is_ok() && result.await.unwrap_or(false)
+    }
+}
