@@ -65,6 +65,7 @@ impl ClockMonitor {
         let known = sent.answered_us > 0 && after_us <= now_us;
         // `wall_ms` was rounded down by up to a millisecond.
         let max_us = if known { at(after_us).saturating_add(1000) } else { i64::MAX };
+        debug_assert!(at(now_us) <= max_us, "the bounds of a clock offset must be ordered");
         self.members.insert(node, OffsetBounds { min_us: at(now_us), max_us, at_us: now_us });
     }
 

@@ -106,11 +106,16 @@ pub fn plan(state: &ClusterState, planner: &mut Planner) -> Plan {
     for ((id, partition), target) in (0..).map(PartitionId).zip(state.partitions()).zip(targets) {
         let PartitionState { epoch, version, .. } = *partition;
         if let Some((kind, replicas)) = next_change(state, partition, &target, id, planner) {
+            debug_assert!(
+                partition.primary.is_none_or(|primary| replicas.first() == Some(&primary.node)),
+                "only a switchover may replace a live primary"
+            );
             plan.changes.push(PlacementChange { partition: id, epoch, version, replicas, kind });
         }
         if let Some(primary) = partition.primary
             && let Some(to) = next_primary(state, partition, primary.node, &target)
         {
+            debug_assert!(is_in_sync(partition, to), "a switchover needs an in-sync replica");
             plan.moves.entry(primary.node).or_default().push(Move { partition: id, to });
         }
         let goal = target.assigned();
@@ -313,6 +318,7 @@ fn next_change(
         .and_then(holder)
         .or_else(|| target.home.iter().find_map(|node| holder(*node)));
     if let Some(&to) = preferred.or_else(|| survivors().next()) {
+        debug_assert!(partition.in_sync.contains(&to), "only an in-sync replica may be promoted");
         return Some((PlacementKind::Promote { to }, assignment(partition, to.node, target)));
     }
     if !partition.is_vacant() {

@@ -93,6 +93,10 @@ pub(crate) struct Vacancy<'a> {
 impl Vacancy<'_> {
     /// Returns the decision, or `None` if the partition should restart empty.
     pub(crate) fn decide(&self) -> Option<Resumption> {
+        debug_assert!(
+            self.partition.is_vacant(),
+            "a partition with an in-sync replica must fail over instead"
+        );
         let candidates = retained::candidates(self.reports, self.id, self.partition);
         let best = candidates.first();
         if let Some(complete) = best.filter(|best| best.is_complete) {

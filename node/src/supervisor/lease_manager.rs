@@ -206,6 +206,11 @@ impl Desk {
         inner.waits.clear();
     }
 
+    /// Returns the term of the current grantor, if there is one.
+    pub(super) fn term(&self) -> Option<u64> {
+        Some(lock(&self.inner).detector.grantor.as_ref()?.term())
+    }
+
     /// Records that another member is the leader, which resets the limit on attempts to step down.
     pub(super) fn record_other_leader(&self) {
         self.lock().detector.record_other_leader();

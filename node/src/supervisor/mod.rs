@@ -355,6 +355,7 @@ impl Supervisor {
     /// Proposes `action` once, and returns the number of partitions that it records as lost. It takes effect only in this
     /// leader's term (rule R6 of the lease proof), because another leader may have renewed a lease that this one saw expire.
     async fn propose(&self, action: Action) -> Result<usize, predis_raft::ProposeError> {
+        debug_assert_eq!(self.leases.term(), Some(self.term), "a proposal must use its grantor's term");
         let published = self.meta.published();
         // Recoveries are identified by their timestamps. Avoid those, so that an empty restart is not mistaken for one.
         let at_ms = (self.clock.wall_ms()..).find(|at_ms| !regions::is_recovery(&published.state, *at_ms));
