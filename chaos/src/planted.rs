@@ -100,7 +100,7 @@ mod tests {
     use crate::invariant;
 
     /// What would show with messages in an order that the calls of one node to another hardly ever have: replication's
-    /// state machines are explored with it (`node/replica/tests/stream`).
+    /// state machines are explored with it (`node/replica/tests/integration/stream`).
     const EXPLORED: [Bug; 2] = [Bug::EpochIgnored, Bug::LogGapIgnored];
 
     #[test]

@@ -14,7 +14,7 @@ use predis_cli_common::output;
 use predis_cli_common::stop::Signals;
 use predis_kernels::{Cuda, Device, Layout};
 use predis_learn::{Terms, Trainer};
-use predis_node::{Founding, Io, Start, config::TenantPlacement, system::SystemClock};
+use predis_node::{BootstrapConfig, Io, Start, config::TenantPlacement, system::SystemClock};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -179,7 +179,8 @@ fn attach(args: &UpArgs, main: &Runtime, io: &mut Io, number: u16, gpu: Option<C
 
 /// Fails if --placement differs from that of the cluster in --data-dir, because a tenant's placement cannot change.
 fn check_placement(args: &UpArgs, node: &LocalNode) -> Result<(), Failure> {
-    let existing = Founding::of(&node.node().meta().published().state).map(|founding| founding.placement);
+    let existing = BootstrapConfig::from_metadata(&node.node().meta().published().state)
+        .map(|founding| founding.placement);
     match (args.placement, existing) {
         (Some(wanted), Some(existing)) if wanted != existing => Err(Failure::usage(anyhow::anyhow!(
             "--placement {wanted} needs a new --data-dir: the default tenant of the existing cluster is {existing}"
@@ -219,9 +220,9 @@ fn start(
         _ if directory.join(predis_node::IDENTITY_FILE).exists() => {
             Start::Join(others.map(|other| grpc(args, other)).collect())
         }
-        1 => Start::Bootstrap(Founding {
+        1 => Start::Bootstrap(BootstrapConfig {
             placement: args.placement.unwrap_or(TenantPlacement::Spread),
-            ..Founding::default()
+            ..BootstrapConfig::default()
         }),
         _ => Start::Join(vec![grpc(args, 1)]),
     };

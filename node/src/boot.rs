@@ -24,13 +24,13 @@ use crate::links;
 use crate::node::{Node, Status};
 use crate::planes::Planes;
 use crate::standalone::delay_then_reject;
-use crate::supervisor::{Desk, Supervisor, steer};
+use crate::supervisor::{LeaseManager, Supervisor, drive_rollouts};
 use crate::tls::Tls;
 use ports::Ports;
 use predis_access::Access;
 use predis_device::DeviceQueue;
 use predis_engine::steady::SteadyTime;
-use predis_raft::{MetaRaft, MetadataDisk, Options, last_known};
+use predis_raft::{MetaRaft, MetadataDisk, Options, last_known_addresses};
 use predis_rollout::Labels;
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet};
@@ -59,7 +59,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         let is_sole_member = |members: BTreeMap<u64, String>| {
             members.keys().eq([&identity.node.0]) || members.is_empty() && identity.founded.is_some()
         };
-        disk.set_sole_member(last_known(&io.disk).is_ok_and(is_sole_member));
+        disk.set_sole_member(last_known_addresses(&io.disk).is_ok_and(is_sole_member));
         let incarnation = identity.boot(&*disk).await?;
         Ok::<_, BootError>((identity, incarnation))
     };
@@ -68,13 +68,13 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         identified = identify => identified?,
         never = reject_clients(&config, &resp, proxy.as_ref()) => match never {},
     };
-    config.profile = config.profile.over(Duration::from_millis(identity.round_trip_ms.into()));
+    config.profile = config.profile.with_round_trip(Duration::from_millis(identity.round_trip_ms.into()));
     tracing::info!(node = %identity.node, cluster = %identity.cluster, %incarnation, "booting");
 
     let meta = planes.for_control(start_raft(&config, &identity, &addrs.grpc, disk, &io)).await?;
     access.update(&meta.published());
     let lease_manager = Arc::new(
-        planes.for_control(async { Desk::new(meta.clone(), io.clock.clone(), config.profile) }).await,
+        planes.for_control(async { LeaseManager::new(meta.clone(), io.clock.clone(), config.profile) }).await,
     );
     let time = Arc::new(SteadyTime::new(io.clock.clone()));
     let (stop, stopped) = watch::channel(false);
@@ -90,12 +90,12 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         announcer: announcer.clone(),
         meta: meta.clone(),
         access: access.clone(),
-        desk: lease_manager.clone(),
+        lease_manager: lease_manager.clone(),
         status: status.clone(),
         clock: io.clock.clone(),
         time: time.clone(),
-        limit: config.profile.propose,
-        patience: config.profile.leaderless_timeout(),
+        timeout: config.profile.propose,
+        quiet_period: config.profile.leaderless_timeout(),
         round_trip_ms: identity.round_trip_ms,
         damping: config.profile.damping,
         members_only: config.tls.is_some(),
@@ -159,7 +159,7 @@ fn spawn_tasks(
     Planes { control, data }: &Planes,
     stopped: &watch::Receiver<bool>,
 ) -> Tasks {
-    let grpc::Shared { meta, desk: lease_manager, status, access, round_trip_ms, .. } = shared.clone();
+    let grpc::Shared { meta, lease_manager, status, access, round_trip_ms, .. } = shared.clone();
     let gate_log = status.gate_log.clone();
     let mut tasks = Tasks::new();
     let served = grpc::serve(shared, grpc, data.clone(), stopped.clone());
@@ -167,11 +167,11 @@ fn spawn_tasks(
     tasks.spawn_on(infallible(http::serve(status, metrics, data.clone(), stopped.clone())), control);
     let supervisor = Supervisor::new(meta.clone(), lease_manager.clone(), io, profile);
     tasks.spawn_on(infallible(supervisor.run()), control);
-    tasks.spawn_on(infallible(lease_manager.watch_time()), control);
+    tasks.spawn_on(infallible(lease_manager.detect_pauses()), control);
     tasks.spawn_on(infallible(links::watch(meta.clone(), round_trip_ms)), control);
     tasks.spawn(infallible(access.follow(meta.watch())));
     tasks.spawn(infallible(warn_if_excluded(meta.clone(), profile.propose)));
-    tasks.spawn(infallible(steer(meta, io.clock.clone(), profile, gate_log)));
+    tasks.spawn(infallible(drive_rollouts(meta, io.clock.clone(), profile, gate_log)));
     tasks
 }
 
@@ -182,7 +182,7 @@ async fn start_raft(
     disk: Arc<MetadataDisk>,
     io: &Io,
 ) -> Result<MetaRaft, BootError> {
-    let places = match &config.start {
+    let discovery_addrs = match &config.start {
         Start::Join(seeds) | Start::JoinOrBootstrap(seeds, _) => seeds.clone(),
         Start::Bootstrap(_) | Start::Resume => Vec::new(),
     };
@@ -195,7 +195,7 @@ async fn start_raft(
         connector: io.connector.clone(),
         probe: io.probe.clone(),
         seeds: identity.peers.clone(),
-        places,
+        discovery_addrs,
         addr: addr.to_owned(),
     };
     MetaRaft::start(options).await.map_err(|error| BootError::Raft(Box::new(error)))
@@ -205,13 +205,13 @@ async fn start_raft(
 /// keeps running, because it may have the only copy of its data if the recovery was a mistake. Never returns.
 async fn warn_if_excluded(meta: MetaRaft, timeout: Duration) {
     let warn = async {
-        let generation = meta.given_up().await;
+        let generation = meta.wait_until_excluded().await;
         tracing::warn!(
             %generation,
             "a majority recovery excluded this node: stop the nodes that should not continue as the cluster"
         );
     };
-    tokio::join!(warn, meta.knock(timeout));
+    tokio::join!(warn, meta.announce_address(timeout));
 }
 
 /// Waits until Raft or the GPU fails, and returns the error.

@@ -3,7 +3,7 @@
 //! The caller has already merged the file, the environment and the flags. Settings on which all nodes must agree are in the
 //! cluster metadata instead.
 
-pub use crate::links::MOST_ROUND_TRIP_MS;
+pub use crate::links::MAX_ROUND_TRIP_MS;
 pub use predis_meta::{Ack, TenantPlacement, limits::MAX_WEIGHT};
 
 pub use predis_server::standalone::{
@@ -14,10 +14,11 @@ pub use predis_server::tunables::{
     ClientMemoryLimit, DEFAULT_QUERY_BUFFER_BYTES, MIN_QUERY_BUFFER_BYTES, parse_memory_size,
 };
 
-use crate::{links, supervisor::Damping, tls::TlsConfig};
+use crate::{links, tls::TlsConfig};
+use predis_leader::damping::Damping;
 use predis_meta::ClusterState;
 use predis_raft::Timing;
-use predis_replica::{HandOverConfig, LeaseConfig, StreamConfig};
+use predis_replica::{LeaseConfig, StreamConfig, SwitchoverConfig};
 pub use predis_rollout::DEFAULT_GROUP;
 use predis_server::tunables::Tunables;
 use predis_types::{PartitionCount, TenantId};
@@ -30,11 +31,11 @@ const LEASE_ROUND_TRIPS: u64 = 8;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
     /// Creates a cluster, unless the data directory already belongs to one.
-    Bootstrap(Founding),
+    Bootstrap(BootstrapConfig),
     /// Joins the cluster at these gRPC addresses, unless the node is already a member.
     Join(Vec<String>),
     /// Joins if a cluster member replies at one of these addresses, and otherwise creates a cluster.
-    JoinOrBootstrap(Vec<String>, Founding),
+    JoinOrBootstrap(Vec<String>, BootstrapConfig),
     /// Resumes the membership that the data directory records.
     Resume,
 }
@@ -54,7 +55,7 @@ pub struct Advertise {
 
 /// The parameters with which a cluster is bootstrapped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Founding {
+pub struct BootstrapConfig {
     /// The number of partitions into which the hash slots are divided.
     pub partitions: PartitionCount,
     /// How many replicas a partition should have, its primary included.
@@ -73,9 +74,9 @@ pub struct Founding {
     pub admin: Option<String>,
 }
 
-impl Default for Founding {
+impl Default for BootstrapConfig {
     fn default() -> Self {
-        Founding {
+        BootstrapConfig {
             partitions: PartitionCount::default(),
             copies: 2,
             policy: "learned".to_owned(),
@@ -87,18 +88,18 @@ impl Default for Founding {
     }
 }
 
-impl Founding {
+impl BootstrapConfig {
     /// Returns a cluster's current values of these parameters, except `admin`. Returns `None` before the bootstrap.
-    pub fn of(state: &ClusterState) -> Option<Founding> {
+    pub fn from_metadata(state: &ClusterState) -> Option<BootstrapConfig> {
         let info = state.cluster()?;
         let tenant = state.tenants().get(&TenantId::default())?;
-        Some(Founding {
+        Some(BootstrapConfig {
             partitions: info.partitions,
             copies: info.copies,
             policy: tenant.settings.policy.clone(),
             ack: tenant.settings.ack,
             placement: tenant.placement,
-            round_trip_ms: links::agreed_ms(state),
+            round_trip_ms: links::configured_ms(state),
             admin: None,
         })
     }
@@ -179,7 +180,7 @@ pub struct Profile {
     /// The longest round trip between members that the timeouts allow for, beyond about a millisecond.
     pub round_trip: Duration,
     /// The timeouts of switchovers.
-    pub switchover: HandOverConfig,
+    pub switchover: SwitchoverConfig,
     /// The timeouts and buffer limits of replication.
     pub stream: StreamConfig,
     /// How long members that fail repeatedly are quarantined.
@@ -198,7 +199,7 @@ impl Profile {
             supervise: Duration::from_millis(50),
             replace_voter: Duration::from_secs(10),
             round_trip: Duration::ZERO,
-            switchover: HandOverConfig::default(),
+            switchover: SwitchoverConfig::default(),
             stream: StreamConfig::default(),
             damping: Damping::default(),
             snapshot_every: 1000,
@@ -208,11 +209,11 @@ impl Profile {
     /// Extends the timeouts for round trips that take up to `round_trip` longer. A node passes the `round-trip-ms` that it
     /// knows at startup, so it uses less than the cluster's value if that is raised later.
     #[must_use]
-    pub fn over(mut self, round_trip: Duration) -> Profile {
+    pub fn with_round_trip(mut self, round_trip: Duration) -> Profile {
         let us = round_trip.as_micros() as u64;
         // A heartbeat may have to connect first. The heartbeat interval stays the same, so that members which still have
         // shorter timeouts can follow this one during a rolling restart.
-        self.raft.answer += 2 * round_trip;
+        self.raft.reply_timeout += 2 * round_trip;
         // Votes take longer too, so the election timeouts must be spread more widely to avoid split votes.
         self.raft.election_min += 2 * round_trip;
         self.raft.election_max += 3 * round_trip;
@@ -224,7 +225,7 @@ impl Profile {
         self.round_trip += round_trip;
         self.switchover.hold_us += 2 * us;
         self.switchover.retry_us += 2 * us;
-        self.stream.patience_us += 4 * us;
+        self.stream.ack_timeout_us += 4 * us;
         self.stream.retry_us += 2 * us;
         self
     }
@@ -249,13 +250,14 @@ mod tests {
     #[test]
     fn times_grow_with_the_round_trip_and_keep_their_order() {
         let lan = Profile::lan();
-        assert_eq!(lan.over(Duration::ZERO), lan);
-        for ms in [1, 50, 200, MOST_ROUND_TRIP_MS.into()] {
+        assert_eq!(lan.with_round_trip(Duration::ZERO), lan);
+        for ms in [1, 50, 200, MAX_ROUND_TRIP_MS.into()] {
             let round_trip = Duration::from_millis(ms);
-            let far = lan.over(round_trip);
+            let far = lan.with_round_trip(round_trip);
             let Profile { raft, lease, .. } = far;
             assert!(
-                raft.answer > 2 * round_trip && raft.answer + round_trip / 2 < raft.election_min,
+                raft.reply_timeout > 2 * round_trip
+                    && raft.reply_timeout + round_trip / 2 < raft.election_min,
                 "{ms} ms"
             );
             assert!(raft.heartbeat < lan.raft.election_min, "members with shorter timeouts can follow");

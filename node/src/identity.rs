@@ -3,7 +3,7 @@
 //! The file is synced before the node acts under that identity. Its boot counter is the node's incarnation number, and is on
 //! disk before it is proposed, so two boots never share one.
 
-use crate::config::{Ack, Founding, TenantPlacement};
+use crate::config::{Ack, BootstrapConfig, TenantPlacement};
 use predis_raft::Disk;
 use predis_types::{
     ClusterId, Incarnation, NodeId, PartitionCount,
@@ -86,7 +86,7 @@ fn is_zero(ms: &u32) -> bool {
 
 impl Identity {
     /// Creates the identity of the node that bootstraps a cluster, before its first boot.
-    pub fn bootstrapped(cluster: ClusterId, config: &Founding, hash_key: [u64; 2]) -> Identity {
+    pub fn bootstrapped(cluster: ClusterId, config: &BootstrapConfig, hash_key: [u64; 2]) -> Identity {
         let founded = Founded {
             partitions: config.partitions,
             copies: config.copies,
@@ -179,7 +179,7 @@ mod tests {
     async fn every_boot_has_an_incarnation_of_its_own() {
         let disk = MemoryDisk::new();
         assert_eq!(Identity::load(&disk).unwrap(), None);
-        let mut identity = Identity::bootstrapped(ClusterId(9), &Founding::default(), [1, 2]);
+        let mut identity = Identity::bootstrapped(ClusterId(9), &BootstrapConfig::default(), [1, 2]);
         for boot in 1..=3 {
             assert_eq!(identity.boot(&disk).await.unwrap(), Incarnation(boot));
             disk.crash(0);
@@ -192,7 +192,7 @@ mod tests {
     #[tokio::test]
     async fn the_digest_of_the_first_token_is_kept() {
         let disk = MemoryDisk::new();
-        let config = Founding { admin: Some("0a".repeat(32)), ..Founding::default() };
+        let config = BootstrapConfig { admin: Some("0a".repeat(32)), ..BootstrapConfig::default() };
         let mut identity = Identity::bootstrapped(ClusterId(9), &config, [1, 2]);
         identity.boot(&disk).await.unwrap();
         assert_eq!(Identity::load(&disk).unwrap().unwrap().founded.unwrap().admin, config.admin);
@@ -242,11 +242,11 @@ mod tests {
     #[tokio::test]
     async fn non_default_values_are_stored() {
         let disk = MemoryDisk::new();
-        let config = Founding {
+        let config = BootstrapConfig {
             round_trip_ms: 200,
             ack: Ack::Quorum,
             placement: TenantPlacement::Colocated,
-            ..Founding::default()
+            ..BootstrapConfig::default()
         };
         Identity::bootstrapped(ClusterId(9), &config, [1, 2]).boot(&disk).await.unwrap();
         let loaded = Identity::load(&disk).unwrap().unwrap();

@@ -21,7 +21,7 @@ use crate::planes::Planes;
 use crate::replication;
 use crate::saving::{self, Saves};
 use crate::state::NodeState;
-use crate::supervisor::Desk;
+use crate::supervisor::LeaseManager;
 use bytes::Bytes;
 use predis_access::{self as access, Access};
 use predis_engine::Lease;
@@ -67,7 +67,7 @@ pub struct Lifecycle {
     /// Authentication and authorization of users.
     pub access: Arc<Access>,
     /// Grants leases while this node is the Raft leader.
-    pub lease_manager: Arc<Desk>,
+    pub lease_manager: Arc<LeaseManager>,
     /// The clock by which keys expire.
     pub time: Arc<SteadyTime>,
     /// The network, clocks, disk and randomness.
@@ -110,7 +110,7 @@ impl Lifecycle {
                 _ = stop.wait_for(|stop| *stop) => return Ok(LifecycleEnd::Stopped),
                 // A node that a majority recovery excluded stops by itself only here, before it serves keys. Once it serves
                 // them, stopping it is the operator's decision.
-                generation = self.meta.given_up() => return Err(exclusion_error(self.identity.node, generation)),
+                generation = self.meta.wait_until_excluded() => return Err(exclusion_error(self.identity.node, generation)),
                 started = self.start_incarnation(incarnation) => started?,
                 never = self.serve_interim(incarnation) => match never {},
             };

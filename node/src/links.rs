@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, time::Duration};
 pub const ROUND_TRIP: &str = "round-trip-ms";
 
 /// The maximum of `round-trip-ms`.
-pub const MOST_ROUND_TRIP_MS: u32 = 500;
+pub const MAX_ROUND_TRIP_MS: u32 = 500;
 
 /// The margin by which a link may exceed the setting, because the timeouts tolerate that much.
 const SLACK: Duration = Duration::from_millis(20);
@@ -24,9 +24,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const CHECKS_PER_WARNING: u32 = 6;
 
 /// Returns the cluster's `round-trip-ms`, or 0 if it is not set.
-pub fn agreed_ms(state: &ClusterState) -> u32 {
+pub fn configured_ms(state: &ClusterState) -> u32 {
     let setting = state.config().get(ROUND_TRIP).and_then(|text| text.parse().ok());
-    setting.unwrap_or(0).min(MOST_ROUND_TRIP_MS)
+    setting.unwrap_or(0).min(MAX_ROUND_TRIP_MS)
 }
 
 /// Returns the `round-trip-ms` to recommend for the `slowest` link, or `None` if `allowed_ms` is enough or cannot be raised.
@@ -36,7 +36,7 @@ pub fn advised_ms(allowed_ms: u32, slowest: Duration) -> Option<u32> {
     }
     // A quarter is added, because the measurement reflects only the fastest replies.
     let wanted_ms = (slowest.as_millis() * 5 / 4).div_ceil(10) * 10;
-    let wanted_ms = u32::try_from(wanted_ms).map_or(MOST_ROUND_TRIP_MS, |ms| ms.min(MOST_ROUND_TRIP_MS));
+    let wanted_ms = u32::try_from(wanted_ms).map_or(MAX_ROUND_TRIP_MS, |ms| ms.min(MAX_ROUND_TRIP_MS));
     (wanted_ms > allowed_ms).then_some(wanted_ms)
 }
 
@@ -79,8 +79,8 @@ pub async fn watch(meta: MetaRaft, allowed_ms: u32) {
 /// Waits until the cluster's `round-trip-ms` exceeds `known_ms`, and returns the new value.
 pub async fn wait_for_increase(meta: &MetaRaft, known_ms: u32) -> u32 {
     let mut published = meta.watch();
-    let longer = published.wait_for(|published| agreed_ms(&published.state) > known_ms).await;
-    let longer = longer.map(|published| agreed_ms(&published.state));
+    let longer = published.wait_for(|published| configured_ms(&published.state) > known_ms).await;
+    let longer = longer.map(|published| configured_ms(&published.state));
     match longer {
         Ok(round_trip_ms) => round_trip_ms,
         // Raft has stopped.

@@ -8,7 +8,7 @@ use crate::metrics;
 use crate::planes::ControlRuntime;
 use crate::readiness;
 use crate::state::NodeState;
-use crate::supervisor::Desk;
+use crate::supervisor::LeaseManager;
 use crate::tls::{Tls, TlsError};
 use arc_swap::ArcSwapOption;
 use predis_meta::Addresses;
@@ -49,7 +49,7 @@ pub struct Running {
 pub struct Status {
     node: NodeId,
     meta: MetaRaft,
-    lease_manager: Arc<Desk>,
+    lease_manager: Arc<LeaseManager>,
     tls: Option<Arc<Tls>>,
     tunables: Arc<Tunables>,
     standalone: Option<Arc<Standalone>>,
@@ -70,7 +70,7 @@ pub struct Status {
 impl Status {
     pub(crate) fn new(
         meta: MetaRaft,
-        lease_manager: Arc<Desk>,
+        lease_manager: Arc<LeaseManager>,
         tls: Option<Arc<Tls>>,
         tunables: Tunables,
     ) -> Status {
@@ -140,7 +140,7 @@ impl Status {
     }
 
     /// Returns the lease manager, which grants leases while this node is the Raft leader.
-    pub(crate) fn desk(&self) -> &Desk {
+    pub(crate) fn lease_manager(&self) -> &LeaseManager {
         &self.lease_manager
     }
 
@@ -230,7 +230,7 @@ impl Pages for Status {
 
 /// The reason why a node stopped by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum ExitReason {
     /// The node has left the cluster, as requested.
     Left,
     /// The node had a fatal error.
@@ -313,18 +313,18 @@ impl Node {
     }
 
     /// Waits until the node stops by itself, and returns the reason. The caller must still call [`Node::shutdown`].
-    pub async fn ended(&mut self) -> Ending {
+    pub async fn ended(&mut self) -> ExitReason {
         loop {
             let ended = tokio::select! {
                 Some(ended) = self.tasks.join_next() => ended.map(|ended| ended.map(|()| LifecycleEnd::Stopped)),
                 Some(ended) = self.lifecycle.join_next() => ended,
-                else => return Ending::Failed("all tasks of the node ended".to_owned()),
+                else => return ExitReason::Failed("all tasks of the node ended".to_owned()),
             };
             match ended {
                 Ok(Ok(LifecycleEnd::Stopped)) => {}
-                Ok(Ok(LifecycleEnd::Left)) => return Ending::Left,
-                Ok(Err(reason)) => return Ending::Failed(reason),
-                Err(error) => return Ending::Failed(format!("a task of the node failed: {error}")),
+                Ok(Ok(LifecycleEnd::Left)) => return ExitReason::Left,
+                Ok(Err(reason)) => return ExitReason::Failed(reason),
+                Err(error) => return ExitReason::Failed(format!("a task of the node failed: {error}")),
             }
         }
     }

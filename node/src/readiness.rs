@@ -1,6 +1,7 @@
 //! Pure readiness checks: whether a write to any key would be accepted, and whether a rolling restart may continue.
 
-use crate::{agent::min_in_sync, regions};
+use crate::agent::min_in_sync;
+use predis_leader::regions;
 use predis_meta::{Ack, ClusterState, PartitionState};
 use predis_types::NodeId;
 
@@ -62,7 +63,7 @@ pub fn unreplicated(state: &ClusterState) -> Vec<u16> {
     let home = regions::home(state);
     let lacks_replica = |partition: &PartitionState| {
         let assigned = partition.replicas.iter().filter_map(|node| state.node(*node));
-        let expected = assigned.filter(|member| member.is_up() && !regions::is_apart(home, member)).count();
+        let expected = assigned.filter(|member| member.is_up() && !regions::is_remote(home, member)).count();
         partition.in_sync.len() < expected.min(2)
     };
     (0..)
@@ -84,7 +85,7 @@ pub fn recovering(state: &ClusterState, node: NodeId) -> Vec<u16> {
             return partition.in_sync.len() < needed;
         }
         let assigned = partition.replicas.iter().filter_map(|node| state.node(*node));
-        let expected = assigned.filter(|member| member.is_up() && !regions::is_apart(home, member)).count();
+        let expected = assigned.filter(|member| member.is_up() && !regions::is_remote(home, member)).count();
         (partition.primary.is_none() || partition.in_sync.len() < expected.min(needed))
             && !partition.former_replicas.iter().any(is_down)
             && !partition.last_holders.iter().any(|holder| is_down(&holder.node))

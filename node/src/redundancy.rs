@@ -2,7 +2,7 @@
 
 use predis_engine::MoveEviction;
 use predis_leader::{
-    damping::{Damping, left_out},
+    damping::{Damping, quarantined_nodes},
     members::declared_itself_down,
     regions,
 };
@@ -26,7 +26,7 @@ const RETURN_WAIT_US: u64 = 60_000_000;
 pub fn is_under_replicated(state: &ClusterState) -> impl Fn(&PartitionState) -> bool {
     let home = regions::home(state);
     let can_be_in_sync =
-        |member: &&Member| member.incarnation > Incarnation(0) && !regions::is_apart(home, member);
+        |member: &&Member| member.incarnation > Incarnation(0) && !regions::is_remote(home, member);
     let members = state.nodes().values().filter(can_be_in_sync).count();
     let expected = state.cluster().map_or(0, |cluster| members.min(cluster.copies.into()));
     move |partition| partition.primary.is_some() && partition.in_sync.len() < expected
@@ -46,7 +46,7 @@ pub fn move_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now_
 fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now_ms: u64) -> MoveEviction {
     let members = || state.nodes().values();
     let is_draining = members().any(|member| {
-        member.is_up() && member.mode != Mode::Active && state.seats_of(member.id).next().is_some()
+        member.is_up() && member.mode != Mode::Active && state.assigned_partitions(member.id).next().is_some()
     });
     let restarting: BTreeSet<NodeId> = members()
         .filter(|member| !member.is_up() && (member.stopping || declared_itself_down(state, member)))
@@ -55,12 +55,14 @@ fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now
     let is_rollout_target = Rollout::of(state)
         .is_some_and(|rollout| !rollout.is_over() && rollout.terms.to == Labels::of(state, node).group);
     // Replicas in other regions never join an in-sync set, so the metadata does not show which of them are missing.
-    let is_remote = state.node(node).is_some_and(|member| regions::is_apart(regions::home(state), member));
+    let is_remote = state.node(node).is_some_and(|member| regions::is_remote(regions::home(state), member));
     let needs_all = !is_draining && (is_rollout_target || is_remote || is_regaining_its_share(state, node));
     let is_short = is_under_replicated(state);
     // Finding quarantines reads the whole audit log, and matters only for a full cache.
     let awaits_quarantined = state.tenants().values().any(|tenant| tenant.full_cache)
-        && left_out(state, damping, now_ms).keys().any(|id| state.node(*id).is_some_and(Member::is_up));
+        && quarantined_nodes(state, damping, now_ms)
+            .keys()
+            .any(|id| state.node(*id).is_some_and(Member::is_up));
     let wait_us = |partition: &PartitionState| {
         if !is_short(partition) {
             needs_all.then_some(0)
@@ -82,7 +84,7 @@ fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now
 fn is_regaining_its_share(state: &ClusterState, node: NodeId) -> bool {
     let home = regions::home(state);
     let mut group = members_of(state, &Labels::of(state, node).group);
-    group.retain(|member| member.is_up() && member.mode == Mode::Active && !regions::is_apart(home, member));
+    group.retain(|member| member.is_up() && member.mode == Mode::Active && !regions::is_remote(home, member));
     let in_sync = || state.partitions().iter().flat_map(|partition| &partition.in_sync);
     group.iter().any(|member| member.id == node && member.incarnation > Incarnation(1))
         && in_sync().filter(|replica| replica.node == node).count() * group.len() < in_sync().count()

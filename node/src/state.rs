@@ -1,8 +1,8 @@
 //! The state of one incarnation of a node: the context that it shares with the RESP server, and what only its background tasks
 //! use.
 
-use crate::supervisor::Damping;
-use crate::{agent::Library, saving::Saves};
+use crate::{agent::ModelCache, saving::Saves};
+use predis_leader::damping::Damping;
 use predis_server::{InheritedCounters, NodeContext, Server};
 use std::{
     ops::Deref,
@@ -21,7 +21,7 @@ pub struct NodeState {
     /// The lengths of quarantines.
     pub damping: Damping,
     /// The eviction models that have been verified.
-    pub library: Library,
+    pub model_cache: ModelCache,
     /// Whether the node is about to stop, so that it should not be given any more partitions.
     pub stopping: AtomicBool,
     /// When the data plane last finished a scan that locks every partition, in microseconds of the monotonic clock.
@@ -36,7 +36,7 @@ impl NodeState {
             context: Arc::new(context),
             saves,
             damping,
-            library: Library::default(),
+            model_cache: ModelCache::default(),
             stopping: AtomicBool::new(false),
         }
     }

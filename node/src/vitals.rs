@@ -14,7 +14,7 @@ use std::time::Duration;
 const CLIENT_ERRORS: [&str; 4] = ["MOVED", "CROSSSLOT", "WRONGTYPE", "EXECABORT"];
 
 /// Returns this node's counters.
-pub(crate) fn of(Running { server, serving }: &Running) -> VitalsReply {
+pub(crate) fn collect(Running { server, serving }: &Running) -> VitalsReply {
     let stats = server.stats();
     let mut latency = vec![0; BUCKETS];
     for id in CommandId::ALL.iter().filter(|id| Shard::executes(**id)) {
@@ -37,7 +37,12 @@ pub(crate) fn of(Running { server, serving }: &Running) -> VitalsReply {
 }
 
 /// Fetches a node's counters. Returns `None` if the call fails or times out.
-pub(crate) async fn ask(meta: &MetaRaft, node: NodeId, is_probe: bool, timeout: Duration) -> Option<Vitals> {
+pub(crate) async fn fetch(
+    meta: &MetaRaft,
+    node: NodeId,
+    is_probe: bool,
+    timeout: Duration,
+) -> Option<Vitals> {
     let call = |channel| async move { NodeClient::new(channel).vitals(VitalsRequest { is_probe }).await };
     let VitalsReply { calls, errors, latency, reads } =
         meta.channels().call(&meta.address(node)?, timeout, call).await.ok()?;

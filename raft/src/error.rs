@@ -2,7 +2,7 @@
 
 use crate::transport::CallError;
 use openraft::error::Fatal;
-use predis_meta::{NotYet, Rejected};
+use predis_meta::{Rejected, VersionTooOld};
 use predis_types::NodeId;
 use std::collections::BTreeSet;
 
@@ -42,7 +42,7 @@ pub enum ProposeError {
     Invalid(String),
     /// The command cannot be encoded in the metadata version that all members read. Nothing was committed.
     #[error("the metadata command is not supported yet: {0}")]
-    NotYet(#[from] NotYet),
+    VersionTooOld(#[from] VersionTooOld),
     /// Nothing was committed: no leader is known, or it could not be reached.
     #[error("no leader can be reached: {0}")]
     Unavailable(String),
@@ -81,7 +81,7 @@ pub enum RecoverError {
         "node {node} heard from a leader {quiet_ms} ms ago, so a majority exists or existed a moment ago; \
          if it is gone, retry in a few seconds"
     )]
-    Led {
+    LeaderActive {
         /// The member that heard from a leader.
         node: NodeId,
         /// The time since it did.
@@ -89,7 +89,7 @@ pub enum RecoverError {
     },
     /// A member that seemed lost is reachable from another survivor.
     #[error("node {node} is reachable from node {by}: it is not lost")]
-    Reached {
+    Reachable {
         /// The member that seemed lost.
         node: NodeId,
         /// The survivor that reached it.
@@ -97,13 +97,13 @@ pub enum RecoverError {
     },
     /// A member that an earlier recovery excluded is still running.
     #[error("node {node} was excluded by an earlier majority recovery: stop it permanently")]
-    GivenUp {
+    Excluded {
         /// The excluded member.
         node: NodeId,
     },
     /// The members named as lost differ from the unreachable ones, which this variant lists.
     #[error("the unreachable members must be named as lost: {0:?}")]
-    Silent(BTreeSet<NodeId>),
+    LostMismatch(BTreeSet<NodeId>),
     /// The reachable members can elect a leader without a recovery.
     #[error("the reachable members can elect node {node} without a recovery: there is a majority")]
     Electable {
@@ -116,10 +116,10 @@ pub enum RecoverError {
          permanently and join it again with an empty data directory; if that leaves no majority, name it as \
          lost too", list(.0)
     )]
-    Begun(BTreeSet<NodeId>),
+    Unfinished(BTreeSet<NodeId>),
     /// A member is reachable, but cannot report its Raft status.
     #[error("node {node} is reachable, but cannot report its Raft state: {reason}")]
-    Unable {
+    StatusUnavailable {
         /// The member whose status is missing.
         node: NodeId,
         /// The error of the call to it.
@@ -127,7 +127,7 @@ pub enum RecoverError {
     },
     /// The recovery started but did not finish, and must be run again.
     #[error("the majority recovery was interrupted at node {node}, run the command again: {reason}")]
-    CutShort {
+    Interrupted {
         /// The member at which a step failed.
         node: NodeId,
         /// The cause of the failure.

@@ -10,7 +10,7 @@ const MARKER_KEY: &[u8] = b"member";
 ///
 /// # Errors
 /// Fails if the disk does.
-pub async fn is_whole(disk: &dyn Disk, has_run: bool) -> io::Result<bool> {
+pub async fn is_raft_state_intact(disk: &dyn Disk, has_run: bool) -> io::Result<bool> {
     if disk.get(Space::Vote, MARKER_KEY)?.is_some() {
         return Ok(true);
     }
@@ -30,9 +30,9 @@ mod tests {
     #[tokio::test]
     async fn an_empty_disk_is_accepted_only_before_the_first_run() {
         let disk = MemoryDisk::new();
-        assert!(!is_whole(&disk, true).await.unwrap());
-        assert!(is_whole(&disk, false).await.unwrap());
+        assert!(!is_raft_state_intact(&disk, true).await.unwrap());
+        assert!(is_raft_state_intact(&disk, false).await.unwrap());
         disk.crash(0);
-        assert!(is_whole(&disk, true).await.unwrap());
+        assert!(is_raft_state_intact(&disk, true).await.unwrap());
     }
 }

@@ -58,7 +58,7 @@ impl Generation {
     ///
     /// # Errors
     /// Fails if the disk does.
-    pub async fn note(self, disk: &dyn Disk) -> io::Result<()> {
+    pub async fn save(self, disk: &dyn Disk) -> io::Result<()> {
         if Generation::load(disk)? == self {
             return Ok(());
         }

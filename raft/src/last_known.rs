@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, io, sync::Arc};
 ///
 /// # Errors
 /// Fails if the disk cannot be read, or holds data that this release cannot decode.
-pub fn last_known(disk: &Arc<dyn Disk>) -> io::Result<BTreeMap<u64, String>> {
+pub fn last_known_addresses(disk: &Arc<dyn Disk>) -> io::Result<BTreeMap<u64, String>> {
     Ok(replay(disk)?.addresses())
 }
 

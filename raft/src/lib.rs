@@ -27,17 +27,19 @@ mod voters;
 
 pub use disk::{Change, Disk, DiskFaults, FileDisk, MemoryDisk, MetadataDisk, Pair, Pending, Space};
 pub use error::{ProposeError, RecoverError, StartError};
-pub use first_run::is_whole;
+pub use first_run::is_raft_state_intact;
 pub use generation::Generation;
-pub use last_known::{last_known, last_known_state};
-pub use metadata::{Agreed, Decision, GENERATION, Leadership, MetaRaft, RollCall, Standing};
+pub use last_known::{last_known_addresses, last_known_state};
+pub use metadata::{
+    CommittedCommand, GENERATION, Leadership, MemberStatus, MemberSurvey, MetaRaft, RecoveryDecision,
+};
 pub use options::{Options, Timing};
 pub use runtime::seeded;
 pub use snapshot::FILE as SNAPSHOT_FILE;
 pub use state_machine::Published;
 pub use transport::{
-    Accepted, BoxedStream, CallError, Channels, Connector, Courier, Fate, Line, MAX_MESSAGE_BYTES,
-    RoundTrips, Stream,
+    Accepted, BoxedStream, CallError, CallFaults, Channels, Connector, MAX_MESSAGE_BYTES, PeerChannel,
+    RoundTrips, RpcInterceptor, Stream,
 };
 pub use voters::{Candidate, choose as choose_voters};
 

@@ -92,7 +92,7 @@ impl LogStore {
 
     /// Stores this member's cluster generation durably.
     pub async fn save_generation(&self, generation: Generation) -> io::Result<()> {
-        generation.note(self.disk.as_ref()).await
+        generation.save(self.disk.as_ref()).await
     }
 
     /// Returns the id of the last log entry, even if it has been purged.

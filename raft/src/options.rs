@@ -11,7 +11,7 @@ pub struct Timing {
     /// The interval between the leader's heartbeats.
     pub heartbeat: Duration,
     /// The minimum timeout of an AppendEntries request. It grows for members that reply slowly.
-    pub answer: Duration,
+    pub reply_timeout: Duration,
     /// The minimum election timeout. It starts only after `election_max` without a heartbeat, during which voters stay loyal to
     /// the leader.
     pub election_min: Duration,
@@ -25,7 +25,7 @@ impl Timing {
     /// The timeouts for members with a round trip of about a millisecond.
     pub const LAN: Timing = Timing {
         heartbeat: Duration::from_millis(150),
-        answer: Duration::from_millis(150),
+        reply_timeout: Duration::from_millis(150),
         election_min: Duration::from_millis(450),
         election_max: Duration::from_millis(750),
         connect: Duration::from_millis(300),
@@ -51,7 +51,7 @@ pub struct Options {
     /// The gRPC addresses to use until the metadata is known, by node id.
     pub seeds: BTreeMap<u64, String>,
     /// Further addresses, without node ids, at which to look for members that have moved.
-    pub places: Vec<String>,
+    pub discovery_addrs: Vec<String>,
     /// The gRPC address that this member advertises.
     pub addr: String,
 }

@@ -39,7 +39,10 @@ fn invalid(text: String) -> io::Error {
 impl Applied {
     /// Returns the content of a snapshot file: eight hexadecimal digits of CRC-32C, a line feed, and JSON.
     pub(crate) fn encode(&self) -> io::Result<Vec<u8>> {
-        let state = self.state.encode_at(self.state.level()).map_err(|error| invalid(error.to_string()))?;
+        let state = self
+            .state
+            .encode_at(self.state.metadata_version())
+            .map_err(|error| invalid(error.to_string()))?;
         let state = String::from_utf8(state).map_err(|error| invalid(error.to_string()))?;
         let body = Body { last: self.last, membership: self.membership.clone(), state };
         let json = serde_json::to_vec(&body)?;

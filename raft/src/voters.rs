@@ -9,7 +9,7 @@ pub struct Candidate {
     /// The member's id.
     pub node: NodeId,
     /// Whether the member is up and is not leaving.
-    pub fit: bool,
+    pub is_eligible: bool,
     /// The member's region. Voters are spread over regions first.
     pub region: String,
     /// The member's zone within its region. Voters are spread over zones second.
@@ -33,10 +33,10 @@ pub fn target(members: usize) -> usize {
 /// replacement, an ineligible voter stays: it may return, and a smaller group would not be safer. `leader` always stays, so that
 /// a leader never demotes itself.
 pub fn choose(current: &BTreeSet<NodeId>, candidates: &[Candidate], leader: NodeId) -> BTreeSet<NodeId> {
-    let wanted = target(candidates.iter().filter(|candidate| candidate.fit).count().max(1));
+    let wanted = target(candidates.iter().filter(|candidate| candidate.is_eligible).count().max(1));
     let wanted = wanted.max(if current.len() >= 3 { 3 } else { 1 });
     let is_eligible =
-        |node: &NodeId| candidates.iter().any(|candidate| candidate.node == *node && candidate.fit);
+        |node: &NodeId| candidates.iter().any(|candidate| candidate.node == *node && candidate.is_eligible);
     let mut chosen = BTreeSet::from([leader]);
     let others = current.iter().filter(|node| **node != leader && is_eligible(node));
     chosen.extend(others.take(wanted.saturating_sub(1)));
@@ -72,7 +72,7 @@ fn fill(chosen: &mut BTreeSet<NodeId>, candidates: &[Candidate], wanted: usize) 
     while chosen.len() < wanted {
         let taken: BTreeSet<_> = chosen.iter().filter_map(|node| location(candidates, *node)).collect();
         let regions: BTreeSet<_> = taken.iter().map(|(region, _)| *region).collect();
-        let free = candidates.iter().filter(|c| c.fit && !chosen.contains(&c.node));
+        let free = candidates.iter().filter(|c| c.is_eligible && !chosen.contains(&c.node));
         let cost = |c: &&Candidate| {
             let region = c.region.as_str();
             let zone = c.zone.as_str();
@@ -90,7 +90,7 @@ fn spread(chosen: &mut BTreeSet<NodeId>, candidates: &[Candidate], leader: NodeI
     let region = |node: NodeId| location(candidates, node).map(|(region, _)| region);
     loop {
         let covered: Vec<_> = chosen.iter().filter_map(|node| region(*node)).collect();
-        let uncovered = candidates.iter().filter(|c| c.fit && !covered.contains(&c.region.as_str()));
+        let uncovered = candidates.iter().filter(|c| c.is_eligible && !covered.contains(&c.region.as_str()));
         let shares_region = |node: &&NodeId| {
             let own_region = region(**node);
             **node != leader && chosen.iter().filter(|other| region(**other) == own_region).count() > 1
@@ -109,7 +109,7 @@ mod tests {
     fn members(fit: &[(u64, bool, &str)]) -> Vec<Candidate> {
         let candidate = |&(node, fit, zone): &(u64, bool, &str)| Candidate {
             node: NodeId(node),
-            fit,
+            is_eligible: fit,
             region: String::new(),
             zone: zone.to_owned(),
         };
@@ -124,7 +124,7 @@ mod tests {
     fn voters_cover_as_many_regions_as_possible() {
         let candidate = |&(node, region): &(u64, &str)| Candidate {
             node: NodeId(node),
-            fit: true,
+            is_eligible: true,
             region: region.to_owned(),
             zone: String::new(),
         };
@@ -135,7 +135,7 @@ mod tests {
         let three = in_regions(&[(1, "a"), (2, "a"), (3, "a"), (4, "b"), (5, "c")]);
         assert_eq!(choose(&ids(&[1, 2, 3]), &three, NodeId(3)), ids(&[3, 4, 5]));
         let mut lost = three.clone();
-        lost[3].fit = false;
+        lost[3].is_eligible = false;
         assert_eq!(choose(&ids(&[3, 4, 5]), &lost, NodeId(5)), ids(&[1, 3, 5]), "a region that is gone");
     }
 

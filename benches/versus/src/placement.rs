@@ -50,9 +50,9 @@ fn row(partitions: usize, nodes: usize) -> Vec<Cell> {
         partitions.into(),
         nodes.into(),
         Cell::Number(balance.primaries_max_over_mean, 3),
-        ratio(join.seats, partitions * usize::from(REPLICATION_FACTOR) / (nodes + 1)),
+        ratio(join.replicas, partitions * usize::from(REPLICATION_FACTOR) / (nodes + 1)),
         ratio(join.primaries, partitions / (nodes + 1)),
-        ratio(leave.seats, placement.iter().filter(|replicas| replicas.contains(&leaver)).count()),
+        ratio(leave.replicas, placement.iter().filter(|replicas| replicas.contains(&leaver)).count()),
         ratio(leave.primaries, placement.iter().filter(|replicas| replicas.first() == Some(&leaver)).count()),
     ]
 }

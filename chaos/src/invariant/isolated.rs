@@ -27,7 +27,7 @@ impl Invariant for IsolatedIsSilent {
     }
 
     fn look(&mut self, world: &World) -> Result<(), String> {
-        let lease_us = Profile::lan().over(world.round_trip()).lease.lease_us;
+        let lease_us = Profile::lan().with_round_trip(world.round_trip()).lease.lease_us;
         self.lease = Duration::from_micros(lease_us);
         let (now, isolated) = (world.elapsed(), world.isolated());
         self.since.retain(|node, _| isolated.contains(node));

@@ -1,7 +1,7 @@
 //! What becomes of the gRPC calls that a node makes of others: some come twice, late, or are never answered.
 
 use crate::oracle::Oracle;
-use predis_raft::{Courier, Fate};
+use predis_raft::{CallFaults, RpcInterceptor};
 use predis_types::{Rng, SplitMix64, lock};
 use std::{
     collections::BTreeMap,
@@ -56,30 +56,30 @@ impl SimCourier {
     }
 }
 
-impl Courier for SimCourier {
-    fn fate(&self, addr: &str, method: &str) -> Fate {
+impl RpcInterceptor for SimCourier {
+    fn faults(&self, addr: &str, method: &str) -> CallFaults {
         let name = method.rsplit('/').next().unwrap_or(method);
         if self.in_calls && name == CONVERSE {
-            return Fate { unknown: true, ..Fate::default() };
+            return CallFaults { unimplemented: true, ..CallFaults::default() };
         }
         let mut state = lock(&self.state);
         if state.odds == Odds::default() {
-            return Fate::default();
+            return CallFaults::default();
         }
         let mut oracle = lock(&self.oracle);
         let now = oracle.now();
         let odds = state.odds;
         let mut met = |odds| state.rng.below(1000) < odds;
         let (twice, late, unanswered) = (met(odds.twice), met(odds.late), met(odds.unanswered));
-        let mut fate = Fate::default();
+        let mut fate = CallFaults::default();
         let mut note = |kind| oracle.fault(now, format!("{kind} {name} from {} to {addr}", self.node));
         if twice && !ONCE.contains(&name) {
-            fate.again = Some(Duration::from_millis(state.rng.below(400)));
+            fate.duplicate_after = Some(Duration::from_millis(state.rng.below(400)));
             note("duplicate");
         }
         if late {
-            fate.late = Duration::from_millis(1 + state.rng.below(80));
-            let until = now + fate.late;
+            fate.delay = Duration::from_millis(1 + state.rng.below(80));
+            let until = now + fate.delay;
             state
                 .held_until
                 .entry(addr.to_owned())
@@ -89,7 +89,7 @@ impl Courier for SimCourier {
             note("reorder");
         }
         if unanswered {
-            fate.unanswered = true;
+            fate.drop_reply = true;
             note("lost-answer");
         }
         fate

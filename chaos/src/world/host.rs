@@ -95,7 +95,7 @@ pub struct Host {
 }
 
 /// Scripts last for seconds: a node that was left out for longer would have no part in the rest.
-pub(crate) const DAMPING: Damping = Damping { again_within_ms: 10_000, first_ms: 500, most_ms: 2_000 };
+pub(crate) const DAMPING: Damping = Damping { repeat_window_ms: 10_000, first_ms: 500, max_ms: 2_000 };
 
 type Software = Pin<Box<dyn Future<Output = turmoil::Result>>>;
 
@@ -407,8 +407,8 @@ fn profile(rng: &mut SplitMix64) -> Profile {
     let usual = production.stream;
     let stream = StreamConfig {
         keep_bytes: either(0, usual.keep_bytes as u64) as usize,
-        most_bytes: either(4 << 10, usual.most_bytes as u64) as usize,
-        patience_us: either(300_000, usual.patience_us),
+        max_bytes: either(4 << 10, usual.max_bytes as u64) as usize,
+        ack_timeout_us: either(300_000, usual.ack_timeout_us),
         page_bytes: either(1, usual.page_bytes),
         ..usual
     };

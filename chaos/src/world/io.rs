@@ -2,7 +2,7 @@
 
 use super::kernel::{Accepted, Call};
 use predis_node::{Binder, Incoming, Listener};
-use predis_raft::{BoxedStream, Connector, Courier, Pending};
+use predis_raft::{BoxedStream, Connector, Pending, RpcInterceptor};
 use std::{io, net::SocketAddr, sync::Arc};
 use tokio::sync::{mpsc, oneshot};
 
@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 #[derive(Clone)]
 pub(super) struct SimNet {
     kernel: mpsc::UnboundedSender<Call>,
-    courier: Arc<dyn Courier>,
+    courier: Arc<dyn RpcInterceptor>,
 }
 
 struct Accepting {
@@ -25,7 +25,7 @@ fn off() -> io::Error {
 
 impl SimNet {
     /// The sockets of a process whose calls the kernel takes, and whose gRPC calls the courier carries.
-    pub(super) fn new(kernel: mpsc::UnboundedSender<Call>, courier: Arc<dyn Courier>) -> SimNet {
+    pub(super) fn new(kernel: mpsc::UnboundedSender<Call>, courier: Arc<dyn RpcInterceptor>) -> SimNet {
         SimNet { kernel, courier }
     }
 }
@@ -64,7 +64,7 @@ impl Connector for SimNet {
         })
     }
 
-    fn courier(&self) -> Option<Arc<dyn Courier>> {
+    fn interceptor(&self) -> Option<Arc<dyn RpcInterceptor>> {
         Some(self.courier.clone())
     }
 }

@@ -15,7 +15,9 @@ use crate::{
 };
 use predis_device::{DeviceQueue, Rings};
 use predis_log::MemoryDirectory;
-use predis_node::{ControlRuntime, Ending, Founding, Io, Node, NodeConfig, Profile, Start, Worker, boot};
+use predis_node::{
+    BootstrapConfig, ControlRuntime, ExitReason, Io, Node, NodeConfig, Profile, Start, Worker, boot,
+};
 use predis_raft::{Disk, MemoryDisk, seeded};
 use predis_types::{PartitionCount, SplitMix64, lock, mix64};
 use std::{
@@ -113,8 +115,8 @@ impl Boot {
             () = self.stop.notified() => return stop(&self.slot).await,
         };
         match ending {
-            Ending::Left => Ok(()),
-            Ending::Failed(reason) => Err(reason),
+            ExitReason::Left => Ok(()),
+            ExitReason::Failed(reason) => Err(reason),
         }
     }
 }
@@ -133,7 +135,7 @@ async fn stop(slot: &Slot) -> Exit {
 }
 
 /// Waits until the node does not go on by itself, without keeping it from those who look at it.
-async fn ended(slot: &Slot) -> Ending {
+async fn ended(slot: &Slot) -> ExitReason {
     poll_fn(|cx| {
         let mut node = lock(slot);
         let node = node.as_mut().expect("the process put it there and ends before it is taken away");
@@ -152,8 +154,8 @@ fn config(spec: &HostSpec, map: &Map, profile: Profile, first: bool) -> NodeConf
     let start = match spec.join.as_slice() {
         _ if !first => Start::Resume,
         [] => {
-            let usual = Founding::default();
-            Start::Bootstrap(Founding {
+            let usual = BootstrapConfig::default();
+            Start::Bootstrap(BootstrapConfig {
                 partitions: PartitionCount::new(spec.partitions).expect("scenarios name a power of two"),
                 round_trip_ms: map.round_trip_ms,
                 copies: map.layout.copies.unwrap_or(usual.copies),

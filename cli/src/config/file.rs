@@ -13,8 +13,8 @@
 use predis_cli_common::logging;
 use predis_kernels::Layout;
 use predis_node::{
-    Founding,
-    config::{DEFAULT_GROUP, MAX_WEIGHT, MIN_QUERY_BUFFER_BYTES, MOST_ROUND_TRIP_MS},
+    BootstrapConfig,
+    config::{DEFAULT_GROUP, MAX_ROUND_TRIP_MS, MAX_WEIGHT, MIN_QUERY_BUFFER_BYTES},
 };
 use predis_policy::PolicyKind;
 use predis_types::{SLOTS, limits::MAX_COPIES};
@@ -177,7 +177,7 @@ pub(crate) struct File {
     pub(crate) placement: String,
     /// At bootstrap: longest expected round-trip time between nodes, in milliseconds. Failure detection allows for it.
     /// Use 0 for nodes on one local network.
-    #[schemars(range(min = 0, max = MOST_ROUND_TRIP_MS), extend("x-value" = "N", "x-change" = "founding"))]
+    #[schemars(range(min = 0, max = MAX_ROUND_TRIP_MS), extend("x-value" = "N", "x-change" = "founding"))]
     pub(crate) round_trip_ms: u32,
     /// At bootstrap: require every client to authenticate. The token of the user `admin` is written to `admin.token` in
     /// the data directory.
@@ -250,7 +250,7 @@ impl Tls {
 
 impl Default for File {
     fn default() -> File {
-        let founding = Founding::default();
+        let founding = BootstrapConfig::default();
         File {
             name: None,
             listen: "127.0.0.1:6379".to_owned(),

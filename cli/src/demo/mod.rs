@@ -15,7 +15,7 @@ use predis_demo::{
     DemoArgs, DistinctTicks,
     cluster::{Cluster, Console, Host, Lost, NODES, NodeSnapshot, NodeState, Observer, Settings, Snapshot},
 };
-use predis_node::{Founding, Running, Start, Status, config::DEFAULT_GROUP, system::SystemClock};
+use predis_node::{BootstrapConfig, Running, Start, Status, config::DEFAULT_GROUP, system::SystemClock};
 use predis_proto::admin::{SetConfigRequest, config_client::ConfigClient};
 use predis_types::{Clock, PartitionCount, SplitMix64, TenantId, lock, mix64};
 use std::time::Duration;
@@ -184,10 +184,10 @@ fn boot(
     let any = || "127.0.0.1:0".to_owned();
     let ports = Ports { listen: any(), proxy: None, grpc: any(), metrics: any() };
     let start = match seed {
-        None => Start::Bootstrap(Founding {
+        None => Start::Bootstrap(BootstrapConfig {
             policy: settings.policy.name().to_owned(),
             copies: settings.replication_factor,
-            ..Founding::default()
+            ..BootstrapConfig::default()
         }),
         Some(seed) => Start::Join(vec![seed]),
     };
@@ -251,7 +251,7 @@ impl Observer for LocalObserver {
         let newest = self.alive().map(|status| status.meta().published()).max_by_key(|known| known.index);
         newest.is_none_or(|newest| {
             self.running().all(|running| {
-                let agreed = running.serving.library.of_tenant(&newest.state, TENANT);
+                let agreed = running.serving.model_cache.of_tenant(&newest.state, TENANT);
                 running.serving.engine.memory.active_models(TENANT).is_some_and(|now| *now.models == agreed)
             })
         })

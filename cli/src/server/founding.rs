@@ -3,7 +3,7 @@
 
 use crate::config::{Change, Origin, Resolved, Setting};
 use predis_access::requires_auth;
-use predis_node::{Founding, Node};
+use predis_node::{BootstrapConfig, Node};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(crate) fn compare(node: &Node, resolved: &Resolved) -> impl Future<Output = 
     async move {
         while !said.is_empty() {
             if let Ok(published) = meta.read(LIMIT).await
-                && let Some(now) = Founding::of(&published.state)
+                && let Some(now) = BootstrapConfig::from_metadata(&published.state)
             {
                 let others = others(&said, &now, requires_auth(&published.state));
                 if !others.is_empty() {
@@ -41,7 +41,7 @@ fn said(resolved: &Resolved) -> Vec<Setting> {
 }
 
 /// Where the cluster differs from it, in words.
-fn others(said: &[Setting], now: &Founding, requires_auth: bool) -> Vec<String> {
+fn others(said: &[Setting], now: &BootstrapConfig, requires_auth: bool) -> Vec<String> {
     let other = |setting: &Setting| {
         let now = agreed(&setting.field.key, now, requires_auth)?;
         let words = || format!("{} is {}, not {}", setting.name, shown(&now), setting.shown());
@@ -51,7 +51,7 @@ fn others(said: &[Setting], now: &Founding, requires_auth: bool) -> Vec<String> 
 }
 
 /// What the cluster has of a setting; `None` for one that is not for a founding.
-fn agreed(key: &str, now: &Founding, requires_auth: bool) -> Option<Value> {
+fn agreed(key: &str, now: &BootstrapConfig, requires_auth: bool) -> Option<Value> {
     Some(match key {
         "copies" => now.copies.into(),
         "partitions" => now.partitions.get().into(),
@@ -77,12 +77,12 @@ mod tests {
     fn only_what_was_said_and_differs_is_told() {
         let text = "copies = 3\npolicy = 'allkeys-lru'\nack = 'async'\nrequire_auth = true\nmemory = '1gb'";
         let resolved = Sources::default().resolve_with(&Document::parse("test.toml", text).unwrap()).unwrap();
-        let told = others(&said(&resolved), &Founding::default(), false);
+        let told = others(&said(&resolved), &BootstrapConfig::default(), false);
         assert_eq!(
             told,
             ["copies is 2, not 3", "policy is learned, not lru", "require_auth is false, not true"]
         );
-        let founded = Founding { copies: 3, policy: "lru".to_owned(), ..Founding::default() };
+        let founded = BootstrapConfig { copies: 3, policy: "lru".to_owned(), ..BootstrapConfig::default() };
         assert!(others(&said(&resolved), &founded, true).is_empty());
     }
 
@@ -90,7 +90,7 @@ mod tests {
     fn the_cluster_has_all_that_is_said_for_a_founding() {
         // The first token is meant to be replaced, so it is not compared.
         for field in fields().iter().filter(|field| field.key != "admin_sha256") {
-            let found = agreed(&field.key, &Founding::default(), false);
+            let found = agreed(&field.key, &BootstrapConfig::default(), false);
             assert_eq!(found.is_some(), field.change == Change::Founding, "{}", field.key);
             assert!(found.is_none() || found == field.default, "{}", field.key);
         }

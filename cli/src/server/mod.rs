@@ -23,7 +23,7 @@ use predis_cli_common::failure::Failure;
 use predis_cli_common::logging;
 use predis_cli_common::stop;
 use predis_node::{
-    BootError, Ending, IDENTITY_FILE, Node, NodeConfig, Start,
+    BootError, ExitReason, IDENTITY_FILE, Node, NodeConfig, Start,
     system::{DataDirError, Orphaned},
 };
 use reload::Reload;
@@ -133,7 +133,7 @@ async fn serve(
 /// signal arrives.
 pub(crate) async fn shut_down(
     node: Node,
-    ended: Option<Ending>,
+    ended: Option<ExitReason>,
     mut signals: Signals,
     drain_limit: Duration,
 ) -> Result<(), Failure> {
@@ -143,7 +143,7 @@ pub(crate) async fn shut_down(
             signal = signals.next() => tracing::info!(signal, "second signal received, stopping immediately"),
         }
     }
-    if matches!(ended, Some(Ending::Failed(_))) {
+    if matches!(ended, Some(ExitReason::Failed(_))) {
         device::end_in_time();
     }
     let saved = node.shutdown().await;
@@ -151,10 +151,10 @@ pub(crate) async fn shut_down(
         tracing::error!(%error, "keys cannot be saved");
     }
     match ended {
-        Some(Ending::Failed(reason)) => {
+        Some(ExitReason::Failed(reason)) => {
             Err(Failure::failed(anyhow!("the node stopped after a fatal error: {reason}")))
         }
-        Some(Ending::Left) => {
+        Some(ExitReason::Left) => {
             tracing::info!("this node has left the cluster; its data directory can be deleted");
             Ok(())
         }
@@ -230,9 +230,9 @@ pub(crate) fn boot_failure(error: BootError) -> Failure {
         | BootError::Tls(_) => Failure::usage(error),
         BootError::Bind { .. }
         | BootError::Data(_)
-        | BootError::Refused { .. }
+        | BootError::JoinRejected { .. }
         | BootError::JoinTimedOut { .. }
-        | BootError::BadAnswer { .. }
+        | BootError::InvalidReply { .. }
         | BootError::Raft(_) => Failure::failed(error),
     }
 }

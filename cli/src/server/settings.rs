@@ -3,7 +3,7 @@
 use super::{bind, container};
 use crate::config::{Clients, File, parse_client_memory_limit};
 use predis_node::{
-    Founding, NodeConfig, Profile, Start,
+    BootstrapConfig, NodeConfig, Profile, Start,
     config::{Ack, Advertise, ClientMemoryLimit, DEFAULT_QUERY_BUFFER_BYTES, TenantPlacement},
     tls::{ClientCertificates, TlsConfig},
 };
@@ -95,8 +95,8 @@ pub(crate) fn tls(file: &File) -> Option<TlsConfig> {
 }
 
 /// What is founded; the digest of the first user's token is added by whoever makes the token.
-fn founding(file: &File) -> Founding {
-    Founding {
+fn founding(file: &File) -> BootstrapConfig {
+    BootstrapConfig {
         partitions: PartitionCount::new(file.partitions).unwrap_or_default(),
         copies: file.copies,
         policy: file.policy.clone(),
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn the_defaults_are_those_of_a_node() {
         let node = node(&File::default(), true);
-        assert_eq!(node.start, Start::Bootstrap(Founding::default()));
+        assert_eq!(node.start, Start::Bootstrap(BootstrapConfig::default()));
         assert_eq!(node.query_buffer_bytes, DEFAULT_QUERY_BUFFER_BYTES);
     }
 }

@@ -27,7 +27,7 @@ use predis_cli_common::{
     stop::{Hangups, Signals},
 };
 use predis_node::{
-    Ending, IDENTITY_FILE, Io, Node, NodeConfig, Status,
+    ExitReason, IDENTITY_FILE, Io, Node, NodeConfig, Status,
     system::{DataDirError, Orphaned},
 };
 use predis_redis_conf::Arguments;
@@ -235,7 +235,7 @@ async fn node_config(settings: &mut Settings, is_loading: bool) -> Result<NodeCo
 enum Stop {
     /// A signal or SHUTDOWN.
     Requested,
-    Ended(Ending),
+    Ended(ExitReason),
     StartFailed(anyhow::Error),
 }
 

@@ -53,16 +53,16 @@ pub enum ChangeError {
 
 /// Encodes the effects of one change as they are added.
 #[derive(Default)]
-pub struct Draft {
+pub struct ChangeEncoder {
     bytes: Vec<u8>,
     /// Long values, which are shared instead of copied, each with the offset in `bytes` at which it belongs.
     owned: Vec<(usize, Bytes)>,
 }
 
-impl Draft {
+impl ChangeEncoder {
     /// Creates an empty encoder.
-    pub const fn new() -> Draft {
-        Draft { bytes: Vec::new(), owned: Vec::new() }
+    pub const fn new() -> ChangeEncoder {
+        ChangeEncoder { bytes: Vec::new(), owned: Vec::new() }
     }
 
     /// Appends an effect. For a `Set` whose value is long and has its own buffer, pass that buffer as `owned` to avoid a copy.
@@ -96,10 +96,10 @@ impl Draft {
     }
 
     /// Returns the effects added so far as a change of `tenant` at time `at_ms`.
-    pub fn of(&self, tenant: TenantId, at_ms: u64) -> Written<'_> {
+    pub fn as_change(&self, tenant: TenantId, at_ms: u64) -> EncodedChange<'_> {
         let tenant = Field::number(tenant.0.into());
         let at_ms = Field::number(at_ms);
-        Written { tenant, at_ms, effects: &self.bytes, owned: &self.owned }
+        EncodedChange { tenant, at_ms, effects: &self.bytes, owned: &self.owned }
     }
 }
 
@@ -109,14 +109,14 @@ fn owned_bytes(owned: &[(usize, Bytes)]) -> usize {
 
 /// A complete change that borrows its effects from a [`ChangeEncoder`], ready to be written to a buffer.
 #[derive(Clone, Copy)]
-pub struct Written<'a> {
+pub struct EncodedChange<'a> {
     tenant: Field<'a>,
     at_ms: Field<'a>,
     effects: &'a [u8],
     owned: &'a [(usize, Bytes)],
 }
 
-impl Written<'_> {
+impl EncodedChange<'_> {
     /// Returns the encoded size.
     pub fn size_bytes(&self) -> usize {
         self.tenant.len() + self.at_ms.len() + self.effects.len() + owned_bytes(self.owned)
@@ -155,33 +155,33 @@ impl Written<'_> {
 }
 
 /// Encodes the change that sets the keys of a page. Returns no bytes if the page is empty.
-pub fn of_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Bytes {
+pub fn encode_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Bytes {
     if effects.is_empty() {
         return Bytes::new();
     }
-    let mut encoder = Draft::default();
+    let mut encoder = ChangeEncoder::default();
     effects.as_slice().iter().for_each(|effect| encoder.add(&effect.borrowed(), None));
-    to_bytes(&encoder.of(tenant, at_ms))
+    to_bytes(&encoder.as_change(tenant, at_ms))
 }
 
-fn to_bytes(change: &Written<'_>) -> Bytes {
+fn to_bytes(change: &EncodedChange<'_>) -> Bytes {
     let mut bytes = Vec::with_capacity(change.size_bytes());
     change.put(&mut bytes);
     bytes.into()
 }
 
 /// Adds `by_ms` to the expiry times of an encoded change. A change that cannot be decoded is returned as it is.
-pub fn later(bytes: Bytes, by_ms: i64) -> Bytes {
+pub fn with_shifted_expiry(bytes: Bytes, by_ms: i64) -> Bytes {
     if by_ms == 0 {
         return bytes;
     }
     let Ok(mut change) = read(&bytes, 0) else { return bytes };
-    to_bytes(&shift_expiry(&mut change, by_ms).of(change.tenant, change.at_ms))
+    to_bytes(&shift_expiry(&mut change, by_ms).as_change(change.tenant, change.at_ms))
 }
 
 /// Adds `by_ms` to the expiry times of a change, and encodes its effects.
-pub(crate) fn shift_expiry(change: &mut Change<'_>, by_ms: i64) -> Draft {
-    let mut encoder = Draft::default();
+pub(crate) fn shift_expiry(change: &mut Change<'_>, by_ms: i64) -> ChangeEncoder {
+    let mut encoder = ChangeEncoder::default();
     for effect in &mut change.effects {
         if let Some(at) = expiry(effect) {
             *at = at.saturating_add_signed(by_ms);
@@ -311,16 +311,16 @@ mod tests {
 
     #[test]
     fn long_values_are_pieces_of_their_own() {
-        let mut copied = Draft::default();
-        let mut kept = Draft::default();
+        let mut copied = ChangeEncoder::default();
+        let mut kept = ChangeEncoder::default();
         let values = [&b"one"[..], b"two"].map(Bytes::copy_from_slice);
         for (value, expire_at_ms) in values.iter().zip([Some(7), None]) {
             let effect = Effect::Set { key: &b"k"[..], value: Value::String(&value[..]), expire_at_ms };
             copied.add(&effect, None);
             kept.add(&effect, Some(value));
         }
-        let copied = copied.of(TenantId(1), 2);
-        let kept = kept.of(TenantId(1), 2);
+        let copied = copied.as_change(TenantId(1), 2);
+        let kept = kept.as_change(TenantId(1), 2);
         let pieces = kept.to_pieces(5);
         let whole = copied.to_pieces(5);
         assert_eq!((pieces.len(), whole.len()), (4, 1));

@@ -6,12 +6,12 @@
 //! Changes are therefore copied to and from messages in bulk, and are not decoded until they are applied.
 
 use crate::{
-    change::{ChangeError, Draft, Written, read, shift_expiry},
-    chunk::{CHUNK_BYTES, Chunk, FILLED_BYTES, LARGE_BYTES, Laid},
+    change::{ChangeEncoder, ChangeError, EncodedChange, read, shift_expiry},
+    chunk::{CHUNK_BYTES, Chunk, FILLED_BYTES, LARGE_BYTES, StoredChange},
     fields::{Field, message_len, put_header},
 };
 use bytes::{Buf, Bytes};
-use predis_replica::Row;
+use predis_replica::EntryStore;
 use predis_resp::LONG_BYTES;
 use predis_shard::{Effect, Effects, Value};
 use predis_types::TenantId;
@@ -50,7 +50,7 @@ impl PartialEq for Changes {
 impl Changes {
     /// Returns the one change that sets the keys of a page, or no change if there are none. Long strings are not copied.
     pub fn of_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Changes {
-        let mut encoder = Draft::default();
+        let mut encoder = ChangeEncoder::default();
         for effect in effects.as_slice() {
             let shared = match effect {
                 Effect::Set { value: Value::String(value), .. } if value.len() >= LONG_BYTES => Some(value),
@@ -60,7 +60,7 @@ impl Changes {
         }
         let mut changes = Changes::default();
         if !effects.is_empty() {
-            changes.push(&encoder.of(tenant, at_ms));
+            changes.push(&encoder.as_change(tenant, at_ms));
         }
         changes
     }
@@ -85,13 +85,13 @@ impl Changes {
         for encoded in self.iter() {
             let mut change = read(&encoded, 0)?;
             let at_ms = change.at_ms.saturating_add_signed(by_ms);
-            shifted.push(&shift_expiry(&mut change, by_ms).of(change.tenant, at_ms));
+            shifted.push(&shift_expiry(&mut change, by_ms).as_change(change.tenant, at_ms));
         }
         Ok(shifted)
     }
 
     /// Appends a change.
-    pub fn push(&mut self, change: &Written<'_>) {
+    pub fn push(&mut self, change: &EncodedChange<'_>) {
         let size_bytes = message_len(change.size_bytes());
         if size_bytes >= LARGE_BYTES {
             self.push_chunk(Chunk::Large(change.to_pieces(ENTRIES)));
@@ -106,7 +106,7 @@ impl Changes {
     }
 
     /// Iterates over the encoded changes, in order.
-    pub fn iter(&self) -> impl Iterator<Item = Laid<'_>> {
+    pub fn iter(&self) -> impl Iterator<Item = StoredChange<'_>> {
         self.chunks().flat_map(Chunk::changes)
     }
 
@@ -129,7 +129,7 @@ impl Changes {
     }
 
     /// Appends the changes to an encoded `Part` message.
-    pub fn put_into(&self, part: &mut Vec<u8>) {
+    pub fn encode_into(&self, part: &mut Vec<u8>) {
         self.chunks().flat_map(Chunk::pieces).for_each(|piece| part.extend_from_slice(piece));
     }
 
@@ -143,7 +143,7 @@ impl Changes {
 
     /// Splits an encoded `Part` message into its changes and its other fields. Returns `None` if the message is corrupt, or if
     /// its changes are not contiguous, which they are in every release.
-    pub fn take_out(part: &Bytes) -> Option<(Changes, impl Buf)> {
+    pub fn extract(part: &Bytes) -> Option<(Changes, impl Buf)> {
         let mut remaining = &part[..];
         let mut span = 0..0;
         while !remaining.is_empty() {
@@ -276,7 +276,7 @@ impl Changes {
     }
 }
 
-impl Row for Changes {
+impl EntryStore for Changes {
     fn len(&self) -> usize {
         self.count
     }
@@ -339,7 +339,7 @@ impl Row for Changes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::change::{self, Draft};
+    use crate::change::{self, ChangeEncoder};
     use bytes::BufMut;
     use predis_shard::{DeleteReason, Effect};
     use predis_types::{Rng, SplitMix64, TenantId};
@@ -350,9 +350,9 @@ mod tests {
     /// Appends a change with a key of `len` bytes, and with `id` as its timestamp.
     fn push(changes: &mut Changes, id: u64, len: usize) {
         let key = vec![b'k'; len];
-        let mut encoder = Draft::default();
+        let mut encoder = ChangeEncoder::default();
         encoder.add(&Effect::Delete { key: &key, reason: DeleteReason::Deleted }, None);
-        changes.push(&encoder.of(TenantId(1), id));
+        changes.push(&encoder.as_change(TenantId(1), id));
     }
 
     fn ids(changes: &Changes) -> Vec<u64> {
@@ -456,17 +456,17 @@ mod tests {
         (1..100).for_each(|id| push(&mut changes, id, if id % 40 == 0 { LONG } else { 100 }));
         let mut part = Vec::new();
         Field::Number(7).put(1, &mut part);
-        changes.put_into(&mut part);
+        changes.encode_into(&mut part);
         Field::Bytes(b"page").put(8, &mut part);
         let part = Bytes::from(part);
-        let (got, rest) = Changes::take_out(&part).unwrap();
+        let (got, rest) = Changes::extract(&part).unwrap();
         assert_eq!(ids(&got), ids(&changes));
         let mut others = Vec::new();
         others.put(rest);
         assert_eq!(others, [&[1 << 3, 7][..], &[8 << 3 | 2, 4], b"page"].concat());
         assert!(part.is_unique(), "nobody else holds any of it");
-        assert!(Changes::take_out(&part.slice(..part.len() - 1)).is_none());
+        assert!(Changes::extract(&part.slice(..part.len() - 1)).is_none());
         let scattered = [&part[..], &part[..]].concat().into();
-        assert!(Changes::take_out(&scattered).is_none(), "the entries are not contiguous");
+        assert!(Changes::extract(&scattered).is_none(), "the entries are not contiguous");
     }
 }

@@ -26,19 +26,19 @@ pub enum Chunk {
 }
 
 /// The encoded bytes of one stored change.
-pub enum Laid<'a> {
+pub enum StoredChange<'a> {
     /// A slice of a buffer that also holds other data.
-    Among(&'a [u8]),
+    Borrowed(&'a [u8]),
     /// A reference-counted buffer of its own.
-    Apart(Bytes),
+    Owned(Bytes),
 }
 
-impl Laid<'_> {
+impl StoredChange<'_> {
     /// Returns a zero-copy handle to `bytes`, a slice of this change, if it is long and makes up nearly all of the change. The
     /// handle keeps the whole change in memory.
-    pub fn keep(&self, bytes: &[u8]) -> Option<Bytes> {
+    pub fn share(&self, bytes: &[u8]) -> Option<Bytes> {
         match self {
-            Laid::Apart(change)
+            StoredChange::Owned(change)
                 if bytes.len() >= LONG_BYTES && change.len() - bytes.len() <= bytes.len() / 16 =>
             {
                 Some(change.slice_ref(bytes))
@@ -48,22 +48,22 @@ impl Laid<'_> {
     }
 }
 
-impl Deref for Laid<'_> {
+impl Deref for StoredChange<'_> {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
         match self {
-            Laid::Among(bytes) => bytes,
-            Laid::Apart(bytes) => bytes,
+            StoredChange::Borrowed(bytes) => bytes,
+            StoredChange::Owned(bytes) => bytes,
         }
     }
 }
 
-impl From<Laid<'_>> for Bytes {
-    fn from(stored: Laid<'_>) -> Bytes {
+impl From<StoredChange<'_>> for Bytes {
+    fn from(stored: StoredChange<'_>) -> Bytes {
         match stored {
-            Laid::Among(bytes) => Bytes::copy_from_slice(bytes),
-            Laid::Apart(bytes) => bytes,
+            StoredChange::Borrowed(bytes) => Bytes::copy_from_slice(bytes),
+            StoredChange::Owned(bytes) => bytes,
         }
     }
 }
@@ -137,17 +137,17 @@ impl Chunk {
     }
 
     /// Iterates over the changes, without their field headers.
-    pub fn changes(&self) -> impl Iterator<Item = Laid<'_>> {
+    pub fn changes(&self) -> impl Iterator<Item = StoredChange<'_>> {
         (0..self.len()).map(move |index| match self {
-            Chunk::Small { bytes, .. } => {
-                Laid::Among(field_payload(&bytes[self.offset_of(index)..self.offset_of(index + 1)]))
-            }
+            Chunk::Small { bytes, .. } => StoredChange::Borrowed(field_payload(
+                &bytes[self.offset_of(index)..self.offset_of(index + 1)],
+            )),
             Chunk::Large(pieces) => {
                 let whole = match &pieces[..] {
                     [whole] => whole.clone(),
                     pieces => pieces.concat().into(),
                 };
-                Laid::Apart(whole.slice_ref(field_payload(&whole)))
+                StoredChange::Owned(whole.slice_ref(field_payload(&whole)))
             }
         })
     }
@@ -171,9 +171,9 @@ mod tests {
     #[test]
     fn a_value_is_shared_only_if_it_fills_most_of_its_buffer() {
         let change = Bytes::from(vec![0; 2 * LONG_BYTES]);
-        let kept = |stored: Laid<'_>, len| stored.keep(&change[..len]).is_some();
-        assert!(kept(Laid::Apart(change.clone()), 2 * LONG_BYTES - 100));
-        assert!(!kept(Laid::Apart(change.clone()), LONG_BYTES), "as much again is in the change");
-        assert!(!kept(Laid::Among(&change), 2 * LONG_BYTES), "others are around it");
+        let kept = |stored: StoredChange<'_>, len| stored.share(&change[..len]).is_some();
+        assert!(kept(StoredChange::Owned(change.clone()), 2 * LONG_BYTES - 100));
+        assert!(!kept(StoredChange::Owned(change.clone()), LONG_BYTES), "as much again is in the change");
+        assert!(!kept(StoredChange::Borrowed(&change), 2 * LONG_BYTES), "others are around it");
     }
 }

@@ -13,8 +13,8 @@ mod chunk;
 mod fields;
 mod pages;
 
-pub use change::{Change, ChangeError, Draft, Written, later, of_page, read};
+pub use change::{Change, ChangeEncoder, ChangeError, EncodedChange, encode_page, read, with_shifted_expiry};
 pub use changes::Changes;
-pub use chunk::Laid;
+pub use chunk::StoredChange;
 pub use fields::{put_number, read_number};
 pub use pages::{PageAssembler, joined, page};

@@ -17,8 +17,8 @@ use super::{
     replication::{Replication, page_size_bytes},
 };
 use bytes::Bytes;
-use predis_changes::{Changes, PageAssembler, later, of_page, page};
-use predis_replica::{Cursor, Decision, Row, may_reply};
+use predis_changes::{Changes, PageAssembler, encode_page, page, with_shifted_expiry};
+use predis_replica::{Cursor, Decision, EntryStore, may_reply};
 use predis_shard::Unread;
 use predis_types::{Epoch, NodeId, PartitionId, Sequence, TenantId};
 use std::{sync::Arc, time::Duration};
@@ -226,8 +226,8 @@ fn readable(locked: &mut LockedPartition, epoch: Epoch) -> Option<&mut LocalRepl
         ReplicaRole::Replica(state) => {
             let stream = &state.stream;
             stream.epoch() == epoch
-                && stream.is_whole()
-                && !stream.is_spoiled()
+                && stream.is_complete()
+                && !stream.needs_resync()
                 && state.admission == Admission::Done
         }
     })
@@ -357,7 +357,7 @@ impl PartitionReader {
     /// Converts the expiry times in an encoded change from the cluster's steady time to wall-clock time, which is the only
     /// time that has a meaning outside the cluster.
     fn with_wall_clock_expiry(&self, change: Bytes) -> Bytes {
-        later(change, self.partitions.now().steady.wall_ahead_ms)
+        with_shifted_expiry(change, self.partitions.now().steady.wall_ahead_ms)
     }
 
     /// Removes this reader's capture from the replica, unless the epoch has changed.
@@ -420,7 +420,7 @@ impl PartitionReader {
             self.assembler.add(effects, &self.unread)
         };
         // The values share their bytes with the shard. Encoding copies them, so it runs after the lock is released.
-        Ok(of_page(tenant, at_ms, &effects))
+        Ok(encode_page(tenant, at_ms, &effects))
     }
 }
 

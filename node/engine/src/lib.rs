@@ -56,7 +56,7 @@ pub use predis_shard::Request;
 
 use partitions::NodeEnvironment;
 use predis_device::DeviceQueue;
-use predis_replica::{HandOverConfig, StreamConfig};
+use predis_replica::{StreamConfig, SwitchoverConfig};
 use predis_shard::KeyHasher;
 use predis_types::{Clock, PartitionCount, Replica, Rng, probe::Probe};
 use std::sync::Arc;
@@ -77,7 +77,7 @@ pub struct EngineConfig {
     /// Receives the events that the simulator's invariants check.
     pub probe: Arc<dyn Probe>,
     /// The timeouts of switchovers.
-    pub switchover: HandOverConfig,
+    pub switchover: SwitchoverConfig,
     /// The timeouts and buffer limits of replication streams.
     pub stream: StreamConfig,
     /// Receives all changes to keys, for client tracking and keyspace notifications.

@@ -18,11 +18,11 @@ const RECOVERY_OFFSET_US: i64 = MAX_OFFSET_US / 2;
 
 /// The timestamps from which the leader derives when a renewal was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sent {
+pub struct SendTime {
     /// The sender's wall clock in Unix milliseconds, or 0 if it reports none.
     pub wall_ms: u64,
     /// The leader's monotonic time in the last reply that the sender received, in microseconds, or 0 if there was none.
-    pub answered_us: u64,
+    pub replied_us: u64,
     /// The time since that reply arrived, in microseconds on the sender's clock.
     pub since_us: u64,
 }
@@ -53,7 +53,7 @@ impl ClockMonitor {
     }
 
     /// Records the timestamps of a renewal from `node` that arrived at `now_us`.
-    pub fn record(&mut self, node: NodeId, sent: Sent, now_us: u64) {
+    pub fn record(&mut self, node: NodeId, sent: SendTime, now_us: u64) {
         if sent.wall_ms == 0 {
             self.members.remove(&node);
             return;
@@ -61,8 +61,8 @@ impl ClockMonitor {
         let wall_us = i64::try_from(sent.wall_ms.saturating_mul(1000)).unwrap_or(i64::MAX);
         let at = |mono_us: u64| wall_us.saturating_sub(i64::try_from(mono_us).unwrap_or(i64::MAX));
         // The sender's clock may run up to 1 % faster than the leader's.
-        let after_us = sent.answered_us.saturating_add(sent.since_us - sent.since_us / 100);
-        let known = sent.answered_us > 0 && after_us <= now_us;
+        let after_us = sent.replied_us.saturating_add(sent.since_us - sent.since_us / 100);
+        let known = sent.replied_us > 0 && after_us <= now_us;
         // `wall_ms` was rounded down by up to a millisecond.
         let max_us = if known { at(after_us).saturating_add(1000) } else { i64::MAX };
         debug_assert!(at(now_us) <= max_us, "the bounds of a clock offset must be ordered");
@@ -183,7 +183,8 @@ mod tests {
                 let sent_us = self.now_us - one_way_us;
                 let wall_ms = (EPOCH_MS + sent_us as i64 / 1000 + offset_ms) as u64;
                 // The last reply arrived 200 ms before this renewal was sent.
-                let sent = Sent { wall_ms, answered_us: sent_us - 200_000 - one_way_us, since_us: 200_000 };
+                let sent =
+                    SendTime { wall_ms, replied_us: sent_us - 200_000 - one_way_us, since_us: 200_000 };
                 self.clocks.record(*node, sent, self.now_us);
                 results.push(self.clocks.check(*node, &up, self.now_us).map(|offset_us| offset_us / 1000));
             }
@@ -245,7 +246,7 @@ mod tests {
         fixture.round(0, &[0, 60_000, 0]);
         let up: BTreeSet<NodeId> = [1, 2, 3].map(NodeId).into();
         assert!(fixture.clocks.check(NodeId(2), &up, fixture.now_us).is_some());
-        fixture.clocks.record(NodeId(3), Sent::default(), fixture.now_us);
+        fixture.clocks.record(NodeId(3), SendTime::default(), fixture.now_us);
         assert_eq!(fixture.clocks.check(NodeId(2), &up, fixture.now_us), None);
         let alone = [NodeId(1)].into();
         assert_eq!(fixture.clocks.check(NodeId(2), &alone, fixture.now_us), None, "one against one");

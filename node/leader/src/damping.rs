@@ -13,17 +13,17 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Damping {
     /// A failure counts as repeated within this many milliseconds of the previous one, or of the end of its quarantine.
-    pub again_within_ms: u64,
+    pub repeat_window_ms: u64,
     /// The length of the first quarantine, in milliseconds. It doubles with each repeated failure.
     pub first_ms: u64,
     /// The length of the longest quarantine, in milliseconds.
-    pub most_ms: u64,
+    pub max_ms: u64,
 }
 
 impl Default for Damping {
     /// Returns a window of five minutes, and quarantines from 30 seconds to ten minutes.
     fn default() -> Self {
-        Damping { again_within_ms: 300_000, first_ms: 30_000, most_ms: 600_000 }
+        Damping { repeat_window_ms: 300_000, first_ms: 30_000, max_ms: 600_000 }
     }
 }
 
@@ -44,11 +44,11 @@ impl History {
 
     fn record_failure(&mut self, at_ms: u64, damping: &Damping) {
         let is_repeated =
-            self.ended_ms.is_some() && at_ms <= self.until_ms().saturating_add(damping.again_within_ms);
+            self.ended_ms.is_some() && at_ms <= self.until_ms().saturating_add(damping.repeat_window_ms);
         self.quarantine_ms = match self.quarantine_ms {
             _ if !is_repeated => 0,
             0 => damping.first_ms,
-            before => before.saturating_mul(2).min(damping.most_ms),
+            before => before.saturating_mul(2).min(damping.max_ms),
         };
         self.ended_ms = Some(at_ms);
     }
@@ -56,17 +56,17 @@ impl History {
 
 /// Returns the quarantined nodes, each with the end of its quarantine in Unix milliseconds. No node is quarantined if that
 /// would leave partitions with too few replicas, or if at least half of the nodes flap, which suggests a cause outside them.
-pub fn left_out(state: &ClusterState, damping: &Damping, now_ms: u64) -> BTreeMap<NodeId, u64> {
+pub fn quarantined_nodes(state: &ClusterState, damping: &Damping, now_ms: u64) -> BTreeMap<NodeId, u64> {
     let mut histories = histories(state, damping);
     histories.retain(|node, history| {
         // A timestamp from a clock that was far ahead must not cause an overlong quarantine.
         let remaining_ms = history.until_ms().saturating_sub(now_ms);
         history.quarantine_ms > 0
-            && (1..=damping.most_ms).contains(&remaining_ms)
+            && (1..=damping.max_ms).contains(&remaining_ms)
             && state.node(*node).is_some()
     });
     let home = regions::home(state);
-    let remote_region = |member: &Member| regions::is_apart(home, member).then(|| member.region.clone());
+    let remote_region = |member: &Member| regions::is_remote(home, member).then(|| member.region.clone());
     // Each remote region is placed separately, so active and flapping members are counted per region. `None` is the home.
     let mut groups: BTreeMap<Option<String>, (usize, usize)> = BTreeMap::new();
     for member in state.nodes().values().filter(|member| member.is_up() && member.mode == Mode::Active) {
@@ -89,7 +89,7 @@ pub fn left_out(state: &ClusterState, damping: &Damping, now_ms: u64) -> BTreeMa
 
 /// Returns true if an incarnation of `node` has ended since an operator last activated it, so that its next failure may count
 /// as repeated.
-pub fn has_ended(state: &ClusterState, damping: &Damping, node: NodeId) -> bool {
+pub fn has_failure_history(state: &ClusterState, damping: &Damping, node: NodeId) -> bool {
     histories(state, damping).get(&node).is_some_and(|history| history.ended_ms.is_some())
 }
 

@@ -10,7 +10,7 @@ use crate::{
     step_down::{StepDownAttempts, is_unreachable},
 };
 use predis_meta::ClusterState;
-use predis_replica::{Grantor, LeaseConfig, Refusal, Renewal};
+use predis_replica::{Grantor, LeaseConfig, LeaseDenial, Renewal};
 use predis_types::{Incarnation, NodeId, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,7 +68,7 @@ impl FailureDetector {
         if gap_us <= self.config.lease_us / 4 {
             return None;
         }
-        self.grantor.as_mut()?.stood_still(now);
+        self.grantor.as_mut()?.suspend_detection(now);
         Some(gap_us)
     }
 
@@ -85,8 +85,8 @@ impl FailureDetector {
     /// Updates the grantor with the current members, and with the longest lease that an earlier leader may have granted.
     pub fn observe(&mut self, state: &ClusterState, longest_lease_us: u64, now: u64) {
         let Some(grantor) = &mut self.grantor else { return };
-        grantor.outlast(longest_lease_us);
-        grantor.forget_all_but(|node| state.node(node).is_some());
+        grantor.wait_for_earlier_leases(longest_lease_us);
+        grantor.retain_members(|node| state.node(node).is_some());
         for member in state.nodes().values() {
             grantor.observe(member.id, member.incarnation, member.is_up(), now);
         }
@@ -94,16 +94,16 @@ impl FailureDetector {
 
     /// Returns true if this member is the leader, and is not in the waiting period after its election or a suspension.
     pub fn is_detecting(&self, now: u64) -> bool {
-        self.grantor.as_ref().is_some_and(|grantor| now >= grantor.judges_from())
+        self.grantor.as_ref().is_some_and(|grantor| now >= grantor.detection_starts_at())
     }
 
     /// Returns the nodes whose leases have expired, without declaring them dead.
     pub fn suspects(&mut self, now: u64) -> BTreeSet<NodeId> {
         let Some(grantor) = &self.grantor else { return BTreeSet::new() };
         // Declaring a node dead is irreversible, so this uses a clone.
-        let expired = grantor.clone().overdue(now);
+        let expired = grantor.clone().declare_dead(now);
         // By this time, the lease of any member that cannot reach this leader would have expired.
-        if expired.is_empty() && now >= grantor.judges_from() + self.config.wait_us() {
+        if expired.is_empty() && now >= grantor.detection_starts_at() + self.config.wait_us() {
             self.step_downs.reset();
         }
         expired.into_iter().map(|(node, _)| node).collect()
@@ -130,21 +130,21 @@ impl FailureDetector {
     /// Declares dead the incarnations whose leases have expired, and returns them. A majority must just have confirmed the
     /// leader, or one that is cut off would needlessly deny all further leases, including its own.
     pub fn declare_dead(&mut self, now: u64) -> Vec<(NodeId, Incarnation)> {
-        self.grantor.as_mut().map(|grantor| grantor.overdue(now)).unwrap_or_default()
+        self.grantor.as_mut().map(|grantor| grantor.declare_dead(now)).unwrap_or_default()
     }
 
     /// Returns the node's incarnation if it is up, and renewed its lease or was first observed within half a lease period.
     pub fn alive(&self, node: NodeId, now: u64) -> Option<Replica> {
-        let member = self.grantor.as_ref()?.standing(node)?;
-        let is_recent = now <= member.heard.saturating_add(self.config.lease_us / 2);
-        (member.up && !member.judged && is_recent)
+        let member = self.grantor.as_ref()?.member(node)?;
+        let is_recent = now <= member.renewed_at.saturating_add(self.config.lease_us / 2);
+        (member.up && !member.is_declared_dead && is_recent)
             .then_some(Replica { node, incarnation: member.incarnation })
     }
 }
 
 /// Returns the denial to send to a node. A final denial ends the incarnation, so it is sent only once the metadata agrees. Until
 /// then, the node keeps its replicas and retries, because another leader may still grant it a lease.
-pub fn denial_to_send(denial: Refusal, renewal: Renewal, state: &ClusterState) -> Refusal {
+pub fn denial_to_send(denial: LeaseDenial, renewal: Renewal, state: &ClusterState) -> LeaseDenial {
     let is_live = state.is_live(Replica { node: renewal.node, incarnation: renewal.incarnation });
-    if denial.is_final() && is_live { Refusal::Unknown } else { denial }
+    if denial.is_final() && is_live { LeaseDenial::Unknown } else { denial }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 /// Returns true if `member` is leaving and has no assigned replicas left.
 pub fn is_departing(state: &ClusterState, member: &Member) -> bool {
-    member.mode == Mode::Leaving && state.seats_of(member.id).next().is_none()
+    member.mode == Mode::Leaving && state.assigned_partitions(member.id).next().is_none()
 }
 
 /// Returns true if `member` proposed its own `NodeDown`, as a node does in a clean stop.

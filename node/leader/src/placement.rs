@@ -13,7 +13,7 @@
 
 use crate::{Settings, regions, survey::Survey, vacancy::Resumption};
 use predis_meta::{
-    ClusterState, Member, Mode, PartitionState, PlacementChange, PlacementKind, limits::MAX_SEATS,
+    ClusterState, Member, Mode, PartitionState, PlacementChange, PlacementKind, limits::MAX_ASSIGNED_REPLICAS,
 };
 use predis_rollout::{Rollout, members_of, serving_group};
 use predis_router::{PlacementNode, place};
@@ -165,7 +165,7 @@ struct Target {
 
 impl Target {
     fn assigned(&self) -> Vec<NodeId> {
-        self.home.iter().chain(&self.extra).copied().take(MAX_SEATS).collect()
+        self.home.iter().chain(&self.extra).copied().take(MAX_ASSIGNED_REPLICAS).collect()
     }
 }
 
@@ -198,7 +198,7 @@ fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> V
     let serving = group(&serving_group(state));
     let all = state.partitions().len();
     let at_home = |group: &BTreeSet<NodeId>, member: &Member| {
-        group.contains(&member.id) && !regions::is_apart(region, member)
+        group.contains(&member.id) && !regions::is_remote(region, member)
     };
     let mut home = placed(&|member| at_home(&serving, member), replication_factor, all);
     let rollout = Rollout::of(state)
@@ -206,7 +206,7 @@ fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> V
         .filter(|(_, count)| *count > 0);
     if home.iter().all(Vec::is_empty) {
         // If the serving group has no eligible node left, use the nodes of any group.
-        home = placed(&|member| !regions::is_apart(region, member), replication_factor, all);
+        home = placed(&|member| !regions::is_remote(region, member), replication_factor, all);
     } else if let Some((new, count)) = rollout.filter(|(new, _)| *new != serving) {
         // During a rollout, the old group keeps its replicas, so that a rollback needs no full sync.
         for (old, new) in
@@ -217,7 +217,7 @@ fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> V
     }
     let mut targets: Vec<Target> =
         home.into_iter().map(|home| Target { home, ..Target::default() }).collect();
-    let remote = state.nodes().values().filter(|member| regions::is_apart(region, member));
+    let remote = state.nodes().values().filter(|member| regions::is_remote(region, member));
     let remote_regions: BTreeSet<&str> = remote.map(|member| member.region.as_str()).collect();
     let per_region = regions::replicas_per_remote_region(state);
     for region in remote_regions.into_iter().filter(|_| per_region > 0) {
@@ -241,15 +241,19 @@ fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> V
 
 /// The progress towards the target placement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Settling {
+pub struct PlacementProgress {
     /// The number of partitions that are on their target nodes, with all replicas in sync.
     pub in_place: usize,
     /// The number of assigned replicas that have yet to join their in-sync sets.
-    pub copies_due: usize,
+    pub pending_replicas: usize,
 }
 
 /// Measures the progress towards the target placement. It needs no state of the leader, so any member can call it.
-pub fn progress(state: &ClusterState, settings: Settings, quarantined: BTreeMap<NodeId, u64>) -> Settling {
+pub fn progress(
+    state: &ClusterState,
+    settings: Settings,
+    quarantined: BTreeMap<NodeId, u64>,
+) -> PlacementProgress {
     let Plan { changes, moves } = plan(state, &mut Planner { quarantined, settings, ..Planner::default() });
     let moving: BTreeSet<PartitionId> = changes
         .iter()
@@ -257,10 +261,10 @@ pub fn progress(state: &ClusterState, settings: Settings, quarantined: BTreeMap<
         .chain(moves.values().flatten().map(|switchover| switchover.partition))
         .collect();
     let count_pending = count_pending_replicas(state);
-    let mut progress = Settling::default();
+    let mut progress = PlacementProgress::default();
     for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
         let pending = count_pending(partition);
-        progress.copies_due += pending;
+        progress.pending_replicas += pending;
         progress.in_place +=
             usize::from(partition.primary.is_some() && pending == 0 && !moving.contains(&id));
     }
@@ -271,7 +275,7 @@ pub fn progress(state: &ClusterState, settings: Settings, quarantined: BTreeMap<
 pub fn count_pending_replicas(state: &ClusterState) -> impl Fn(&PartitionState) -> usize {
     let home = regions::home(state);
     let is_remote =
-        move |node: NodeId| state.node(node).is_some_and(|member| regions::is_apart(home, member));
+        move |node: NodeId| state.node(node).is_some_and(|member| regions::is_remote(home, member));
     move |partition| {
         partition.replicas.iter().filter(|node| !is_remote(**node) && !is_in_sync(partition, **node)).count()
     }
@@ -289,7 +293,7 @@ fn assignment(partition: &PartitionState, primary: NodeId, target: &Target) -> V
     let mut assigned = vec![primary];
     let stay = partition.replicas.iter().filter(|node| !settled && is_in_sync(partition, **node));
     for node in home.iter().chain(stay).chain(extra) {
-        if !assigned.contains(node) && assigned.len() < MAX_SEATS {
+        if !assigned.contains(node) && assigned.len() < MAX_ASSIGNED_REPLICAS {
             assigned.push(*node);
         }
     }

@@ -33,7 +33,7 @@ const MAX_DECISION_BYTES: usize = 1000;
 pub const NO_HOME: &str = "none";
 
 /// The maximum of [`REGION_COPIES`].
-pub const MOST_REGION_COPIES: u8 = 2;
+pub const MAX_REGION_COPIES: u8 = 2;
 
 /// Returns the home region, or `None` if partitions may be placed anywhere. A region without members is ignored, because a
 /// misspelt name would otherwise leave no node to fail over to.
@@ -43,14 +43,14 @@ pub fn home(state: &ClusterState) -> Option<&str> {
 }
 
 /// Returns true if there is a home region and `member` is outside it, so that its replicas are asynchronous.
-pub fn is_apart(home: Option<&str>, member: &Member) -> bool {
+pub fn is_remote(home: Option<&str>, member: &Member) -> bool {
     home.is_some_and(|home| member.region != home)
 }
 
 /// Returns how many replicas of each partition each remote region holds.
 pub fn replicas_per_remote_region(state: &ClusterState) -> u8 {
     let set = state.config().get(REGION_COPIES).and_then(|text| text.parse().ok());
-    set.unwrap_or(0).min(MOST_REGION_COPIES)
+    set.unwrap_or(0).min(MAX_REGION_COPIES)
 }
 
 /// Returns the times of the latest recoveries in Unix milliseconds, oldest first.
@@ -114,7 +114,7 @@ pub fn last_region<'a>(state: &'a ClusterState, partition: &PartitionState) -> O
 
 /// Returns the live nodes that may have an asynchronous replica of a vacant partition: those assigned to it outside the home
 /// region or outside its last primary's region. The two differ if the home was changed while the primary was failing.
-pub fn spare_holders<'a>(
+pub fn async_holders<'a>(
     state: &'a ClusterState,
     partition: &'a PartitionState,
 ) -> impl Iterator<Item = Replica> + 'a {
@@ -123,12 +123,12 @@ pub fn spare_holders<'a>(
         let home = home(state);
         let last = last_region(state, partition);
         let assigned = partition.replicas.iter().filter_map(|node| state.node(*node));
-        assigned.filter(move |m| m.is_up() && (is_apart(home, m) || is_apart(last, m)))
+        assigned.filter(move |m| m.is_up() && (is_remote(home, m) || is_remote(last, m)))
     });
     holders.into_iter().flatten().map(|member| Replica { node: member.id, incarnation: member.incarnation })
 }
 
 /// Returns the vacant partitions that may have an asynchronous replica. They wait for an operator's decision.
-pub fn waiting(state: &ClusterState) -> impl Iterator<Item = &PartitionState> {
-    state.partitions().iter().filter(|partition| spare_holders(state, partition).next().is_some())
+pub fn awaiting_recovery(state: &ClusterState) -> impl Iterator<Item = &PartitionState> {
+    state.partitions().iter().filter(|partition| async_holders(state, partition).next().is_some())
 }

@@ -4,7 +4,7 @@
 //! one replica, so the most advanced one is promoted. If none is in sync, asynchronous replicas in other regions may still have
 //! data. A replica that replies to a survey accepts no more changes from the old primary.
 
-use crate::{regions::spare_holders, vacancy::Resumption};
+use crate::{regions::async_holders, vacancy::Resumption};
 use predis_meta::{ClusterState, PartitionState};
 use predis_types::{NodeId, PartitionId, Replica};
 use std::{
@@ -29,7 +29,7 @@ impl Survey {
     /// Combines the results of querying the [`targets`] with the decisions for vacant partitions.
     pub fn new(
         state: &ClusterState,
-        results: Vec<Answered>,
+        results: Vec<SurveyResult>,
         resumptions: BTreeMap<PartitionId, Resumption>,
     ) -> Survey {
         let is_vacant = |id: PartitionId| state.partition(id).is_some_and(PartitionState::is_vacant);
@@ -44,7 +44,7 @@ pub fn targets(state: &ClusterState) -> BTreeMap<Replica, Vec<PartitionId>> {
     let mut targets: BTreeMap<Replica, Vec<PartitionId>> = BTreeMap::new();
     for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
         let survivors = partition.in_sync.iter().copied().filter(|_| contested(partition));
-        for holder in survivors.chain(spare_holders(state, partition)) {
+        for holder in survivors.chain(async_holders(state, partition)) {
             targets.entry(holder).or_default().push(id);
         }
     }
@@ -52,10 +52,10 @@ pub fn targets(state: &ClusterState) -> BTreeMap<Replica, Vec<PartitionId>> {
 }
 
 /// Finds the most advanced replicas, and the vacant partitions that may have asynchronous ones.
-fn evaluate(results: Vec<Answered>, is_vacant: impl Fn(PartitionId) -> bool) -> Survey {
+fn evaluate(results: Vec<SurveyResult>, is_vacant: impl Fn(PartitionId) -> bool) -> Survey {
     let mut survey = Survey::default();
-    let mut survivors: BTreeMap<PartitionId, Vec<(Replica, Has)>> = BTreeMap::new();
-    for Answered { holder, partition, has: position } in results {
+    let mut survivors: BTreeMap<PartitionId, Vec<(Replica, SurveyPosition)>> = BTreeMap::new();
+    for SurveyResult { holder, partition, position } in results {
         if !is_vacant(partition) {
             survivors
                 .entry(partition)
@@ -69,7 +69,8 @@ fn evaluate(results: Vec<Answered>, is_vacant: impl Fn(PartitionId) -> bool) -> 
             survey.async_only.insert(partition);
         }
     }
-    let best = survivors.into_iter().filter_map(|(id, replicas)| Some((id, most(&replicas)?.0.node)));
+    let best =
+        survivors.into_iter().filter_map(|(id, replicas)| Some((id, most_advanced(&replicas)?.0.node)));
     survey.most_advanced = best.collect();
     survey
 }
@@ -77,31 +78,32 @@ fn evaluate(results: Vec<Answered>, is_vacant: impl Fn(PartitionId) -> bool) -> 
 /// Returns the most advanced replica of a partition. As in Raft, the epoch of the last change counts first, because an earlier
 /// primary's surplus changes were discarded, and then the sequence number. Ties go to the lowest node id, so that the order of
 /// the replies does not matter.
-pub fn most(replicas: &[(Replica, Has)]) -> Option<(Replica, Has)> {
-    let rank =
-        |(holder, position): &(Replica, Has)| (position.last_epoch, position.last, Reverse(holder.node));
+pub fn most_advanced(replicas: &[(Replica, SurveyPosition)]) -> Option<(Replica, SurveyPosition)> {
+    let rank = |(holder, position): &(Replica, SurveyPosition)| {
+        (position.last_epoch, position.last, Reverse(holder.node))
+    };
     replicas.iter().copied().max_by_key(rank)
 }
 
 /// The result of querying one node about one partition.
-pub struct Answered {
+pub struct SurveyResult {
     /// The incarnation that was queried.
     pub holder: Replica,
     /// The partition that the query was about.
     pub partition: PartitionId,
     /// The replica's position. It is `None` if the node did not reply, and `Some(None)` if it has no complete replica.
-    pub has: Option<Option<Has>>,
+    pub position: Option<Option<SurveyPosition>>,
 }
 
 /// A replica's position in its partition's replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Has {
+pub struct SurveyPosition {
     /// The sequence number of the replica's last change.
     pub last: u64,
     /// The epoch of that change.
     pub last_epoch: u64,
     /// The highest sequence number that the primary is known to have reached.
-    pub known: u64,
+    pub primary_last: u64,
 }
 
 #[cfg(test)]
@@ -109,18 +111,18 @@ mod tests {
     use super::*;
     use predis_types::Incarnation;
 
-    fn replica_at(node: u64, last_epoch: u64, last: u64) -> (Replica, Has) {
+    fn replica_at(node: u64, last_epoch: u64, last: u64) -> (Replica, SurveyPosition) {
         let holder = Replica { node: NodeId(node), incarnation: Incarnation(1) };
-        (holder, Has { last, last_epoch, known: last })
+        (holder, SurveyPosition { last, last_epoch, primary_last: last })
     }
 
-    fn best_node(replicas: &[(Replica, Has)]) -> u64 {
-        most(replicas).unwrap().0.node.0
+    fn best_node(replicas: &[(Replica, SurveyPosition)]) -> u64 {
+        most_advanced(replicas).unwrap().0.node.0
     }
 
     #[test]
     fn a_later_epoch_outranks_a_higher_sequence_number() {
-        assert_eq!(most(&[]), None);
+        assert_eq!(most_advanced(&[]), None);
         assert_eq!(best_node(&[replica_at(1, 3, 9), replica_at(2, 4, 7)]), 2);
         assert_eq!(best_node(&[replica_at(1, 4, 6), replica_at(2, 4, 7), replica_at(3, 3, 9)]), 2);
         assert_eq!(best_node(&[replica_at(2, 4, 7), replica_at(1, 4, 7)]), 1);
@@ -129,16 +131,15 @@ mod tests {
     #[test]
     fn an_asynchronous_replica_counts_until_a_reply_rules_it_out() {
         let (holder, position) = replica_at(1, 4, 7);
-        let evaluate = |position| {
-            evaluate(vec![Answered { holder, partition: PartitionId(3), has: position }], |_| true)
-        };
+        let evaluate =
+            |position| evaluate(vec![SurveyResult { holder, partition: PartitionId(3), position }], |_| true);
         let async_only =
             |needs_retry| Survey { async_only: [PartitionId(3)].into(), needs_retry, ..Survey::default() };
         assert_eq!(evaluate(Some(Some(position))), async_only(false));
         assert_eq!(evaluate(None), async_only(true));
         assert_eq!(evaluate(Some(None)), Survey::default(), "the replica is incomplete");
         assert_eq!(
-            evaluate(Some(Some(Has { last: 0, ..position }))),
+            evaluate(Some(Some(SurveyPosition { last: 0, ..position }))),
             Survey::default(),
             "the replica is empty"
         );

@@ -6,11 +6,11 @@ mod failure_detector;
 mod vacancy;
 
 use crate::regions::{
-    DECISIONS, HOME_REGION, RECOVERIES, REGION_COPIES, decision, is_recovery, spare_holders, waiting,
-    with_decision, with_recovery,
+    DECISIONS, HOME_REGION, RECOVERIES, REGION_COPIES, async_holders, awaiting_recovery, decision,
+    is_recovery, with_decision, with_recovery,
 };
 use crate::{
-    damping::{Damping, left_out},
+    damping::{Damping, quarantined_nodes},
     members,
     placement::{Plan, Planner, plan, progress},
 };
@@ -112,12 +112,12 @@ impl Fixture {
 
     /// Returns the quarantined nodes, each with its remaining seconds.
     fn quarantined(&self) -> BTreeMap<u64, u64> {
-        let quarantined = left_out(&self.state, &Damping::default(), self.now_ms);
+        let quarantined = quarantined_nodes(&self.state, &Damping::default(), self.now_ms);
         quarantined.into_iter().map(|(node, until_ms)| (node.0, (until_ms - self.now_ms) / 1000)).collect()
     }
 
     fn is_settled(&self) -> bool {
-        let quarantined = left_out(&self.state, &Damping::default(), self.now_ms);
+        let quarantined = quarantined_nodes(&self.state, &Damping::default(), self.now_ms);
         progress(&self.state, self.planner.settings, quarantined).in_place == usize::from(PARTITIONS)
     }
 
@@ -229,7 +229,7 @@ fn only_replicas_in_the_home_region_are_in_sync() {
     assert_eq!(fixture.layouts(), [(vec!["a", "a"], vec!["b", "c"])].into());
     assert!(fixture.is_settled());
     for node in [3, 4] {
-        let assigned = fixture.state.seats_of(NodeId(node)).count();
+        let assigned = fixture.state.assigned_partitions(NodeId(node)).count();
         assert_eq!(assigned, usize::from(PARTITIONS) / 2, "evenly over the nodes of a region");
     }
     fixture.set(REGION_COPIES, "2");
@@ -268,7 +268,7 @@ fn an_asynchronous_replica_is_never_promoted_automatically() {
     fixture.down(2);
     let async_only: BTreeSet<PartitionId> = (0..PARTITIONS).map(PartitionId).collect();
     for (id, partition) in (0..).map(PartitionId).zip(fixture.state.partitions()) {
-        let holders: Vec<NodeId> = spare_holders(&fixture.state, partition).map(|r| r.node).collect();
+        let holders: Vec<NodeId> = async_holders(&fixture.state, partition).map(|r| r.node).collect();
         assert_eq!(holders, [NodeId(3)], "{id}");
     }
     fixture.planner.survey.async_only = async_only;
@@ -301,10 +301,10 @@ fn asynchronous_replicas_are_found_after_the_home_region_changes() {
         let may_have_async_replicas = (home, copies) != ("none", "0");
         let async_only = if may_have_async_replicas { vec![NodeId(3)] } else { vec![] };
         for partition in fixture.state.partitions() {
-            let holders: Vec<NodeId> = spare_holders(&fixture.state, partition).map(|r| r.node).collect();
+            let holders: Vec<NodeId> = async_holders(&fixture.state, partition).map(|r| r.node).collect();
             assert_eq!(holders, async_only, "{home} {copies}");
         }
-        assert_eq!(waiting(&fixture.state).count(), async_only.len() * usize::from(PARTITIONS));
+        assert_eq!(awaiting_recovery(&fixture.state).count(), async_only.len() * usize::from(PARTITIONS));
     }
 }
 
@@ -324,7 +324,7 @@ fn a_lagging_replica_in_the_home_region_does_not_block_a_restart() {
     fixture.down(3);
     fixture.down(1);
     let lost = fixture.state.partitions().iter().filter(|partition| partition.is_vacant()).count();
-    assert_eq!((lost, waiting(&fixture.state).count()), (usize::from(PARTITIONS) / 2, 0));
+    assert_eq!((lost, awaiting_recovery(&fixture.state).count()), (usize::from(PARTITIONS) / 2, 0));
     fixture.settle();
     assert!(fixture.state.partitions().iter().all(|partition| partition.primary.is_some()));
     assert_eq!(fixture.state.partitions().iter().map(|partition| partition.lost).sum::<u64>(), lost as u64);

@@ -110,7 +110,7 @@ impl Payloads {
         payload.rest.reserve(change_bytes.min(FULL_BYTES));
         match changes {
             None => {}
-            Some(changes) if change_bytes < SHARED_BYTES => changes.put_into(&mut payload.rest),
+            Some(changes) if change_bytes < SHARED_BYTES => changes.encode_into(&mut payload.rest),
             Some(changes) => {
                 for piece in changes.into_pieces() {
                     if piece.len() < SHARED_BYTES {

@@ -5,7 +5,7 @@
 
 use bytes::{Buf, Bytes};
 use predis_changes::{Changes, put_number, read_number};
-use predis_replica::{Cursor, Entries, Row, Run};
+use predis_replica::{Cursor, Entries, EntryStore, Run};
 use predis_types::{Epoch, PartitionId, Sequence, TenantId};
 use serde::{Deserialize, Serialize};
 
@@ -98,7 +98,7 @@ impl Record {
     pub fn change_bytes(&self) -> usize {
         match self {
             Record::Page { keys, .. } => keys.size_bytes(),
-            Record::Entries { entries, .. } => entries.row().size_bytes(),
+            Record::Entries { entries, .. } => entries.payloads().size_bytes(),
             _ => 0,
         }
     }
@@ -123,7 +123,7 @@ impl Record {
             Record::Entries { after, committed, entries } => {
                 put(&[ENTRIES, after.0, committed.0, entries.runs().len() as u64]);
                 entries.runs().iter().for_each(|run| put(&[run.epoch.0, run.count]));
-                Some(entries.into_row())
+                Some(entries.into_payloads())
             }
             Record::Resume { lost } => {
                 put(&[RESUME, lost]);
@@ -233,7 +233,7 @@ impl Decoder {
         // `rest` keeps its reference to the read buffer, so the changes are copied and no stored value pins that buffer.
         let encoded = self.rest.slice(..len);
         self.rest.advance(len);
-        let (changes, _) = Changes::take_out(&encoded).filter(|(_, other)| !other.has_remaining())?;
+        let (changes, _) = Changes::extract(&encoded).filter(|(_, other)| !other.has_remaining())?;
         if self.shift_ms == 0 { Some(changes) } else { changes.shifted(self.shift_ms).ok() }
     }
 }

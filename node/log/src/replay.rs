@@ -8,7 +8,7 @@
 
 use crate::{Continuity, Record, SnapshotStart};
 use predis_changes::{ChangeError, Changes, read};
-use predis_replica::{Cursor, Entries, Follow, StreamConfig};
+use predis_replica::{Cursor, Entries, ReplicaStream, StreamConfig};
 use predis_types::{
     PartitionId, Sequence, TenantId,
     planted::{self, Bug},
@@ -56,7 +56,7 @@ pub(crate) enum ReplayError {
 #[derive(Debug)]
 pub struct RecoveredReplica {
     /// Its position, and the entries that it has not applied.
-    pub stream: Follow<Changes>,
+    pub stream: ReplicaStream<Changes>,
     /// The last entry that is known to be committed.
     pub committed: Sequence,
     /// How many times the partition had lost data and restarted.
@@ -76,7 +76,7 @@ impl RecoveredReplica {
         cursor: Option<Cursor>,
         config: StreamConfig,
     ) -> Self {
-        let stream = Follow::restored(start.applied, start.epoch, config);
+        let stream = ReplicaStream::restored(start.applied, start.epoch, config);
         RecoveredReplica {
             stream,
             committed: start.committed,
@@ -112,7 +112,7 @@ impl RecoveredReplica {
             return Err(ReplayError::Gap);
         }
         self.apply_up_to(id, after, sink)?;
-        self.stream = Follow::restored(after, self.stream.last_epoch(), config);
+        self.stream = ReplicaStream::restored(after, self.stream.last_epoch(), config);
         self.stream.replay(after, entries);
         Ok(())
     }

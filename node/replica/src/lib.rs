@@ -17,13 +17,17 @@ mod partition;
 mod stream;
 mod switchover;
 
-pub use lease::{Answer, Grant, Grantor, Holder, LeaseConfig, Refusal, Renewal, Standing, Ticket};
+pub use lease::{
+    Grant, Grantor, Holder, LeaseConfig, LeaseDenial, MemberLease, Renewal, RenewalOutcome, Ticket,
+};
 pub use partition::{
-    Decision, Local, Ownership, ReadDecision, ReplicaSummary, ReplicaTransition, Role, decide, may_replicate,
-    may_reply, reading, replica_transition,
+    Decision, Local, Ownership, ReadDecision, ReplicaSummary, ReplicaTransition, Role, decide, decide_read,
+    may_replicate, may_reply, replica_transition,
 };
 pub use stream::{
-    Ack, Cursor, Entries, EpochEnd, Follow, Freshness, Lead, Members, PageHead, Part, Received,
-    ResponsiveLag, Row, Run, SetChange, StreamConfig,
+    Ack, Cursor, Entries, EntryStore, EpochEnd, Freshness, Members, PageHead, Part, PrimaryStream, Received,
+    ReplicaStream, ResponsiveLag, Run, SetChange, StreamConfig,
 };
-pub use switchover::{Ask, AskOutcome, HandOver, HandOverConfig, Hold, Phase, Todo};
+pub use switchover::{
+    Hold, Phase, Promotion, PromotionOutcome, Switchover, SwitchoverConfig, SwitchoverStep,
+};

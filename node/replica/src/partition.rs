@@ -71,7 +71,7 @@ pub struct ReplicaSummary {
     /// The value of [`Members::lost`] in that epoch.
     pub lost: u64,
     /// Whether the replica is complete. It is incomplete during a full sync.
-    pub whole: bool,
+    pub is_complete: bool,
     /// Whether the replica is complete and exposes only committed writes. If so, that holds in `epoch` and in all later
     /// epochs, until the partition loses its data.
     pub clean: bool,
@@ -157,7 +157,7 @@ pub fn may_replicate(owner: &Ownership, from: Replica, epoch: Epoch) -> bool {
 /// Decides how to handle a read-only request that a replica may serve. `decision` is the result of [`decide`]. The
 /// local replica is used if it lags by at most `bound_us`. `stale_us` is its lag, or `None` if the node has no readable
 /// replica.
-pub fn reading(decision: Decision, stale_us: Option<u64>, bound_us: u64) -> ReadDecision {
+pub fn decide_read(decision: Decision, stale_us: Option<u64>, bound_us: u64) -> ReadDecision {
     let bound_us = if planted::active(Bug::StaleReadsAnswered) { u64::MAX } else { bound_us };
     match (decision, stale_us) {
         (Decision::Moved(_) | Decision::ClusterDown, Some(stale_us)) if stale_us <= bound_us => {
@@ -194,23 +194,23 @@ pub fn replica_transition(
     members: &Members,
 ) -> ReplicaTransition {
     let is_primary = owner.primary == Some(me);
-    if !is_primary && !members.seated.contains(&me) {
+    if !is_primary && !members.assigned.contains(&me) {
         return if held.is_some() { ReplicaTransition::Discard } else { ReplicaTransition::None };
     }
     let is_intact_replica =
-        |held: &ReplicaSummary| held.whole && held.role == Role::Replica && held.lost == members.lost;
+        |held: &ReplicaSummary| held.is_complete && held.role == Role::Replica && held.lost == members.lost;
     if owner.primary.is_none() && held.is_some_and(is_intact_replica) {
         return ReplicaTransition::Keep;
     }
     let keeps_data = held.is_some_and(|held| {
         // A complete replica in the in-sync set has every committed write.
-        let stayed_in_sync = held.whole && members.in_sync.contains(&me);
+        let stayed_in_sync = held.is_complete && members.in_sync.contains(&me);
         // A deposed primary that was not drained may have writes that the new primary lacks.
         let has_no_divergent_writes = is_primary || held.role != Role::Primary { drained: false };
         // A replica with only committed writes can catch up, even if it is not in sync.
         let can_catch_up = held.clean && held.role == Role::Replica && !is_primary;
         // This replica was chosen to recover the partition from its most recent loss.
-        let recovered = is_primary && members.recovered && held.whole && held.lost + 1 == members.lost;
+        let recovered = is_primary && members.recovered && held.is_complete && held.lost + 1 == members.lost;
         let is_continuous = held.lost == members.lost
             && (held.epoch == owner.epoch || stayed_in_sync && has_no_divergent_writes || can_catch_up);
         let recovered = recovered && !planted::active(Bug::RecoveryForgotten);
@@ -278,15 +278,15 @@ mod tests {
         assert!(!may_reply(&local(), &owner(Some(BEFORE), 7), Epoch(7)));
     }
 
-    fn members(in_sync: &[Replica], seated: &[Replica], lost: u64) -> Members {
+    fn members(in_sync: &[Replica], assigned: &[Replica], lost: u64) -> Members {
         let set = |replicas: &[Replica]| replicas.iter().copied().collect();
-        Members { version: 1, lost, in_sync: set(in_sync), seated: set(seated), ..Members::default() }
+        Members { version: 1, lost, in_sync: set(in_sync), assigned: set(assigned), ..Members::default() }
     }
 
     #[test]
     fn data_carries_over_only_if_in_sync_and_never_lost() {
         let held =
-            ReplicaSummary { epoch: Epoch(7), lost: 2, whole: true, clean: false, role: Role::Replica };
+            ReplicaSummary { epoch: Epoch(7), lost: 2, is_complete: true, clean: false, role: Role::Replica };
         let both = members(&[ME, OTHER], &[ME, OTHER], 2);
         let step = |held: &ReplicaSummary, owner, members: &Members| {
             replica_transition(ME, Some(held), &owner, members)
@@ -296,7 +296,7 @@ mod tests {
         assert_eq!(step(&held, owner(Some(ME), 8), &both), ReplicaTransition::Primary { empty: false });
         let restart_empty = ReplicaTransition::Replica { empty: true };
         assert_eq!(
-            step(&ReplicaSummary { whole: false, ..held }, owner(Some(OTHER), 8), &both),
+            step(&ReplicaSummary { is_complete: false, ..held }, owner(Some(OTHER), 8), &both),
             restart_empty
         );
         assert_eq!(step(&held, owner(Some(OTHER), 8), &members(&[OTHER], &[ME, OTHER], 2)), restart_empty);
@@ -304,7 +304,7 @@ mod tests {
         let mine = members(&[ME], &[ME], 3);
         assert_eq!(step(&held, owner(Some(ME), 9), &mine), ReplicaTransition::Primary { empty: true });
         // An incomplete replica is kept while the epoch lasts, so that its full sync can continue.
-        let late = ReplicaSummary { whole: false, ..held };
+        let late = ReplicaSummary { is_complete: false, ..held };
         assert_eq!(step(&late, owner(Some(OTHER), 7), &both), ReplicaTransition::Keep);
         assert_eq!(
             step(&held, owner(Some(OTHER), 8), &members(&[OTHER], &[OTHER], 2)),
@@ -323,7 +323,8 @@ mod tests {
 
     #[test]
     fn a_lagging_replica_with_only_committed_writes_keeps_its_data() {
-        let held = ReplicaSummary { epoch: Epoch(7), lost: 2, whole: true, clean: true, role: Role::Replica };
+        let held =
+            ReplicaSummary { epoch: Epoch(7), lost: 2, is_complete: true, clean: true, role: Role::Replica };
         let step = |held: ReplicaSummary, primary, members: &Members| {
             replica_transition(ME, Some(&held), &owner(primary, 9), members)
         };
@@ -343,7 +344,7 @@ mod tests {
             step(held, Some(ME), &recovered(lost.clone())),
             ReplicaTransition::Primary { empty: false }
         );
-        let incomplete = ReplicaSummary { whole: false, clean: false, ..held };
+        let incomplete = ReplicaSummary { is_complete: false, clean: false, ..held };
         assert_eq!(step(incomplete, Some(ME), &recovered(lost)), ReplicaTransition::Primary { empty: true });
         let twice = members(&[ME], &[ME], 4);
         assert_eq!(step(held, Some(ME), &recovered(twice)), ReplicaTransition::Primary { empty: true });
@@ -354,7 +355,7 @@ mod tests {
     #[test]
     fn a_complete_replica_is_kept_while_there_is_no_primary() {
         let held =
-            ReplicaSummary { epoch: Epoch(7), lost: 2, whole: true, clean: false, role: Role::Replica };
+            ReplicaSummary { epoch: Epoch(7), lost: 2, is_complete: true, clean: false, role: Role::Replica };
         let step = |held: ReplicaSummary, members: &Members| {
             replica_transition(ME, Some(&held), &owner(None, 8), members)
         };
@@ -362,7 +363,7 @@ mod tests {
             let mut members = members(in_sync, &[ME, OTHER], 2);
             assert_eq!(step(held, &members), ReplicaTransition::Keep, "with what may not be committed");
             assert_eq!(
-                step(ReplicaSummary { whole: false, ..held }, &members),
+                step(ReplicaSummary { is_complete: false, ..held }, &members),
                 ReplicaTransition::Replica { empty: true }
             );
             members.lost += 1;
@@ -380,13 +381,17 @@ mod tests {
     fn a_fresh_enough_replica_serves_reads() {
         let moved = Decision::Moved(NodeId(2));
         for elsewhere in [moved, Decision::ClusterDown] {
-            assert_eq!(reading(elsewhere, Some(5), 5), ReadDecision::FromReplica);
-            assert_eq!(reading(elsewhere, None, 5), ReadDecision::Regular(elsewhere));
+            assert_eq!(decide_read(elsewhere, Some(5), 5), ReadDecision::FromReplica);
+            assert_eq!(decide_read(elsewhere, None, 5), ReadDecision::Regular(elsewhere));
         }
-        assert_eq!(reading(moved, Some(6), 5), ReadDecision::Regular(moved), "the primary has a better one");
-        assert_eq!(reading(Decision::ClusterDown, Some(6), 5), ReadDecision::TooStale);
+        assert_eq!(
+            decide_read(moved, Some(6), 5),
+            ReadDecision::Regular(moved),
+            "the primary has a better one"
+        );
+        assert_eq!(decide_read(Decision::ClusterDown, Some(6), 5), ReadDecision::TooStale);
         for here in [Decision::Serve { epoch: Epoch(1) }, Decision::Wait, Decision::TryAgain] {
-            assert_eq!(reading(here, Some(0), 5), ReadDecision::Regular(here));
+            assert_eq!(decide_read(here, Some(0), 5), ReadDecision::Regular(here));
         }
     }
 
@@ -396,7 +401,7 @@ mod tests {
         let as_primary = |drained| ReplicaSummary {
             epoch: Epoch(7),
             lost: 0,
-            whole: true,
+            is_complete: true,
             clean: true,
             role: role(drained),
         };

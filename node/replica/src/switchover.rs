@@ -13,23 +13,23 @@ use predis_types::{Epoch, NodeId, PartitionId};
 
 /// The timeouts of a switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct HandOverConfig {
+pub struct SwitchoverConfig {
     /// The maximum time for which client requests are held, in microseconds.
     pub hold_us: u64,
     /// The delay before a proposal with an unknown outcome is retried, in microseconds.
     pub retry_us: u64,
 }
 
-impl Default for HandOverConfig {
+impl Default for SwitchoverConfig {
     /// Holds requests for 50 ms, and retries after 200 ms.
     fn default() -> Self {
-        HandOverConfig { hold_us: 50_000, retry_us: 200_000 }
+        SwitchoverConfig { hold_us: 50_000, retry_us: 200_000 }
     }
 }
 
 /// A proposal to change a partition's primary and increment its epoch. It is rejected unless the epoch is still `expected`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ask {
+pub struct Promotion {
     /// The partition to switch over.
     pub partition: PartitionId,
     /// The epoch that the partition must still have.
@@ -37,17 +37,17 @@ pub struct Ask {
     /// The new primary. The source names itself to fence off its earlier proposals.
     pub primary: NodeId,
     /// Whether the source also gives up its replica, which may have writes that the target lacks.
-    pub leaves: bool,
+    pub steps_down: bool,
 }
 
 /// The outcome of proposing a [`Promotion`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum AskOutcome {
+pub enum PromotionOutcome {
     /// The promotion was committed and took effect.
     Committed,
     /// The promotion will never take effect: it reached the Raft log at most once, and was rejected while the epoch was still
     /// the expected one. An epoch mismatch is `Unknown` instead, because a duplicate of this proposal may have caused it.
-    Refused,
+    Rejected,
     /// There was no reply, or the reply was inconclusive.
     Unknown,
 }
@@ -58,7 +58,7 @@ pub enum Phase {
     /// The source starts no new commands, and waits for running ones to finish and be replicated.
     Stopped,
     /// The promotion has been proposed.
-    Asked,
+    Proposed,
     /// The outcome of a proposal is unknown, so the partition stays stopped.
     Unknown,
     /// The target is now the primary.
@@ -71,13 +71,13 @@ pub enum Phase {
 
 /// An action that the caller must take for a switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Todo {
+pub enum SwitchoverStep {
     /// Propose the promotion, and pass the outcome and the attempt number to [`Switchover::report_outcome`].
-    Ask {
+    Propose {
         /// The attempt number, starting at 1.
         attempt: u32,
         /// The promotion to propose.
-        ask: Ask,
+        promotion: Promotion,
     },
     /// Wake the held requests, so that they are routed again.
     ReleaseHeld,
@@ -99,12 +99,12 @@ pub enum Hold {
 
 /// The state machine of one partition's switchover, which runs on the old primary.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct HandOver {
+pub struct Switchover {
     partition: PartitionId,
     epoch: Epoch,
     source: NodeId,
     target: NodeId,
-    config: HandOverConfig,
+    config: SwitchoverConfig,
     phase: Phase,
     hold_until: u64,
     released: bool,
@@ -118,7 +118,7 @@ pub struct HandOver {
     steps_down: bool,
 }
 
-impl HandOver {
+impl Switchover {
     /// Starts a switchover of the partition that `source` serves in `epoch`. The caller must start no more commands on it, and
     /// call [`Switchover::drained`] once the running ones have finished.
     pub fn start(
@@ -127,9 +127,9 @@ impl HandOver {
         source: NodeId,
         target: NodeId,
         now: u64,
-        config: HandOverConfig,
+        config: SwitchoverConfig,
     ) -> Self {
-        HandOver {
+        Switchover {
             partition,
             epoch,
             source,
@@ -148,23 +148,23 @@ impl HandOver {
 
     /// Stops the partition and proposes the promotion without waiting for replicas to catch up. The source gives up its
     /// replica, so the caller must ensure that no client has seen a write that only the source has.
-    pub fn step_aside(
+    pub fn step_down(
         partition: PartitionId,
         epoch: Epoch,
         source: NodeId,
         target: NodeId,
         now: u64,
-        config: HandOverConfig,
-    ) -> (Self, Vec<Todo>) {
-        let mut switchover = HandOver::start(partition, epoch, source, target, now, config);
-        switchover.phase = Phase::Asked;
+        config: SwitchoverConfig,
+    ) -> (Self, Vec<SwitchoverStep>) {
+        let mut switchover = Switchover::start(partition, epoch, source, target, now, config);
+        switchover.phase = Phase::Proposed;
         switchover.steps_down = true;
         let promotion = switchover.propose();
         (switchover, vec![promotion])
     }
 
     /// Returns true if the switchover was started by [`Switchover::step_down`].
-    pub fn leaves(&self) -> bool {
+    pub fn is_stepping_down(&self) -> bool {
         self.steps_down
     }
 
@@ -175,7 +175,7 @@ impl HandOver {
 
     /// Returns true if the partition is stopped and every in-sync replica has all its writes.
     pub fn is_drained(&self) -> bool {
-        !self.steps_down && matches!(self.phase, Phase::Asked | Phase::Unknown | Phase::Committed)
+        !self.steps_down && matches!(self.phase, Phase::Proposed | Phase::Unknown | Phase::Committed)
     }
 
     /// Returns true if the switchover can be dropped once the steps that it returned have been executed.
@@ -185,34 +185,42 @@ impl HandOver {
 
     /// Reports that no command is running, and that every in-sync replica has all writes. Proposes the promotion if the target
     /// is in sync (`ready`) and the hold has not timed out. Otherwise the source resumes.
-    pub fn drained(&mut self, now: u64, ready: bool) -> Vec<Todo> {
+    pub fn drained(&mut self, now: u64, ready: bool) -> Vec<SwitchoverStep> {
         if self.phase != Phase::Stopped {
             return Vec::new();
         }
         if !ready || now >= self.hold_until {
             return self.resolve(Phase::Resumed);
         }
-        self.phase = Phase::Asked;
+        self.phase = Phase::Proposed;
         vec![self.propose()]
     }
 
     /// Handles the outcome of proposal number `attempt`. The rejection of an attempt other than the latest is ignored.
-    pub fn answered(&mut self, attempt: u32, outcome: AskOutcome, now: u64) -> Vec<Todo> {
-        if !matches!(self.phase, Phase::Asked | Phase::Unknown) || attempt == 0 || attempt > self.attempts {
+    pub fn report_outcome(
+        &mut self,
+        attempt: u32,
+        outcome: PromotionOutcome,
+        now: u64,
+    ) -> Vec<SwitchoverStep> {
+        if !matches!(self.phase, Phase::Proposed | Phase::Unknown) || attempt == 0 || attempt > self.attempts
+        {
             return Vec::new();
         }
         let latest = attempt == self.attempts;
         match outcome {
             // The fence has invalidated earlier proposals. The source serves again once it applies the new epoch.
-            AskOutcome::Committed if self.is_fence(attempt) => self.stay_stopped(None),
-            AskOutcome::Committed => self.resolve(Phase::Committed),
-            AskOutcome::Refused if !self.has_unresolved_proposal && latest => self.resolve(Phase::Resumed),
-            AskOutcome::Refused if latest => {
+            PromotionOutcome::Committed if self.is_fence(attempt) => self.stay_stopped(None),
+            PromotionOutcome::Committed => self.resolve(Phase::Committed),
+            PromotionOutcome::Rejected if !self.has_unresolved_proposal && latest => {
+                self.resolve(Phase::Resumed)
+            }
+            PromotionOutcome::Rejected if latest => {
                 self.fence_from.get_or_insert(attempt + 1);
                 self.stay_stopped(Some(now.saturating_add(self.config.retry_us)))
             }
-            AskOutcome::Refused => Vec::new(),
-            AskOutcome::Unknown => {
+            PromotionOutcome::Rejected => Vec::new(),
+            PromotionOutcome::Unknown => {
                 self.has_unresolved_proposal = true;
                 self.stay_stopped(Some(now.saturating_add(self.config.retry_us)))
             }
@@ -221,7 +229,7 @@ impl HandOver {
 
     /// Reports the partition's epoch in the applied metadata. Only a later epoch ends the switchover, because until then a
     /// proposal may still be in flight.
-    pub fn observed(&mut self, epoch: Epoch) -> Vec<Todo> {
+    pub fn observe_epoch(&mut self, epoch: Epoch) -> Vec<SwitchoverStep> {
         if epoch <= self.epoch || self.is_finished() {
             return Vec::new();
         }
@@ -229,7 +237,7 @@ impl HandOver {
     }
 
     /// Handles timeouts: releases requests that were held for too long, and retries a proposal whose outcome is unknown.
-    pub fn poll(&mut self, now: u64) -> Vec<Todo> {
+    pub fn poll(&mut self, now: u64) -> Vec<SwitchoverStep> {
         let mut steps = Vec::new();
         if now >= self.hold_until {
             if self.phase == Phase::Stopped {
@@ -258,36 +266,36 @@ impl HandOver {
         match self.phase {
             Phase::Resumed | Phase::Observed => Hold::Open,
             Phase::Committed => Hold::Moved(self.target),
-            Phase::Stopped | Phase::Asked | Phase::Unknown if now < self.hold_until => Hold::Wait,
-            Phase::Stopped | Phase::Asked | Phase::Unknown => Hold::TryAgain,
+            Phase::Stopped | Phase::Proposed | Phase::Unknown if now < self.hold_until => Hold::Wait,
+            Phase::Stopped | Phase::Proposed | Phase::Unknown => Hold::TryAgain,
         }
     }
 
-    fn propose(&mut self) -> Todo {
+    fn propose(&mut self) -> SwitchoverStep {
         self.attempts += 1;
         self.retry_at = None;
         let fence = self.is_fence(self.attempts);
         let primary = if fence { self.source } else { self.target };
-        let promotion = Ask {
+        let promotion = Promotion {
             partition: self.partition,
             expected: self.epoch,
             primary,
-            leaves: self.steps_down && !fence,
+            steps_down: self.steps_down && !fence,
         };
-        Todo::Ask { attempt: self.attempts, ask: promotion }
+        SwitchoverStep::Propose { attempt: self.attempts, promotion }
     }
 
     fn is_fence(&self, attempt: u32) -> bool {
         self.fence_from.is_some_and(|from| attempt >= from)
     }
 
-    fn stay_stopped(&mut self, retry_at: Option<u64>) -> Vec<Todo> {
+    fn stay_stopped(&mut self, retry_at: Option<u64>) -> Vec<SwitchoverStep> {
         self.phase = Phase::Unknown;
         self.retry_at = retry_at;
         Vec::new()
     }
 
-    fn resolve(&mut self, phase: Phase) -> Vec<Todo> {
+    fn resolve(&mut self, phase: Phase) -> Vec<SwitchoverStep> {
         debug_assert!(
             phase != Phase::Resumed || !self.has_unresolved_proposal,
             "the source must not resume while a promotion may still take effect"
@@ -297,7 +305,11 @@ impl HandOver {
         self.release()
     }
 
-    fn release(&mut self) -> Vec<Todo> {
-        if std::mem::replace(&mut self.released, true) { Vec::new() } else { vec![Todo::ReleaseHeld] }
+    fn release(&mut self) -> Vec<SwitchoverStep> {
+        if std::mem::replace(&mut self.released, true) {
+            Vec::new()
+        } else {
+            vec![SwitchoverStep::ReleaseHeld]
+        }
     }
 }

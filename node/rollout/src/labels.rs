@@ -65,7 +65,8 @@ pub fn serving_group(state: &ClusterState) -> String {
     let largest = || {
         let mut seats = std::collections::BTreeMap::<String, usize>::new();
         state.nodes().keys().for_each(|node| {
-            *seats.entry(Labels::of(state, *node).group).or_default() += state.seats_of(*node).count()
+            *seats.entry(Labels::of(state, *node).group).or_default() +=
+                state.assigned_partitions(*node).count()
         });
         seats.into_iter().rev().max_by_key(|(_, seats)| *seats).map(|(group, _)| group).unwrap_or_default()
     };

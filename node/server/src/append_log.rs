@@ -115,7 +115,7 @@ pub fn settings(state: &ClusterState) -> LogSettings {
 /// Returns true if the cluster has the log turned on.
 pub fn is_enabled(state: &ClusterState) -> bool {
     state.config().get(APPENDONLY.name).is_some_and(|value| value == "yes")
-        && state.level() >= HOLDERS_VERSION
+        && state.metadata_version() >= HOLDERS_VERSION
 }
 
 /// Checks that a cluster at metadata version `level` can honour the normalized `value` of the setting `name`. Recovery from the

@@ -10,7 +10,7 @@ use predis_access::Access;
 use predis_device::Rings;
 use predis_engine::{Engine, Lease, steady::SteadyTime};
 use predis_meta::{Action, MetaCommand};
-use predis_raft::{Agreed, Connector, MetaRaft, ProposeError};
+use predis_raft::{CommittedCommand, Connector, MetaRaft, ProposeError};
 use predis_router::Topology;
 use predis_types::{Clock, NodeId, Replica, Rng, lock};
 use std::{
@@ -97,7 +97,7 @@ impl NodeContext {
     ///
     /// # Errors
     /// As [`MetaRaft::propose`].
-    pub async fn propose(&self, actor: &str, action: Action) -> Result<Agreed, ProposeError> {
+    pub async fn propose(&self, actor: &str, action: Action) -> Result<CommittedCommand, ProposeError> {
         self.propose_within(self.propose_limit, actor, action).await
     }
 
@@ -110,7 +110,7 @@ impl NodeContext {
         timeout: Duration,
         actor: &str,
         action: Action,
-    ) -> Result<Agreed, ProposeError> {
+    ) -> Result<CommittedCommand, ProposeError> {
         let command = MetaCommand { at_ms: self.clock.wall_ms(), actor: actor.to_owned(), action };
         self.meta.propose(&command, timeout).await
     }

@@ -180,7 +180,7 @@ impl Standalone {
             );
         }
         self.log_settings.iter().try_for_each(|(name, value)| {
-            append_log::ensure_supported(state.level(), name, value)
+            append_log::ensure_supported(state.metadata_version(), name, value)
                 .map_err(|reason| format!("{name}: {reason}"))
         })
     }

@@ -147,7 +147,8 @@ pub(crate) async fn execute_control(
 fn may_span_slots(connection: &Connection) -> bool {
     let state = connection.server.context.meta.published().state;
     let tenant = state.tenants().get(&connection.session.tenant());
-    state.level() >= SLOT_LOCKS_VERSION && tenant.is_some_and(|tenant| tenant.settings.ack == Ack::Async)
+    state.metadata_version() >= SLOT_LOCKS_VERSION
+        && tenant.is_some_and(|tenant| tenant.settings.ack == Ack::Async)
 }
 
 /// Checks that this connection can coordinate a transaction across slots.

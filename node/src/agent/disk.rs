@@ -56,7 +56,7 @@ pub async fn watch_disk(node: Arc<NodeState>) -> String {
 
         let state = node.meta.published().state;
         let can_move_partitions = state.nodes().len() > 1
-            && state.level() >= DISK_HEALTH_VERSION
+            && state.metadata_version() >= DISK_HEALTH_VERSION
             && !planted::active(Bug::BadDiskKeepsPartitions);
         let problem = disk_problem(&node).filter(|_| can_move_partitions);
         let failing = problem.is_some();

@@ -13,7 +13,7 @@ fn can_drain(state: &ClusterState, me: NodeId) -> bool {
     others.retain(|peer| {
         peer.id != me && peer.is_up() && peer.mode == Mode::Active && Some(&peer.region) == region
     });
-    state.seats_of(me).next().is_some()
+    state.assigned_partitions(me).next().is_some()
         && state.cluster().is_some_and(|cluster| others.len() >= cluster.copies.into())
 }
 

@@ -1,9 +1,9 @@
 //! Applies the cluster metadata to this node's topology, partitions and tenants.
 
 use crate::redundancy;
-use crate::regions;
 use crate::state::NodeState;
 use predis_engine::Assignment;
+use predis_leader::regions;
 use predis_meta::{Ack, ClusterState, PartitionState};
 use predis_policy::PolicyKind;
 use predis_raft::Published;
@@ -91,11 +91,11 @@ fn apply_since(node: &NodeState, published: &Published, previous: Option<&Publis
         });
         let quorum = tenant.settings.ack == Ack::Quorum;
         node.engine.memory.configure_tenant(tenant.id, policy, tenant.settings.memory_bytes, quorum);
-        let models = node.library.of_tenant(&published.state, tenant.id);
+        let models = node.model_cache.of_tenant(&published.state, tenant.id);
         node.engine.memory.set_models(tenant.id, models);
     }
     node.channels.apply_notification_settings(&published.state);
-    node.library.prune(&published.state);
+    node.model_cache.prune(&published.state);
     for tenant in node.engine.memory.tenants() {
         if !published.state.tenants().contains_key(&tenant) {
             node.engine.memory.remove_tenant(tenant);
@@ -111,7 +111,7 @@ fn apply_since(node: &NodeState, published: &Published, previous: Option<&Publis
         redundancy::move_eviction(&published.state, node.node(), &node.damping, node.clock.wall_ms());
     node.engine.memory.set_move_eviction(eviction);
     node.engine.executor.set_max_staleness_us(max_staleness_us(&published.state));
-    node.engine.executor.set_metadata_version(published.state.level());
+    node.engine.executor.set_metadata_version(published.state.metadata_version());
     let full_sync_rate = published.state.config().get(COPY_RATE);
     node.engine.replication.set_full_sync_rate(full_sync_rate.and_then(|text| parse_size(text).ok()));
     // Partitions are updated before the topology, so that a request that sees the new topology finds its shard.
@@ -159,15 +159,9 @@ fn members(state: &ClusterState, partition: &PartitionState, home: Option<&str>)
     let assigned = partition.replicas.iter().filter_map(|node| up(*node));
     let assigned = assigned.map(|member| Replica { node: member.id, incarnation: member.incarnation });
     let assigned: BTreeSet<Replica> = assigned.chain(in_sync.iter().copied()).collect();
-    let is_apart = |replica: &&Replica| state.node(replica.node).is_some_and(|m| regions::is_apart(home, m));
-    let asynchronous = assigned.iter().filter(is_apart).copied().collect();
+    let is_remote =
+        |replica: &&Replica| state.node(replica.node).is_some_and(|m| regions::is_remote(home, m));
+    let asynchronous = assigned.iter().filter(is_remote).copied().collect();
     let recovered = partition.lost_at_ms.is_some_and(|at_ms| regions::is_recovery(state, at_ms));
-    Members {
-        version: partition.version,
-        lost: partition.lost,
-        recovered,
-        in_sync,
-        seated: assigned,
-        apart: asynchronous,
-    }
+    Members { version: partition.version, lost: partition.lost, recovered, in_sync, assigned, asynchronous }
 }

@@ -73,7 +73,7 @@ impl Tracker<'_> {
         let recorded: BTreeSet<TenantId> =
             state.tenants().values().filter(|tenant| tenant.full_cache).map(|tenant| tenant.id).collect();
         self.node.engine.memory.set_full_caches(&recorded | &self.unrecorded);
-        if state.level() < FULL_CACHE_VERSION {
+        if state.metadata_version() < FULL_CACHE_VERSION {
             return self.infer_from_metrics(&state).await;
         }
         while let Some(&tenant) = self.unrecorded.first()
@@ -130,7 +130,7 @@ impl Tracker<'_> {
         }
         self.next_inference_us = node.clock.mono_us() + INFERENCE_INTERVAL_US;
         let mut members: Vec<&Member> = state.nodes().values().filter(|member| member.is_up()).collect();
-        members.sort_by_cached_key(|member| Reverse(state.seats_of(member.id).count()));
+        members.sort_by_cached_key(|member| Reverse(state.assigned_partitions(member.id).count()));
         members.truncate(INFERENCE_MEMBERS);
         let calls = members.iter().map(|member| {
             let call = |channel| async move { NodeClient::new(channel).metrics(MetricsRequest {}).await };

@@ -4,9 +4,10 @@
 
 use crate::links;
 use crate::state::NodeState;
-use crate::supervisor::{Desk, Move, RenewAnswer, Said, Sent};
+use crate::supervisor::{LeaseManager, RenewalReport, RenewalResult};
+use predis_leader::{clocks::SendTime, placement::Move};
 use predis_proto::node::{RenewRequest, node_client::NodeClient, renew_reply};
-use predis_replica::{Holder, LeaseConfig, Refusal, Renewal};
+use predis_replica::{Holder, LeaseConfig, LeaseDenial, Renewal};
 use predis_types::{
     NodeId, PartitionId,
     probe::{Event, Probe},
@@ -19,7 +20,7 @@ pub struct LeaseAgent {
     /// The incarnation that holds the lease.
     pub node: Arc<NodeState>,
     /// The local lease manager, which handles the renewals while this node is the leader.
-    pub lease_manager: Arc<Desk>,
+    pub lease_manager: Arc<LeaseManager>,
     /// The lease duration and the renewal interval.
     pub config: LeaseConfig,
     /// Passes the switchovers that the leader requests in its grants to the switchover agent.
@@ -29,7 +30,7 @@ pub struct LeaseAgent {
 }
 
 /// Renews the lease until it is denied permanently, and returns that denial.
-pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
+pub async fn hold_lease(agent: LeaseAgent) -> LeaseDenial {
     let node = &agent.node;
     let identity = node.identity;
     let mut holder = Holder::new(identity.node, identity.incarnation, agent.config);
@@ -48,7 +49,7 @@ pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
             continue;
         }
         let Some(renewal) = holder.poll(node.clock.mono_us()) else {
-            if let Some(denial) = holder.over() {
+            if let Some(denial) = holder.final_denial() {
                 node.lease.set(0);
                 return denial;
             }
@@ -57,23 +58,23 @@ pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
             continue;
         };
         match agent.send_renewal(renewal, &mut last_reply).await {
-            Some(RenewAnswer::Granted { lease_us, moves }) => {
+            Some(RenewalResult::Granted { lease_us, moves }) => {
                 holder.granted(renewal.seq, node.clock.mono_us(), lease_us);
-                node.lease.set(holder.until());
+                node.lease.set(holder.expires_at());
                 node.lease.set_clock_skew_ms(0);
                 let incarnation = identity.incarnation;
-                agent.probe.event(Event::Leased { incarnation, until_us: holder.until() });
+                agent.probe.event(Event::Leased { incarnation, until_us: holder.expires_at() });
                 if !moves.is_empty() {
                     // Sending fails only if the incarnation is ending.
                     let _ = agent.moves.send(moves);
                 }
             }
-            Some(RenewAnswer::Refused(denial)) => holder.refused(renewal.seq, denial),
-            Some(RenewAnswer::WrongClock { off_us }) => {
+            Some(RenewalResult::Denied(denial)) => holder.denied(renewal.seq, denial),
+            Some(RenewalResult::WrongClock { offset_us }) => {
                 // This denial is not final, because leases are granted again once the clock is corrected.
-                holder.refused(renewal.seq, Refusal::Unknown);
-                if node.lease.set_clock_skew_ms(off_us / 1000) == 0 {
-                    let off_ms = off_us / 1000;
+                holder.denied(renewal.seq, LeaseDenial::Unknown);
+                if node.lease.set_clock_skew_ms(offset_us / 1000) == 0 {
+                    let off_ms = offset_us / 1000;
                     tracing::warn!(
                         off_ms,
                         "this node's clock differs too much from the other members' clocks: it gets no \
@@ -81,10 +82,10 @@ pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
                     );
                 }
             }
-            Some(RenewAnswer::NotLeader(_)) | None => {
-                holder.refused(renewal.seq, Refusal::NotLeader);
+            Some(RenewalResult::NotLeader(_)) | None => {
+                holder.denied(renewal.seq, LeaseDenial::NotLeader);
                 agent.wait_for_leader_change().await;
-                holder.renew_at_once();
+                holder.renew_immediately();
             }
         }
     }
@@ -96,7 +97,7 @@ impl LeaseAgent {
         &self,
         renewal: Renewal,
         last_reply: &mut Option<LastReply>,
-    ) -> Option<RenewAnswer> {
+    ) -> Option<RenewalResult> {
         let meta = &self.node.meta;
         let clock = &self.node.clock;
         if meta.leadership().is_me {
@@ -109,9 +110,12 @@ impl LeaseAgent {
         let furthest = links::slowest(meta).map(|(node, round_trip)| (node, round_trip.as_micros() as u64));
         let leadership = meta.leadership();
         if leadership.is_me {
-            let sent = Sent { wall_ms, answered_us: now_us, since_us: 0 };
-            let outcome = self.lease_manager.renew(renewal, Said { sent, judges_by_ms, furthest }).await;
-            if matches!(outcome, RenewAnswer::Granted { .. }) {
+            let sent = SendTime { wall_ms, replied_us: now_us, since_us: 0 };
+            let outcome = self
+                .lease_manager
+                .renew(renewal, RenewalReport { sent, round_trip_ms: judges_by_ms, furthest })
+                .await;
+            if matches!(outcome, RenewalResult::Granted { .. }) {
                 self.node.time.adopt_wall_clock();
             }
             return Some(outcome);
@@ -151,14 +155,14 @@ impl LeaseAgent {
                     let partition = PartitionId(u16::try_from(requested.partition).ok()?);
                     Some(Move { partition, to: NodeId(requested.to) })
                 });
-                Some(RenewAnswer::Granted { lease_us: granted.lease_us, moves: moves.collect() })
+                Some(RenewalResult::Granted { lease_us: granted.lease_us, moves: moves.collect() })
             }
             renew_reply::Result::Refused(refused) if refused.reason == WRONG_CLOCK => {
-                Some(RenewAnswer::WrongClock { off_us: refused.clock_off_us })
+                Some(RenewalResult::WrongClock { offset_us: refused.clock_off_us })
             }
-            renew_reply::Result::Refused(refused) => parse_denial(&refused.reason).map(RenewAnswer::Refused),
+            renew_reply::Result::Refused(refused) => parse_denial(&refused.reason).map(RenewalResult::Denied),
             renew_reply::Result::NotLeader(leader) => {
-                Some(RenewAnswer::NotLeader((leader != 0).then_some(NodeId(leader))))
+                Some(RenewalResult::NotLeader((leader != 0).then_some(NodeId(leader))))
             }
         }
     }
@@ -198,17 +202,17 @@ struct LastReply {
 pub const WRONG_CLOCK: &str = "clock";
 
 /// The wire names of the other denials.
-const DENIAL_NAMES: [(&str, Refusal); 3] = [
-    ("unknown", Refusal::Unknown),
-    ("old_incarnation", Refusal::OldIncarnation),
-    ("judged", Refusal::Judged),
+const DENIAL_NAMES: [(&str, LeaseDenial); 3] = [
+    ("unknown", LeaseDenial::Unknown),
+    ("old_incarnation", LeaseDenial::OldIncarnation),
+    ("judged", LeaseDenial::DeclaredDead),
 ];
 
 /// Returns the wire name of a denial.
-pub fn refusal_name(denial: Refusal) -> &'static str {
+pub fn denial_name(denial: LeaseDenial) -> &'static str {
     DENIAL_NAMES.iter().find(|(_, known)| *known == denial).map_or("unknown", |(name, _)| name)
 }
 
-fn parse_denial(name: &str) -> Option<Refusal> {
+fn parse_denial(name: &str) -> Option<LeaseDenial> {
     DENIAL_NAMES.iter().find(|(known, _)| *known == name).map(|(_, denial)| *denial)
 }

@@ -18,11 +18,11 @@ use predis_engine::{ModelExperiment, Models, NamedModel};
 pub const MODEL_SIGNERS: &str = "model-signers";
 
 /// The value of that setting which accepts every key.
-pub const ANYBODY: &str = "any";
+pub const ANY_SIGNER: &str = "any";
 
 /// Returns true if the setting's value `signers` accepts the models that `signer` has signed.
 pub fn is_trusted(signers: Option<&String>, signer: &str) -> bool {
-    signers.is_none_or(|keys| keys == ANYBODY || keys.split(',').any(|key| key.trim() == signer))
+    signers.is_none_or(|keys| keys == ANY_SIGNER || keys.split(',').any(|key| key.trim() == signer))
 }
 
 /// A verified model and its signer's public key.
@@ -30,9 +30,9 @@ type Verified = (Arc<Model>, String);
 
 /// Caches the result of verifying each model. It is `None` for a model that cannot be used.
 #[derive(Default)]
-pub struct Library(Mutex<BTreeMap<String, Option<Verified>>>);
+pub struct ModelCache(Mutex<BTreeMap<String, Option<Verified>>>);
 
-impl Library {
+impl ModelCache {
     /// Returns a tenant's models, without those that are invalid or not trusted.
     pub fn of_tenant(&self, state: &ClusterState, tenant: TenantId) -> Models {
         let find = |tenant: TenantId, status: ModelStatus| {
@@ -91,7 +91,7 @@ impl Library {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::grpc::tests::founded_state;
+    use crate::grpc::tests::bootstrapped_state;
     use predis_meta::{Action, MetaCommand};
 
     fn apply(state: &mut ClusterState, action: Action) {
@@ -104,14 +104,14 @@ mod tests {
         let key = predis_model::document::key_of_seed(7);
         let document = predis_model::document::sign(&Default::default(), &Model::lru(), &key).unwrap();
         let id = Document::read(&document).unwrap().id;
-        let mut state = founded_state();
+        let mut state = bootstrapped_state();
         apply(
             &mut state,
             Action::AddModel { id: id.clone(), tenant: TenantId(0), document, source: String::new() },
         );
         apply(&mut state, Action::TryModel { id: id.clone(), share: 1000, salt: 3, ends_at_ms: 9 });
         apply(&mut state, Action::PromoteModel { id, reason: "a test".into() });
-        let cache = Library::default();
+        let cache = ModelCache::default();
         assert!(cache.of_tenant(&state, TenantId(0)).production.unwrap().model.settings().is_frozen);
         assert_eq!(cache.of_tenant(&state, TenantId(5)), Models::default());
     }
@@ -124,8 +124,8 @@ mod tests {
         for (document, is_used) in
             [(good.clone(), true), (good.replace("intervals\":0", "intervals\":1"), false)]
         {
-            let mut state = founded_state();
-            let cache = Library::default();
+            let mut state = bootstrapped_state();
+            let cache = ModelCache::default();
             let tenant = TenantId(0);
             apply(&mut state, Action::AddModel { id: id.clone(), tenant, document, source: String::new() });
             assert_eq!(cache.of_tenant(&state, tenant).candidate.is_some(), is_used);
@@ -135,7 +135,7 @@ mod tests {
             apply(&mut state, Action::PromoteModel { id: id.clone(), reason: "a test".into() });
             assert_eq!(cache.of_tenant(&state, tenant).production.is_some(), is_used);
             assert_eq!(cache.of_tenant(&state, TenantId(5)).production.is_some(), is_used, "it is shared");
-            cache.prune(&founded_state());
+            cache.prune(&bootstrapped_state());
             assert!(cache.0.lock().unwrap().is_empty());
         }
         let signers = |text: &str| Some(text.to_owned());

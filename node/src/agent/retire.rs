@@ -9,7 +9,8 @@
 use super::switchover::propose_switchovers;
 use crate::saving::saves_at_stop;
 use crate::state::NodeState;
-use crate::supervisor::{Move, Replies};
+use crate::supervisor::ReplicaReports;
+use predis_leader::placement::Move;
 use predis_meta::{
     Action, ClusterState, HOLDERS_VERSION, Member, Mode, PartitionState, limits::CHANGES_PER_COMMAND,
     node_actor,
@@ -69,7 +70,7 @@ async fn transfer_leadership(node: &NodeState) {
         |state: &ClusterState| state.partitions().iter().all(|partition| !awaits_promotion(partition));
     let mut published = node.meta.watch();
     let _ = tokio::time::timeout(STEP_TIMEOUT, published.wait_for(|now| served(&now.state))).await;
-    if !node.meta.pass_leadership_on(STEP_TIMEOUT + 8 * node.round_trip).await {
+    if !node.meta.transfer_leadership(STEP_TIMEOUT + 8 * node.round_trip).await {
         tracing::info!("no other member has taken over Raft leadership yet");
     }
 }
@@ -108,7 +109,8 @@ async fn unresponsive_peers(node: &NodeState) -> BTreeSet<NodeId> {
         shared.flat_map(|partition| &partition.in_sync).map(|replica| replica.node).collect();
     peers.remove(&node.node());
     if !peers.is_empty() {
-        let replies = Replies::ask(&node.meta, &published, &[], STEP_TIMEOUT + 4 * node.round_trip).await;
+        let replies =
+            ReplicaReports::query(&node.meta, &published, &[], STEP_TIMEOUT + 4 * node.round_trip).await;
         peers.retain(|peer| !replies.0.contains_key(peer));
     }
     peers
@@ -119,7 +121,11 @@ async fn announce_stop(node: &NodeState) {
     let state = node.meta.published().state;
     let me = node.identity;
     let is_known = state.node(me.node).is_none_or(|member| member.stopping);
-    if is_known || state.level() < HOLDERS_VERSION || !has_live_peers(node) || !node.lease.is_valid() {
+    if is_known
+        || state.metadata_version() < HOLDERS_VERSION
+        || !has_live_peers(node)
+        || !node.lease.is_valid()
+    {
         return;
     }
     let actor = node_actor(me.node);

@@ -5,11 +5,11 @@
 
 use super::follow::min_in_sync;
 use crate::state::NodeState;
-use crate::supervisor::Move;
 use predis_engine::SwitchoverAction;
+use predis_leader::placement::Move;
 use predis_meta::{Action, PlacementChange, PlacementKind, limits::CHANGES_PER_COMMAND, node_actor};
 use predis_raft::ProposeError;
-use predis_replica::{Ask, AskOutcome};
+use predis_replica::{Promotion, PromotionOutcome};
 use predis_server::cadence::next_tick;
 use predis_types::{NodeId, Replica};
 use std::{sync::Arc, time::Duration};
@@ -46,13 +46,16 @@ pub async fn propose_switchovers(node: &NodeState, mut actions: Vec<SwitchoverAc
             actions.into_iter().map(|action| (action, change(node, &action.proposal))).collect();
         let changes: Vec<PlacementChange> =
             proposals.iter().filter_map(|(_, change)| change.clone()).collect();
-        let proposed = if changes.is_empty() { AskOutcome::Refused } else { propose(node, changes).await };
+        let proposed =
+            if changes.is_empty() { PromotionOutcome::Rejected } else { propose(node, changes).await };
         let next_actions = proposals.iter().flat_map(|(action, change)| {
-            let outcome = if change.is_some() { proposed } else { AskOutcome::Refused };
+            let outcome = if change.is_some() { proposed } else { PromotionOutcome::Rejected };
             let outcome = match outcome {
                 // A rejection is conclusive only if the epoch and primary are unchanged. Otherwise an earlier attempt may have
                 // been committed.
-                AskOutcome::Refused if !is_current(node, &action.proposal) => AskOutcome::Unknown,
+                PromotionOutcome::Rejected if !is_current(node, &action.proposal) => {
+                    PromotionOutcome::Unknown
+                }
                 outcome => outcome,
             };
             node.engine.replicas.report_outcome(action.proposal.partition, action.attempt, outcome)
@@ -62,7 +65,7 @@ pub async fn propose_switchovers(node: &NodeState, mut actions: Vec<SwitchoverAc
 }
 
 /// Returns true if the applied metadata still names this incarnation as the primary, in the epoch that the promotion expects.
-fn is_current(node: &NodeState, promotion: &Ask) -> bool {
+fn is_current(node: &NodeState, promotion: &Promotion) -> bool {
     let published = node.meta.published();
     let from = node.identity;
     let partition = published.state.partition(promotion.partition);
@@ -71,25 +74,25 @@ fn is_current(node: &NodeState, promotion: &Ask) -> bool {
 }
 
 /// Proposes the changes as one Raft command. `Rejected` means that none of them has taken effect or ever will.
-async fn propose(node: &NodeState, changes: Vec<PlacementChange>) -> AskOutcome {
+async fn propose(node: &NodeState, changes: Vec<PlacementChange>) -> PromotionOutcome {
     let actor = node_actor(node.node());
     match node.propose(&actor, Action::Place { changes }).await {
-        Ok(_) => AskOutcome::Committed,
+        Ok(_) => PromotionOutcome::Committed,
         Err(
             ProposeError::Rejected(_)
             | ProposeError::Invalid(_)
-            | ProposeError::NotYet(_)
+            | ProposeError::VersionTooOld(_)
             | ProposeError::Unavailable(_),
-        ) => AskOutcome::Refused,
+        ) => PromotionOutcome::Rejected,
         Err(ProposeError::Unknown(reason)) => {
             tracing::info!(reason, "the outcome of a switchover is unknown");
-            AskOutcome::Unknown
+            PromotionOutcome::Unknown
         }
     }
 }
 
 /// Returns the placement change for a promotion, or `None` if the current metadata no longer allows it.
-fn change(node: &NodeState, promotion: &Ask) -> Option<PlacementChange> {
+fn change(node: &NodeState, promotion: &Promotion) -> Option<PlacementChange> {
     let published = node.meta.published();
     let partition = published.state.partition(promotion.partition).filter(|_| is_current(node, promotion))?;
     let member = published.state.node(promotion.primary).filter(|member| member.is_up())?;
@@ -102,10 +105,10 @@ fn change(node: &NodeState, promotion: &Ask) -> Option<PlacementChange> {
     // The in-sync set may have shrunk since the step-down began, and leaving must not take it below `min-in-sync`. A busy
     // partition is the exception: too few replicas are better than a primary that is stuck.
     let is_stuck = || node.engine.replicas.is_busy(promotion.partition);
-    if promotion.leaves && partition.in_sync.len() <= min_in_sync(&published.state) && !is_stuck() {
+    if promotion.steps_down && partition.in_sync.len() <= min_in_sync(&published.state) && !is_stuck() {
         return None;
     }
-    let is_leaving = |id: &NodeId| promotion.leaves && *id == node.node();
+    let is_leaving = |id: &NodeId| promotion.steps_down && *id == node.node();
     let others = partition.replicas.iter().copied().filter(|id| *id != to.node && !is_leaving(id));
     Some(PlacementChange {
         partition: promotion.partition,

@@ -1,7 +1,8 @@
 //! Delays a replica's acknowledgements until its log has caught up, so that "in sync" also says something about its disk.
 
-use crate::{regions, state::NodeState};
+use crate::state::NodeState;
 use predis_engine::ReplicaReply;
+use predis_leader::regions;
 use predis_types::{
     PartitionId,
     planted::{self, Bug},
@@ -35,7 +36,7 @@ pub(crate) async fn receive_durably(
     }
     let state = serving.meta.published().state;
     let is_remote =
-        state.node(serving.node()).is_some_and(|member| regions::is_apart(regions::home(&state), member));
+        state.node(serving.node()).is_some_and(|member| regions::is_remote(regions::home(&state), member));
     // Whatever the policy, a replica syncs before it joins the in-sync set. The replica that it replaces may be deleted right
     // afterwards, and a power loss would then take the whole partition instead of its last second.
     let is_joining = |id| {
@@ -44,7 +45,8 @@ pub(crate) async fn receive_durably(
     };
     // A first snapshot takes too long to hold up the replies for other partitions.
     for (id, reply) in partitions.iter().zip(&mut replies) {
-        let has_data = matches!(reply, ReplicaReply::Ack(ack) if ack.copying.is_none() && ack.matched.0 > 0);
+        let has_data =
+            matches!(reply, ReplicaReply::Ack(ack) if ack.full_sync.is_none() && ack.matched.0 > 0);
         if has_data && is_joining(*id) && !log.has_snapshot(*id) {
             *reply = ReplicaReply::DiskBusy;
         }

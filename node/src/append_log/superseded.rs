@@ -36,8 +36,9 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
         if !serving.lease.is_valid() {
             continue;
         }
-        let has_moved =
-            |partition: &PartitionState| partition.primary.is_some() && !partition.is_seated(serving.node());
+        let has_moved = |partition: &PartitionState| {
+            partition.primary.is_some() && !partition.is_assigned(serving.node())
+        };
         only_on_disk(&serving, has_moved).into_iter().for_each(|id| shared.log.drop_superseded(id));
         let vacant = to_restore(&serving);
         if !vacant.is_empty() && !restore(&shared, &serving, &vacant).await? {

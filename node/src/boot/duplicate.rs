@@ -9,7 +9,7 @@ use super::BootError;
 use crate::identity::Identity;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use predis_proto::node::{IdentifyReply, IdentifyRequest, node_client::NodeClient};
-use predis_raft::{Channels, Disk, last_known};
+use predis_raft::{Channels, Disk, last_known_addresses};
 use predis_types::{ClusterId, NodeId};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,7 +33,7 @@ pub(super) async fn ensure_no_duplicate(
     let round_trip = Duration::from_millis(identity.round_trip_ms.into());
     // Disk errors are ignored here, because Raft reports them when it starts.
     let mut members: BTreeMap<u64, String> = identity.peers.clone();
-    members.extend(last_known(disk).unwrap_or_default());
+    members.extend(last_known_addresses(disk).unwrap_or_default());
     let Identity { cluster, node, .. } = *identity;
     // This process does not serve gRPC yet, so it needs no name by which to recognize its own reply.
     let me = LocalProcess { cluster, node, grpc_addr, process: "" };

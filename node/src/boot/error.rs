@@ -85,7 +85,7 @@ pub enum BootError {
     NoCluster,
     /// A member rejected the request to join.
     #[error("{addr} rejected this node: {reason}")]
-    Refused {
+    JoinRejected {
         /// The member's address.
         addr: String,
         /// The reason that the member gave.
@@ -104,7 +104,7 @@ pub enum BootError {
     },
     /// A member replied with an invalid cluster id.
     #[error("{addr} replied with an invalid cluster id: {text:?}")]
-    BadAnswer {
+    InvalidReply {
         /// The member's address.
         addr: String,
         /// The invalid cluster id.

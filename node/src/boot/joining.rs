@@ -3,14 +3,14 @@
 use super::{BootError, duplicate};
 use crate::{
     config::{NodeConfig, Start},
-    grpc::{describe, is_refusal, join_through},
+    grpc::{is_permanent_error, join_request, join_through},
     identity::Identity,
     io::Io,
-    links::MOST_ROUND_TRIP_MS,
+    links::MAX_ROUND_TRIP_MS,
 };
 use predis_meta::Addresses;
 use predis_proto::node::{IdentifyRequest, node_client::NodeClient};
-use predis_raft::{CallError, Channels, Disk, Generation, is_whole};
+use predis_raft::{CallError, Channels, Disk, Generation, is_raft_state_intact};
 use predis_types::{ClusterId, NodeId};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -23,7 +23,7 @@ const JOIN_CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Returns the node's identity. Its boot counter does not include this boot yet.
 pub(super) async fn identify(config: &NodeConfig, addrs: &Addresses, io: &Io) -> Result<Identity, BootError> {
     // The cluster's round-trip time is unknown until a member replies, so the connect timeout assumes the maximum.
-    let farthest = config.profile.over(Duration::from_millis(MOST_ROUND_TRIP_MS.into()));
+    let farthest = config.profile.with_round_trip(Duration::from_millis(MAX_ROUND_TRIP_MS.into()));
     let channels = &Channels::new(io.connector.clone()).connect_within(farthest.raft.connect);
     let identity = match Identity::load(io.disk.as_ref())? {
         Some(identity) => {
@@ -33,7 +33,7 @@ pub(super) async fn identify(config: &NodeConfig, addrs: &Addresses, io: &Io) ->
         }
         None => create_identity(config, addrs, io, channels).await?,
     };
-    if is_whole(io.disk.as_ref(), identity.boots > 0).await? {
+    if is_raft_state_intact(io.disk.as_ref(), identity.boots > 0).await? {
         Ok(identity)
     } else {
         Err(BootError::NoLog { node: identity.node, cluster: identity.cluster })
@@ -111,13 +111,13 @@ fn join<'a>(
     disk: &'a dyn Disk,
 ) -> impl AsyncFnOnce(&mut String) -> Result<Identity, BootError> + 'a {
     async move |last: &mut String| {
-        let request = describe(&config.name, addrs, &config.zone, &config.region, config.weight);
+        let request = join_request(&config.name, addrs, &config.zone, &config.region, config.weight);
         let mut backoff = Duration::from_millis(50);
         loop {
             for addr in seeds.iter().filter(|addr| **addr != addrs.grpc) {
                 match join_through(channels, addr, request.clone(), JOIN_CALL_TIMEOUT).await {
                     Ok(reply) => {
-                        let cluster = reply.cluster.parse().map_err(|_| BootError::BadAnswer {
+                        let cluster = reply.cluster.parse().map_err(|_| BootError::InvalidReply {
                             addr: addr.clone(),
                             text: reply.cluster.clone(),
                         })?;
@@ -126,12 +126,12 @@ fn join<'a>(
                         let node = NodeId(reply.node_id);
                         // The generation is saved before the identity, so that a crash cannot leave a member with an older
                         // generation.
-                        Generation(reply.generation).note(disk).await?;
+                        Generation(reply.generation).save(disk).await?;
                         return Ok(Identity::joined(cluster, node, peers, reply.round_trip_ms));
                     }
-                    Err(CallError::Failed { status, .. }) if is_refusal(&status) => {
+                    Err(CallError::Failed { status, .. }) if is_permanent_error(&status) => {
                         let reason = status.message().to_owned();
-                        return Err(BootError::Refused { addr: addr.clone(), reason });
+                        return Err(BootError::JoinRejected { addr: addr.clone(), reason });
                     }
                     Err(error) => {
                         *last = error.to_string();

@@ -1,7 +1,11 @@
 //! `Cluster.AcceptLoss`: partitions with no in-sync replica stop waiting, and resume from the best replica on a running node.
 
 use super::{change::Admin, guard::Permit, recover};
-use crate::supervisor::{Candidate, Replies, Resumption, resumption};
+use crate::supervisor::ReplicaReports;
+use predis_leader::{
+    retained::Candidate,
+    vacancy::{Resumption, resumption},
+};
 use predis_meta::{ClusterState, Mode, PlacementKind};
 use predis_proto::admin::{AcceptLossReply, AcceptLossRequest};
 use predis_raft::Published;
@@ -54,7 +58,7 @@ async fn choose(
     if vacant.is_empty() {
         return Ok((Vec::new(), false));
     }
-    let replies = Replies::ask(&admin.shared.meta, read, loads, admin.shared.limit).await;
+    let replies = ReplicaReports::query(&admin.shared.meta, read, loads, admin.shared.timeout).await;
     if let Some(unresponsive) =
         read.state.nodes().values().find(|member| member.is_up() && !replies.0.contains_key(&member.id))
     {

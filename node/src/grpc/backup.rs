@@ -208,7 +208,7 @@ impl backup_server::Backup for Backup {
             );
             return Err(Status::invalid_argument(format!("keys: {rule}")));
         }
-        let metadata_version = serving.meta.published().state.level();
+        let metadata_version = serving.meta.published().state.metadata_version();
         let entries = keys.into_iter().map(|key| entry(key, metadata_version)).collect::<Result<_, _>>()?;
         let command = write_command(entries, fields_before)?;
         match serving

@@ -42,7 +42,7 @@ impl Admin {
     /// Performs a linearizable read of the metadata, and checks that the caller is still authorized.
     pub(super) async fn read_for(&self, permit: &Permit) -> Result<Published, Status> {
         let published =
-            self.shared.meta.read(self.shared.limit).await.map_err(|error| codes::from_error(&error))?;
+            self.shared.meta.read(self.shared.timeout).await.map_err(|error| codes::from_error(&error))?;
         self.shared.access.update(&published);
         permit.revalidate(&self.shared.access)?;
         if published.state.cluster().is_none() {
@@ -79,7 +79,7 @@ impl Admin {
                 .map_err(|rejected| codes::from_rejection(&rejected))?;
             lockout::check(&read.state, &next_state, at_ms, self.shared.access.forces_auth())
                 .map_err(Status::failed_precondition)?;
-            match self.shared.meta.propose(&command, self.shared.limit).await {
+            match self.shared.meta.propose(&command, self.shared.timeout).await {
                 Ok(committed) => {
                     self.shared.access.update(&self.shared.meta.published());
                     return Ok(committed.outcome);

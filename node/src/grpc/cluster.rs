@@ -13,8 +13,8 @@ use super::{
     membership::fetch_leader_report,
     recover, view,
 };
-use crate::{regions, supervisor::has_ended};
 use futures_util::stream::BoxStream;
+use predis_leader::{damping::has_failure_history, regions};
 use predis_meta::{Action, ClusterState, Member, Mode, Rejected};
 use predis_proto::{
     admin::{
@@ -56,10 +56,10 @@ impl cluster_server::Cluster for Cluster {
         let (published, report) = if request.get_ref().stale {
             (shared.meta.published(), HeardReply::default())
         } else {
-            let read = shared.meta.read(shared.limit).await.map_err(|error| {
+            let read = shared.meta.read(shared.timeout).await.map_err(|error| {
                 Status::unavailable(format!("{error}; use --stale to read this node's local metadata"))
             })?;
-            (read, fetch_leader_report(shared, shared.limit / 4).await)
+            (read, fetch_leader_report(shared, shared.timeout / 4).await)
         };
         let reply = view::reply(shared, &published, &report);
         let mut reply = reply.ok_or_else(|| Status::unavailable("the cluster is not bootstrapped yet"))?;
@@ -125,7 +125,7 @@ impl cluster_server::Cluster for Cluster {
         let changed = self.admin.change(&permit, |state, _| {
             let member = find(state, node)?;
             // Activating an active member is not a no-op if it has failed before: it clears the failures and any quarantine.
-            if member.mode == mode && !(mode == Mode::Active && has_ended(state, damping, node)) {
+            if member.mode == mode && !(mode == Mode::Active && has_failure_history(state, damping, node)) {
                 return Ok(None);
             }
             if mode != Mode::Active {
@@ -202,7 +202,7 @@ fn find(state: &ClusterState, node: NodeId) -> Result<&Member, Status> {
 fn ensure_can_drain(state: &ClusterState, member: &Member, mode: Mode, force: bool) -> Result<(), Status> {
     let node = member.id;
     let home = regions::home(state);
-    let is_eligible = |m: &Member| m.is_up() && m.mode == Mode::Active && !regions::is_apart(home, m);
+    let is_eligible = |m: &Member| m.is_up() && m.mode == Mode::Active && !regions::is_remote(home, m);
     let remaining = state.nodes().values().filter(|other| other.id != node && is_eligible(other)).count();
     let replication_factor = state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
     let location = home.map_or_else(String::new, |home| format!(" in the home region {home}"));

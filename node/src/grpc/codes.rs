@@ -9,7 +9,7 @@ pub(super) fn from_error(error: &ProposeError) -> Status {
     match error {
         ProposeError::Rejected(rejected) => from_rejection(rejected),
         ProposeError::Invalid(_) => Status::invalid_argument(error.to_string()),
-        ProposeError::NotYet(_) => Status::failed_precondition(error.to_string()),
+        ProposeError::VersionTooOld(_) => Status::failed_precondition(error.to_string()),
         ProposeError::Unavailable(_) => Status::unavailable(error.to_string()),
         // The command may have been committed, so a blind retry could apply it twice.
         ProposeError::Unknown(_) => {
@@ -41,7 +41,7 @@ fn code(rejected: &Rejected) -> Code {
 }
 
 /// Returns true if the request was rejected for a reason that a retry will not fix.
-pub fn is_refusal(status: &Status) -> bool {
+pub fn is_permanent_error(status: &Status) -> bool {
     matches!(
         status.code(),
         Code::FailedPrecondition

@@ -9,8 +9,8 @@ use super::{
 use crate::{
     agent::MIN_IN_SYNC,
     links::{self, ROUND_TRIP},
-    regions::{self, HOME_REGION, REGION_COPIES},
 };
+use predis_leader::regions::{self, HOME_REGION, REGION_COPIES};
 use predis_meta::{Action, ClusterState, Expect};
 use predis_proto::{
     admin::{self, GetConfigReply, GetConfigRequest, SetConfigReply, SetConfigRequest, config_server},
@@ -30,7 +30,7 @@ fn check_round_trip(
     local_ms: u32,
     report: &HeardReply,
 ) -> Result<(), Status> {
-    let minimum = links::agreed_ms(state).max(local_ms);
+    let minimum = links::configured_ms(state).max(local_ms);
     let requested = value.and_then(|value| value.parse().ok()).unwrap_or(0);
     if requested < minimum {
         return Err(Status::failed_precondition(format!(
@@ -74,7 +74,7 @@ impl config_server::Config for Config {
         }
         let shared = &self.0.shared;
         let report = if name == ROUND_TRIP {
-            fetch_leader_report(shared, shared.limit / 4).await
+            fetch_leader_report(shared, shared.timeout / 4).await
         } else {
             HeardReply::default()
         };
@@ -84,8 +84,12 @@ impl config_server::Config for Config {
                 return Ok(None);
             }
             ensure_no_pending_recovery(state, &name)?;
-            append_log::ensure_supported(state.level(), &name, value.as_deref().unwrap_or(setting.default))
-                .map_err(|reason| Status::failed_precondition(format!("{name}: {reason}")))?;
+            append_log::ensure_supported(
+                state.metadata_version(),
+                &name,
+                value.as_deref().unwrap_or(setting.default),
+            )
+            .map_err(|reason| Status::failed_precondition(format!("{name}: {reason}")))?;
             if name == ROUND_TRIP {
                 check_round_trip(state, value.as_deref(), shared.round_trip_ms, &report)?;
             }
@@ -116,8 +120,11 @@ fn check_min_in_sync(state: &ClusterState, minimum: Option<&str>) -> Result<(), 
 
 /// Rejects changes to the region settings while partitions wait for an operator to recover them from asynchronous replicas.
 fn ensure_no_pending_recovery(state: &ClusterState, name: &str) -> Result<(), Status> {
-    let waiting =
-        if [HOME_REGION, REGION_COPIES].contains(&name) { regions::waiting(state).count() } else { 0 };
+    let waiting = if [HOME_REGION, REGION_COPIES].contains(&name) {
+        regions::awaiting_recovery(state).count()
+    } else {
+        0
+    };
     if waiting == 0 {
         return Ok(());
     }
@@ -130,12 +137,12 @@ fn ensure_no_pending_recovery(state: &ClusterState, name: &str) -> Result<(), St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::grpc::tests::founded_state;
+    use crate::grpc::tests::bootstrapped_state;
     use predis_proto::node::Heard;
 
     #[test]
     fn min_in_sync_cannot_exceed_the_replication_factor() {
-        let state = founded_state();
+        let state = bootstrapped_state();
         let replication_factor = state.cluster().unwrap().copies;
         assert!(check_min_in_sync(&state, Some(&replication_factor.to_string())).is_ok());
         assert!(check_min_in_sync(&state, None).is_ok() && check_min_in_sync(&state, Some("auto")).is_ok());
@@ -145,7 +152,7 @@ mod tests {
 
     #[test]
     fn the_round_trip_can_only_increase_and_only_if_all_members_report_theirs() {
-        let state = founded_state();
+        let state = bootstrapped_state();
         let report_with = |judges_by_ms| {
             let members =
                 state.nodes().keys().map(|node| Heard { node_id: node.0, judges_by_ms, ..Heard::default() });

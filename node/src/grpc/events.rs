@@ -4,8 +4,8 @@
 //! that a slow caller has not received, the stream fails instead of skipping them.
 
 use super::{Shared, guard::Permit};
-use crate::regions::{DECISIONS, decision};
 use futures_util::stream::{self, Stream};
+use predis_leader::regions::{DECISIONS, decision};
 use predis_meta::{AuditEntry, ClusterState, MAX_AUDIT_ENTRIES};
 use predis_proto::admin::Event;
 use predis_raft::Published;
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_gap_is_detected_and_no_event_is_repeated() {
-        let mut state = super::super::tests::founded_state();
+        let mut state = super::super::tests::bootstrapped_state();
         let set = |value: u64| MetaCommand {
             at_ms: 1,
             actor: "test".to_owned(),

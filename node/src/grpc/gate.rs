@@ -20,7 +20,7 @@ pub(super) async fn from_leader(shared: &Shared, after_ms: u64) -> Result<GateRe
     let addr =
         addr.ok_or_else(|| Status::unavailable("there is no Raft leader to report the gate's figures"))?;
     let call = |channel| async move { NodeClient::new(channel).gate(node::GateRequest { after_ms }).await };
-    let reply = shared.meta.channels().call(&addr, shared.limit / 2, call).await.map_err(|error| {
+    let reply = shared.meta.channels().call(&addr, shared.timeout / 2, call).await.map_err(|error| {
         Status::unavailable(format!("the Raft leader did not report the gate's figures: {error}"))
     })?;
     GateReply::decode(reply.encoded)

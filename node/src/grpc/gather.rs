@@ -13,7 +13,7 @@ pub(super) async fn metrics(shared: &Shared) -> MetricsReply {
     let started_us = shared.clock.mono_us();
     let pages = state.nodes().values().filter(|member| member.is_up()).map(|member| async move {
         let call = |channel| async move { NodeClient::new(channel).metrics(MetricsRequest {}).await };
-        let page = shared.meta.channels().call(&member.addrs.grpc, shared.limit / 2, call).await.ok()?.page;
+        let page = shared.meta.channels().call(&member.addrs.grpc, shared.timeout / 2, call).await.ok()?.page;
         Some(NodeMetrics { node_id: member.id.0, page, took_us: shared.clock.mono_us() - started_us })
     });
     MetricsReply { nodes: join_all(pages).await.into_iter().flatten().collect() }
@@ -25,7 +25,7 @@ pub(super) async fn insights(shared: &Shared, take_spans: bool) -> InsightsReply
         let call = move |channel| async move {
             NodeClient::new(channel).insights(InsightsRequest { take_spans }).await
         };
-        shared.meta.channels().call(&member.addrs.grpc, shared.limit / 2, call)
+        shared.meta.channels().call(&member.addrs.grpc, shared.timeout / 2, call)
     });
     // Decoding concatenated protobuf messages merges their repeated fields.
     let encoded: Vec<u8> =

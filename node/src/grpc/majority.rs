@@ -5,7 +5,7 @@
 use super::{Shared, guard::Permit};
 use predis_meta::ClusterState;
 use predis_proto::admin::{Left, RecoverMajorityReply, RecoverMajorityRequest};
-use predis_raft::{Decision, RecoverError, RollCall};
+use predis_raft::{MemberSurvey, RecoverError, RecoveryDecision};
 use predis_types::NodeId;
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -18,21 +18,21 @@ pub(super) async fn recover(
 ) -> Result<RecoverMajorityReply, Status> {
     let lost: BTreeSet<NodeId> = request.lost.iter().copied().map(NodeId).collect();
     let to_status = |error: RecoverError| error_status(&error, &shared.meta.published().state);
-    let survey = shared.meta.call_roll(shared.limit).await.map_err(to_status)?;
+    let survey = shared.meta.survey_members(shared.timeout).await.map_err(to_status)?;
     if !request.confirm {
-        survey.check(&lost, shared.patience).map_err(to_status)?;
+        survey.check(&lost, shared.quiet_period).map_err(to_status)?;
         return Ok(reply(&survey, None));
     }
     let at_ms = shared.clock.wall_ms();
-    let decision = Decision { actor: permit.actor(), at_ms, patience: shared.patience };
+    let decision = RecoveryDecision { actor: permit.actor(), at_ms, quiet_period: shared.quiet_period };
     tracing::warn!(?lost, actor = decision.actor, "an operator requested majority recovery");
     let leader =
-        shared.meta.go_on_without(&survey, &lost, &decision, shared.limit).await.map_err(to_status)?;
+        shared.meta.recover_majority(&survey, &lost, &decision, shared.timeout).await.map_err(to_status)?;
     Ok(reply(&survey, Some(leader)))
 }
 
-fn reply(survey: &RollCall, leader: Option<NodeId>) -> RecoverMajorityReply {
-    let survivors = survey.standings.iter().map(|(node, status)| Left {
+fn reply(survey: &MemberSurvey, leader: Option<NodeId>) -> RecoverMajorityReply {
+    let survivors = survey.statuses.iter().map(|(node, status)| Left {
         node_id: node.0,
         last_index: status.last_index(),
         agreed_index: status.applied,
@@ -46,14 +46,14 @@ fn reply(survey: &RollCall, leader: Option<NodeId>) -> RecoverMajorityReply {
 
 fn error_status(error: &RecoverError, state: &ClusterState) -> Status {
     match error {
-        RecoverError::Silent(unreachable) => {
+        RecoverError::LostMismatch(unreachable) => {
             let name = |node: &NodeId| state.node(*node).map_or("", |member| member.name.as_str());
             let listed: Vec<String> =
                 unreachable.iter().map(|node| format!("{node} {}", name(node))).collect();
             let listed = if listed.is_empty() { "none".to_owned() } else { listed.join(", ") };
             Status::invalid_argument(format!("lost: must name the unreachable members: {listed}"))
         }
-        RecoverError::CutShort { .. } => Status::aborted(error.to_string()),
+        RecoverError::Interrupted { .. } => Status::aborted(error.to_string()),
         _ => Status::failed_precondition(error.to_string()),
     }
 }
@@ -61,20 +61,20 @@ fn error_status(error: &RecoverError, state: &ClusterState) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::grpc::tests::founded_state;
+    use crate::grpc::tests::bootstrapped_state;
     use tonic::Code;
 
     #[test]
     fn the_error_names_the_unreachable_members() {
         let message_for = |unreachable: &[u64]| {
             let unreachable = unreachable.iter().copied().map(NodeId).collect();
-            let status = error_status(&RecoverError::Silent(unreachable), &founded_state());
+            let status = error_status(&RecoverError::LostMismatch(unreachable), &bootstrapped_state());
             assert_eq!(status.code(), Code::InvalidArgument);
             status.message().to_owned()
         };
         assert_eq!(message_for(&[1]), "lost: must name the unreachable members: 1 node-1");
         assert_eq!(message_for(&[]), "lost: must name the unreachable members: none");
-        let leader_active = RecoverError::Led { node: NodeId(1), quiet_ms: 20 };
-        assert_eq!(error_status(&leader_active, &founded_state()).code(), Code::FailedPrecondition);
+        let leader_active = RecoverError::LeaderActive { node: NodeId(1), quiet_ms: 20 };
+        assert_eq!(error_status(&leader_active, &bootstrapped_state()).code(), Code::FailedPrecondition);
     }
 }

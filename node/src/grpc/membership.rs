@@ -2,12 +2,13 @@
 
 use super::{Shared, codes};
 use crate::{
-    agent::{WRONG_CLOCK, refusal_name, utilization},
+    agent::{WRONG_CLOCK, denial_name, utilization},
     http::Pages,
     links,
-    supervisor::{Desk, RenewAnswer, Said, Sent},
+    supervisor::{LeaseManager, RenewalReport, RenewalResult},
     vitals,
 };
+use predis_leader::clocks::SendTime;
 use predis_meta::{Action, Addresses, ClusterState, Member, MetaCommand, NewMember, Outcome, VERSION};
 use predis_proto::node::{
     GateReply, GateRequest, Granted, Heard, HeardReply, HeardRequest, IdentifyReply, IdentifyRequest,
@@ -27,7 +28,7 @@ const MAX_ATTEMPTS: usize = 5;
 pub(super) struct Membership(pub(super) Shared);
 
 /// Builds the request with which a node joins a cluster.
-pub fn describe(name: &str, addrs: &Addresses, zone: &str, region: &str, weight: u32) -> JoinRequest {
+pub fn join_request(name: &str, addrs: &Addresses, zone: &str, region: &str, weight: u32) -> JoinRequest {
     JoinRequest {
         name: name.to_owned(),
         resp_addr: addrs.resp.clone(),
@@ -54,13 +55,13 @@ pub async fn join_through(
 }
 
 /// Reports what this node has learned about members from their lease renewals, and which partitions wait for a primary.
-fn local_report(lease_manager: &Desk) -> HeardReply {
+fn local_report(lease_manager: &LeaseManager) -> HeardReply {
     let offsets = lease_manager.clock_offsets();
     let alive = lease_manager.alive();
-    let members = lease_manager.said().into_iter().map(|(node, report)| Heard {
+    let members = lease_manager.reports().into_iter().map(|(node, report)| Heard {
         node_id: node.0,
         clock_offset_us: offsets.get(&node).copied(),
-        judges_by_ms: report.judges_by_ms,
+        judges_by_ms: report.round_trip_ms,
         furthest: report.furthest.map_or(0, |(node, _)| node.0),
         furthest_us: report.furthest.map_or(0, |(_, us)| us),
         alive: alive.iter().find(|replica| replica.node == node).map_or(0, |replica| replica.incarnation.0),
@@ -72,7 +73,7 @@ fn local_report(lease_manager: &Desk) -> HeardReply {
 pub(super) async fn fetch_leader_report(shared: &Shared, timeout: Duration) -> HeardReply {
     let leadership = shared.meta.leadership();
     if leadership.is_me {
-        return local_report(&shared.desk);
+        return local_report(&shared.lease_manager);
     }
     let Some(addr) = leadership.leader.and_then(|leader| shared.meta.address(leader)) else {
         return HeardReply::default();
@@ -98,11 +99,11 @@ impl Membership {
         let shared = &self.0;
         let mut last_error = Status::unavailable("the cluster metadata keeps changing: try again");
         for _ in 0..MAX_ATTEMPTS {
-            let read = shared.meta.read(shared.limit).await.map_err(|error| codes::from_error(&error))?;
+            let read = shared.meta.read(shared.timeout).await.map_err(|error| codes::from_error(&error))?;
             if read.state.cluster().is_none() {
                 return Err(Status::unavailable("the cluster is still bootstrapping"));
             }
-            let cluster_version = read.state.level();
+            let cluster_version = read.state.metadata_version();
             let node_version = request.metadata_version;
             if node_version < cluster_version {
                 return Err(Status::failed_precondition(format!(
@@ -137,7 +138,7 @@ impl Membership {
             if let Err(rejected) = next_state.apply(read.index + 1, &command) {
                 return Err(codes::from_rejection(&rejected));
             }
-            match shared.meta.propose(&command, shared.limit).await {
+            match shared.meta.propose(&command, shared.timeout).await {
                 Ok(committed) => match committed.outcome {
                     Outcome::NodeIssued { node } => return Ok(node),
                     other => return Err(Status::internal(format!("unexpected outcome {other:?}"))),
@@ -171,7 +172,7 @@ impl Node for Membership {
             cluster: cluster.id.to_string(),
             node_id: node.0,
             members,
-            round_trip_ms: self.0.round_trip_ms.max(links::agreed_ms(&published.state)),
+            round_trip_ms: self.0.round_trip_ms.max(links::configured_ms(&published.state)),
             generation: self.0.meta.generation().0,
         }))
     }
@@ -200,7 +201,7 @@ impl Node for Membership {
         {
             return Err(Status::failed_precondition("this node belongs to a different cluster"));
         }
-        self.0.meta.admit(&request)?;
+        self.0.meta.check_generation(&request)?;
         let request = request.into_inner();
         let renewal = Renewal {
             node: NodeId(request.node_id),
@@ -209,12 +210,12 @@ impl Node for Membership {
         };
         let RenewRequest { wall_ms, answered_us, since_us, steady_ms, .. } = request;
         self.0.time.adopt_from_member(steady_ms);
-        let sent = Sent { wall_ms, answered_us, since_us };
+        let sent = SendTime { wall_ms, replied_us: answered_us, since_us };
         let furthest = (request.furthest != 0).then_some((NodeId(request.furthest), request.furthest_us));
-        let report = Said { sent, judges_by_ms: request.judges_by_ms, furthest };
-        let result = match self.0.desk.renew(renewal, report).await {
-            RenewAnswer::Granted { lease_us, moves } => {
-                let encode = |planned: crate::supervisor::Move| Move {
+        let report = RenewalReport { sent, round_trip_ms: request.judges_by_ms, furthest };
+        let result = match self.0.lease_manager.renew(renewal, report).await {
+            RenewalResult::Granted { lease_us, moves } => {
+                let encode = |planned: predis_leader::placement::Move| Move {
                     partition: u32::from(planned.partition.0),
                     to: planned.to.0,
                 };
@@ -223,14 +224,15 @@ impl Node for Membership {
                     moves: moves.into_iter().map(encode).collect(),
                 })
             }
-            RenewAnswer::Refused(denial) => {
-                let reason = refusal_name(denial).to_owned();
+            RenewalResult::Denied(denial) => {
+                let reason = denial_name(denial).to_owned();
                 renew_reply::Result::Refused(Refused { reason, clock_off_us: 0 })
             }
-            RenewAnswer::WrongClock { off_us } => {
-                renew_reply::Result::Refused(Refused { reason: WRONG_CLOCK.to_owned(), clock_off_us: off_us })
-            }
-            RenewAnswer::NotLeader(leader) => {
+            RenewalResult::WrongClock { offset_us } => renew_reply::Result::Refused(Refused {
+                reason: WRONG_CLOCK.to_owned(),
+                clock_off_us: offset_us,
+            }),
+            RenewalResult::NotLeader(leader) => {
                 renew_reply::Result::NotLeader(leader.map_or(0, |leader| leader.0))
             }
         };
@@ -247,7 +249,7 @@ impl Node for Membership {
         Ok(Response::new(if request.get_ref().is_probe {
             VitalsReply::default()
         } else {
-            vitals::of(&running)
+            vitals::collect(&running)
         }))
     }
 
@@ -280,6 +282,6 @@ impl Node for Membership {
     }
 
     async fn heard(&self, _: Request<HeardRequest>) -> Result<Response<HeardReply>, Status> {
-        Ok(Response::new(local_report(&self.0.desk)))
+        Ok(Response::new(local_report(&self.0.lease_manager)))
     }
 }

@@ -32,16 +32,17 @@ mod view;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use codes::is_refusal;
-pub use membership::{describe, join_through};
+pub use codes::is_permanent_error;
+pub use membership::{join_request, join_through};
 
 use crate::http::Pages;
 use crate::io::{Incoming, Listener, Peer};
 use crate::node::Status;
-use crate::supervisor::{Damping, Desk};
+use crate::supervisor::LeaseManager;
 use guard::Guarded;
 use predis_access::Access;
 use predis_engine::steady::SteadyTime;
+use predis_leader::damping::Damping;
 use predis_proto::{
     DESCRIPTORS,
     admin::{
@@ -101,7 +102,7 @@ pub struct Shared {
     /// Authenticates users and records denied requests.
     pub access: Arc<Access>,
     /// Grants leases while this member is the Raft leader.
-    pub desk: Arc<Desk>,
+    pub lease_manager: Arc<LeaseManager>,
     /// The node's status, including its running incarnation if there is one.
     pub status: Arc<Status>,
     /// The source of wall-clock and monotonic time.
@@ -109,9 +110,9 @@ pub struct Shared {
     /// The time source for key expiry.
     pub time: Arc<SteadyTime>,
     /// The timeout for one attempt to propose a command or to read the metadata.
-    pub limit: Duration,
+    pub timeout: Duration,
     /// How long every surviving member must have been without a leader before a majority recovery is allowed.
-    pub patience: Duration,
+    pub quiet_period: Duration,
     /// The longest expected round trip between members, to which this node's timeouts are scaled.
     pub round_trip_ms: u32,
     /// The quarantine periods for members that fail repeatedly.

@@ -175,10 +175,10 @@ impl models_server::Models for Models {
                     format!("the signer of this model is not listed in {MODEL_SIGNERS}: {}", parsed.signer);
                 return Err(Status::permission_denied(message));
             }
-            ensure_readable(state.level(), parsed.model.settings())?;
+            ensure_readable(state.metadata_version(), parsed.model.settings())?;
             let tenant =
                 if tenant.is_empty() { TenantId::default() } else { tenants::find(state, &tenant)?.id };
-            let source = if state.level() >= MODEL_SOURCE_VERSION {
+            let source = if state.metadata_version() >= MODEL_SOURCE_VERSION {
                 parsed.draft.source.chars().take(MAX_SOURCE_CHARS).collect()
             } else {
                 String::new()

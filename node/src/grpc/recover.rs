@@ -9,13 +9,14 @@
 //! replicas drop theirs.
 
 use super::{change::Admin, codes, guard::Permit};
-use crate::{
-    regions::{self, DECISIONS, HOME_REGION, RECOVERIES, spare_holders},
-    supervisor::{Answered, Has, ask_all, most},
+use crate::supervisor::query_positions;
+use predis_leader::{
+    regions::{self, DECISIONS, HOME_REGION, RECOVERIES, async_holders},
+    survey::{SurveyPosition, SurveyResult, most_advanced},
 };
 use predis_meta::{
     Action, ClusterState, Expect, Member, MetaCommand, PartitionState, PlacementChange, PlacementKind,
-    limits::{CHANGES_PER_COMMAND, MAX_SEATS},
+    limits::{CHANGES_PER_COMMAND, MAX_ASSIGNED_REPLICAS},
 };
 use predis_proto::admin::{RecoverReply, RecoverRequest};
 use predis_raft::Published;
@@ -27,7 +28,7 @@ use std::{
 use tonic::Status;
 
 /// The most advanced replica of each recoverable partition, with its replication position.
-type BestReplicas = BTreeMap<PartitionId, (Replica, Has)>;
+type BestReplicas = BTreeMap<PartitionId, (Replica, SurveyPosition)>;
 
 /// Recovers the lost partitions that have a replica in the requested region.
 pub(super) async fn recover(
@@ -45,7 +46,7 @@ pub(super) async fn recover(
     let vacant = vacant.filter(|(_, partition)| is_lost(partition)).count();
     let best_replicas = find_best_replicas(admin, &read, &request.region).await?;
     let lost_entries =
-        best_replicas.values().map(|(_, position)| position.known.saturating_sub(position.last)).sum();
+        best_replicas.values().map(|(_, position)| position.primary_last.saturating_sub(position.last)).sum();
     let without_copy = vacant.saturating_sub(best_replicas.len());
     let reply = RecoverReply {
         recovered: u32::try_from(best_replicas.len()).unwrap_or(u32::MAX),
@@ -79,7 +80,7 @@ fn is_lost(partition: &PartitionState) -> bool {
 /// Returns the regions of the waiting partitions' last primaries, or the home region if no partition waits for recovery.
 fn failed_regions(state: &ClusterState) -> BTreeSet<&str> {
     let lost: BTreeSet<&str> =
-        regions::waiting(state).filter_map(|p| regions::last_region(state, p)).collect();
+        regions::awaiting_recovery(state).filter_map(|p| regions::last_region(state, p)).collect();
     if lost.is_empty() { regions::home(state).into_iter().collect() } else { lost }
 }
 
@@ -96,8 +97,10 @@ fn validate_request(state: &ClusterState, request: &RecoverRequest) -> Result<St
     let region: String = request.region.chars().take(80).collect();
     let is_in_region = |node: NodeId| state.node(node).is_some_and(|member| member.region == region);
     // The target may have become the home region while the old primaries were failing. Its replicas are then the only ones.
-    let has_replicas =
-        || regions::waiting(state).any(|p| spare_holders(state, p).any(|holder| is_in_region(holder.node)));
+    let has_replicas = || {
+        regions::awaiting_recovery(state)
+            .any(|p| async_holders(state, p).any(|holder| is_in_region(holder.node)))
+    };
     if regions::home(state) == Some(region.as_str()) && !has_replicas() {
         return invalid(format!("region: must not be the home region, got {region:?}"));
     }
@@ -126,14 +129,14 @@ async fn find_best_replicas(admin: &Admin, read: &Published, region: &str) -> Re
     let mut queries: BTreeMap<Replica, Vec<PartitionId>> = BTreeMap::new();
     for (id, partition) in (0..).map(PartitionId).zip(state.partitions()).filter(|(_, p)| is_lost(p)) {
         let in_region = |holder: &Replica| state.node(holder.node).is_some_and(|m| m.region == region);
-        for holder in spare_holders(state, partition).filter(in_region) {
+        for holder in async_holders(state, partition).filter(in_region) {
             queries.entry(holder).or_default().push(id);
         }
     }
-    let timeout = admin.shared.limit.max(Duration::from_secs(2));
-    let mut candidates: BTreeMap<PartitionId, Vec<(Replica, Has)>> = BTreeMap::new();
-    for Answered { holder, partition, has: position } in
-        ask_all(&admin.shared.meta, read, queries, timeout).await
+    let timeout = admin.shared.timeout.max(Duration::from_secs(2));
+    let mut candidates: BTreeMap<PartitionId, Vec<(Replica, SurveyPosition)>> = BTreeMap::new();
+    for SurveyResult { holder, partition, position } in
+        query_positions(&admin.shared.meta, read, queries, timeout).await
     {
         let Some(position) = position else {
             return Err(Status::unavailable(format!("node {} did not report its replicas", holder.node)));
@@ -144,7 +147,10 @@ async fn find_best_replicas(admin: &Admin, read: &Published, region: &str) -> Re
             .or_default()
             .extend(position.filter(|position| position.last > 0).map(|position| (holder, position)));
     }
-    Ok(candidates.into_iter().filter_map(|(id, candidates)| Some((id, most(&candidates)?))).collect())
+    Ok(candidates
+        .into_iter()
+        .filter_map(|(id, candidates)| Some((id, most_advanced(&candidates)?)))
+        .collect())
 }
 
 /// Stores the operator's decision in the cluster metadata, so that the audit log can show it.
@@ -179,7 +185,7 @@ pub(super) async fn assign_primaries(
     let change = |(id, primary, kind)| {
         let partition = state.partition(id)?;
         let others = partition.replicas.iter().copied().filter(|node| *node != primary);
-        let replicas = std::iter::once(primary).chain(others).take(MAX_SEATS).collect();
+        let replicas = std::iter::once(primary).chain(others).take(MAX_ASSIGNED_REPLICAS).collect();
         Some(PlacementChange {
             partition: id,
             epoch: partition.epoch,
@@ -192,7 +198,7 @@ pub(super) async fn assign_primaries(
     for chunk in changes.chunks(CHANGES_PER_COMMAND) {
         let action = Action::Place { changes: chunk.to_vec() };
         let command = MetaCommand { at_ms, actor: permit.actor(), action };
-        let proposed = admin.shared.meta.propose(&command, admin.shared.limit).await;
+        let proposed = admin.shared.meta.propose(&command, admin.shared.timeout).await;
         proposed.map_err(|error| codes::from_error(&error))?;
     }
     Ok(())

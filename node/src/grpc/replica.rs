@@ -41,7 +41,7 @@ impl Replication {
         caller: &Request<()>,
         message: ReplicateRequest,
     ) -> Result<ReplicateReply, Status> {
-        self.shared.meta.admit(caller)?;
+        self.shared.meta.check_generation(caller)?;
         replication::receive(&*self.serving()?, message).await
     }
 }
@@ -71,7 +71,7 @@ impl Replica for Replication {
         let (caller, messages) = split(request);
         // Check each message like a separate call, since this node's incarnation or generation may change during the stream.
         let next_reply = async |(service, caller, mut messages): (Replication, Request<()>, Streaming<_>)| {
-            let mut fragments = replication::Gathered::default();
+            let mut fragments = replication::PieceAssembler::default();
             let message = loop {
                 let Some(next) = messages.message().await? else { return Ok(None) };
                 match fragments.add(next)? {
@@ -89,12 +89,12 @@ impl Replica for Replication {
     }
 
     async fn survey(&self, request: Request<SurveyRequest>) -> Result<Response<SurveyReply>, Status> {
-        self.shared.meta.admit(&request)?;
+        self.shared.meta.check_generation(&request)?;
         replication::survey(&*self.serving()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayReply>, Status> {
-        self.shared.meta.admit(&request)?;
+        self.shared.meta.check_generation(&request)?;
         let running = self.running_in(&request.get_ref().cluster)?;
         let mut replies = Vec::new();
         for message in request.into_inner().notes {
@@ -105,12 +105,12 @@ impl Replica for Replication {
     }
 
     async fn saved(&self, request: Request<SavedRequest>) -> Result<Response<SavedReply>, Status> {
-        self.shared.meta.admit(&request)?;
+        self.shared.meta.check_generation(&request)?;
         let running = self.running_in(&request.get_ref().cluster)?;
         Ok(Response::new(crate::saving::report(&running.serving, request.get_ref()).await))
     }
 
     async fn copies(&self, request: Request<CopiesRequest>) -> Result<Response<CopiesReply>, Status> {
-        replication::copies(&*self.serving()?, request.get_ref()).map(Response::new)
+        replication::full_sync_progress(&*self.serving()?, request.get_ref()).map(Response::new)
     }
 }

@@ -61,7 +61,7 @@ impl rollouts_server::Rollouts for Rollouts {
         let state = self.0.read_for(&permit).await?.state;
         let unresponsive = state.nodes().values().filter(|member| member.is_up()).map(|member| async move {
             // Try twice, because an idle connection between followers may have broken unnoticed.
-            let probe = || vitals::ask(&shared.meta, member.id, true, shared.limit / 2);
+            let probe = || vitals::fetch(&shared.meta, member.id, true, shared.timeout / 2);
             (probe().await.is_none() && probe().await.is_none()).then_some(member.id)
         });
         if let Some(node) = join_all(unresponsive).await.into_iter().flatten().next() {

@@ -3,14 +3,16 @@
 //! This module only describes and validates them. Each setting takes effect in the module that reads it.
 
 use crate::agent::{
-    ANYBODY, BUSY_TIMEOUT, COPY_RATE, DRIFT_THRESHOLDS, MAX_STALENESS, MIN_IN_SYNC, MODEL_SIGNERS,
+    ANY_SIGNER, BUSY_TIMEOUT, COPY_RATE, DRIFT_THRESHOLDS, MAX_STALENESS, MIN_IN_SYNC, MODEL_SIGNERS,
 };
 use crate::durations;
-use crate::links::{MOST_ROUND_TRIP_MS, ROUND_TRIP};
+use crate::links::{MAX_ROUND_TRIP_MS, ROUND_TRIP};
 use crate::redundancy::EVICT_FOR_MOVES;
-use crate::regions::{HOME_REGION, MOST_REGION_COPIES, NO_HOME, REGION_COPIES};
-use crate::supervisor::LOST_AFTER;
 use predis_access::REQUIRE_AUTH;
+use predis_leader::{
+    regions::{HOME_REGION, MAX_REGION_COPIES, NO_HOME, REGION_COPIES},
+    vacancy::LOST_AFTER,
+};
 use predis_meta::limits;
 use predis_model::drift::Thresholds;
 use predis_server::append_log::{APPENDFSYNC, APPENDONLY, REWRITE_MIN_SIZE, REWRITE_PERCENTAGE};
@@ -122,14 +124,14 @@ pub(super) const SETTINGS: [Setting; 18] = [
     },
     Setting {
         name: MODEL_SIGNERS,
-        default: ANYBODY,
+        default: ANY_SIGNER,
         rule: "any or a comma-separated list of keys of 64 hexadecimal digits",
         summary: "The Ed25519 public keys whose signatures nodes accept on eviction models.",
         accepts: |value| {
             let is_key = |key: &str| {
                 key.len() == 64 && key.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
             };
-            value == ANYBODY || value.split(',').all(|key| is_key(key.trim()))
+            value == ANY_SIGNER || value.split(',').all(|key| is_key(key.trim()))
         },
     },
     Setting {
@@ -146,7 +148,7 @@ pub(super) const SETTINGS: [Setting; 18] = [
         rule: "0 to 2",
         summary: "The number of asynchronous replicas of each partition in every region other than the home \
              region.",
-        accepts: |value| matches!(value.parse(), Ok(0..=MOST_REGION_COPIES)),
+        accepts: |value| matches!(value.parse(), Ok(0..=MAX_REGION_COPIES)),
     },
     Setting {
         name: REQUIRE_AUTH,
@@ -161,7 +163,7 @@ pub(super) const SETTINGS: [Setting; 18] = [
         rule: "0 to 500, and not less than the current value",
         summary: "The longest expected round trip between members, in milliseconds; each node scales its \
              timeouts to it at its next start.",
-        accepts: |value| matches!(value.parse(), Ok(0..=MOST_ROUND_TRIP_MS)),
+        accepts: |value| matches!(value.parse(), Ok(0..=MAX_ROUND_TRIP_MS)),
     },
     Setting {
         name: crate::saving::SAVE,

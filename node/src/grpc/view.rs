@@ -1,10 +1,8 @@
 //! Converts the cluster metadata to admin API messages.
 
 use super::Shared;
-use crate::{
-    links,
-    supervisor::{Settling, left_out, settling},
-};
+use crate::{links, supervisor::placement_progress};
+use predis_leader::{damping::quarantined_nodes, placement::PlacementProgress};
 use predis_meta::{ClusterState, Member, PartitionState, Tenant, node_actor};
 use predis_proto::{
     admin::{self, StatusReply},
@@ -21,17 +19,17 @@ pub(super) fn reply(shared: &Shared, published: &Published, report: &HeardReply)
     let leadership = shared.meta.leadership();
     let (voters, _) = shared.meta.members();
     let served = state.partitions().iter().filter(|partition| partition.primary.is_some()).count();
-    let round_trip_ms = links::agreed_ms(state).max(shared.round_trip_ms);
+    let round_trip_ms = links::configured_ms(state).max(shared.round_trip_ms);
     let furthest = report.members.iter().map(|report| Duration::from_micros(report.furthest_us)).max();
     let furthest = furthest.unwrap_or_default();
     let numbered = (0..).map(PartitionId).zip(state.partitions());
-    let quarantined = left_out(state, &shared.damping, shared.clock.wall_ms());
+    let quarantined = quarantined_nodes(state, &shared.damping, shared.clock.wall_ms());
     let node = |member: &Member| admin::Node {
         left_out_until_ms: quarantined.get(&member.id).copied(),
         ..node(state, member, leadership.leader, &voters, report)
     };
     let nodes = state.nodes().values().map(node).collect();
-    let Settling { in_place, copies_due } = settling(state, quarantined);
+    let PlacementProgress { in_place, pending_replicas: copies_due } = placement_progress(state, quarantined);
     Some(StatusReply {
         cluster: cluster.id.to_string(),
         created_at_ms: cluster.created_at_ms,
@@ -47,7 +45,7 @@ pub(super) fn reply(shared: &Shared, published: &Published, report: &HeardReply)
         nodes,
         partitions: numbered.map(|(id, p)| partition(cluster.partitions, id, p)).collect(),
         tenants: state.tenants().values().map(|entry| tenant(state, entry)).collect(),
-        metadata_version: state.level(),
+        metadata_version: state.metadata_version(),
         round_trip_ms,
         advised_round_trip_ms: links::advised_ms(round_trip_ms, furthest).unwrap_or(0),
         partitions_in_place: Some(in_place as u32),
@@ -96,7 +94,7 @@ fn node(
         role: role.to_owned(),
         incarnation: member.incarnation.0,
         primaries: state.primaries_of(replica).count() as u32,
-        seats: state.seats_of(member.id).count() as u32,
+        seats: state.assigned_partitions(member.id).count() as u32,
         metadata_version: member.metadata_version,
         clock_offset_ms: report.and_then(|report| Some(report.clock_offset_us? / 1000)),
         judges_by_ms: report.and_then(|report| report.judges_by_ms),

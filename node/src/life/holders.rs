@@ -19,7 +19,7 @@ impl Lifecycle {
         let node = self.identity.node;
         let state = self.meta.published().state;
         let Some(member) = state.node(node).filter(|member| member.incarnation < next) else { return true };
-        if state.level() < DEPOSE_VERSION || state.nodes().len() == 1 {
+        if state.metadata_version() < DEPOSE_VERSION || state.nodes().len() == 1 {
             return true;
         }
         let previous = Replica { node, incarnation: member.incarnation };

@@ -94,7 +94,7 @@ fn metadata(page: &mut Page, status: &Status) {
 }
 
 fn clocks(page: &mut Page, status: &Status) {
-    let offsets = status.desk().clock_offsets();
+    let offsets = status.lease_manager().clock_offsets();
     let seconds = offsets.iter().map(|(node, us)| (node, *us as f64 / 1e6));
     by_member(page, &catalog::CLOCK_OFFSET_SECONDS, "node", seconds);
 }

@@ -1,7 +1,7 @@
 //! Checks the catalog of metrics against the reference page and against a running node.
 
 use super::catalog::{Kind, Metric, SECTIONS};
-use crate::{Founding, NodeConfig, Profile, Start, boot, config, reference_pages, system};
+use crate::{BootstrapConfig, NodeConfig, Profile, Start, boot, config, reference_pages, system};
 use predis_device::DeviceQueue;
 use predis_kernels::{Layout, Twin};
 use predis_types::PartitionCount;
@@ -61,7 +61,8 @@ async fn a_node_with_a_device_exports_the_catalog() {
     let device = Twin::new(Layout::within(128 << 20, 1));
     io.device = Some(Arc::new(DeviceQueue::inline(Box::new(device), io.clock.clone())));
     let any_port = || "127.0.0.1:0".to_owned();
-    let founding = Founding { partitions: PartitionCount::new(4).unwrap(), ..Founding::default() };
+    let founding =
+        BootstrapConfig { partitions: PartitionCount::new(4).unwrap(), ..BootstrapConfig::default() };
     let config = NodeConfig {
         name: "one".to_owned(),
         listen: any_port(),

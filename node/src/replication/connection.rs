@@ -5,7 +5,7 @@ use super::{LARGE_MESSAGE_BYTES, pieces};
 use bytes::Bytes;
 use futures_util::stream;
 use predis_proto::replica::{ReplicateReply, ReplicateRequest, replica_client::ReplicaClient};
-use predis_raft::{CallError, Channels, Generation, Line};
+use predis_raft::{CallError, Channels, Generation, PeerChannel};
 use predis_types::limits::MAX_MESSAGE_BYTES;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::Instant};
@@ -62,7 +62,7 @@ impl ReplicaConnection {
         let timeout =
             REPLY_TIMEOUT + 4 * self.round_trip + Duration::from_millis(all_bytes as u64 / BYTES_PER_MS);
         let reply = self.send_within(timeout, addr, generation, message, &long_part).await?;
-        self.channels.round_trips().answered(addr, started.elapsed());
+        self.channels.round_trips().record(addr, started.elapsed());
         // Both ends of a stream keep buffers as big as its largest message, so closing the stream frees that memory.
         if size_bytes > LARGE_MESSAGE_BYTES {
             self.open = None;
@@ -92,7 +92,7 @@ impl ReplicaConnection {
                     }
                     next_reply(&mut open.replies).await
                 };
-                (self.channels.answer(addr, timeout, exchange).await?, open)
+                (self.channels.wait_for_reply(addr, timeout, exchange).await?, open)
             }
             None if self.is_unary_only => return self.call(addr, timeout, message).await,
             None => match self.open_stream(addr, timeout, generation, message.clone()).await {
@@ -145,7 +145,7 @@ async fn next_reply(replies: &mut Streaming<ReplicateReply>) -> Result<Replicate
     replies.message().await?.ok_or_else(|| Status::unavailable("the replica ended the stream"))
 }
 
-fn client(channel: Line) -> ReplicaClient<Line> {
+fn client(channel: PeerChannel) -> ReplicaClient<PeerChannel> {
     ReplicaClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES)

@@ -3,7 +3,7 @@
 use super::liveness;
 use crate::agent::propose_switchovers;
 use crate::state::NodeState;
-use crate::supervisor::Desk;
+use crate::supervisor::LeaseManager;
 use predis_engine::InSyncAction;
 use predis_meta::{Action, InSyncChange, Outcome, limits::CHANGES_PER_COMMAND, node_actor};
 use predis_raft::ProposeError;
@@ -19,7 +19,7 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_millis(400);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Maintains the in-sync sets of this node's primaries for as long as the incarnation lasts.
-pub async fn keep_in_sync(node: Arc<NodeState>, lease_manager: Arc<Desk>) -> String {
+pub async fn keep_in_sync(node: Arc<NodeState>, lease_manager: Arc<LeaseManager>) -> String {
     loop {
         let partitions = node.engine.replication.wait_for_in_sync_checks().await;
         let leadership = node.meta.leadership();

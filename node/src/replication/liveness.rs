@@ -1,7 +1,7 @@
 //! Asks the Raft leader which members are alive. It grants their leases, so it also knows about those that this node cannot
 //! reach.
 
-use crate::supervisor::Desk;
+use crate::supervisor::LeaseManager;
 use predis_proto::node::{HeardReply, HeardRequest, node_client::NodeClient};
 use predis_raft::MetaRaft;
 use predis_types::{Incarnation, NodeId, Replica};
@@ -11,7 +11,11 @@ use std::{collections::BTreeSet, time::Duration};
 const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Returns the incarnations that the leader has heard from recently. The set is empty if no leader replies.
-pub async fn live_members(meta: &MetaRaft, lease_manager: &Desk, round_trip: Duration) -> BTreeSet<Replica> {
+pub async fn live_members(
+    meta: &MetaRaft,
+    lease_manager: &LeaseManager,
+    round_trip: Duration,
+) -> BTreeSet<Replica> {
     let leadership = meta.leadership();
     if leadership.is_me {
         return lease_manager.alive();

@@ -21,8 +21,8 @@ mod wire;
 
 pub use in_sync::keep_in_sync;
 pub use liveness::live_members;
-pub use pieces::Gathered;
-pub use receiver::{copies, receive, survey};
+pub use pieces::PieceAssembler;
+pub use receiver::{full_sync_progress, receive, survey};
 pub use sender::send;
 
 /// The initial size limit of a message to a replica in the same region. It is approximate, and counts changes and pages.

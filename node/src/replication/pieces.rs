@@ -17,9 +17,9 @@ pub(super) fn split(part: &[Bytes]) -> Vec<ReplicateRequest> {
 
 /// Collects the pieces that have arrived since the last complete message.
 #[derive(Default)]
-pub struct Gathered(Vec<u8>);
+pub struct PieceAssembler(Vec<u8>);
 
-impl Gathered {
+impl PieceAssembler {
     /// Consumes the next request on a stream. Returns `None` for a piece, or else the message with any assembled part appended.
     pub fn add(&mut self, mut message: ReplicateRequest) -> Result<Option<ReplicateRequest>, Status> {
         if message.piece.is_empty() {
@@ -48,7 +48,7 @@ mod tests {
     #[test]
     fn pieces_become_the_last_part_and_cannot_exceed_their_declared_length() {
         let part = [Bytes::from("head"), (0..1_000_000).map(|at| (at % 251) as u8).collect(), Bytes::new()];
-        let mut assembler = Gathered::default();
+        let mut assembler = PieceAssembler::default();
         let message = ReplicateRequest { parts: vec!["first".into()], ..Default::default() };
         split(&part).into_iter().for_each(|piece| assert_eq!(assembler.add(piece).unwrap(), None));
         assembler.add(split(&part).remove(0)).unwrap_err();

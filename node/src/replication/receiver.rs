@@ -62,7 +62,7 @@ pub async fn survey(node: &NodeState, request: SurveyRequest) -> Result<SurveyRe
 }
 
 /// Returns the progress of the full syncs that this node is sending.
-pub fn copies(node: &NodeState, request: &CopiesRequest) -> Result<CopiesReply, Status> {
+pub fn full_sync_progress(node: &NodeState, request: &CopiesRequest) -> Result<CopiesReply, Status> {
     check_cluster(node, &request.cluster)?;
     let encode = |progress: predis_engine::FullSyncProgress| Copying {
         partition: u32::from(progress.partition.0),

@@ -10,7 +10,7 @@ use super::{
 use crate::state::NodeState;
 use predis_engine::{PartitionUpdate, ReplicationQueue};
 use predis_proto::replica::{ReplicateReply, ReplicateRequest};
-use predis_replica::Row;
+use predis_replica::EntryStore;
 use predis_types::{Epoch, PartitionId, Replica, Sequence, TenantId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::task::{AbortHandle, JoinSet};
@@ -30,7 +30,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Keeps a sender running for every replica, for as long as the incarnation lasts.
 pub async fn send(node: Arc<NodeState>) -> String {
     // Replication has its own connections, so that a full sync cannot delay Raft or lease renewals.
-    let channels = Arc::new(node.meta.channels().anew());
+    let channels = Arc::new(node.meta.channels().separate_pool());
     let mut replicas = node.engine.replication.watch_replicas();
     let mut senders: JoinSet<()> = JoinSet::new();
     let mut running: BTreeMap<Replica, AbortHandle> = BTreeMap::new();
@@ -109,7 +109,7 @@ impl Sender {
                 .map(|update| (update.partition, update.part.epoch, update.is_heartbeat))
                 .collect();
             let change_bytes: usize =
-                outgoing.iter().map(|update| update.part.entries.row().size_bytes()).sum();
+                outgoing.iter().map(|update| update.part.entries.payloads().size_bytes()).sum();
             let page_bytes: usize =
                 outgoing.iter().flat_map(|update| &update.page).map(|page| page.change.len()).sum();
             let started = tokio::time::Instant::now();
@@ -191,8 +191,9 @@ impl Sender {
             );
         }
         // A large value fills its message, so it is in the last part.
-        let long_part =
-            outgoing.pop_if(|last| last.part.entries.row().largest_bytes() > 0).map(wire::encode_long_part);
+        let long_part = outgoing
+            .pop_if(|last| last.part.entries.payloads().largest_bytes() > 0)
+            .map(wire::encode_long_part);
         let sync_requests = self.node.engine.log.replica_sync_requests();
         let request = ReplicateRequest {
             cluster: self.node.topology.load().cluster.to_string(),

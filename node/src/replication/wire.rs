@@ -4,7 +4,7 @@ use bytes::Bytes;
 use predis_changes::Changes;
 use predis_engine::{Page, PartitionUpdate, ReplicaReply};
 use predis_proto::replica as wire;
-use predis_replica::{Ack, Cursor, Entries, EpochEnd, PageHead, Part, Row, Run};
+use predis_replica::{Ack, Cursor, Entries, EntryStore, EpochEnd, PageHead, Part, Run};
 use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica, Sequence, TenantId};
 use prost::Message;
 
@@ -25,7 +25,7 @@ pub(super) fn encode_parts(updates: Vec<PartitionUpdate>) -> Vec<Bytes> {
     for (head, changes) in parts {
         // Encoding into a `Vec` cannot fail.
         let _ = head.encode(&mut buffer);
-        changes.put_into(&mut buffer);
+        changes.encode_into(&mut buffer);
     }
     let mut buffer = Bytes::from(buffer);
     lens.into_iter().map(|len| buffer.split_to(len)).collect()
@@ -43,7 +43,7 @@ fn split_update(update: PartitionUpdate) -> (wire::Part, Changes) {
         update;
     let runs = part.entries.runs().iter().map(|run| wire::Run { epoch: run.epoch.0, count: run.count });
     let page = part.page.zip(page).map(|(head, page)| wire::Page {
-        copy: head.copy,
+        copy: head.sync_id,
         index: head.index,
         at: head.at.0,
         tenant: head.from.tenant.0,
@@ -72,13 +72,13 @@ fn split_update(update: PartitionUpdate) -> (wire::Part, Changes) {
             .map(|(tenant, bytes)| wire::TenantSize { tenant: tenant.0, bytes })
             .collect(),
     };
-    (head, part.entries.into_row())
+    (head, part.entries.into_payloads())
 }
 
 /// Decodes a part. Returns `None` if it is malformed, its partition id is out of range, or its epoch runs do not match its
 /// entries.
 pub(super) fn decode_part(part: &Bytes) -> Option<PartitionUpdate> {
-    let (changes, rest) = Changes::take_out(part)?;
+    let (changes, rest) = Changes::extract(part)?;
     let part = wire::Part::decode(rest).ok()?;
     let partition = PartitionId(u16::try_from(part.partition).ok()?);
     let primary_was_serving = part.vouched;
@@ -90,7 +90,7 @@ pub(super) fn decode_part(part: &Bytes) -> Option<PartitionUpdate> {
         None => (None, None),
         Some(page) => {
             let from = cursor(page.tenant, page.position);
-            let head = PageHead { copy: page.copy, index: page.index, at: Sequence(page.at), from };
+            let head = PageHead { sync_id: page.copy, index: page.index, at: Sequence(page.at), from };
             let next = page.next.map(|next| cursor(next.tenant, next.position));
             (Some(head), Some(Page { change: page.change, next }))
         }
@@ -122,7 +122,7 @@ pub(super) fn encode_ack(partition: PartitionId, reply: ReplicaReply) -> wire::A
             wire::Ack { partition, other_epoch: Some(0), disk_busy: true, ..wire::Ack::default() }
         }
         ReplicaReply::OutOfMemory => wire::Ack { partition, no_room: true, ..wire::Ack::default() },
-        ReplicaReply::Ack(Ack { session, matched, copying }) => {
+        ReplicaReply::Ack(Ack { session, matched, full_sync: copying }) => {
             let (copy, pages) = copying.unwrap_or_default();
             wire::Ack { partition, matched: matched.0, copy, pages, session, ..wire::Ack::default() }
         }
@@ -136,7 +136,11 @@ pub(super) fn decode_ack(ack: &wire::Ack) -> ReplicaReply {
         None if ack.no_room => ReplicaReply::OutOfMemory,
         None => {
             let copying = (ack.copy != 0).then_some((ack.copy, ack.pages));
-            ReplicaReply::Ack(Ack { session: ack.session, matched: Sequence(ack.matched), copying })
+            ReplicaReply::Ack(Ack {
+                session: ack.session,
+                matched: Sequence(ack.matched),
+                full_sync: copying,
+            })
         }
     }
 }
@@ -168,12 +172,13 @@ mod tests {
     #[test]
     fn parts_survive_a_round_trip() {
         let from = Cursor { tenant: TenantId(3), position: 9 };
-        let head = PageHead { copy: 4, index: 2, at: Sequence(8), from };
+        let head = PageHead { sync_id: 4, index: 2, at: Sequence(8), from };
         let page = || Page { change: Bytes::from_static(b"page"), next: Some(from) };
         let received = || decode_part(&generated_part(&[b"a", b"", b"c"]).encode_to_vec().into()).unwrap();
         let decoded = received();
         assert_eq!(decoded.part.entries.runs(), [run(5, 2), run(7, 1)]);
-        let changes: Vec<Vec<u8>> = decoded.part.entries.row().iter().map(|change| change.to_vec()).collect();
+        let changes: Vec<Vec<u8>> =
+            decoded.part.entries.payloads().iter().map(|change| change.to_vec()).collect();
         assert_eq!(changes, [&b"a"[..], b"", b"c"]);
         let sent = Part {
             session: 3,
@@ -217,8 +222,8 @@ mod tests {
             ReplicaReply::OtherEpoch(Epoch(3)),
             ReplicaReply::OutOfMemory,
             ReplicaReply::DiskBusy,
-            ReplicaReply::Ack(Ack { session: 2, matched: Sequence(4), copying: None }),
-            ReplicaReply::Ack(Ack { session: 1, matched: Sequence(0), copying: Some((1, 0)) }),
+            ReplicaReply::Ack(Ack { session: 2, matched: Sequence(4), full_sync: None }),
+            ReplicaReply::Ack(Ack { session: 1, matched: Sequence(0), full_sync: Some((1, 0)) }),
         ] {
             assert_eq!(decode_ack(&encode_ack(PartitionId(5), reply)), reply);
         }

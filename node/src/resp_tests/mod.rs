@@ -40,7 +40,7 @@ use predis_meta::{
     PlacementKind, TenantPlacement, TenantSettings, VERSION,
 };
 use predis_raft::{BoxedStream, Connector, MemoryDisk, MetaRaft, MetadataDisk, Options, Pending, Timing};
-use predis_replica::HandOverConfig;
+use predis_replica::SwitchoverConfig;
 use predis_resp::{Reply, ReplyDecoder, encode_command};
 use predis_router::Topology;
 use predis_server::tunables::Tunables;
@@ -126,7 +126,7 @@ impl Rig {
             memory_bytes: Some(MEMORY_BYTES),
             time: time.clone(),
             probe: Arc::new(NoProbe),
-            switchover: HandOverConfig::default(),
+            switchover: SwitchoverConfig::default(),
             stream: predis_replica::StreamConfig::default(),
             device: device::from_environment(),
             sink: Some(Box::new(Subscribers::new(tracking.clone(), channels.clone()))),
@@ -278,7 +278,7 @@ async fn founded() -> MetaRaft {
         connector: Arc::new(Refuses),
         probe: Arc::new(NoProbe),
         seeds: BTreeMap::new(),
-        places: Vec::new(),
+        discovery_addrs: Vec::new(),
         addr: "10.0.0.1:7201".into(),
     };
     let meta = MetaRaft::start(options).await.unwrap();

@@ -198,7 +198,7 @@ async fn wait_answers_how_many_replicas_have_what_the_client_wrote() {
     let queue =
         shards.replication.queue_to(Replica { node: OTHER.node, incarnation: OTHER.incarnation }).unwrap();
     shards.replication.build_message(&queue, &[(partition, false)], 1000);
-    let heard = ReplicaReply::Ack(Ack { session: 1, matched: last, copying: None });
+    let heard = ReplicaReply::Ack(Ack { session: 1, matched: last, full_sync: None });
     shards.replication.handle_replies(&queue, [(partition, epoch, heard)]);
     assert_eq!(client.reply().await, Reply::Integer(1));
     assert_eq!(client.call("FLUSHALL").await, Reply::ok());

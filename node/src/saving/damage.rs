@@ -4,7 +4,7 @@
 //! only if the keys exist elsewhere, and otherwise refuses to run. No save replaces the files before they are set aside.
 
 use super::{Saves, files};
-use crate::{state::NodeState, supervisor::Replies};
+use crate::{state::NodeState, supervisor::ReplicaReports};
 use predis_types::{
     PartitionId, lock,
     planted::{self, Bug},
@@ -93,7 +93,8 @@ async fn wait_for_other_copies(serving: &NodeState) -> bool {
         let published = serving.meta.published();
         let state = &published.state;
         let replies =
-            Replies::ask(&serving.meta, &published, &loads, ASK_INTERVAL + 4 * serving.round_trip).await;
+            ReplicaReports::query(&serving.meta, &published, &loads, ASK_INTERVAL + 4 * serving.round_trip)
+                .await;
         loads.clear();
         let mut is_covered = true;
         for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {

@@ -13,7 +13,8 @@ pub fn begin_loading(serving: &NodeState) {
     saves.start.current.iter().for_each(|(id, saved)| serving.engine.replicas.begin_loading(*id, saved));
     // A leader of an older release does not ask for replicas on disk.
     let is_needed = |id: &PartitionId| {
-        state.level() < HOLDERS_VERSION || state.partition(*id).is_some_and(|partition| partition.is_vacant())
+        state.metadata_version() < HOLDERS_VERSION
+            || state.partition(*id).is_some_and(|partition| partition.is_vacant())
     };
     request(serving, serving.engine.partitions.count().iter().filter(is_needed));
 }

@@ -4,7 +4,7 @@
 //!   stop:   replicas are retained -> written, together with the partitions that only the previous save has
 //!   start:  the index notes that the node has run since -> replicas are loaded -> the supervisor resumes partitions
 //! ```
-//! A saved partition stays on the disk until a newer save of it replaces it. `supervisor/vacancy.rs` decides which replica a
+//! A saved partition stays on the disk until a newer save of it replaces it. `node/leader/src/vacancy.rs` decides which replica a
 //! partition resumes from.
 
 mod damage;

@@ -86,7 +86,7 @@ async fn save_retained(serving: &NodeState, is_log_closed: bool, has_final_snaps
         state.partition(id).is_some_and(PartitionState::is_vacant)
             && last.iter().all(|(known, saved)| *known != id || saved.may_be_outdated)
     };
-    let has_stopped = saves.start.has_stopped || !state.seats_of(serving.node()).any(is_open);
+    let has_stopped = saves.start.has_stopped || !state.assigned_partitions(serving.node()).any(is_open);
     last.retain(|(id, _)| !(is_log_closed && serving.engine.replicas.is_retained_in_log(*id)));
     let is_intact = |saved: &SavedReplica| {
         saved.tenants.as_ref().is_some_and(|all| all.iter().all(|id| state.tenants().contains_key(id)))

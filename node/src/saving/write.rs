@@ -8,8 +8,9 @@ use super::{
     rules,
 };
 use crate::state::NodeState;
-use crate::supervisor::{Replies, rank_of};
+use crate::supervisor::ReplicaReports;
 use predis_engine::{AppendLog, BackupChunk, PartitionReader, ReadError, SavedReplica};
+use predis_leader::retained::rank_of;
 use predis_types::{PartitionId, Sequence, TenantId, lock};
 use std::{
     collections::BTreeSet,
@@ -94,10 +95,11 @@ async fn write_snapshot(
         let mut older = not_replaced(index, &writer);
         if !older.is_empty() && purpose != Purpose::Stop {
             let published = serving.meta.published();
-            let replies = Replies::ask(&serving.meta, &published, &[], ASK + 4 * serving.round_trip).await;
+            let replies =
+                ReplicaReports::query(&serving.meta, &published, &[], ASK + 4 * serving.round_trip).await;
             // A replica keeps its old keys until its full sync is complete.
             let is_assigned = |id| {
-                published.state.partition(id).is_some_and(|partition| partition.is_seated(serving.node()))
+                published.state.partition(id).is_some_and(|partition| partition.is_assigned(serving.node()))
             };
             older.retain(|(id, saved)| {
                 is_assigned(*id) || replies.on_disk(*id).all(|other| rank_of(other) <= saved.rank())

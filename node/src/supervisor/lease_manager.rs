@@ -7,7 +7,7 @@ use super::read_index::ReadIndexBatcher;
 use crate::config::Profile;
 use crate::links;
 use predis_leader::{
-    clocks::{ClockMonitor, Sent},
+    clocks::{ClockMonitor, SendTime},
     failure_detector::{FailureDetector, denial_to_send},
     members::members_up,
     placement::Move,
@@ -15,7 +15,7 @@ use predis_leader::{
 use predis_meta::ClusterState;
 use predis_proto::node::Wait;
 use predis_raft::MetaRaft;
-use predis_replica::{Answer, Refusal, Renewal};
+use predis_replica::{LeaseDenial, Renewal, RenewalOutcome};
 use predis_types::{Clock, Incarnation, NodeId, Replica, lock};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +31,7 @@ const MOVES_PER_GRANT: usize = 64;
 
 /// The reply to a lease renewal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RenewAnswer {
+pub enum RenewalResult {
     /// The lease is granted.
     Granted {
         /// The lease duration in microseconds, counted from when the renewal was sent.
@@ -40,11 +40,11 @@ pub enum RenewAnswer {
         moves: Vec<Move>,
     },
     /// The lease is denied.
-    Refused(Refusal),
+    Denied(LeaseDenial),
     /// The lease is denied because the node's wall clock differs too much from those of the other members.
     WrongClock {
         /// The smallest possible offset from their median, in microseconds. It is negative if the clock is behind.
-        off_us: i64,
+        offset_us: i64,
     },
     /// This member is not the leader, or could not confirm that it is. Contains the leader, if another one is known.
     NotLeader(Option<NodeId>),
@@ -52,17 +52,17 @@ pub enum RenewAnswer {
 
 /// The measurements that a node sends with each renewal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Said {
+pub struct RenewalReport {
     /// The timestamps for the clock check.
-    pub sent: Sent,
+    pub sent: SendTime,
     /// The value of `round-trip-ms` on which the node bases its timeouts, if it reports one.
-    pub judges_by_ms: Option<u32>,
+    pub round_trip_ms: Option<u32>,
     /// The member with the longest round trip from the node, and that round trip in microseconds.
     pub furthest: Option<(NodeId, u64)>,
 }
 
 /// The leader's side of the lease protocol. Every member has one.
-pub struct Desk {
+pub struct LeaseManager {
     meta: MetaRaft,
     clock: Arc<dyn Clock>,
     profile: Profile,
@@ -74,18 +74,18 @@ pub struct Desk {
 struct Inner {
     detector: FailureDetector,
     should_step_down: bool,
-    reports: BTreeMap<NodeId, Said>,
+    reports: BTreeMap<NodeId, RenewalReport>,
     moves: BTreeMap<NodeId, Vec<Move>>,
     waits: Vec<Wait>,
 }
 
-impl Desk {
+impl LeaseManager {
     /// Creates a lease manager that grants nothing until this member becomes the leader.
-    pub fn new(meta: MetaRaft, clock: Arc<dyn Clock>, profile: Profile) -> Desk {
+    pub fn new(meta: MetaRaft, clock: Arc<dyn Clock>, profile: Profile) -> LeaseManager {
         let timeout = Duration::from_micros(profile.lease.lease_us / 2);
         let read_index = ReadIndexBatcher::start(meta.clone(), timeout);
         let inner = Inner { detector: FailureDetector::new(profile.lease), ..Inner::default() };
-        Desk { meta, clock, profile, read_index, inner: Mutex::new(inner) }
+        LeaseManager { meta, clock, profile, read_index, inner: Mutex::new(inner) }
     }
 
     /// Locks the state, and checks for a pause first, so that no caller mistakes one for the failure of other nodes.
@@ -101,7 +101,7 @@ impl Desk {
     }
 
     /// Runs forever, and checks regularly whether this process or its machine was paused.
-    pub async fn watch_time(self: Arc<Self>) {
+    pub async fn detect_pauses(self: Arc<Self>) {
         loop {
             predis_server::cadence::next_tick(&*self.clock, PAUSE_CHECK_INTERVAL).await;
             drop(self.lock());
@@ -109,7 +109,7 @@ impl Desk {
     }
 
     /// Grants or denies a renewal. A grant requires a ReadIndex round that begins after the renewal has arrived (R3).
-    pub async fn renew(&self, renewal: Renewal, report: Said) -> RenewAnswer {
+    pub async fn renew(&self, renewal: Renewal, report: RenewalReport) -> RenewalResult {
         let arrived = {
             let inner = &mut *self.lock();
             if inner.detector.grantor.is_none() {
@@ -120,7 +120,7 @@ impl Desk {
             self.observe(&mut inner.detector, &state, now);
             if state.node(renewal.node).is_some_and(|member| member.incarnation < renewal.incarnation) {
                 inner.detector.record_starting(renewal.node, now);
-                return RenewAnswer::Refused(Refusal::Unknown);
+                return RenewalResult::Denied(LeaseDenial::Unknown);
             }
             if state.node(renewal.node).is_some() {
                 inner.reports.insert(renewal.node, report);
@@ -130,15 +130,15 @@ impl Desk {
             if let Some(offset_us) =
                 check_clock(&mut inner.detector.clocks, &state, renewal.node, report.sent, now)
             {
-                return RenewAnswer::WrongClock { off_us: offset_us };
+                return RenewalResult::WrongClock { offset_us };
             }
             inner.detector.grantor.as_ref().map(|grantor| grantor.renewal_arrived(renewal, now))
         };
         let ticket = match arrived {
             Some(Ok(ticket)) => ticket,
-            Some(Err(Refusal::NotLeader)) | None => return self.not_leader(),
+            Some(Err(LeaseDenial::NotLeader)) | None => return self.not_leader(),
             Some(Err(denial)) => {
-                return RenewAnswer::Refused(denial_to_send(denial, renewal, &self.meta.published().state));
+                return RenewalResult::Denied(denial_to_send(denial, renewal, &self.meta.published().state));
             }
         };
         if !self.confirm().await {
@@ -151,18 +151,18 @@ impl Desk {
         self.observe(&mut inner.detector, &published.state, now);
         let outcome = inner.detector.grantor.as_mut().map(|grantor| grantor.majority_confirmed(ticket));
         match outcome {
-            Some(Answer::Granted(grant)) => {
+            Some(RenewalOutcome::Granted(grant)) => {
                 // Successive renewals rotate through the switchovers, so that slow ones at the front do not starve the rest.
                 let moves = inner.moves.get(&renewal.node).map(Vec::as_slice).unwrap_or_default();
                 let windows = moves.len().div_ceil(MOVES_PER_GRANT).max(1);
                 let window = (renewal.seq % windows as u64) as usize;
                 let moves =
                     moves.iter().copied().skip(window * MOVES_PER_GRANT).take(MOVES_PER_GRANT).collect();
-                RenewAnswer::Granted { lease_us: grant.lease_us, moves }
+                RenewalResult::Granted { lease_us: grant.lease_us, moves }
             }
-            Some(Answer::Refused(Refusal::NotLeader)) | None => self.not_leader(),
-            Some(Answer::Refused(denial)) => {
-                RenewAnswer::Refused(denial_to_send(denial, renewal, &published.state))
+            Some(RenewalOutcome::Denied(LeaseDenial::NotLeader)) | None => self.not_leader(),
+            Some(RenewalOutcome::Denied(denial)) => {
+                RenewalResult::Denied(denial_to_send(denial, renewal, &published.state))
             }
         }
     }
@@ -186,13 +186,13 @@ impl Desk {
 
     /// Passes the members, and the longest lease duration that was ever committed, to the failure detector.
     fn observe(&self, detector: &mut FailureDetector, state: &ClusterState, now: u64) {
-        let round_trip = Duration::from_millis(links::agreed_ms(state).into());
+        let round_trip = Duration::from_millis(links::configured_ms(state).into());
         detector.observe(state, self.profile.longest_lease_us(round_trip), now);
     }
 
-    fn not_leader(&self) -> RenewAnswer {
+    fn not_leader(&self) -> RenewalResult {
         let leadership = self.meta.leadership();
-        RenewAnswer::NotLeader(leadership.leader.filter(|_| !leadership.is_me))
+        RenewalResult::NotLeader(leadership.leader.filter(|_| !leadership.is_me))
     }
 
     /// Starts granting leases in `term` with a new grantor (R5), or stops granting them if it is `None`.
@@ -251,7 +251,7 @@ impl Desk {
     }
 
     /// Returns the report from each member's last renewal. Only the leader has any.
-    pub fn said(&self) -> BTreeMap<NodeId, Said> {
+    pub fn reports(&self) -> BTreeMap<NodeId, RenewalReport> {
         self.lock().reports.clone()
     }
 
@@ -294,7 +294,7 @@ fn check_clock(
     clocks: &mut ClockMonitor,
     state: &ClusterState,
     node: NodeId,
-    sent: Sent,
+    sent: SendTime,
     now: u64,
 ) -> Option<i64> {
     state.node(node)?;

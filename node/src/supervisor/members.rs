@@ -88,7 +88,7 @@ impl RaftMembership {
             let index = self.previous_index.map_or(published.index, |previous_index| previous_index + 1);
             let removed = RemovedNode { since_us: now_us, index, replicated_us: None };
             let removed = self.removed.entry(*node).or_insert(removed);
-            if removed.replicated_us.is_none() && meta.replicated(*node) >= Some(removed.index) {
+            if removed.replicated_us.is_none() && meta.match_index(*node) >= Some(removed.index) {
                 removed.replicated_us = Some(now_us);
             }
         }
@@ -146,7 +146,7 @@ impl RaftMembership {
                 let is_eligible = (member.is_up() || keeps_vote) && member.mode != Mode::Leaving;
                 Candidate {
                     node: member.id,
-                    fit: is_eligible,
+                    is_eligible,
                     region: member.region.clone(),
                     zone: member.zone.clone(),
                 }
@@ -159,7 +159,7 @@ impl RaftMembership {
         // The leader is leaving, so choose the voters around a live successor, preferably a current voter.
         let up = |node: &NodeId| state.node(*node).is_some_and(Member::is_up);
         let mut successors: Vec<NodeId> =
-            candidates.iter().filter(|c| c.fit).map(|c| c.node).filter(up).collect();
+            candidates.iter().filter(|c| c.is_eligible).map(|c| c.node).filter(up).collect();
         successors.sort_by_key(|node| (!voters.contains(node), *node));
         successors.first().map_or_else(|| voters.clone(), |next| choose_voters(voters, &candidates, *next))
     }

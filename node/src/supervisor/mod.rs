@@ -18,27 +18,21 @@ mod survey;
 mod tests;
 mod vacancies;
 
-pub use lease_manager::{Desk, RenewAnswer, Said};
-pub use predis_leader::{
-    clocks::Sent,
-    damping::{Damping, has_ended, left_out},
-    placement::{Move, Settling},
-    retained::{Candidate, rank_of},
-    survey::{Answered, Has, most},
-    vacancy::{LOST_AFTER, Resumption, resumption},
-};
-pub use retained::Replies;
-pub use rollout::steer;
-pub use survey::ask_all;
+pub use lease_manager::{LeaseManager, RenewalReport, RenewalResult};
+pub use retained::ReplicaReports;
+pub use rollout::drive_rollouts;
+pub use survey::query_positions;
 
 use crate::config::Profile;
+use crate::durations;
 use crate::io::{Io, Worker};
-use crate::{durations, regions};
 use predis_leader::{
     Settings,
+    damping::{Damping, quarantined_nodes},
     members::is_departing,
-    placement::{self, Plan, Planner},
-    vacancy::DEFAULT_LOST_AFTER,
+    placement::{self, PlacementProgress, Plan, Planner},
+    regions,
+    vacancy::{DEFAULT_LOST_AFTER, LOST_AFTER},
 };
 use predis_meta::{
     Action, ClusterState, DEPOSE_VERSION, MetaCommand, PlacementChange, limits::CHANGES_PER_COMMAND,
@@ -67,7 +61,7 @@ const ACTOR: &str = "supervisor";
 /// The supervisor of one member.
 pub struct Supervisor {
     meta: MetaRaft,
-    leases: Arc<Desk>,
+    leases: Arc<LeaseManager>,
     clock: Arc<dyn Clock>,
     profile: Profile,
     members: members::RaftMembership,
@@ -95,7 +89,7 @@ struct Planned {
 
 impl Supervisor {
     /// Creates a supervisor, which shares the lease manager with the gRPC service.
-    pub fn new(meta: MetaRaft, leases: Arc<Desk>, io: &Io, profile: Profile) -> Supervisor {
+    pub fn new(meta: MetaRaft, leases: Arc<LeaseManager>, io: &Io, profile: Profile) -> Supervisor {
         let members = members::RaftMembership::new(profile.replace_voter, profile.propose / 4);
         Supervisor {
             meta,
@@ -175,7 +169,7 @@ impl Supervisor {
     async fn step_down(&self) {
         tracing::warn!("members receive this Raft leader's heartbeats but cannot reach it: stepping down");
         self.leases.set_term(None);
-        if !self.meta.let_others_lead(step_down_timeout(self.profile.round_trip)).await {
+        if !self.meta.yield_leadership(step_down_timeout(self.profile.round_trip)).await {
             self.leases.set_term(Some(self.term));
         }
     }
@@ -184,7 +178,9 @@ impl Supervisor {
     /// of them then become last holders, so any one's log can resume a partition. Returns false if a proposal fails.
     async fn depose(&self, dead: &[(NodeId, Incarnation)]) -> bool {
         let state = self.meta.published().state;
-        if dead.len() < 2 || state.level() < DEPOSE_VERSION || !predis_server::append_log::is_enabled(&state)
+        if dead.len() < 2
+            || state.metadata_version() < DEPOSE_VERSION
+            || !predis_server::append_log::is_enabled(&state)
         {
             return true;
         }
@@ -326,7 +322,7 @@ impl Supervisor {
     /// Updates the quarantined nodes, and logs each new quarantine.
     fn update_quarantines(&mut self, published: &Published) {
         let now_ms = self.clock.wall_ms();
-        let quarantined = left_out(&published.state, &self.profile.damping, now_ms);
+        let quarantined = quarantined_nodes(&published.state, &self.profile.damping, now_ms);
         for (node, until_ms) in &quarantined {
             if self.planner.quarantined.get(node) != Some(until_ms) {
                 let seconds = until_ms.saturating_sub(now_ms) / 1000;
@@ -385,11 +381,11 @@ fn leader_settings(state: &ClusterState) -> Settings {
 }
 
 /// Measures the progress towards the target placement.
-pub fn settling(state: &ClusterState, quarantined: BTreeMap<NodeId, u64>) -> Settling {
+pub fn placement_progress(state: &ClusterState, quarantined: BTreeMap<NodeId, u64>) -> PlacementProgress {
     placement::progress(state, leader_settings(state), quarantined)
 }
 
 /// Returns true if every partition is on its target nodes, with all its replicas in sync.
 pub fn is_settled(state: &ClusterState, damping: &Damping, now_ms: u64) -> bool {
-    settling(state, left_out(state, damping, now_ms)).in_place == state.partitions().len()
+    placement_progress(state, quarantined_nodes(state, damping, now_ms)).in_place == state.partitions().len()
 }

@@ -10,16 +10,16 @@ use std::time::Duration;
 
 /// The reports of the members that replied.
 #[derive(Clone, Debug, Default)]
-pub struct Replies(pub Reports);
+pub struct ReplicaReports(pub Reports);
 
-impl Replies {
+impl ReplicaReports {
     /// Queries all members that are up. Each node in `load` also starts to load the given partition from disk.
-    pub async fn ask(
+    pub async fn query(
         meta: &MetaRaft,
         published: &Published,
         load: &[(NodeId, PartitionId)],
         timeout: Duration,
-    ) -> Replies {
+    ) -> ReplicaReports {
         let ask = async |member: &Member| {
             let request = SavedRequest {
                 cluster: published.state.cluster()?.id.to_string(),
@@ -33,7 +33,7 @@ impl Replies {
                 .then(|| (member.id, decode_report(reply)))
         };
         let up = published.state.nodes().values().filter(|member| member.is_up());
-        Replies(join_all(up.map(&ask)).await.into_iter().flatten().collect())
+        ReplicaReports(join_all(up.map(&ask)).await.into_iter().flatten().collect())
     }
 
     /// Returns the replicas of a partition that members have on disk.

@@ -24,7 +24,12 @@ const PROBES: u32 = 20;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Drives rollouts whenever this member is the leader, and records the health gate's evaluations in `log`.
-pub async fn steer(meta: MetaRaft, clock: Arc<dyn Clock>, profile: Profile, log: Arc<Mutex<GateLog>>) {
+pub async fn drive_rollouts(
+    meta: MetaRaft,
+    clock: Arc<dyn Clock>,
+    profile: Profile,
+    log: Arc<Mutex<GateLog>>,
+) {
     let mut published = meta.watch();
     let mut steering = None;
     while published.wait_for(|now| Rollout::of(&now.state).is_some_and(|last| !last.is_over())).await.is_ok()
@@ -91,7 +96,7 @@ async fn measure_window(meta: &MetaRaft, rollout: &Rollout, steering: &mut Steer
             .await;
             let started = Instant::now();
             let is_probe = number < PROBES;
-            let vitals = vitals::ask(meta, node, is_probe, timeout).await;
+            let vitals = vitals::fetch(meta, node, is_probe, timeout).await;
             (
                 node,
                 side,

@@ -1,7 +1,7 @@
 //! Queries the replicas of partitions without a primary for their positions. [`predis_leader::survey`] evaluates the replies.
 
 use super::vacancies::Vacancies;
-use predis_leader::survey::{Answered, Has, Survey, targets};
+use predis_leader::survey::{Survey, SurveyPosition, SurveyResult, targets};
 use predis_proto::replica::{Life, SurveyReply, SurveyRequest, Survivor, replica_client::ReplicaClient};
 use predis_raft::{MetaRaft, Published};
 use predis_types::{PartitionId, Replica};
@@ -17,7 +17,7 @@ pub(super) async fn survey(
     timeout: Duration,
 ) -> Survey {
     let (results, resumptions) = futures_util::future::join(
-        ask_all(meta, published, targets(&published.state), timeout),
+        query_positions(meta, published, targets(&published.state), timeout),
         vacancies.decide(meta, published, now_us, timeout),
     )
     .await;
@@ -25,12 +25,12 @@ pub(super) async fn survey(
 }
 
 /// Queries all `targets` concurrently for their positions in the given partitions.
-pub async fn ask_all(
+pub async fn query_positions(
     meta: &MetaRaft,
     published: &Published,
     targets: BTreeMap<Replica, Vec<PartitionId>>,
     timeout: Duration,
-) -> Vec<Answered> {
+) -> Vec<SurveyResult> {
     let mut calls = JoinSet::new();
     for (holder, partitions) in targets {
         calls.spawn(query_node(meta.clone(), holder, partitions, published.clone(), timeout));
@@ -48,9 +48,9 @@ async fn query_node(
     partitions: Vec<PartitionId>,
     published: Published,
     timeout: Duration,
-) -> Vec<Answered> {
+) -> Vec<SurveyResult> {
     let cluster = published.state.cluster().map(|cluster| cluster.id.to_string());
-    let mut positions: BTreeMap<u32, Option<Has>> = BTreeMap::new();
+    let mut positions: BTreeMap<u32, Option<SurveyPosition>> = BTreeMap::new();
     if let (Some(addr), Some(cluster)) = (meta.address(holder.node), cluster) {
         let request = SurveyRequest {
             cluster,
@@ -65,14 +65,14 @@ async fn query_node(
             let position = |survivor: &Survivor| {
                 let last = survivor.last?;
                 let last_epoch = survivor.last_epoch?;
-                Some(Has { last, last_epoch, known: survivor.known.max(last) })
+                Some(SurveyPosition { last, last_epoch, primary_last: survivor.known.max(last) })
             };
             positions.extend(survivors.iter().map(|survivor| (survivor.partition, position(survivor))));
         }
     }
     let result = |partition: PartitionId| {
         let position = positions.get(&u32::from(partition.0)).copied();
-        Answered { holder, partition, has: position }
+        SurveyResult { holder, partition, position }
     };
     partitions.into_iter().map(result).collect()
 }

@@ -1,7 +1,7 @@
 //! Tests that the leader's constants and settings agree with those of Raft and the server.
 
 use super::{LOST_AFTER, leader_settings, step_down_timeout};
-use crate::config::{MOST_ROUND_TRIP_MS, Profile};
+use crate::config::{MAX_ROUND_TRIP_MS, Profile};
 use predis_leader::Settings;
 use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, ClusterState, MetaCommand, NewMember, NewTenant, TenantPlacement,
@@ -55,8 +55,8 @@ fn the_leader_knows_the_setting_that_a_majority_recovery_changes() {
 
 #[test]
 fn stepping_down_outlasts_an_election() {
-    for ms in [0, 50, 200, MOST_ROUND_TRIP_MS.into()] {
-        let Profile { raft, round_trip, .. } = Profile::lan().over(Duration::from_millis(ms));
+    for ms in [0, 50, 200, MAX_ROUND_TRIP_MS.into()] {
+        let Profile { raft, round_trip, .. } = Profile::lan().with_round_trip(Duration::from_millis(ms));
         // Voters reject other candidates for one election timeout. One then waits for another, connects and requests votes.
         let elected = 2 * raft.election_max + raft.connect + round_trip;
         assert!(

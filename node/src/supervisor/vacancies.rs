@@ -1,6 +1,6 @@
 //! Collects the members' reports for the [`VacancyTracker`], and logs what vacant partitions wait for.
 
-use super::{leader_settings, retained::Replies};
+use super::{leader_settings, retained::ReplicaReports};
 use predis_leader::{
     vacancies::VacancyTracker,
     vacancy::{Reason, Resumption, Wait},
@@ -30,10 +30,10 @@ impl Vacancies {
     ) -> BTreeMap<PartitionId, Resumption> {
         let state = &published.state;
         // Members below this metadata version cannot report saved replicas.
-        if !self.tracker.observe(state, now_us) || state.level() < Kind::METADATA_VERSION {
+        if !self.tracker.observe(state, now_us) || state.metadata_version() < Kind::METADATA_VERSION {
             return BTreeMap::new();
         }
-        let reports = Replies::ask(meta, published, self.tracker.loads(), timeout).await;
+        let reports = ReplicaReports::query(meta, published, self.tracker.loads(), timeout).await;
         self.tracker.decide(state, leader_settings(state), reports.0, now_us)
     }
 

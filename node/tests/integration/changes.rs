@@ -1,7 +1,7 @@
 //! Checks that the custom encoder and decoder of changes agree with the generated protobuf code.
 
 use bytes::Bytes;
-use predis_changes::{ChangeError, Draft, read};
+use predis_changes::{ChangeEncoder, ChangeError, read};
 use predis_proto::replica::{self as wire, effect::Kind};
 use predis_shard::{DeleteReason, Effect, Value};
 use predis_types::TenantId;
@@ -58,9 +58,9 @@ fn all_effects() -> Vec<(Effect<&'static [u8]>, Kind)> {
 #[test]
 fn the_encoding_matches_the_generated_code() {
     let (effects, kinds): (Vec<_>, Vec<_>) = all_effects().into_iter().unzip();
-    let mut encoder = Draft::default();
+    let mut encoder = ChangeEncoder::default();
     effects.iter().for_each(|effect| encoder.add(effect, None));
-    let change = encoder.of(TenantId(3), 9);
+    let change = encoder.as_change(TenantId(3), 9);
     let mut bytes = Vec::new();
     change.put(&mut bytes);
     assert_eq!(bytes.len(), change.size_bytes());

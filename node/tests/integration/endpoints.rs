@@ -5,7 +5,7 @@
 
 use bytes::{Bytes, BytesMut};
 use predis_client::{Client, Config};
-use predis_node::{Founding, Node, NodeConfig, Profile, Start, boot, system};
+use predis_node::{BootstrapConfig, Node, NodeConfig, Profile, Start, boot, system};
 use predis_resp::{Reply, ReplyDecoder, encode_command};
 use predis_types::PartitionCount;
 use std::time::Duration;
@@ -156,9 +156,9 @@ async fn node(directory: &std::path::Path, proxy: &str) -> Node {
         memory_bytes: None,
         host_memory_bytes: None,
         tls: None,
-        start: Start::Bootstrap(Founding {
+        start: Start::Bootstrap(BootstrapConfig {
             partitions: PartitionCount::new(16).unwrap(),
-            ..Founding::default()
+            ..BootstrapConfig::default()
         }),
         max_clients: 100,
         timeout_s: 0,

@@ -2,13 +2,13 @@
 
 use predis_access::REQUIRE_AUTH;
 use predis_meta::{Action, MetaCommand, UserRole};
-use predis_node::{Founding, Node, NodeConfig, Profile, Start, boot, system};
+use predis_node::{BootstrapConfig, Node, NodeConfig, Profile, Start, boot, system};
 use predis_types::{Clock, Incarnation, NodeId, Secret, TenantId};
 use std::{path::Path, time::Duration};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn bootstrap_node(directory: &Path, bootstrap: Founding) -> Node {
+async fn bootstrap_node(directory: &Path, bootstrap: BootstrapConfig) -> Node {
     let any = || "127.0.0.1:0".to_owned();
     let config = NodeConfig {
         name: "one".to_owned(),
@@ -67,7 +67,7 @@ async fn wait_for_memory_limit(node: &Node, bytes: Option<u64>) {
 async fn a_cluster_can_be_bootstrapped_with_authentication() {
     let directory = tempfile::tempdir().unwrap();
     let digest = Secret::token(&[7; 32]).digest();
-    let bootstrap = Founding { admin: Some(digest.to_string()), ..Founding::default() };
+    let bootstrap = BootstrapConfig { admin: Some(digest.to_string()), ..BootstrapConfig::default() };
     let node = bootstrap_node(directory.path(), bootstrap).await;
     let state = node.meta().published().state;
     assert_eq!(state.config().get(REQUIRE_AUTH).map(String::as_str), Some("yes"));
@@ -79,7 +79,7 @@ async fn a_cluster_can_be_bootstrapped_with_authentication() {
     node.shutdown().await.unwrap();
 
     let open = tempfile::tempdir().unwrap();
-    let node = bootstrap_node(open.path(), Founding::default()).await;
+    let node = bootstrap_node(open.path(), BootstrapConfig::default()).await;
     let state = node.meta().published().state;
     assert!(state.users().is_empty() && state.config().is_empty());
     node.shutdown().await.unwrap();
@@ -88,7 +88,7 @@ async fn a_cluster_can_be_bootstrapped_with_authentication() {
 #[tokio::test]
 async fn runtime_settings_survive_a_new_incarnation() {
     let directory = tempfile::tempdir().unwrap();
-    let node = bootstrap_node(directory.path(), Founding::default()).await;
+    let node = bootstrap_node(directory.path(), BootstrapConfig::default()).await;
     let tunables = node.tunables();
     assert_eq!(
         (tunables.memory_bytes(), tunables.max_clients(), tunables.timeout_s()),

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use predis_meta::TenantPlacement;
-use predis_node::{Founding, Node, NodeConfig, Profile, Start, boot, system};
+use predis_node::{BootstrapConfig, Node, NodeConfig, Profile, Start, boot, system};
 use predis_resp::{Reply, ReplyDecoder, encode_command};
 use predis_types::PartitionCount;
 use std::{path::Path, time::Duration};
@@ -81,8 +81,11 @@ pub(crate) async fn until(condition: impl Fn() -> bool) {
 }
 
 pub(crate) async fn two_nodes(directory: &Path, placement: TenantPlacement) -> [Member; 2] {
-    let bootstrap =
-        Founding { partitions: PartitionCount::new(4).unwrap(), placement, ..Founding::default() };
+    let bootstrap = BootstrapConfig {
+        partitions: PartitionCount::new(4).unwrap(),
+        placement,
+        ..BootstrapConfig::default()
+    };
     let first = Member::start(directory, "first", Start::Bootstrap(bootstrap)).await;
     let second =
         Member::start(directory, "second", Start::Join(vec![first.node.addresses().grpc.clone()])).await;

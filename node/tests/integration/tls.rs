@@ -6,7 +6,7 @@ mod authority;
 
 use authority::{ALWAYS, Authority, Issued, Kind};
 use predis_node::{
-    Founding, Node, NodeConfig, Profile, Start, boot, system,
+    BootstrapConfig, Node, NodeConfig, Profile, Start, boot, system,
     tls::{ClientCertificates, TlsConfig},
 };
 use predis_proto::{
@@ -139,7 +139,7 @@ async fn cluster(directory: &Path, ca: &Authority) -> Vec<Node> {
         ca.issue(Kind::Member, ALWAYS).write(directory, &format!("node-{number}"));
     }
     let partitions = PartitionCount::new(16).unwrap();
-    let bootstrap = Founding { partitions, ..Founding::default() };
+    let bootstrap = BootstrapConfig { partitions, ..BootstrapConfig::default() };
     let mut nodes = vec![start(directory, 1, Start::Bootstrap(bootstrap)).await];
     let seed = vec![nodes[0].addresses().grpc.clone()];
     for number in 2..=3 {

@@ -5,7 +5,7 @@
 
 use crate::{
     ClusterInfo, ClusterState, MAX_AUDIT_ENTRIES, Model, ModelStatus, OLDEST_WRITTEN, PartitionState,
-    limits::MAX_SEATS,
+    limits::MAX_ASSIGNED_REPLICAS,
 };
 use predis_types::{
     Epoch, Incarnation, PartitionId, TenantId,
@@ -51,7 +51,7 @@ impl ClusterState {
             partition
                 .in_sync
                 .iter()
-                .all(|&replica| partition.is_seated(replica.node) && self.is_live(replica)),
+                .all(|&replica| partition.is_assigned(replica.node) && self.is_live(replica)),
             "partition {id}: an in-sync replica must be assigned and live"
         );
         debug_assert!(
@@ -100,7 +100,9 @@ impl ClusterState {
         rule(assigned.len() == replicas.len(), || {
             format!("assigned replicas {replicas:?} are not distinct")
         })?;
-        rule(assigned.len() <= MAX_SEATS, || format!("too many assigned replicas: {}", assigned.len()))?;
+        rule(assigned.len() <= MAX_ASSIGNED_REPLICAS, || {
+            format!("too many assigned replicas: {}", assigned.len())
+        })?;
         for &node in &assigned {
             rule(self.nodes.contains_key(node), || {
                 format!("a replica is assigned to node {node}, which is not a member")

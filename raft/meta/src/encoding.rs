@@ -54,7 +54,7 @@ pub enum DecodeError {
     "metadata version {level} cannot record {what}, and some members of this cluster read no newer version: \
      upgrade them"
 )]
-pub struct NotYet {
+pub struct VersionTooOld {
     /// The feature that the version cannot represent.
     pub what: &'static str,
     /// The requested metadata version.
@@ -89,7 +89,7 @@ impl MetaCommand {
     ///
     /// # Errors
     /// [`VersionTooOld`] if that version cannot represent the command.
-    pub fn encode_at(&self, version: u32) -> Result<Vec<u8>, NotYet> {
+    pub fn encode_at(&self, version: u32) -> Result<Vec<u8>, VersionTooOld> {
         write_at(self, version)
     }
 }
@@ -99,7 +99,7 @@ impl ClusterState {
     ///
     /// # Errors
     /// [`VersionTooOld`] if that version cannot represent the state.
-    pub fn encode_at(&self, version: u32) -> Result<Vec<u8>, NotYet> {
+    pub fn encode_at(&self, version: u32) -> Result<Vec<u8>, VersionTooOld> {
         write_at(self, version)
     }
 }

@@ -30,7 +30,7 @@ mod version;
 pub use audit::{AuditEntry, MAX_AUDIT_ENTRIES};
 pub use cluster::ClusterInfo;
 pub use command::{Action, Expect, InSyncChange, MetaCommand, PlacementChange, PlacementKind, node_actor};
-pub use encoding::{DecodeError, NotYet, decode_command, decode_state, encode_command, encode_state};
+pub use encoding::{DecodeError, VersionTooOld, decode_command, decode_state, encode_command, encode_state};
 pub use library::Libraries;
 pub use member::{Addresses, DEFAULT_WEIGHT, Member, Mode, NewMember, Status};
 pub use model::{Model, ModelStatus, Trial};

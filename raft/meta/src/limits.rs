@@ -63,7 +63,7 @@ pub const MAX_PLACEMENT_CHANGES: usize = 256;
 pub const CHANGES_PER_COMMAND: usize = 64;
 
 /// The maximum number of assigned replicas of a partition. It allows all replicas to move to new nodes at once.
-pub const MAX_SEATS: usize = 2 * MAX_COPIES as usize;
+pub const MAX_ASSIGNED_REPLICAS: usize = 2 * MAX_COPIES as usize;
 
 fn invalid(field: &'static str, value: impl ToString, rule: &'static str) -> Rejected {
     // The value is echoed in the error message, so truncate it.

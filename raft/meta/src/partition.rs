@@ -41,7 +41,7 @@ pub struct PartitionState {
 
 impl PartitionState {
     /// Returns true if `node` is an assigned replica.
-    pub fn is_seated(&self, node: NodeId) -> bool {
+    pub fn is_assigned(&self, node: NodeId) -> bool {
         self.replicas.contains(&node)
     }
 

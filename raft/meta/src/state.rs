@@ -103,8 +103,8 @@ impl ClusterState {
     }
 
     /// Returns the partitions of which `node` is an assigned replica, in ascending order.
-    pub fn seats_of(&self, node: NodeId) -> impl Iterator<Item = PartitionId> + '_ {
-        self.partitions_with_ids().filter(move |(_, partition)| partition.is_seated(node)).map(|(id, _)| id)
+    pub fn assigned_partitions(&self, node: NodeId) -> impl Iterator<Item = PartitionId> + '_ {
+        self.partitions_with_ids().filter(move |(_, partition)| partition.is_assigned(node)).map(|(id, _)| id)
     }
 
     /// Returns the partitions whose primary is `replica`, in ascending order.
@@ -184,14 +184,14 @@ impl ClusterState {
     ///
     /// This is the minimum over all members that have ever started. It cannot decrease while one of them remains, because nodes
     /// with an older version are rejected. Without such members, it is [`OLDEST_WRITTEN`].
-    pub fn level(&self) -> u32 {
+    pub fn metadata_version(&self) -> u32 {
         let booted = self.nodes.values().filter(|member| member.incarnation > Incarnation(0));
         booted.map(|member| member.metadata_version).min().unwrap_or(OLDEST_WRITTEN)
     }
 
     pub(crate) fn history(&self) -> History {
         match &self.cluster {
-            Some(cluster) if self.level() >= HOLDERS_VERSION => {
+            Some(cluster) if self.metadata_version() >= HOLDERS_VERSION => {
                 History::Recorded { replication_factor: cluster.copies.into() }
             }
             _ => History::NotRecorded,

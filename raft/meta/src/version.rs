@@ -24,7 +24,7 @@ mod v7;
 
 pub(crate) use chain::{read, write};
 
-use crate::{Action, ClusterState, MetaCommand, NotYet};
+use crate::{Action, ClusterState, MetaCommand, VersionTooOld};
 use chain::{Downgrade, Unsupported, Versioned};
 use v7::V7;
 
@@ -50,7 +50,7 @@ pub const FULL_CACHE_VERSION: u32 = 8;
 pub const MODEL_SOURCE_VERSION: u32 = 8;
 
 /// Encodes `body` for members that support metadata versions up to `version`.
-pub(crate) fn write_at<T>(body: &T, version: u32) -> Result<Vec<u8>, NotYet>
+pub(crate) fn write_at<T>(body: &T, version: u32) -> Result<Vec<u8>, VersionTooOld>
 where
     T: Downgrade<Older: Downgrade<Older: Downgrade<Older: Downgrade>>>,
 {
@@ -58,7 +58,7 @@ where
     if version >= 7 {
         return chain::write_at(body, version);
     }
-    let too_old = |Unsupported(what)| NotYet { what, level: version };
+    let too_old = |Unsupported(what)| VersionTooOld { what, level: version };
     let v7 = body.downgrade().map_err(too_old)?;
     if version == 6 {
         return chain::write_at(&v7, version);

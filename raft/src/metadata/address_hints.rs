@@ -61,7 +61,7 @@ impl AddressHints {
 impl MetaRaft {
     /// Announces this member's address whenever it hears from no leader. A member that a majority recovery excluded also learns
     /// that from the replies. Never returns.
-    pub async fn knock(&self, timeout: Duration) {
+    pub async fn announce_address(&self, timeout: Duration) {
         loop {
             tokio::time::sleep(ANNOUNCE_INTERVAL).await;
             if !self.leadership().is_me && self.last_leader_contact().elapsed() >= ANNOUNCE_INTERVAL {

@@ -16,7 +16,7 @@ impl MetaRaft {
     ///
     /// # Errors
     /// Returns the status to reply with, from which a caller can learn that a majority recovery excluded it.
-    pub fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
+    pub fn check_generation<T>(&self, request: &Request<T>) -> Result<(), Status> {
         self.fence.check(request.metadata(), self.is_generation_committed())
     }
 
@@ -30,7 +30,7 @@ impl MetaRaft {
     }
 
     /// Waits until this member learns that a majority recovery excluded it, and returns the cluster's new generation.
-    pub async fn given_up(&self) -> Generation {
+    pub async fn wait_until_excluded(&self) -> Generation {
         self.fence.wait_until_excluded().await
     }
 

@@ -11,7 +11,7 @@ use openraft::{
     BasicNode,
     error::{CheckIsLeaderError, ClientWriteError, ForwardToLeader, RaftError},
 };
-use predis_meta::{MetaCommand, NotYet, decode_command};
+use predis_meta::{MetaCommand, VersionTooOld, decode_command};
 use predis_proto::raft::{
     ProposeRequest, ReadIndexRequest, propose_reply, raft_client::RaftClient, read_index_reply,
 };
@@ -154,7 +154,7 @@ impl MetaRaft {
         let command = match encode(&command, &self.published()) {
             Ok(text) => text,
             // A new leader may not have applied the entry that raised the metadata version yet.
-            Err(NotYet { .. }) => match self.read_index_locally().await? {
+            Err(VersionTooOld { .. }) => match self.read_index_locally().await? {
                 LeaderResult::Done(index) => encode(&command, &self.wait_applied(index).await?)?,
                 LeaderResult::NotLeader(leader) => return Ok(LeaderResult::NotLeader(leader)),
             },
@@ -181,8 +181,8 @@ impl MetaRaft {
 }
 
 /// Encodes a command in the version that every member can read, according to `published`.
-pub(super) fn encode(command: &MetaCommand, published: &Published) -> Result<String, NotYet> {
-    let bytes = command.encode_at(published.state.level())?;
+pub(super) fn encode(command: &MetaCommand, published: &Published) -> Result<String, VersionTooOld> {
+    let bytes = command.encode_at(published.state.metadata_version())?;
     Ok(String::from_utf8(bytes).expect("commands are encoded as JSON"))
 }
 

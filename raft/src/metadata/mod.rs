@@ -12,7 +12,7 @@ mod succession;
 pub(crate) use address_hints::AddressHints;
 pub(crate) use leader::LeaderResult;
 pub(crate) use majority::Order;
-pub use majority::{Decision, GENERATION, RollCall, Standing};
+pub use majority::{GENERATION, MemberStatus, MemberSurvey, RecoveryDecision};
 
 use crate::{
     disk::MetadataDisk,
@@ -40,7 +40,7 @@ use tokio::{sync::watch, time::Instant};
 
 /// A command that Raft has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Agreed {
+pub struct CommittedCommand {
     /// The command's index in the Raft log.
     pub index: u64,
     /// The result of applying the command.
@@ -117,11 +117,11 @@ impl MetaRaft {
             raft,
             node: options.node,
             cluster: options.cluster,
-            reply_timeout: options.timing.answer,
+            reply_timeout: options.timing.reply_timeout,
             published,
             channels,
             seeds: Arc::new(options.seeds),
-            discovery_addrs: options.places.into(),
+            discovery_addrs: options.discovery_addrs.into(),
             addr: options.addr.into(),
             address_hints,
             is_yielding: Arc::default(),
@@ -210,7 +210,7 @@ impl MetaRaft {
     }
 
     /// Returns the highest log index known to be replicated to `node`. Only the leader knows it.
-    pub fn replicated(&self, node: NodeId) -> Option<u64> {
+    pub fn match_index(&self, node: NodeId) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         metrics.replication.as_ref()?.get(&node.0)?.map(|id| id.index)
@@ -233,11 +233,15 @@ impl MetaRaft {
 
     /// Commits a command through the leader, and waits until this member has applied it. Does not wait if the command is rejected
     /// because this member was removed. The command is encoded in a version that every member can read: see
-    /// [`predis_meta::ClusterState::level`].
+    /// [`predis_meta::ClusterState::metadata_version`].
     ///
     /// # Errors
     /// See [`ProposeError`]. Only after `Unavailable` is a retry always safe.
-    pub async fn propose(&self, command: &MetaCommand, timeout: Duration) -> Result<Agreed, ProposeError> {
+    pub async fn propose(
+        &self,
+        command: &MetaCommand,
+        timeout: Duration,
+    ) -> Result<CommittedCommand, ProposeError> {
         let proposal = Proposal { command: leader::encode(command, &self.published())?, term: None };
         // A failure can be ignored here, because `disk.error()` keeps reporting it until a flush succeeds.
         let _ = self.disk.flush().await;
@@ -271,7 +275,7 @@ impl MetaRaft {
         command: &MetaCommand,
         term: u64,
         timeout: Duration,
-    ) -> Result<Agreed, ProposeError> {
+    ) -> Result<CommittedCommand, ProposeError> {
         let command = leader::encode(command, &self.published())?;
         let proposal = Proposal { command, term: Some(term) };
         let work = async {
@@ -288,13 +292,17 @@ impl MetaRaft {
 
     /// Waits until this member has applied a committed proposal, and returns its result. Returns at once if the response shows
     /// that this member was removed, because it then receives no more log entries.
-    async fn finish_proposal(&self, index: u64, response: Response) -> Result<Agreed, ProposeError> {
+    async fn finish_proposal(
+        &self,
+        index: u64,
+        response: Response,
+    ) -> Result<CommittedCommand, ProposeError> {
         let removed = Response::Applied(Err(Rejected::UnknownNode { node: self.node }));
         if response != removed {
             self.wait_applied(index).await?;
         }
         match response {
-            Response::Applied(result) => Ok(Agreed { index, outcome: result? }),
+            Response::Applied(result) => Ok(CommittedCommand { index, outcome: result? }),
             Response::Stale => Err(ProposeError::Unavailable("the leader's term has ended".into())),
             Response::Internal => Err(ProposeError::Unknown(format!("entry {index} is not a command"))),
         }

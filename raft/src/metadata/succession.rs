@@ -10,7 +10,7 @@ use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 impl MetaRaft {
     /// Suspends this leader's heartbeats for up to `timeout`, so that the voters elect another. Returns true as soon as the
     /// leadership changes. Proposals and ReadIndex requests are rejected meanwhile, because they would act as heartbeats.
-    pub async fn let_others_lead(&self, timeout: Duration) -> bool {
+    pub async fn yield_leadership(&self, timeout: Duration) -> bool {
         let seen = self.leadership();
         let guard = YieldGuard::new(self, false);
         let changed = tokio::time::timeout(timeout, self.leadership_changed(seen)).await.is_ok();
@@ -21,7 +21,7 @@ impl MetaRaft {
     /// Asks a voter that has the whole log to start an election. Returns true if another member becomes the leader within
     /// `timeout`, plus one election timeout if there are more than three voters. Otherwise the voters elect one as after a
     /// leader's crash. Proposals are rejected meanwhile.
-    pub async fn pass_leadership_on(&self, timeout: Duration) -> bool {
+    pub async fn transfer_leadership(&self, timeout: Duration) -> bool {
         // Followers deny votes for this long after they last heard from a leader (leader stickiness). The leader itself does not,
         // so among three voters, it and its successor form a majority without waiting.
         let stickiness = (self.members().0.len() > 3)

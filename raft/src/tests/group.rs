@@ -167,7 +167,7 @@ impl Group {
     ) -> MetaRaft {
         let timing = Timing {
             heartbeat: Duration::from_millis(50),
-            answer: Duration::from_millis(50),
+            reply_timeout: Duration::from_millis(50),
             election_min: Duration::from_millis(200),
             election_max: Duration::from_millis(400),
             ..Timing::LAN
@@ -181,7 +181,7 @@ impl Group {
             connector: Arc::new(self.network.clone()),
             probe: Arc::new(self.network.clone()),
             seeds: BTreeMap::new(),
-            places: discovery_addrs.to_vec(),
+            discovery_addrs: discovery_addrs.to_vec(),
             addr: addr.to_owned(),
         };
         let member = MetaRaft::start(options).await.unwrap();
@@ -192,7 +192,7 @@ impl Group {
         let service = member.service();
         tokio::spawn({
             let member = member.clone();
-            async move { member.knock(TIMEOUT).await }
+            async move { member.announce_address(TIMEOUT).await }
         });
         tokio::spawn(async move {
             let _ = tonic::transport::Server::builder()

@@ -3,7 +3,7 @@
 use super::group::{Group, TIMEOUT, TestNetwork, name, set};
 use crate::{
     disk::Pending,
-    transport::{BoxedStream, CallError, Channels, Connector, Courier, Fate},
+    transport::{BoxedStream, CallError, CallFaults, Channels, Connector, RpcInterceptor},
 };
 use predis_meta::encode_command;
 use predis_proto::raft::{ProposeRequest, raft_client::RaftClient};
@@ -16,12 +16,12 @@ use std::{
 
 /// Injects the same faults into every call, and records the calls.
 struct FixedFaults {
-    faults: Fate,
+    faults: CallFaults,
     seen: Mutex<Vec<String>>,
 }
 
-impl Courier for FixedFaults {
-    fn fate(&self, addr: &str, method: &str) -> Fate {
+impl RpcInterceptor for FixedFaults {
+    fn faults(&self, addr: &str, method: &str) -> CallFaults {
         self.seen.lock().unwrap().push(format!("{addr}{method}"));
         self.faults
     }
@@ -34,7 +34,7 @@ impl Connector for InterceptedNetwork {
         self.0.connect(addr)
     }
 
-    fn courier(&self) -> Option<Arc<dyn Courier>> {
+    fn interceptor(&self) -> Option<Arc<dyn RpcInterceptor>> {
         Some(self.1.clone())
     }
 }
@@ -42,7 +42,7 @@ impl Connector for InterceptedNetwork {
 /// Proposes a setting in a call with these faults. Returns the call's result and the interceptor.
 async fn propose(
     group: &Group,
-    faults: Fate,
+    faults: CallFaults,
     timeout: Duration,
 ) -> (Result<(), CallError>, Arc<FixedFaults>) {
     let interceptor = Arc::new(FixedFaults { faults, seen: Mutex::default() });
@@ -65,7 +65,7 @@ async fn wait_applied(group: &Group, index: u64) {
 async fn a_duplicated_call_is_executed_twice_with_one_reply() {
     let group = Group::start(1).await;
     let before = group.members[0].published().index;
-    let faults = Fate { again: Some(Duration::from_millis(1)), ..Fate::default() };
+    let faults = CallFaults { duplicate_after: Some(Duration::from_millis(1)), ..CallFaults::default() };
     let (result, interceptor) = propose(&group, faults, TIMEOUT).await;
     result.unwrap();
     wait_applied(&group, before + 2).await;
@@ -76,7 +76,7 @@ async fn a_duplicated_call_is_executed_twice_with_one_reply() {
 async fn a_call_whose_reply_is_lost_is_still_executed() {
     let group = Group::start(1).await;
     let before = group.members[0].published().index;
-    let faults = Fate { unanswered: true, ..Fate::default() };
+    let faults = CallFaults { drop_reply: true, ..CallFaults::default() };
     let (result, _) = propose(&group, faults, Duration::from_millis(300)).await;
     assert!(matches!(result, Err(CallError::TimedOut { .. })), "{result:?}");
     wait_applied(&group, before + 1).await;
@@ -86,7 +86,7 @@ async fn a_call_whose_reply_is_lost_is_still_executed() {
 async fn a_call_delayed_beyond_its_timeout_is_never_sent() {
     let group = Group::start(1).await;
     let before = group.members[0].published().index;
-    let faults = Fate { late: Duration::from_secs(3600), ..Fate::default() };
+    let faults = CallFaults { delay: Duration::from_secs(3600), ..CallFaults::default() };
     let (result, _) = propose(&group, faults, Duration::from_millis(50)).await;
     assert!(matches!(result, Err(CallError::TimedOut { .. })), "{result:?}");
     assert_eq!(group.members[0].published().index, before);

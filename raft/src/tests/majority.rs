@@ -4,7 +4,7 @@ use super::group::{Group, TIMEOUT, command, name, set};
 use crate::{
     error::{ProposeError, RecoverError},
     generation::Generation,
-    metadata::{Decision, Order},
+    metadata::{Order, RecoveryDecision},
 };
 use predis_meta::{Action, Addresses, NewMember, VERSION};
 use predis_types::{Incarnation, NodeId};
@@ -17,8 +17,8 @@ fn ids(members: &[usize]) -> BTreeSet<NodeId> {
     members.iter().map(|member| NodeId(*member as u64 + 1)).collect()
 }
 
-fn decision() -> Decision {
-    Decision { actor: "user:ann".to_owned(), at_ms: 5, patience: QUIET_PERIOD }
+fn decision() -> RecoveryDecision {
+    RecoveryDecision { actor: "user:ann".to_owned(), at_ms: 5, quiet_period: QUIET_PERIOD }
 }
 
 fn value(group: &Group, member: usize, key: &str) -> Option<String> {
@@ -73,8 +73,8 @@ async fn start(group: &mut Group, members: &[usize]) {
 
 /// Attempts one majority recovery, which `member` coordinates.
 async fn try_recover(group: &Group, member: usize, lost: &[usize]) -> Result<NodeId, RecoverError> {
-    let survey = group.members[member].call_roll(TIMEOUT).await?;
-    group.members[member].go_on_without(&survey, &ids(lost), &decision(), TIMEOUT).await
+    let survey = group.members[member].survey_members(TIMEOUT).await?;
+    group.members[member].recover_majority(&survey, &ids(lost), &decision(), TIMEOUT).await
 }
 
 /// Runs a majority recovery through `member`, retrying until the quiet period has passed. An interrupted recovery is also
@@ -83,9 +83,9 @@ async fn recover(group: &Group, member: usize, lost: &[usize]) -> Result<NodeId,
     let before = group.members[member].generation().number();
     let member = &group.members[member];
     loop {
-        let survey = member.call_roll(TIMEOUT).await?;
-        match member.go_on_without(&survey, &ids(lost), &decision(), TIMEOUT).await {
-            Err(RecoverError::Led { .. } | RecoverError::CutShort { .. }) => {
+        let survey = member.survey_members(TIMEOUT).await?;
+        match member.recover_majority(&survey, &ids(lost), &decision(), TIMEOUT).await {
+            Err(RecoverError::LeaderActive { .. } | RecoverError::Interrupted { .. }) => {
                 let begun = member.generation().number() > before;
                 if let (true, Ok(_), Some(leader)) =
                     (begun, member.read(TIMEOUT).await, member.leadership().leader)
@@ -116,15 +116,15 @@ async fn a_generation_is_undone_if_a_survivor_cannot_enter_it() {
     let lost = [0, 1, 2];
     stop(&group, &lost).await;
     let survey = loop {
-        let survey = group.members[3].call_roll(TIMEOUT).await.unwrap();
+        let survey = group.members[3].survey_members(TIMEOUT).await.unwrap();
         if survey.check(&ids(&lost), QUIET_PERIOD).is_ok() {
             break survey;
         }
         tokio::time::sleep(QUIET_PERIOD / 4).await;
     };
     stop(&group, &[4]).await;
-    let result = group.members[3].go_on_without(&survey, &ids(&lost), &decision(), TIMEOUT).await;
-    assert!(matches!(result, Err(RecoverError::CutShort { node: NodeId(5), .. })), "{result:?}");
+    let result = group.members[3].recover_majority(&survey, &ids(&lost), &decision(), TIMEOUT).await;
+    assert!(matches!(result, Err(RecoverError::Interrupted { node: NodeId(5), .. })), "{result:?}");
     assert!(group.members[3].generation().is_first());
     start(&mut group, &[0, 1]).await;
     commit(&group, 3, "after", "all").await;
@@ -188,7 +188,7 @@ async fn lost_members_that_return_as_a_majority_are_fenced_off() {
     start(&mut group, &[0, 1, 2]).await;
     let old = group.leader_among(&[0, 1, 2]).await;
     commit(&group, old, "side", "old").await;
-    let generation = tokio::time::timeout(TIMEOUT, group.members[old].given_up())
+    let generation = tokio::time::timeout(TIMEOUT, group.members[old].wait_until_excluded())
         .await
         .expect("the old leader learns of its exclusion");
     assert_eq!(generation, group.members[3].generation());
@@ -206,19 +206,19 @@ async fn lost_members_that_return_as_a_majority_are_fenced_off() {
 async fn recovery_is_rejected_while_a_majority_exists() {
     let group = group(3).await;
     let error = try_recover(&group, 2, &[0, 1]).await.unwrap_err();
-    assert!(matches!(error, RecoverError::Led { .. }), "{error}");
+    assert!(matches!(error, RecoverError::LeaderActive { .. }), "{error}");
     stop(&group, &[0]).await;
     tokio::time::sleep(QUIET_PERIOD).await;
     let error = try_recover(&group, 2, &[0]).await.unwrap_err();
-    assert!(matches!(error, RecoverError::Led { .. }), "{error}");
+    assert!(matches!(error, RecoverError::LeaderActive { .. }), "{error}");
     stop(&group, &[1]).await;
     let error = recover(&group, 2, &[1]).await.unwrap_err();
-    assert_eq!(error, RecoverError::Silent(ids(&[0, 1])));
+    assert_eq!(error, RecoverError::LostMismatch(ids(&[0, 1])));
     assert_eq!(group.members[2].generation(), Generation::default(), "rejected attempts change nothing");
     recover(&group, 2, &[0, 1]).await.unwrap();
     let generation = group.members[2].generation();
     let again = try_recover(&group, 2, &[0, 1]).await.unwrap_err();
-    assert!(matches!(again, RecoverError::Led { .. }), "{again}");
+    assert!(matches!(again, RecoverError::LeaderActive { .. }), "{again}");
     assert_eq!(group.members[2].generation(), generation);
 }
 

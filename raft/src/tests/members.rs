@@ -152,7 +152,7 @@ async fn a_yielding_leader_is_replaced_despite_incoming_requests() {
         }
     };
     tokio::select! {
-        changed = group.members[0].let_others_lead(TIMEOUT) => assert!(changed, "requests kept the leader from yielding"),
+        changed = group.members[0].yield_leadership(TIMEOUT) => assert!(changed, "requests kept the leader from yielding"),
         () = requests => {}
     }
     let next = group.leader_among(&[1, 2]).await;
@@ -232,7 +232,7 @@ async fn leadership_is_transferred_in_one_election() {
     tokio::time::sleep(std::time::Duration::from_millis(450)).await;
     let before = group.members[0].leadership();
     let began = std::time::Instant::now();
-    assert!(group.members[0].pass_leadership_on(TIMEOUT).await);
+    assert!(group.members[0].transfer_leadership(TIMEOUT).await);
     println!("passed on after {:?}", began.elapsed());
     let after = group.members[0].leadership();
     assert_eq!((after.term, after.is_me), (before.term + 1, false), "by the first election");
@@ -248,7 +248,7 @@ async fn a_new_leader_does_not_resend_the_entries_that_its_followers_have() {
     }
     tokio::time::sleep(TIMEOUT).await;
     group.network.sent_bytes.lock().unwrap().clear();
-    assert!(group.members[0].pass_leadership_on(TIMEOUT).await);
+    assert!(group.members[0].transfer_leadership(TIMEOUT).await);
     group.members[1].propose(&set("led", "on"), TIMEOUT).await.unwrap();
     let sent_bytes = group.network.sent_bytes.lock().unwrap();
     assert!(sent_bytes.iter().all(|bytes| *bytes < 1000), "{sent_bytes:?}");
@@ -260,7 +260,7 @@ async fn leadership_is_transferred_among_five_voters() {
     let leader = &group.members[group.leader_among(&[0, 1, 2, 3, 4]).await];
     tokio::time::sleep(std::time::Duration::from_millis(450)).await;
     // This timeout is shorter than the 400 ms of leader stickiness, which the transfer must add to it.
-    assert!(leader.pass_leadership_on(std::time::Duration::from_millis(390)).await);
+    assert!(leader.transfer_leadership(std::time::Duration::from_millis(390)).await);
 }
 
 #[tokio::test(start_paused = true)]

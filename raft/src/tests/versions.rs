@@ -8,7 +8,7 @@ use crate::{
     SNAPSHOT_FILE,
     disk::{Disk, MemoryDisk, Space},
     error::ProposeError,
-    metadata::{Agreed, LeaderResult},
+    metadata::{CommittedCommand, LeaderResult},
     snapshot::Applied,
     state_machine::StateMachine,
     types::{Entry, LogId, Proposal},
@@ -54,7 +54,7 @@ fn boot(node: u64, incarnation: u64, metadata_version: u32) -> MetaCommand {
 }
 
 impl Group {
-    async fn commit(&self, member: usize, command: &MetaCommand) -> Agreed {
+    async fn commit(&self, member: usize, command: &MetaCommand) -> CommittedCommand {
         self.members[member].propose(command, TIMEOUT).await.unwrap()
     }
 
@@ -123,11 +123,11 @@ async fn members_of_two_versions_converge_throughout_an_upgrade() {
     group.write_until_only_version(OLD).await;
     group.add(4, OLD).await;
     group.converge(group.write_until_only_version(OLD).await).await;
-    assert_eq!(group.members[3].published().state.level(), OLD);
+    assert_eq!(group.members[3].published().state.metadata_version(), OLD);
 
     group.disks.iter().for_each(|disk| disk.read_up_to(NEW));
     group.commit(2, &boot(3, 2, NEW)).await;
-    assert_eq!(group.members[2].published().state.level(), NEW);
+    assert_eq!(group.members[2].published().state.metadata_version(), NEW);
     group.converge(group.write_until_only_version(VERSION).await).await;
 
     // A member with an older version now fails, which also proves that the disks above were checking versions.

@@ -2,7 +2,7 @@
 
 use super::{
     Connector, RoundTrips,
-    interceptor::{Courier, Line},
+    interceptor::{PeerChannel, RpcInterceptor},
 };
 use crate::generation::Fence;
 use hyper_util::rt::TokioIo;
@@ -65,10 +65,10 @@ fn describe_status(status: &tonic::Status) -> String {
 /// A pool of gRPC channels, one for each address.
 pub struct Channels {
     connector: Arc<dyn Connector>,
-    interceptor: Option<Arc<dyn Courier>>,
+    interceptor: Option<Arc<dyn RpcInterceptor>>,
     connect_timeout: Duration,
     fence: Option<Arc<Fence>>,
-    open: Mutex<BTreeMap<String, Line>>,
+    open: Mutex<BTreeMap<String, PeerChannel>>,
     round_trips: Arc<RoundTrips>,
     /// The runtime on which connections run. With `None`, each runs on that of its first caller.
     runtime: Option<Handle>,
@@ -88,7 +88,7 @@ impl Drop for Opening<'_> {
 impl Channels {
     /// Creates an empty pool that opens its connections through `connector`.
     pub fn new(connector: Arc<dyn Connector>) -> Channels {
-        let interceptor = connector.courier();
+        let interceptor = connector.interceptor();
         let open = Mutex::new(BTreeMap::new());
         let round_trips = Arc::default();
         Channels {
@@ -116,7 +116,7 @@ impl Channels {
     }
 
     /// Returns a pool with connections of its own. It shares the connector, connect timeout, generation and round-trip times.
-    pub fn anew(&self) -> Channels {
+    pub fn separate_pool(&self) -> Channels {
         let others = Channels::new(self.connector.clone()).connect_within(self.connect_timeout);
         Channels { fence: self.fence.clone(), round_trips: self.round_trips.clone(), ..others }
     }
@@ -141,7 +141,7 @@ impl Channels {
         &self,
         addr: &str,
         timeout: Duration,
-        call: impl FnOnce(Line) -> F,
+        call: impl FnOnce(PeerChannel) -> F,
     ) -> Result<T, CallError>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
@@ -149,7 +149,7 @@ impl Channels {
         let mut opening = self.opening(addr);
         let peer_channel = self.channel(addr)?;
         let reply = async { call(peer_channel).await.map(tonic::Response::into_inner) };
-        let reply = self.answer(addr, timeout, reply).await;
+        let reply = self.wait_for_reply(addr, timeout, reply).await;
         opening.0.take();
         reply
     }
@@ -158,7 +158,7 @@ impl Channels {
     ///
     /// # Errors
     /// See [`CallError`].
-    pub async fn answer<T>(
+    pub async fn wait_for_reply<T>(
         &self,
         addr: &str,
         timeout: Duration,
@@ -177,7 +177,7 @@ impl Channels {
         addr: &str,
         timeout: Duration,
         late_timeout: Duration,
-        call: impl FnOnce(Line) -> F,
+        call: impl FnOnce(PeerChannel) -> F,
         on_late_reply: impl FnOnce(Duration) + Send + 'static,
     ) -> Result<T, CallError>
     where
@@ -233,7 +233,7 @@ impl Channels {
         Opening((!self.lock().contains_key(addr)).then_some((self, addr)))
     }
 
-    fn channel(&self, addr: &str) -> Result<Line, CallError> {
+    fn channel(&self, addr: &str) -> Result<PeerChannel, CallError> {
         let mut open = self.lock();
         if let Some(peer_channel) = open.get(addr) {
             return Ok(peer_channel.clone());
@@ -249,7 +249,7 @@ impl Channels {
             let connecting = connector.connect(&target);
             async move { connecting.await.map(TokioIo::new) }
         }));
-        let peer_channel = Line::new(channel, self.interceptor.clone(), self.fence.clone(), addr);
+        let peer_channel = PeerChannel::new(channel, self.interceptor.clone(), self.fence.clone(), addr);
         open.insert(addr.to_owned(), peer_channel.clone());
         Ok(peer_channel)
     }
@@ -263,7 +263,7 @@ impl Channels {
         self.lock().remove(addr);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Line>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, PeerChannel>> {
         lock(&self.open)
     }
 }

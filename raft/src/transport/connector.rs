@@ -2,7 +2,7 @@
 //!
 //! It is independent of TLS and of the protocol on the connection.
 
-use super::interceptor::Courier;
+use super::interceptor::RpcInterceptor;
 use crate::disk::Pending;
 use std::{io, sync::Arc};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -21,7 +21,7 @@ pub trait Connector: Send + Sync + 'static {
     fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>>;
 
     /// Returns the interceptor for the calls on this connector's connections. Only the simulator and tests have one.
-    fn courier(&self) -> Option<Arc<dyn Courier>> {
+    fn interceptor(&self) -> Option<Arc<dyn RpcInterceptor>> {
         None
     }
 }

@@ -24,39 +24,39 @@ use tower::{Service, ServiceExt};
 
 /// The faults to inject into one call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Fate {
+pub struct CallFaults {
     /// How long the call is delayed. Later calls may overtake it.
-    pub late: Duration,
+    pub delay: Duration,
     /// The time after which a duplicate is sent. The duplicate's reply is ignored.
-    pub again: Option<Duration>,
+    pub duplicate_after: Option<Duration>,
     /// Whether the reply is dropped, so that the caller times out.
-    pub unanswered: bool,
+    pub drop_reply: bool,
     /// Whether the call fails with `Unimplemented`, as if the receiver ran a release without the method.
-    pub unknown: bool,
+    pub unimplemented: bool,
 }
 
 /// Chooses the faults to inject into calls. Only unary calls may be duplicated.
-pub trait Courier: Send + Sync + 'static {
+pub trait RpcInterceptor: Send + Sync + 'static {
     /// Returns the faults for the next call of `method` (`/package.Service/Method`) to the member at `addr`.
-    fn fate(&self, addr: &str, method: &str) -> Fate;
+    fn faults(&self, addr: &str, method: &str) -> CallFaults;
 }
 
 /// A gRPC channel to one member. It adds the generation to each call, and applies the interceptor if there is one.
 #[derive(Clone)]
-pub struct Line {
+pub struct PeerChannel {
     channel: Channel,
-    interceptor: Option<(Arc<dyn Courier>, Arc<str>)>,
+    interceptor: Option<(Arc<dyn RpcInterceptor>, Arc<str>)>,
     fence: Option<Arc<Fence>>,
 }
 
-impl Line {
+impl PeerChannel {
     pub(super) fn new(
         channel: Channel,
-        interceptor: Option<Arc<dyn Courier>>,
+        interceptor: Option<Arc<dyn RpcInterceptor>>,
         fence: Option<Arc<Fence>>,
         addr: &str,
-    ) -> Line {
-        Line { channel, interceptor: interceptor.map(|interceptor| (interceptor, addr.into())), fence }
+    ) -> PeerChannel {
+        PeerChannel { channel, interceptor: interceptor.map(|interceptor| (interceptor, addr.into())), fence }
     }
 }
 
@@ -79,7 +79,7 @@ impl Future for ReplyFuture {
     }
 }
 
-impl Service<Request<Body>> for Line {
+impl Service<Request<Body>> for PeerChannel {
     type Response = Response<Body>;
     type Error = Error;
     type Future = ReplyFuture;
@@ -106,17 +106,17 @@ impl Service<Request<Body>> for Line {
 async fn call_with_faults(
     channel: Channel,
     request: Request<Body>,
-    interceptor: Arc<dyn Courier>,
+    interceptor: Arc<dyn RpcInterceptor>,
     addr: Arc<str>,
 ) -> Result<Response<Body>, Error> {
-    let faults = interceptor.fate(&addr, request.uri().path());
-    if faults.unknown {
+    let faults = interceptor.faults(&addr, request.uri().path());
+    if faults.unimplemented {
         return Ok(Status::unimplemented("this release does not implement the method").into_http());
     }
-    if !faults.late.is_zero() {
-        tokio::time::sleep(faults.late).await;
+    if !faults.delay.is_zero() {
+        tokio::time::sleep(faults.delay).await;
     }
-    let request = match faults.again {
+    let request = match faults.duplicate_after {
         None => request,
         Some(after) => {
             let (request, copy) = duplicate(request).await;
@@ -129,7 +129,7 @@ async fn call_with_faults(
         }
     };
     let reply = channel.oneshot(request).await;
-    if faults.unanswered {
+    if faults.drop_reply {
         return std::future::pending().await;
     }
     reply

@@ -21,7 +21,7 @@ pub use accepted::Accepted;
 pub(crate) use append_timeouts::{AppendTimeouts, MAX_APPEND_TIMEOUT};
 pub use channels::{CallError, Channels};
 pub use connector::{BoxedStream, Connector, Stream};
-pub use interceptor::{Courier, Fate, Line};
+pub use interceptor::{CallFaults, PeerChannel, RpcInterceptor};
 pub(crate) use network::{Network, SnapshotMessage};
 pub use round_trips::RoundTrips;
 pub(crate) use service::Service;

@@ -150,7 +150,7 @@ impl Link {
                 channels.call_with_late_reply(&addr, timeout, MAX_APPEND_TIMEOUT, call, on_late_reply).await;
             if result.is_ok() {
                 append_timeouts.record(target, started.elapsed(), Instant::now());
-                channels.round_trips().answered(&addr, started.elapsed());
+                channels.round_trips().record(&addr, started.elapsed());
             }
             result
         } else {
@@ -176,7 +176,7 @@ impl RaftNetwork<TypeConfig> for Link {
             let text = "entries do not follow the previous log id: not sent";
             return Err(unreachable(&std::io::Error::new(std::io::ErrorKind::InvalidData, text)));
         }
-        let timeout = option.hard_ttl().max(self.network.timing.answer);
+        let timeout = option.hard_ttl().max(self.network.timing.reply_timeout);
         if !self.is_behind
             && let Some(shorter) = without_earlier_terms(&request)
         {

@@ -29,7 +29,7 @@ struct MinLatency {
 
 impl RoundTrips {
     /// Records the latency of a call to the member at `addr`.
-    pub fn answered(&self, addr: &str, latency: Duration) {
+    pub fn record(&self, addr: &str, latency: Duration) {
         self.record_at(addr, latency, Instant::now());
     }
 

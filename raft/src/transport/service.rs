@@ -88,7 +88,7 @@ impl raft_server::Raft for Service {
 
     async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeReply>, Status> {
         self.check_cluster(&request.get_ref().cluster)?;
-        self.metadata.admit(&request)?;
+        self.metadata.check_generation(&request)?;
         let request = request.into_inner();
         let command = String::from_utf8(request.command.to_vec())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -99,7 +99,9 @@ impl raft_server::Raft for Service {
             }
             Ok(LeaderResult::NotLeader(leader)) => not_leader(leader, propose_reply::Result::NotLeader),
             Err(ProposeError::Invalid(reason)) => return Err(Status::invalid_argument(reason)),
-            Err(ProposeError::NotYet(reason)) => return Err(Status::invalid_argument(reason.to_string())),
+            Err(ProposeError::VersionTooOld(reason)) => {
+                return Err(Status::invalid_argument(reason.to_string()));
+            }
             Err(error) => return Err(internal(error)),
         };
         Ok(Response::new(ProposeReply { result: Some(result) }))
@@ -110,7 +112,7 @@ impl raft_server::Raft for Service {
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexReply>, Status> {
         self.check_cluster(&request.get_ref().cluster)?;
-        self.metadata.admit(&request)?;
+        self.metadata.check_generation(&request)?;
         let result = match self.metadata.read_index_locally().await {
             Ok(LeaderResult::Done(index)) => read_index_reply::Result::Index(index),
             Ok(LeaderResult::NotLeader(leader)) => not_leader(leader, read_index_reply::Result::NotLeader),
@@ -128,14 +130,14 @@ impl raft_server::Raft for Service {
         let message = request.get_ref();
         self.check_cluster(&message.cluster)?;
         self.check_receiver(message.to)?;
-        self.metadata.admit(&request)?;
+        self.metadata.check_generation(&request)?;
         self.metadata.campaign(message.term).await;
         Ok(Response::new(StandReply {}))
     }
 
     async fn knock(&self, request: Request<KnockRequest>) -> Result<Response<KnockReply>, Status> {
         self.check_cluster(&request.get_ref().cluster)?;
-        self.metadata.admit(&request)?;
+        self.metadata.check_generation(&request)?;
         Ok(Response::new(self.metadata.handle_announcement(request.into_inner())))
     }
 }

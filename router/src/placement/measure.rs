@@ -75,7 +75,7 @@ fn max_over_mean<'a>(
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Moves {
     /// The number of newly assigned replicas, each of which needs a full sync.
-    pub seats: usize,
+    pub replicas: usize,
     /// The number of partitions whose primary changes.
     pub primaries: usize,
 }
@@ -85,7 +85,7 @@ impl Moves {
     pub fn between(before: &[Vec<NodeId>], after: &[Vec<NodeId>]) -> Moves {
         let mut moves = Moves::default();
         for (old, new) in before.iter().zip(after) {
-            moves.seats += new.iter().filter(|id| !old.contains(id)).count();
+            moves.replicas += new.iter().filter(|id| !old.contains(id)).count();
             moves.primaries += usize::from(old.first() != new.first());
         }
         moves

@@ -72,7 +72,7 @@ impl Script {
             let ids: Vec<String> = assigned.iter().map(NodeId::to_string).collect();
             writeln!(output, "    {partition}: {}", ids.join(" ")).unwrap();
         }
-        writeln!(output, "    moved: {} seats, {} primaries", moves.seats, moves.primaries).unwrap();
+        writeln!(output, "    moved: {} seats, {} primaries", moves.replicas, moves.primaries).unwrap();
         let Balance { zone_violations, region_violations, replica_violations, .. } = balance;
         writeln!(
             output,

@@ -122,7 +122,7 @@ proptest! {
             let moves = history.place();
             let min_moves = 1024 / history.nodes.len();
             if history.nodes.len() > 2 && (zones == 1 || number >= zones) {
-                prop_assert!(moves.seats as f64 <= 1.1 * min_moves as f64, "{} nodes: {:?}", number + 1, moves);
+                prop_assert!(moves.replicas as f64 <= 1.1 * min_moves as f64, "{} nodes: {:?}", number + 1, moves);
             }
             prop_assert!(history.balance().primaries_max_over_mean <= 1.05);
         }
@@ -133,7 +133,7 @@ proptest! {
         let moves = history.place();
         // With several zones, a leave also changes the other zones' shares, so these bounds hold only for one zone.
         if zones == 1 {
-            prop_assert!(moves.seats as f64 <= 1.1 * assigned as f64, "{:?} for {}", moves, assigned);
+            prop_assert!(moves.replicas as f64 <= 1.1 * assigned as f64, "{:?} for {}", moves, assigned);
             prop_assert!(history.balance().replicas_max_over_mean <= 1.05);
         }
         prop_assert!(history.balance().primaries_max_over_mean <= 1.05);

@@ -8,9 +8,9 @@
 
 use super::AppendLog;
 use parking_lot::MutexGuard;
-use predis_changes::{Changes, Written};
+use predis_changes::{Changes, EncodedChange};
 use predis_log::{Continuity, Record, RecoveredReplica, SnapshotStart};
-use predis_replica::{Cursor, Entries, Lead, Row};
+use predis_replica::{Cursor, Entries, EntryStore, PrimaryStream};
 use predis_shard::Unread;
 use predis_types::{PartitionId, Sequence, TenantId};
 use std::sync::{
@@ -241,20 +241,20 @@ impl LogStream {
     }
 
     /// Adds the change that a primary has just appended to `stream`.
-    pub(crate) fn add_change(&mut self, stream: &Lead<Changes>, change: &Written<'_>) {
+    pub(crate) fn add_change(&mut self, stream: &PrimaryStream<Changes>, change: &EncodedChange<'_>) {
         self.committed = stream.committed();
         let Some(mut queue) = self.lock() else { return };
         let after = std::mem::replace(&mut queue.position.last, stream.last());
         match queue.records.last_mut() {
             Some(Record::Entries { committed, entries, .. })
-                if entries.row().size_bytes() < FULL_RECORD_BYTES =>
+                if entries.payloads().size_bytes() < FULL_RECORD_BYTES =>
             {
-                let before_bytes = entries.row().size_bytes();
+                let before_bytes = entries.payloads().size_bytes();
                 entries.push(stream.epoch(), |changes| changes.push(change));
                 *committed = self.committed;
                 self.log
                     .queued_total_bytes
-                    .fetch_add((entries.row().size_bytes() - before_bytes) as u64, Relaxed);
+                    .fetch_add((entries.payloads().size_bytes() - before_bytes) as u64, Relaxed);
             }
             _ => {
                 let mut entries = Entries::<Changes>::default();

@@ -9,7 +9,7 @@ use crate::{
     partitions::{LockedPartition, Partition},
     replication::WriteDelay,
 };
-use predis_replica::{Decision, HandOver, Lead, may_reply};
+use predis_replica::{Decision, PrimaryStream, Switchover, may_reply};
 use predis_types::{
     Epoch, PartitionId, Sequence, TenantId,
     planted::{self, Bug},
@@ -161,8 +161,8 @@ impl Executor {
     /// Waits until the in-sync replicas have every change that the partition has now. Returns false if this node loses the
     /// partition first, and `None` if it is not the primary or has no replicas.
     pub async fn replicated(&self, partition: PartitionId) -> Option<bool> {
-        let latest = |stream: &Lead<_>| {
-            stream.has_followers().then(|| Observation {
+        let latest = |stream: &PrimaryStream<_>| {
+            stream.has_replicas().then(|| Observation {
                 partition,
                 epoch: stream.epoch(),
                 observed: stream.last(),
@@ -197,13 +197,14 @@ impl Executor {
     fn commit_status(&self, locked: &LockedPartition, observation: &Observation) -> CommitStatus {
         let &Observation { partition, epoch, observed, wrote } = observation;
         // A primary that is stepping down acknowledges nothing more, because another node may have been promoted already.
-        let is_stepping_down = locked.switchover.as_ref().is_some_and(HandOver::leaves);
+        let is_stepping_down = locked.switchover.as_ref().is_some_and(Switchover::is_stepping_down);
         if is_stepping_down || !may_reply(&self.partitions.local_state(locked), &locked.owner, epoch) {
             return CommitStatus::Lost;
         }
         let stream = locked.primary().map(|primary| &primary.stream);
-        if observed > stream.map_or(Sequence(0), Lead::committed) {
-            let is_stuck = stream.is_some_and(Lead::waits_for_disk) && self.partitions.log.is_unwritable();
+        if observed > stream.map_or(Sequence(0), PrimaryStream::committed) {
+            let is_stuck =
+                stream.is_some_and(PrimaryStream::waits_for_disk) && self.partitions.log.is_unwritable();
             return if is_stuck { CommitStatus::Lost } else { CommitStatus::Pending };
         }
         // A write also counts as committed when the replicas that lack it leave the in-sync set, so they are counted again.

@@ -31,7 +31,7 @@ use crate::{
 };
 use arc_swap::Guard;
 use bytes::BytesMut;
-use predis_replica::{Decision, HandOver, Hold, Phase, ReadDecision, decide};
+use predis_replica::{Decision, Hold, Phase, ReadDecision, Switchover, decide};
 use predis_resp::{CommandId, CommandSpec};
 use predis_shard::PendingRecord;
 use predis_types::{Epoch, PartitionId};
@@ -345,7 +345,7 @@ impl<'e> Batch<'e> {
         }
 
         // If `busy-timeout` began a failover while the operation was suspended, what it wrote will be discarded.
-        let is_abandoned = is_resumed && locked.switchover.as_ref().is_some_and(HandOver::leaves);
+        let is_abandoned = is_resumed && locked.switchover.as_ref().is_some_and(Switchover::is_stepping_down);
         if is_resumed {
             executor.memory.republish(locked);
             kept.release();

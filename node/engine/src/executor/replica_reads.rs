@@ -5,7 +5,7 @@
 
 use super::Executor;
 use crate::partitions::{LockedPartition, ReplicaRole, ReplicaState};
-use predis_replica::{Decision, ReadDecision, reading};
+use predis_replica::{Decision, ReadDecision, decide_read};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A summary of the replicas on this node. While the node has no lease, its primaries count as replicas too.
@@ -45,7 +45,7 @@ impl Executor {
 
     /// Decides how to handle a read that a replica may serve. `decision` is the decision for requests that need the primary.
     pub(super) fn decide_replica_read(&self, locked: &LockedPartition, decision: Decision) -> ReadDecision {
-        reading(decision, self.stale_us(locked), self.max_stale_us.load(Relaxed))
+        decide_read(decision, self.stale_us(locked), self.max_stale_us.load(Relaxed))
     }
 
     /// Returns an upper bound on the staleness of the local replica, in microseconds. Returns `None` if the replica must not

@@ -2,8 +2,8 @@
 //!
 //! The buffer is part of the replica's replication state and is dropped with that state. It does not interpret the changes.
 
-use predis_changes::{Changes, Written};
-use predis_replica::Row;
+use predis_changes::{Changes, EncodedChange};
+use predis_replica::EntryStore;
 
 /// Who reads a partition, which determines when the captured changes are consumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl ChangeCapture {
 
     /// Appends a change. If the change exceeds the limit, the buffer discards all changes and ignores further ones, because
     /// an incomplete list is useless to the reader.
-    pub(crate) fn add(&mut self, change: &Written<'_>) {
+    pub(crate) fn add(&mut self, change: &EncodedChange<'_>) {
         if !self.overflowed {
             self.changes.push(change);
             self.enforce_limit();
@@ -113,14 +113,14 @@ impl ChangeCapture {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use predis_changes::Draft;
+    use predis_changes::ChangeEncoder;
     use predis_shard::{Effect, Value};
     use predis_types::TenantId;
 
     #[test]
     fn overflow_discards_all_changes() {
-        let draft = Draft::default();
-        let change = draft.of(TenantId(1), 0);
+        let draft = ChangeEncoder::default();
+        let change = draft.as_change(TenantId(1), 0);
         // Each change takes four bytes: two of content and two for its length.
         let mut capture = ChangeCapture::new(ReaderKind::StreamedBackup, 8);
         capture.add(&change);
@@ -134,8 +134,8 @@ mod tests {
 
     #[test]
     fn changes_are_pending_until_the_reader_has_consumed_them() {
-        let draft = Draft::default();
-        let change = draft.of(TenantId(1), 0);
+        let draft = ChangeEncoder::default();
+        let change = draft.as_change(TenantId(1), 0);
         let mut capture = ChangeCapture::new(ReaderKind::Snapshot, 8);
         let mut held = Changes::default();
         for _ in 0..100 {
@@ -152,14 +152,14 @@ mod tests {
     #[test]
     fn one_change_may_be_larger_than_the_limit() {
         let value = vec![0; 2 << 20];
-        let mut draft = Draft::default();
+        let mut draft = ChangeEncoder::default();
         draft
             .add(&Effect::Set { key: &b"k"[..], value: Value::String(&value[..]), expire_at_ms: None }, None);
         let mut capture = ChangeCapture::new(ReaderKind::BufferedBackup, 1_000);
-        capture.add(&draft.of(TenantId(1), 0));
+        capture.add(&draft.as_change(TenantId(1), 0));
         assert!(!capture.has_overflowed());
         assert_eq!(capture.backpressure_bytes(), 0, "delaying writers cannot help this reader");
-        capture.add(&draft.of(TenantId(1), 0));
+        capture.add(&draft.as_change(TenantId(1), 0));
         assert!(capture.has_overflowed());
     }
 }

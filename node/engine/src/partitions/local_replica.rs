@@ -10,7 +10,7 @@ use super::{
 use crate::append_log::LogStream;
 use predis_changes::Changes;
 use predis_policy::Pool;
-use predis_replica::{Cursor, Follow, Freshness, Lead};
+use predis_replica::{Cursor, Freshness, PrimaryStream, ReplicaStream};
 use predis_shard::{Context, Shard, Unread};
 use predis_types::{PartitionId, Replica, Sequence, TenantId};
 use smallvec::SmallVec;
@@ -49,7 +49,7 @@ pub(crate) struct PageId {
 /// The replication state of a partition's primary.
 pub(crate) struct PrimaryState {
     /// The sending side of the replication stream: the log, each replica's position, and the commit position.
-    pub(crate) stream: Lead<Changes>,
+    pub(crate) stream: PrimaryStream<Changes>,
     /// One queue per replica. The partition is marked in each queue when it has something to send.
     pub(crate) queues: Vec<Arc<ReplicationQueue>>,
     /// Collects the partition's changes for the backup and the snapshot that are reading it. This is empty most of the time.
@@ -78,7 +78,7 @@ pub(crate) struct PrimaryState {
 
 impl PrimaryState {
     /// Creates the state of a primary that is not attached to any replica's queue yet.
-    pub(crate) fn new(stream: Lead<Changes>) -> PrimaryState {
+    pub(crate) fn new(stream: PrimaryStream<Changes>) -> PrimaryState {
         PrimaryState {
             stream,
             queues: Vec::new(),
@@ -117,7 +117,7 @@ impl PrimaryState {
 /// The replication state of a replica that is not the primary.
 pub(crate) struct ReplicaState {
     /// The receiving side of the replication stream.
-    pub(crate) stream: Follow<Changes>,
+    pub(crate) stream: ReplicaStream<Changes>,
     /// Tracks how stale the replica's data may be.
     pub(crate) freshness: Freshness,
     /// The position from which a full sync in progress has delivered no keys yet, or `None` if no full sync is in progress.
@@ -143,7 +143,7 @@ pub(crate) enum Admission {
 
 impl ReplicaState {
     /// Creates the state of a replica that already has its data and is not in a full sync.
-    pub(crate) fn complete(stream: Follow<Changes>, freshness: Freshness, lost: u64) -> ReplicaState {
+    pub(crate) fn complete(stream: ReplicaStream<Changes>, freshness: Freshness, lost: u64) -> ReplicaState {
         ReplicaState {
             stream,
             freshness,

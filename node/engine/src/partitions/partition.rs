@@ -11,7 +11,7 @@ use super::slot_locks::SlotLocks;
 use super::waiters::Waiters;
 use crate::threads::block_in_place;
 use parking_lot::{Mutex, MutexGuard};
-use predis_replica::{HandOver, Hold, Local, Ownership, ReplicaSummary, Role};
+use predis_replica::{Hold, Local, Ownership, ReplicaSummary, Role, Switchover};
 use predis_types::{Epoch, PartitionId, Replica, TenantId, mix64};
 use std::sync::{Arc, atomic::AtomicBool};
 use std::time::Duration;
@@ -51,7 +51,7 @@ pub(crate) struct LockedPartition {
     /// This node's replica of the partition, if it holds one.
     pub(crate) replica: Option<LocalReplica>,
     /// The switchover in progress. It is removed when it finishes.
-    pub(crate) switchover: Option<HandOver>,
+    pub(crate) switchover: Option<Switchover>,
     /// Set while a long-running script occupies the partition.
     pub(crate) script: Option<Arc<LongScript>>,
     /// Set while a long-running command has checked the shard out of the partition.
@@ -81,19 +81,19 @@ impl LockedPartition {
     /// Returns the summary from which `predis_replica` decides what becomes of the local replica when the cluster metadata
     /// changes, or `None` if there is no local replica.
     pub(crate) fn replica_summary(&self) -> Option<ReplicaSummary> {
-        let drained = self.switchover.as_ref().is_some_and(HandOver::is_drained);
+        let drained = self.switchover.as_ref().is_some_and(Switchover::is_drained);
         Some(match &self.replica.as_ref()?.role {
             ReplicaRole::Primary(primary) => ReplicaSummary {
                 epoch: primary.stream.epoch(),
                 lost: primary.stream.members().lost,
-                whole: true,
+                is_complete: true,
                 clean: false,
                 role: Role::Primary { drained },
             },
             ReplicaRole::Replica(replica) => ReplicaSummary {
                 epoch: replica.stream.epoch(),
                 lost: replica.lost,
-                whole: replica.stream.is_whole(),
+                is_complete: replica.stream.is_complete(),
                 clean: replica.freshness.is_clean(&replica.stream),
                 role: Role::Replica,
             },

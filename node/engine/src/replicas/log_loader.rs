@@ -10,7 +10,7 @@ use crate::{
 };
 use predis_changes::{ChangeError, Changes};
 use predis_log::{RecoveredReplica, Sink};
-use predis_replica::{Cursor, Follow, Freshness};
+use predis_replica::{Cursor, Freshness, ReplicaStream};
 use predis_types::{Epoch, PartitionId, TenantId, lock, mix64};
 use std::collections::BTreeMap;
 
@@ -80,8 +80,11 @@ impl Sink for LogLoader<'_> {
         let Replicas { partitions, replication, .. } = self.replicas;
         partitions.get(id).ok_or(ChangeError::Damaged)?;
         let replica = self.loading.entry(id).or_insert_with(|| {
-            let state =
-                ReplicaState::complete(Follow::new(Epoch(0), replication.config), Freshness::default(), 0);
+            let state = ReplicaState::complete(
+                ReplicaStream::new(Epoch(0), replication.config),
+                Freshness::default(),
+                0,
+            );
             LocalReplica::new(partitions.empty_shard(id), ReplicaRole::Replica(state))
         });
         let now = partitions.now();

@@ -9,7 +9,7 @@ use crate::{
 };
 use predis_changes::{Changes, page};
 use predis_log::{Continuity, SnapshotStart};
-use predis_replica::{Entries, Part, Received, Row};
+use predis_replica::{Entries, EntryStore, Part, Received};
 use predis_types::{PartitionId, Sequence, lock};
 
 /// The result of [`Replicas::continue_log_snapshot`].
@@ -72,7 +72,7 @@ impl LocalReplica {
     /// Returns true if the replica has data that is worth recovering.
     fn belongs_in_log(&self) -> bool {
         self.as_replica().is_none_or(|state| {
-            !state.stream.is_spoiled() && (state.admission == Admission::Done || !state.is_blank())
+            !state.stream.needs_resync() && (state.admission == Admission::Done || !state.is_blank())
         })
     }
 
@@ -147,9 +147,9 @@ impl Replicas {
         let log = &self.partitions.log;
         let Some(state) = replica.as_replica() else { return };
         let last = state.stream.last();
-        if state.stream.is_spoiled() {
+        if state.stream.needs_resync() {
             replica.log = None;
-        } else if received.begin_empty {
+        } else if received.starts_full_sync {
             replica.log = LogStream::begin(log, id, replica.snapshot_start(), Continuity::Complete);
             return;
         } else if replica.log.is_none() && before.was_blank && (last > before.last || last == part.last) {
@@ -230,7 +230,7 @@ impl Replicas {
         self.partitions
             .get(id)
             .and_then(|partition| partition.lock().replica_summary())
-            .is_some_and(|replica| !replica.whole)
+            .is_some_and(|replica| !replica.is_complete)
     }
 
     /// Returns true if this node has a complete or a retained replica of a partition in memory, or is loading one.
@@ -258,7 +258,7 @@ impl Replicas {
         if !must_begin && replica.log.as_ref().is_some_and(|stream| stream.snapshot.is_none()) {
             return SnapshotStep::Done;
         }
-        let is_syncing = replica.as_replica().is_some_and(|state| !state.stream.is_whole());
+        let is_syncing = replica.as_replica().is_some_and(|state| !state.stream.is_complete());
         if is_syncing && self.partitions.log.is_failing() {
             // The full sync waits for disk space, which the compaction is to free. It gets a snapshot once it is complete.
             replica.log = None;

@@ -34,7 +34,7 @@ use crate::{
     partitions::{Partitions, PrimaryState, ReplicaRole, ReplicaState},
     replication::Replication,
 };
-use predis_replica::HandOverConfig;
+use predis_replica::SwitchoverConfig;
 use predis_types::{Epoch, PartitionId, Sequence};
 use retained::Retained;
 use std::{
@@ -49,7 +49,7 @@ pub struct Replicas {
     replication: Arc<Replication>,
     memory: Arc<Memory>,
     /// The timeouts of switchovers.
-    switchover_config: HandOverConfig,
+    switchover_config: SwitchoverConfig,
     /// The index of the newest cluster metadata that this node has started to apply. No state here reflects a later index.
     applying_index: AtomicU64,
     /// The index of the newest cluster metadata that has been applied completely.
@@ -77,7 +77,7 @@ impl Replicas {
         partitions: Arc<Partitions>,
         replication: Arc<Replication>,
         memory: Arc<Memory>,
-        switchover_config: HandOverConfig,
+        switchover_config: SwitchoverConfig,
         previous: Option<&Replicas>,
     ) -> Replicas {
         Replicas {
@@ -97,11 +97,11 @@ impl Replicas {
     pub fn position(&self, id: PartitionId) -> Option<ReplicaPosition> {
         let locked = self.partitions.get(id)?.lock();
         Some(match &locked.replica.as_ref()?.role {
-            ReplicaRole::Replica(ReplicaState { stream: follow, .. }) if follow.is_whole() => {
+            ReplicaRole::Replica(ReplicaState { stream: follow, .. }) if follow.is_complete() => {
                 ReplicaPosition {
                     last: follow.last(),
                     last_epoch: follow.last_epoch(),
-                    primary_last: follow.known(),
+                    primary_last: follow.primary_last(),
                 }
             }
             ReplicaRole::Replica(_) => return None,

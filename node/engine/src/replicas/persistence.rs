@@ -9,8 +9,8 @@ use crate::{
     partitions::{LocalReplica, ReplicaRole, ReplicaState},
 };
 use bytes::Bytes;
-use predis_changes::{ChangeError, later, of_page, page, read};
-use predis_replica::{Cursor, Follow, Freshness};
+use predis_changes::{ChangeError, encode_page, page, read, with_shifted_expiry};
+use predis_replica::{Cursor, Freshness, ReplicaStream};
 use predis_shard::{DeviceFailed, Unread};
 use predis_types::{PartitionId, lock};
 
@@ -43,7 +43,10 @@ impl Replicas {
         let retained = lock(&self.retained);
         let Some(Retained { replica, .. }) = retained.get(&id) else { return Ok((Bytes::new(), None)) };
         let (tenant, effects, next) = page(&replica.shard, from, unread, self.replication.config.page_bytes)?;
-        Ok((later(of_page(tenant, 0, &effects), self.partitions.now().steady.wall_ahead_ms), next))
+        Ok((
+            with_shifted_expiry(encode_page(tenant, 0, &effects), self.partitions.now().steady.wall_ahead_ms),
+            next,
+        ))
     }
 
     /// Retains an empty replica for [`Replicas::load`] to fill. Does nothing if a replica that is at least as advanced is
@@ -57,7 +60,8 @@ impl Replicas {
         if is_replicated || retained.get(&id).is_some_and(|existing| existing.saved.supersedes(saved)) {
             return;
         }
-        let follow = Follow::restored(saved.last, saved.epoch_of_last_change(), self.replication.config);
+        let follow =
+            ReplicaStream::restored(saved.last, saved.epoch_of_last_change(), self.replication.config);
         let state = ReplicaState::complete(follow, Freshness::committed_up_to(saved.committed), saved.lost);
         let replica = LocalReplica::new(self.partitions.empty_shard(id), ReplicaRole::Replica(state));
         let loading = Retained { saved: saved.clone(), replica, is_loaded: false };
@@ -82,7 +86,7 @@ impl Replicas {
         let table = self.memory.tenants.load();
         let Some(Retained { replica, is_loaded: false, .. }) = retained.get_mut(&id) else { return Ok(()) };
         // Saved expiry times are wall-clock times, but shards use the steady time.
-        let change = later(change, -now.steady.wall_ahead_ms);
+        let change = with_shifted_expiry(change, -now.steady.wall_ahead_ms);
         let change = read(&change, now.steady.steady_ms)?;
         if let Some(pool) = Memory::pool_of(replica, &table, change.tenant) {
             let (shard, cx) = replica.shard_and_context(change.tenant, pool, now, 0);

@@ -10,8 +10,8 @@ use crate::{
     replication::{PartitionUpdate, ReplicaReply},
     steady::SteadyTimestamp,
 };
-use predis_changes::{ChangeError, Changes, Laid, read};
-use predis_replica::{Cursor, Part, Row, may_replicate};
+use predis_changes::{ChangeError, Changes, StoredChange, read};
+use predis_replica::{Cursor, EntryStore, Part, may_replicate};
 use predis_shard::{Discarded, Effect, Value};
 use predis_types::{
     Epoch, PartitionId, Replica, TenantId,
@@ -74,7 +74,7 @@ impl Replicas {
         let Some(state) = replica.as_replica_mut() else { return ReplicaReply::OtherEpoch(owner.epoch) };
         let before = BeforePart { last: state.stream.last(), was_blank: state.is_blank() };
         let received = state.stream.receive(&part);
-        let mut garbage = if received.begin_empty { self.begin_full_sync(replica) } else { Vec::new() };
+        let mut garbage = if received.starts_full_sync { self.begin_full_sync(replica) } else { Vec::new() };
 
         // During a full sync, the changes apply only to the keys of earlier pages, so the cursor is read before it advances.
         let cursor = replica.as_replica_mut().and_then(|state| state.cursor);
@@ -100,11 +100,11 @@ impl Replicas {
         {
             if !page.change.is_empty() {
                 // The page is stored in the message's buffer, so its values must be copied rather than shared.
-                let change = Laid::Among(&page.change);
+                let change = StoredChange::Borrowed(&page.change);
                 last_error = self.apply(replica, &change, None, now, rng).err().or(last_error);
             }
             if let Some(state) = replica.as_replica_mut() {
-                state.stream.took(header, page.next.is_none());
+                state.stream.page_loaded(header, page.next.is_none());
                 state.cursor = page.next;
             }
             self.replication.counts.received_full_syncs.fetch_add(page.next.is_none().into(), Relaxed);
@@ -116,10 +116,10 @@ impl Replicas {
         if let Some(error) = last_error {
             tracing::error!(partition = id.0, %error, "a replica cannot apply a change from its primary and needs a full sync");
             self.replication.counts.forced_resyncs.fetch_add(1, Relaxed);
-            follow.spoil();
+            follow.request_resync();
         }
         // A primary that was not serving may already have been replaced, so its message proves nothing about staleness.
-        freshness.heard(&part, follow, created_after_us.filter(|_| primary_was_serving));
+        freshness.record_part(&part, follow, created_after_us.filter(|_| primary_was_serving));
         let ack = follow.ack();
         if self.partitions.log.is_active() {
             self.log_received(id, replica, before, &part, &received);
@@ -171,7 +171,7 @@ impl Replicas {
         if state.admission != Admission::Reserved {
             return Vec::new();
         }
-        let is_done = state.stream.is_whole() && state.stream.last() >= part.last;
+        let is_done = state.stream.is_complete() && state.stream.last() >= part.last;
         if is_done {
             state.admission = Admission::Done;
             self.memory.release_reservation(id);
@@ -196,7 +196,7 @@ impl Replicas {
     pub(super) fn apply(
         &self,
         replica: &mut LocalReplica,
-        encoded: &Laid<'_>,
+        encoded: &StoredChange<'_>,
         sync_cursor: Option<Cursor>,
         now: Timestamp,
         rng: u64,
@@ -221,7 +221,7 @@ impl Replicas {
             {
                 // A long string shares the buffer of the change where possible, instead of being copied.
                 let shared_value = match effect {
-                    Effect::Set { value: Value::String(value), .. } => encoded.keep(value),
+                    Effect::Set { value: Value::String(value), .. } => encoded.share(value),
                     _ => None,
                 };
                 shard.apply(&cx, effect, shared_value.as_ref());

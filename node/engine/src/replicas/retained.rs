@@ -12,7 +12,7 @@ use super::Replicas;
 use crate::partitions::{Admission, LocalReplica, LockedPartition, PrimaryState, ReplicaRole, ReplicaState};
 use predis_changes::Changes;
 use predis_log::Continuity;
-use predis_replica::{Freshness, Lead, Members, Ownership, Part};
+use predis_replica::{Freshness, Members, Ownership, Part, PrimaryStream};
 use predis_shard::Discarded;
 use predis_types::{
     Epoch, Incarnation, PartitionId, Sequence, TenantId, lock,
@@ -122,14 +122,14 @@ impl Replicas {
     /// Describes a partition's current replica. Returns `None` if there is no replica, if it is incomplete, or if it is a
     /// new replica that has not received anything from a primary.
     fn describe(&self, locked: &LockedPartition) -> Option<SavedReplica> {
-        let current = locked.replica_summary().filter(|current| current.whole)?;
+        let current = locked.replica_summary().filter(|current| current.is_complete)?;
         let common = SavedReplica { epoch: current.epoch, lost: current.lost, ..SavedReplica::default() };
         let mut saved = match &locked.replica.as_ref()?.role {
             ReplicaRole::Primary(PrimaryState { stream, .. }) => SavedReplica {
                 last: stream.last(),
                 last_epoch: Some(stream.last_epoch()),
                 committed: stream.committed(),
-                was_alone: !stream.has_followers(),
+                was_alone: !stream.has_replicas(),
                 ..common
             },
             ReplicaRole::Replica(state) if state.is_blank() && state.admission != Admission::Done => {
@@ -191,7 +191,7 @@ impl Replicas {
         if let ReplicaRole::Primary(PrimaryState { stream, .. }) = replica.role {
             let freshness = Freshness::committed_up_to(saved.committed);
             replica.role = ReplicaRole::Replica(ReplicaState::complete(
-                stream.retire(saved.epoch),
+                stream.demote(saved.epoch),
                 freshness,
                 saved.lost,
             ));
@@ -282,7 +282,7 @@ impl Replicas {
             self.memory.clear_tenants(&mut replica, |_, tenant| cleared.contains(&tenant));
             self.partitions.probe.event(Event::Restored { partition: id, epoch });
         }
-        let mut primary = PrimaryState::new(Lead::resume(
+        let mut primary = PrimaryState::new(PrimaryStream::resume(
             self.partitions.identity,
             epoch,
             saved.last,
@@ -311,7 +311,7 @@ impl Replicas {
         let epoch = follow.epoch();
         let (promoted, uncommitted, _) =
             follow.promote(self.partitions.identity, epoch, Members::default(), 0);
-        replica.role = ReplicaRole::Replica(ReplicaState::complete(promoted.retire(epoch), freshness, lost));
+        replica.role = ReplicaRole::Replica(ReplicaState::complete(promoted.demote(epoch), freshness, lost));
         self.apply_all(id, &mut replica, &uncommitted, 0);
         replica
     }
@@ -334,7 +334,7 @@ impl Replicas {
         if let ReplicaRole::Replica(ReplicaState { stream: follow, freshness, .. }) = replica.role {
             let freshness = Freshness::committed_up_to(freshness.committed().min(follow.applied()));
             replica.role =
-                ReplicaRole::Replica(ReplicaState::complete(follow.again(probe.epoch), freshness, lost));
+                ReplicaRole::Replica(ReplicaState::complete(follow.into_epoch(probe.epoch), freshness, lost));
         }
         if let Some(log) = &mut replica.log {
             log.resume(lost);

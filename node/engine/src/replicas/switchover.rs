@@ -8,7 +8,7 @@
 use super::Replicas;
 use crate::append_log::AppendLog;
 use crate::partitions::{LockedPartition, Partition, PrimaryState};
-use predis_replica::{Ask, AskOutcome, Decision, HandOver, Phase, Todo};
+use predis_replica::{Decision, Phase, Promotion, PromotionOutcome, Switchover, SwitchoverStep};
 use predis_types::{
     NodeId, PartitionId,
     planted::{self, Bug},
@@ -21,7 +21,7 @@ pub struct SwitchoverAction {
     /// The number of this attempt, which the caller passes back with the outcome.
     pub attempt: u32,
     /// The change to propose, which also identifies the partition.
-    pub proposal: Ask,
+    pub proposal: Promotion,
 }
 
 impl Replicas {
@@ -44,7 +44,7 @@ impl Replicas {
                     }
                     let config = self.switchover_config;
                     locked.switchover =
-                        Some(HandOver::start(partition, epoch, this_node, target, now_us, config));
+                        Some(Switchover::start(partition, epoch, this_node, target, now_us, config));
                     // Clients wait until the replicas have caught up, so the pending changes are sent without delay.
                     if let Some(primary) = locked.primary() {
                         primary.flush_queues(partition);
@@ -63,16 +63,16 @@ impl Replicas {
         let actions = self.drive_switchover(partition, |locked, now_us| {
             let min_in_sync = self.replication.min_in_sync();
             let should_step_down = |primary: &PrimaryState| {
-                let unresponsive = primary.stream.silent(now_us);
+                let unresponsive = primary.stream.unresponsive(now_us);
                 unresponsive.iter().any(|replica| replica.node == target)
-                    && primary.stream.heir(now_us, min_in_sync, &unresponsive).is_some()
+                    && primary.stream.step_down_target(now_us, min_in_sync, &unresponsive).is_some()
             };
             match self.partitions.decide(locked) {
                 Decision::Serve { epoch } if locked.primary().is_some_and(should_step_down) => {
                     let this_node = self.partitions.identity.node;
                     let config = self.switchover_config;
                     let (switchover, tasks) =
-                        HandOver::step_aside(partition, epoch, this_node, target, now_us, config);
+                        Switchover::step_down(partition, epoch, this_node, target, now_us, config);
                     locked.switchover = Some(switchover);
                     tasks
                 }
@@ -97,7 +97,7 @@ impl Replicas {
                 return Vec::new();
             };
             // A replica that writes do not wait for is not meant to stay in the in-sync set, so it is not promoted.
-            let not_awaited = &primary.stream.members().apart;
+            let not_awaited = &primary.stream.members().asynchronous;
             let Some(target) =
                 primary.switchover_candidates().find(|candidate| !not_awaited.contains(candidate))
             else {
@@ -105,7 +105,7 @@ impl Replicas {
             };
             let epoch = primary.stream.epoch();
             let this_node = self.partitions.identity.node;
-            let (switchover, tasks) = HandOver::step_aside(
+            let (switchover, tasks) = Switchover::step_down(
                 partition,
                 epoch,
                 this_node,
@@ -130,7 +130,7 @@ impl Replicas {
             let locked = partition.lock();
             let is_serving = matches!(self.partitions.decide(&locked), Decision::Serve { .. });
             let primary = locked.primary().filter(|_| is_serving)?;
-            let not_awaited = &primary.stream.members().apart;
+            let not_awaited = &primary.stream.members().asynchronous;
             let candidates: Vec<NodeId> = primary
                 .switchover_candidates()
                 .filter(|candidate| !not_awaited.contains(candidate))
@@ -151,11 +151,11 @@ impl Replicas {
         &self,
         partition: PartitionId,
         attempt: u32,
-        outcome: AskOutcome,
+        outcome: PromotionOutcome,
     ) -> Vec<SwitchoverAction> {
         self.drive_switchover(partition, |locked, now_us| {
             let switchover = locked.switchover.as_mut();
-            switchover.map_or_else(Vec::new, |switchover| switchover.answered(attempt, outcome, now_us))
+            switchover.map_or_else(Vec::new, |switchover| switchover.report_outcome(attempt, outcome, now_us))
         })
     }
 
@@ -185,7 +185,7 @@ impl Replicas {
 
     /// Returns the phase of a partition's switchover, or `None` if no switchover is in progress.
     pub fn switchover_phase(&self, partition: PartitionId) -> Option<Phase> {
-        self.partitions.get(partition)?.lock().switchover.as_ref().map(HandOver::phase)
+        self.partitions.get(partition)?.lock().switchover.as_ref().map(Switchover::phase)
     }
 
     /// Calls `transition` with the locked partition and the time in microseconds, and runs the tasks that it returns after
@@ -193,7 +193,7 @@ impl Replicas {
     fn drive_switchover(
         &self,
         partition: PartitionId,
-        transition: impl FnOnce(&mut LockedPartition, u64) -> Vec<Todo>,
+        transition: impl FnOnce(&mut LockedPartition, u64) -> Vec<SwitchoverStep>,
     ) -> Vec<SwitchoverAction> {
         let Some(partition) = self.partitions.get(partition) else { return Vec::new() };
         let mut locked = partition.lock();
@@ -205,7 +205,7 @@ impl Replicas {
 }
 
 /// Advances a partition's switchover if every in-sync replica has all of the primary's changes.
-fn advance_if_drained(locked: &mut LockedPartition, log: &AppendLog, now_us: u64) -> Vec<Todo> {
+fn advance_if_drained(locked: &mut LockedPartition, log: &AppendLog, now_us: u64) -> Vec<SwitchoverStep> {
     // A transaction that has locked slots must execute here, because its parts on other nodes may have run already.
     if locked.slot_locks.is_any_held(now_us) && !planted::active(Bug::SwitchoverBreaksLocks) {
         return Vec::new();
@@ -230,14 +230,14 @@ impl Partition {
 
     /// Runs a switchover's tasks: wakes the requests that it held, and returns its proposals as actions for the caller. Call
     /// it after unlocking the partition.
-    pub(super) fn run_switchover_tasks(&self, tasks: Vec<Todo>) -> Vec<SwitchoverAction> {
+    pub(super) fn run_switchover_tasks(&self, tasks: Vec<SwitchoverStep>) -> Vec<SwitchoverAction> {
         let mut actions = Vec::new();
         for task in tasks {
             match task {
-                Todo::Ask { attempt, ask: change } => {
+                SwitchoverStep::Propose { attempt, promotion: change } => {
                     actions.push(SwitchoverAction { attempt, proposal: change })
                 }
-                Todo::ReleaseHeld => self.released.notify_waiters(),
+                SwitchoverStep::ReleaseHeld => self.released.notify_waiters(),
             }
         }
         actions

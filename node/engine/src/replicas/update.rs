@@ -12,7 +12,9 @@ use crate::{
     },
 };
 use predis_changes::Changes;
-use predis_replica::{Follow, Freshness, Lead, Members, Ownership, ReplicaTransition, replica_transition};
+use predis_replica::{
+    Freshness, Members, Ownership, PrimaryStream, ReplicaStream, ReplicaTransition, replica_transition,
+};
 use predis_types::{
     Epoch, PartitionId, lock, mix64,
     planted::{self, Bug},
@@ -94,8 +96,10 @@ impl Replicas {
             .replica_summary()
             .filter(|_| !self.prefers_retained(partition.id, &locked, &owner, &members));
         let transition = replica_transition(self.partitions.identity, current.as_ref(), &owner, &members);
-        let switchover_tasks =
-            locked.switchover.as_mut().map_or_else(Vec::new, |switchover| switchover.observed(owner.epoch));
+        let switchover_tasks = locked
+            .switchover
+            .as_mut()
+            .map_or_else(Vec::new, |switchover| switchover.observe_epoch(owner.epoch));
         if std::mem::replace(&mut locked.owner, owner) != owner {
             locked.waiters.clear();
         }
@@ -143,7 +147,7 @@ impl Replicas {
                 self.start_primary(partition.id, &mut locked, owner.epoch, members)
             }
             ReplicaTransition::Replica { empty: true } => {
-                let stream = Follow::new(owner.epoch, self.replication.config);
+                let stream = ReplicaStream::new(owner.epoch, self.replication.config);
                 let state = ReplicaState {
                     admission: Admission::Pending,
                     ..ReplicaState::complete(stream, Freshness::default(), members.lost)
@@ -172,7 +176,7 @@ impl Replicas {
             && *primary.stream.members() != members
         {
             let has_lost_replica = !primary.stream.members().in_sync.is_subset(&members.in_sync);
-            primary.stream.observed(members, self.partitions.clock.mono_us());
+            primary.stream.update_members(members, self.partitions.clock.mono_us());
             if has_lost_replica {
                 // A backlog lets the replica that left the in-sync set return without a full sync.
                 self.replication.start_backlog(primary);
@@ -188,7 +192,7 @@ impl Replicas {
         if !ignores_retained && self.start_from_retained(id, locked, epoch, &members) {
             return;
         }
-        let stream = Lead::new(*identity, epoch, members, clock.mono_us(), self.replication.config);
+        let stream = PrimaryStream::new(*identity, epoch, members, clock.mono_us(), self.replication.config);
         let mut primary = PrimaryState::new(stream);
         self.replication.attach_queues(id, &mut primary);
         let mut replica = LocalReplica::new(self.partitions.empty_shard(id), ReplicaRole::Primary(primary));
@@ -213,7 +217,7 @@ impl Replicas {
         let now_us = self.partitions.clock.mono_us();
         let (stream, unapplied) = match stream {
             ReplicaRole::Primary(primary) => {
-                (primary.stream.again(epoch, members, now_us), Changes::default())
+                (primary.stream.into_epoch(epoch, members, now_us), Changes::default())
             }
             ReplicaRole::Replica(state) => {
                 let (stream, unapplied, lost) = state.stream.promote(identity, epoch, members, now_us);
@@ -263,15 +267,15 @@ impl Replicas {
         };
         let (follow, freshness, admission) = match stream {
             ReplicaRole::Primary(primary) => {
-                (primary.stream.retire(epoch), Freshness::default(), Admission::Done)
+                (primary.stream.demote(epoch), Freshness::default(), Admission::Done)
             }
             // A replica that has received nothing has to pass admission control again with the new primary.
             ReplicaRole::Replica(state) if state.is_blank() => {
-                (state.stream.again(epoch), state.freshness, Admission::Pending)
+                (state.stream.into_epoch(epoch), state.freshness, Admission::Pending)
             }
-            ReplicaRole::Replica(state) => (state.stream.again(epoch), state.freshness, Admission::Done),
+            ReplicaRole::Replica(state) => (state.stream.into_epoch(epoch), state.freshness, Admission::Done),
         };
-        let freshness = freshness.again(follow.applied());
+        let freshness = freshness.into_next_epoch(follow.applied());
         let state = ReplicaState { admission, ..ReplicaState::complete(follow, freshness, members.lost) };
         let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Replica(state), log, key_size };
         self.memory.migrate_pools(&mut replica, locked.random());

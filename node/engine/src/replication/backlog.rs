@@ -67,7 +67,7 @@ impl Replication {
             .partitions
             .buffer_limits
             .backlog_bytes()
-            .min(self.config.most_bytes.saturating_mul(MAX_LOG_GROWTH));
+            .min(self.config.max_bytes.saturating_mul(MAX_LOG_GROWTH));
         primary.stream.allow_log_bytes(bytes.min(limit_bytes));
     }
 

@@ -52,8 +52,8 @@ impl Replication {
         let is_local = locked.replica.as_ref()?.synced() >= Some(sequence);
         let primary = locked.primary_in_epoch(epoch)?;
         let has_synced = |replica: &Replica| primary.replicas_synced.get(replica) >= Some(&sequence);
-        let count = primary.stream.followers().filter(has_synced).count();
-        let all_acknowledged = count > 0 && count == primary.stream.followers().count();
+        let count = primary.stream.replicas().filter(has_synced).count();
+        let all_acknowledged = count > 0 && count == primary.stream.replicas().count();
         Some(SyncCount { is_local, replicas: AckCount { count, all_acknowledged } })
     }
 }

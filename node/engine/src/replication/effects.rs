@@ -6,7 +6,7 @@
 //! effect is copied only if a consumer needs it.
 
 use bytes::Bytes;
-use predis_changes::Draft;
+use predis_changes::ChangeEncoder;
 use predis_shard::{DeleteReason, Effect, Effects, Event, Journal};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -120,7 +120,7 @@ pub(crate) struct EffectBuffer {
     /// Whether a transaction or a script has executed FLUSHALL. It is not reset between operations.
     pub(crate) has_flushed_all: bool,
     /// The effects encoded as one change, if a replica, the backlog or a backup needs them.
-    pub(crate) draft: Option<Draft>,
+    pub(crate) draft: Option<ChangeEncoder>,
     /// The effects as a list, if the sink is listening or blocked commands are waiting.
     pub(crate) recorded: Option<Effects>,
     /// The number of effects in `recorded` whose keyspace notifications have already been sent to the sink.
@@ -139,7 +139,7 @@ impl EffectBuffer {
             has_flushed_all: false,
             notified: 0,
             writer: None,
-            draft: forms.encoded.then(Draft::default),
+            draft: forms.encoded.then(ChangeEncoder::default),
             recorded: forms.recorded.then(Effects::new),
         }
     }
@@ -151,7 +151,7 @@ impl EffectBuffer {
             self.counts = [0; KIND_NAMES.len()];
             self.is_empty = true;
             self.notified = 0;
-            self.draft.iter_mut().for_each(Draft::clear);
+            self.draft.iter_mut().for_each(ChangeEncoder::clear);
             self.recorded.iter_mut().for_each(Effects::clear);
         }
         if forms.encoded {
@@ -179,7 +179,7 @@ impl EffectBuffer {
 
     /// Returns the approximate size of the change that will be replicated, in bytes.
     pub(crate) fn size_bytes(&self) -> usize {
-        self.draft.as_ref().map_or(0, Draft::size_bytes)
+        self.draft.as_ref().map_or(0, ChangeEncoder::size_bytes)
     }
 
     /// Adds the operation's effects to the node's counters.

@@ -9,7 +9,7 @@
 
 use super::primary::Replication;
 use crate::partitions::{LocalReplica, Partition, Partitions, PrimaryState};
-use predis_changes::Written;
+use predis_changes::EncodedChange;
 use predis_types::PartitionId;
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ impl Replication {
         &self,
         partition: PartitionId,
         primary: &mut PrimaryState,
-        change: &Written<'_>,
+        change: &EncodedChange<'_>,
         now_us: u64,
     ) -> Option<WriteDelay> {
         primary.captures.iter_mut().for_each(|capture| capture.add(change));
@@ -124,7 +124,7 @@ impl Replication {
 
     /// Waits while [`Replication::must_await_replicas`] holds for a partition, but no longer than a replica's timeout.
     async fn await_replicas(&self, partition: &Partition) {
-        let deadline_us = self.partitions.clock.mono_us() + self.config.patience_us;
+        let deadline_us = self.partitions.clock.mono_us() + self.config.ack_timeout_us;
         loop {
             let reply = self.next_reply();
             let now_us = self.partitions.clock.mono_us();

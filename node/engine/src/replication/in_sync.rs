@@ -10,7 +10,7 @@
 
 use super::primary::Replication;
 use crate::partitions::{Partition, PrimaryState};
-use predis_replica::{HandOver, SetChange};
+use predis_replica::{SetChange, Switchover};
 use predis_types::{Clock, NodeId, PartitionId, Replica, lock};
 use std::{collections::BTreeSet, sync::Mutex, time::Duration};
 use tokio::sync::Notify;
@@ -35,7 +35,7 @@ impl Replication {
     /// Schedules a check for the earliest time at which the partition's in-sync set may have to change. Call it after any
     /// event that affects that time.
     pub(super) fn schedule_in_sync_check(&self, id: PartitionId, primary: &mut PrimaryState, now_us: u64) {
-        if let Some(at_us) = primary.stream.next_change(now_us) {
+        if let Some(at_us) = primary.stream.next_set_change_at(now_us) {
             self.schedule_check_at(id, primary, at_us);
         }
     }
@@ -69,7 +69,7 @@ impl Replication {
             let mut locked = partition.lock();
             let epoch = locked.owner.epoch;
             let in_switchover = locked.switchover.is_some();
-            let is_stepping_aside = locked.switchover.as_ref().is_some_and(HandOver::leaves);
+            let is_stepping_aside = locked.switchover.as_ref().is_some_and(Switchover::is_stepping_down);
             let primary = locked.primary_in_epoch(epoch)?;
             primary.next_check_us = None;
 
@@ -79,7 +79,7 @@ impl Replication {
             for queue in
                 primary.queues.iter().filter(|queue| is_device_stalled || queue.is_timeout_suspended(now_us))
             {
-                primary.stream.excuse(queue.to, now_us);
+                primary.stream.restart_ack_timer(queue.to, now_us);
             }
             // A node without a lease may not act for its partitions, and a primary that is stepping aside must not remove
             // the replica that is about to take over.
@@ -92,12 +92,15 @@ impl Replication {
             // reply could make this primary step aside.
             let may_be_alive = |replica: &Replica| alive.is_none_or(|alive| alive.contains(replica));
             let candidates = primary.switchover_candidates().filter(may_be_alive).collect();
-            let action =
-                match primary.stream.heir(now_us, min_in_sync, &candidates).filter(|_| !in_switchover) {
-                    Some(_) if alive.is_none() => Some(InSyncAction::CheckLiveness),
-                    Some(successor) => Some(InSyncAction::StepAside(successor.node)),
-                    None => primary.stream.change(now_us).map(InSyncAction::Propose),
-                };
+            let action = match primary
+                .stream
+                .step_down_target(now_us, min_in_sync, &candidates)
+                .filter(|_| !in_switchover)
+            {
+                Some(_) if alive.is_none() => Some(InSyncAction::CheckLiveness),
+                Some(successor) => Some(InSyncAction::StepAside(successor.node)),
+                None => primary.stream.poll_set_change(now_us).map(InSyncAction::Propose),
+            };
             match action {
                 // These actions leave the unresponsive replicas in the set, so a regular check would be due at once and
                 // would spin.
@@ -117,7 +120,7 @@ impl Replication {
         let Some(partition) = self.partitions.get(id) else { return };
         if let Some(primary) = partition.lock().primary_in_epoch(change.epoch) {
             let now_us = self.partitions.clock.mono_us();
-            primary.stream.not_changed(change.epoch, change.version, is_certain, now_us);
+            primary.stream.set_change_failed(change.epoch, change.version, is_certain, now_us);
             self.schedule_in_sync_check(id, primary, now_us);
         }
     }

@@ -6,8 +6,8 @@
 use super::primary::Replication;
 use crate::partitions::{LocalReplica, LockedPartition, PageId, Partition, ReplicationQueue};
 use bytes::Bytes;
-use predis_changes::{Changes, of_page, page};
-use predis_replica::{Ack, Cursor, Decision, Part, Row, decide};
+use predis_changes::{Changes, encode_page, page};
+use predis_replica::{Ack, Cursor, Decision, EntryStore, Part, decide};
 use predis_shard::{DeviceFailed, Effect, Effects, Shard, Unread};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
@@ -56,7 +56,7 @@ impl PartitionUpdate {
     /// Returns the approximate encoded size, in bytes.
     pub fn size_bytes(&self) -> usize {
         PART_OVERHEAD_BYTES
-            + self.part.entries.row().size_bytes()
+            + self.part.entries.payloads().size_bytes()
             + self.page.as_ref().map_or(0, |page| page.change.len())
     }
 }
@@ -158,7 +158,7 @@ impl Replication {
             };
             remaining_bytes = remaining_bytes.saturating_sub(update.size_bytes());
             if !update.is_heartbeat {
-                change_bytes += PART_OVERHEAD_BYTES + update.part.entries.row().size_bytes();
+                change_bytes += PART_OVERHEAD_BYTES + update.part.entries.payloads().size_bytes();
             }
             updates.push(update);
         }
@@ -191,12 +191,12 @@ impl Replication {
         let replica = locked.replica.as_mut()?;
         let stream = &mut replica.as_primary_mut()?.stream;
         // A full sync that has to wait is retried no later than the queue's next tick.
-        if !may_send_page && stream.copies().any(|(syncing, _)| syncing == target) {
+        if !may_send_page && stream.full_syncs().any(|(syncing, _)| syncing == target) {
             queue.mark_lazily(id);
         }
-        let (part, has_news) = match stream.part_now(target, max_bytes, may_send_page) {
+        let (part, has_news) = match stream.next_part_throttled(target, max_bytes, may_send_page) {
             Some(part) => (part, true),
-            None => (stream.beat(target).filter(|_| heartbeat_due)?, false),
+            None => (stream.heartbeat(target).filter(|_| heartbeat_due)?, false),
         };
         let mut update = PartitionUpdate {
             partition: id,
@@ -219,13 +219,13 @@ impl Replication {
         let started_us = self.partitions.clock.mono_us();
         // A large collection spans several pages. The remainders with which this page starts are kept, because the page has
         // to be read again if it is lost. The remainders of the replica's other pages are obsolete.
-        let page_id = PageId { replica: target, sync: head.copy, index: head.index };
+        let page_id = PageId { replica: target, sync: head.sync_id, index: head.index };
         let saved_remainders = &mut replica.as_primary_mut()?.page_remainders;
         saved_remainders.retain(|saved_id, _| saved_id.replica != target || *saved_id == page_id);
         let mut remainders = saved_remainders.get(&page_id).cloned().unwrap_or_default();
         // There is one page in a message, so pages grow with the changes beside them. Otherwise a sync under heavy writes would
         // transfer the partition many times over as changes.
-        let change_bytes = update.part.entries.row().size_bytes() as u64;
+        let change_bytes = update.part.entries.payloads().size_bytes() as u64;
         let page_bytes = self.config.bytes_of_page(head.index).max((change_bytes / 2).min(MAX_PAGE_BYTES));
         // Reading fails only if the device has failed, and then the node is about to exit.
         let (tenant, mut effects, mut next) =
@@ -240,7 +240,7 @@ impl Replication {
             replica.as_primary_mut()?.page_remainders.insert(next_page_id, remainders);
         }
         let at_ms = replica.shard.time_ms();
-        replica.as_primary_mut()?.stream.page_ends(target, head, next);
+        replica.as_primary_mut()?.stream.record_page_end(target, head, next);
         drop(locked);
 
         let locked_us = self.partitions.clock.mono_us().saturating_sub(started_us);
@@ -248,7 +248,7 @@ impl Replication {
         self.counts.page_us.fetch_add(locked_us, Relaxed);
         self.counts.longest_page_us.fetch_max(locked_us, Relaxed);
         // The values share their bytes with the shard, so copying them into the page can wait until the lock is released.
-        let change = of_page(tenant, at_ms, &effects);
+        let change = encode_page(tenant, at_ms, &effects);
         self.full_sync_limiter.record_sent(change.len() as u64, started_us);
         update.page = Some(Page { change, next });
         Some(update)
@@ -307,7 +307,7 @@ impl Replication {
             Some(ReplicaReply::Ack(ack)) => {
                 primary.out_of_memory.remove(&queue.to);
                 primary.disk_busy_since_us.remove(&queue.to);
-                let commit_advanced = stream.answered(queue.to, ack, now_us);
+                let commit_advanced = stream.handle_ack(queue.to, ack, now_us);
                 if stream.has_more_for(queue.to) {
                     queue.mark(id);
                 }
@@ -320,7 +320,7 @@ impl Replication {
                     stream.delayed(queue.to, now_us);
                     false
                 } else {
-                    stream.failed(queue.to, now_us)
+                    stream.handle_failure(queue.to, now_us)
                 };
                 // A replica that is loading will need the backlog, however long that takes.
                 if primary.backlog_until_us.is_some() {
@@ -332,7 +332,7 @@ impl Replication {
             // to join the in-sync set.
             Some(ReplicaReply::OtherEpoch(_)) | None => {
                 queue.mark_lazily(id);
-                stream.failed(queue.to, now_us)
+                stream.handle_failure(queue.to, now_us)
             }
         };
         self.after_progress(id, &mut locked, commit_advanced, now_us);

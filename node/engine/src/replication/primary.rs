@@ -11,8 +11,8 @@ use super::{
     rate_limit::RateLimiter,
 };
 use crate::partitions::{LocalReplica, LogTotals, Partitions, PrimaryState, ReplicaRole, ReplicationQueue};
-use predis_changes::{Changes, Draft};
-use predis_replica::{Cursor, Lead, StreamConfig};
+use predis_changes::{ChangeEncoder, Changes};
+use predis_replica::{Cursor, PrimaryStream, StreamConfig};
 use predis_shard::{POSITION_BITS, Shard};
 use predis_types::{Epoch, PartitionId, Replica, Sequence, lock};
 use std::{
@@ -157,7 +157,7 @@ impl Replication {
     }
 
     /// Returns true if the partition of `stream` has enough in-sync replicas to accept a write under quorum.
-    pub(crate) fn has_min_in_sync(&self, stream: &Lead<Changes>) -> bool {
+    pub(crate) fn has_min_in_sync(&self, stream: &PrimaryStream<Changes>) -> bool {
         stream.members().in_sync.len() >= self.min_in_sync()
     }
 
@@ -208,8 +208,8 @@ impl Replication {
         let ReplicaRole::Primary(primary) = &mut replica.role else { return None };
 
         // The effects were not encoded if no replica or backup needs them. The log still advances its sequence number.
-        static EMPTY_DRAFT: Draft = Draft::new();
-        let change = || effects.draft.as_ref().unwrap_or(&EMPTY_DRAFT).of(tenant, at_ms);
+        static EMPTY_DRAFT: ChangeEncoder = ChangeEncoder::new();
+        let change = || effects.draft.as_ref().unwrap_or(&EMPTY_DRAFT).as_change(tenant, at_ms);
         primary.stream.append(at_us, |changes| changes.push(&change()));
         let mut delay = None;
         if needs_flow_control(primary) {
@@ -222,7 +222,7 @@ impl Replication {
         // Without quorum, clients see the change before it is committed. The primary must not step aside until it is, or an
         // acknowledged write would be lost.
         if !is_quorum {
-            primary.stream.told();
+            primary.stream.mark_exposed();
         }
         primary.queues.iter().for_each(|queue| queue.mark(id));
 
@@ -234,7 +234,7 @@ impl Replication {
         }
         // The replicas now owe an acknowledgement, so their timeout must be checked. One scheduled check is enough, because
         // each check schedules the next.
-        if primary.next_check_us.is_none() && primary.stream.has_followers() {
+        if primary.next_check_us.is_none() && primary.stream.has_replicas() {
             self.schedule_in_sync_check(id, primary, at_us);
         }
         delay
@@ -243,12 +243,11 @@ impl Replication {
     /// Attaches a partition to the queues of its current replicas, marks it in each queue, and schedules a check of its
     /// in-sync set. Call it when this node becomes the primary, and when the partition's replicas change.
     pub(crate) fn attach_queues(&self, id: PartitionId, primary: &mut PrimaryState) {
-        primary.queues =
-            primary.stream.followers().map(|replica| self.get_or_create_queue(replica)).collect();
+        primary.queues = primary.stream.replicas().map(|replica| self.get_or_create_queue(replica)).collect();
         primary.queues.iter().for_each(|queue| queue.mark(id));
-        primary.out_of_memory.retain(|replica| primary.stream.members().seated.contains(replica));
+        primary.out_of_memory.retain(|replica| primary.stream.members().assigned.contains(replica));
         primary.replicas_synced.retain(|replica, _| primary.stream.members().in_sync.contains(replica));
-        primary.disk_busy_since_us.retain(|replica, _| primary.stream.members().seated.contains(replica));
+        primary.disk_busy_since_us.retain(|replica, _| primary.stream.members().assigned.contains(replica));
         self.schedule_in_sync_check(id, primary, self.partitions.clock.mono_us());
     }
 
@@ -335,8 +334,8 @@ impl Replication {
     pub fn ack_count(&self, id: PartitionId, epoch: Epoch, sequence: Sequence) -> Option<AckCount> {
         let mut locked = self.partitions.get(id)?.lock();
         let stream = &locked.primary_in_epoch(epoch)?.stream;
-        let count = stream.holders(sequence);
-        Some(AckCount { count, all_acknowledged: count > 0 && count == stream.followers().count() })
+        let count = stream.acknowledged_by(sequence);
+        Some(AckCount { count, all_acknowledged: count > 0 && count == stream.replicas().count() })
     }
 
     /// Returns the full syncs from this node that are in progress, or that cannot start because the replica lacks memory.
@@ -346,7 +345,7 @@ impl Replication {
             let locked = partition.lock();
             let Some(replica) = &locked.replica else { continue };
             let Some(primary) = replica.as_primary() else { continue };
-            syncs.extend(primary.stream.copies().map(|(to, cursor)| FullSyncProgress {
+            syncs.extend(primary.stream.full_syncs().map(|(to, cursor)| FullSyncProgress {
                 partition: partition.id,
                 to,
                 fraction_done: fraction_before(&replica.shard, cursor),
@@ -370,7 +369,7 @@ impl Replication {
                 let stream = &primary.stream;
                 progress.lag = progress.lag.max(stream.lag());
                 progress.offset += stream.last().0;
-                progress.full_syncs += stream.copies().count();
+                progress.full_syncs += stream.full_syncs().count();
                 progress.log_bytes += stream.log_bytes();
             }
         }

@@ -102,7 +102,7 @@ async fn full_syncs_and_compactions_under_writes_are_recovered_exactly() {
         let mut nodes = [Logged::primary(SyncPolicy::No).await, Logged::new(OTHER, SyncPolicy::No).await];
         (0..3000).for_each(|_| write_randomly(&nodes[0].rig, &mut rng));
         for node in &nodes {
-            node.rig.hold(0, Some(ME), 1, Members { seated: [ME, OTHER].into(), ..members(2, &[ME]) });
+            node.rig.hold(0, Some(ME), 1, Members { assigned: [ME, OTHER].into(), ..members(2, &[ME]) });
         }
         // The compactions begin in the middle of the replica's full sync.
         replicate(&nodes[0].rig, &nodes[1].rig, 3);
@@ -170,7 +170,7 @@ async fn a_crashed_primary_catches_up_although_its_log_has_a_write_that_the_fail
 
     let first = first.load(ME).await;
     for rig in [&first, &second] {
-        rig.hold(0, Some(OTHER), 3, Members { seated: [ME, OTHER].into(), ..members(3, &[OTHER]) });
+        rig.hold(0, Some(OTHER), 3, Members { assigned: [ME, OTHER].into(), ..members(3, &[OTHER]) });
     }
     second.call("SET later 1");
     replicate(&second, &first, 10);
@@ -214,7 +214,7 @@ async fn a_replica_that_has_moved_away_is_loaded_only_until_it_is_dropped() {
 fn a_replica_with_a_slow_disk_joins_under_steady_writes_without_a_full_sync() {
     let [primary, replica] = [ME, OTHER].map(Rig::of);
     for rig in [&primary, &replica] {
-        rig.hold(0, Some(ME), 1, Members { seated: [ME, OTHER].into(), ..members(1, &[ME]) });
+        rig.hold(0, Some(ME), 1, Members { assigned: [ME, OTHER].into(), ..members(1, &[ME]) });
     }
     let replication = &primary.engine.replication;
     let queue = replication.queue_to(OTHER).unwrap();

@@ -11,7 +11,7 @@ const PRIMARIES: [(u16, Replica); 2] = [(0, ME), (1, OTHER)];
 fn node(identity: Replica, memory_bytes: u64) -> Rig {
     let rig = Rig::made(identity, 2, Some(memory_bytes), HOLD_US, |_| None);
     for (partition, primary) in PRIMARIES {
-        let members = Members { lost: 7, seated: [ME, OTHER].into(), ..members(1, &[primary]) };
+        let members = Members { lost: 7, assigned: [ME, OTHER].into(), ..members(1, &[primary]) };
         rig.hold(partition, Some(primary), 2, members);
     }
     rig

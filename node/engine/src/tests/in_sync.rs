@@ -28,8 +28,8 @@ impl Three {
     /// All apply a state.
     fn agree(&self, primary: Replica, epoch: u64, members: &Members) {
         for rig in &self.0 {
-            let seated = if members.version == 1 { ALL.into() } else { members.seated.clone() };
-            rig.hold(0, Some(primary), epoch, Members { lost: 7, seated, ..members.clone() });
+            let seated = if members.version == 1 { ALL.into() } else { members.assigned.clone() };
+            rig.hold(0, Some(primary), epoch, Members { lost: 7, assigned: seated, ..members.clone() });
         }
     }
 
@@ -82,10 +82,14 @@ async fn a_primary_that_is_cut_off_gives_the_partition_to_one_that_lives() {
     assert_eq!(three.due(Some(&[OTHER, THIRD])), [InSyncAction::StepAside(OTHER.node)]);
     let actions = first.engine.replicas.step_down(PARTITION, OTHER.node);
     let [action] = actions.as_slice() else { panic!("{actions:?}") };
-    assert!(action.proposal.leaves && action.proposal.primary == OTHER.node);
+    assert!(action.proposal.steps_down && action.proposal.primary == OTHER.node);
     assert_eq!(three.due(None), [], "one thing at a time");
     let held = tokio::spawn(first.submit(0, TENANT, commands(&["GET k"])).answers());
-    first.engine.replicas.report_outcome(PARTITION, action.attempt, predis_replica::AskOutcome::Committed);
+    first.engine.replicas.report_outcome(
+        PARTITION,
+        action.attempt,
+        predis_replica::PromotionOutcome::Committed,
+    );
     assert_eq!(held.await.unwrap(), [Came::Refused(Rejection::Moved(OTHER.node))]);
     three.agree(OTHER, 3, &members(3, &[OTHER, THIRD]));
     assert_eq!(unknown.await.unwrap(), [Came::Refused(Rejection::Suppressed)]);

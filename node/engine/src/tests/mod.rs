@@ -33,7 +33,7 @@ use crate::{lease::Lease, steady::SteadyTime};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use predis_policy::PolicyKind;
-use predis_replica::{HandOverConfig, Members, Ownership, StreamConfig};
+use predis_replica::{Members, Ownership, StreamConfig, SwitchoverConfig};
 use predis_resp::{Protocol, Reply, ReplyDecoder, ReplyLimits, lookup};
 use predis_shard::{LargeString, Request};
 use predis_types::{
@@ -131,7 +131,7 @@ impl Rig {
             memory_bytes,
             time: Arc::new(SteadyTime::new(clock.clone())),
             probe: seen.clone(),
-            switchover: HandOverConfig { hold_us, ..HandOverConfig::default() },
+            switchover: SwitchoverConfig { hold_us, ..SwitchoverConfig::default() },
             stream: StreamConfig::default(),
             sink: sink(clock.clone()),
             device: device::chosen(),
@@ -210,7 +210,7 @@ impl Rig {
 /// All of these are in sync, and nobody else is seated.
 fn members(version: u64, in_sync: &[Replica]) -> Members {
     let set: std::collections::BTreeSet<Replica> = in_sync.iter().copied().collect();
-    Members { version, in_sync: set.clone(), seated: set, ..Members::default() }
+    Members { version, in_sync: set.clone(), assigned: set, ..Members::default() }
 }
 
 /// What came of something.

@@ -27,7 +27,7 @@ impl Pair {
     }
 
     fn agree(&self, primary: Option<Replica>, epoch: u64, in_sync: &[Replica]) {
-        let members = Members { lost: 7, seated: [ME, OTHER].into(), ..members(epoch, in_sync) };
+        let members = Members { lost: 7, assigned: [ME, OTHER].into(), ..members(epoch, in_sync) };
         self.primary.hold(0, primary, epoch, members.clone());
         self.replica.hold(0, primary, epoch, members);
     }
@@ -189,7 +189,7 @@ fn a_copy_goes_on_behind_the_others_from_one_primary_to_the_next() {
     (0..3).for_each(|_| _ = pair.call());
     // It has left the set, and the primary is another one since.
     let third = Replica { node: predis_types::NodeId(9), ..ME };
-    let behind = Members { lost: 7, seated: [third, OTHER].into(), ..members(8, &[third]) };
+    let behind = Members { lost: 7, assigned: [third, OTHER].into(), ..members(8, &[third]) };
     pair.replica.hold(0, Some(third), 5, behind.clone());
     assert_eq!(pair.read("GET k"), text("v"));
     pair.replica.hold(0, Some(third), 6, Members { lost: 8, ..behind });
@@ -210,7 +210,7 @@ fn what_a_copy_received_is_there_when_a_partition_goes_on_from_it() {
         let third = Replica { node: predis_types::NodeId(9), ..ME };
         let state = |version, in_sync: &[Replica], lost| Members {
             lost,
-            seated: [ME, OTHER, third].into(),
+            assigned: [ME, OTHER, third].into(),
             ..members(version, in_sync)
         };
         pair.primary.hold(0, Some(ME), 2, state(3, &[ME, third], 7));

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{InSyncAction, ReplicaReply, ReplicationQueue};
-use predis_changes::{Changes, Laid};
+use predis_changes::{Changes, StoredChange};
 use predis_replica::{Entries, Run};
 use predis_resp::LONG_BYTES;
 use predis_types::Clock;
@@ -26,7 +26,7 @@ impl Pair {
 
     /// Both apply a state, in which both are seated.
     fn agree(&self, primary: Replica, epoch: u64, members: Members) {
-        let members = Members { lost: 7, seated: [ME, OTHER].into(), ..members };
+        let members = Members { lost: 7, assigned: [ME, OTHER].into(), ..members };
         self.first.hold(0, Some(primary), epoch, members.clone());
         self.second.hold(0, Some(primary), epoch, members);
     }
@@ -186,9 +186,9 @@ fn no_long_value_is_copied_while_its_partition_is_locked() {
     let mut told =
         pair.first.engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
     let (runs, mut message) = (told.part.entries.runs().to_vec(), Vec::new());
-    told.part.entries.row().put_into(&mut message);
-    let (changes, _) = Changes::take_out(&message.into()).unwrap();
-    let Some(Laid::Apart(change)) = changes.iter().last() else { panic!("it is among others") };
+    told.part.entries.payloads().encode_into(&mut message);
+    let (changes, _) = Changes::extract(&message.into()).unwrap();
+    let Some(StoredChange::Owned(change)) = changes.iter().last() else { panic!("it is among others") };
     told.part.entries = Entries::new(runs, changes).unwrap();
     let heard = pair.second.engine.replicas.receive(ME, [told], None)[0];
     pair.first.engine.replication.handle_replies(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
@@ -279,7 +279,7 @@ fn a_copy_that_cannot_read_a_change_leaves_the_set_and_is_made_anew() {
     pair.first.ask(0, commands(&["SET a 1"]));
     let (mut told, _) =
         pair.first.engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000);
-    let (damaged, _) = Changes::take_out(&Bytes::from_static(&[5 << 3 | 2, 1, 0xff])).unwrap();
+    let (damaged, _) = Changes::extract(&Bytes::from_static(&[5 << 3 | 2, 1, 0xff])).unwrap();
     told[0].part.entries = Entries::new([Run { epoch: Epoch(2), count: 1 }], damaged).unwrap();
     let heard = pair.second.engine.replicas.receive(ME, told, None)[0];
     pair.first.engine.replication.handle_replies(&pair.queue(), [(PARTITION, Epoch(2), heard)]);

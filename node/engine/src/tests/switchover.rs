@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{ReplicaReply, ReplicationQueue, SwitchoverAction};
-use predis_replica::{Ack, Ask, AskOutcome, Phase};
+use predis_replica::{Ack, Phase, Promotion, PromotionOutcome};
 use predis_types::Sequence;
 use std::time::Duration;
 use tokio::{
@@ -13,7 +13,7 @@ use tokio::{
 const PARTITION: PartitionId = PartitionId(0);
 
 fn ask(attempt: u32) -> SwitchoverAction {
-    let ask = Ask { partition: PARTITION, expected: Epoch(1), primary: OTHER.node, leaves: false };
+    let ask = Promotion { partition: PARTITION, expected: Epoch(1), primary: OTHER.node, steps_down: false };
     SwitchoverAction { attempt, proposal: ask }
 }
 
@@ -48,7 +48,7 @@ async fn a_partition_moves_and_requests_wait_until_it_has() {
     let waiting = held(&rig, "SET k v").await;
     assert_eq!(rig.engine.partitions.served(), [(PartitionId(1), Epoch(1))]);
     assert_eq!(rig.ask(1, commands(&["SET k v"])), [ok()], "other partitions go on");
-    assert_eq!(rig.engine.replicas.report_outcome(PARTITION, 1, AskOutcome::Committed), []);
+    assert_eq!(rig.engine.replicas.report_outcome(PARTITION, 1, PromotionOutcome::Committed), []);
     assert_eq!(let_go(waiting).await, [Came::Refused(Rejection::Moved(OTHER.node))]);
     assert_eq!(
         rig.ask(0, commands(&["GET k"])),
@@ -65,7 +65,7 @@ async fn a_refused_hand_over_resumes_and_what_was_held_is_served() {
     let rig = replicated(1, HOLD_US);
     rig.engine.replicas.begin_switchover(PARTITION, OTHER.node);
     let waiting = held(&rig, "SET k v").await;
-    rig.engine.replicas.report_outcome(PARTITION, 1, AskOutcome::Refused);
+    rig.engine.replicas.report_outcome(PARTITION, 1, PromotionOutcome::Rejected);
     assert_eq!(let_go(waiting).await, [ok()]);
     assert_eq!(rig.ask(0, commands(&["GET k"])), [text("v")]);
     assert_eq!(rig.engine.replicas.switchover_phase(PARTITION), None);
@@ -82,7 +82,7 @@ fn a_partition_moves_once_the_other_has_everything_and_stays_if_it_is_not_in_syn
     let queue = rig.engine.replication.queue_to(OTHER).unwrap();
     rig.engine.replication.handle_replies(&queue, [(PARTITION, Epoch(1), has(1))]);
     assert_eq!(rig.engine.replicas.poll_switchovers(), [ask(1)]);
-    rig.engine.replicas.report_outcome(PARTITION, 1, AskOutcome::Refused);
+    rig.engine.replicas.report_outcome(PARTITION, 1, PromotionOutcome::Rejected);
     assert_eq!(rig.ask(0, commands(&["SET k w", "GET k"])), [ok(), text("w")]);
     // The other is too slow this time.
     rig.engine.replicas.begin_switchover(PARTITION, OTHER.node);
@@ -103,13 +103,13 @@ fn what_is_given_away_neither_expires_nor_is_evicted() {
     assert_eq!(rig.engine.memory.expire(10).removed, 0);
     rig.engine.memory.set_limit_bytes(Some(0));
     assert!(rig.used() > 0);
-    rig.engine.replicas.report_outcome(PARTITION, 1, AskOutcome::Refused);
+    rig.engine.replicas.report_outcome(PARTITION, 1, PromotionOutcome::Rejected);
     assert_eq!(rig.engine.memory.expire(10).removed, 1);
 }
 
 /// The other node has everything up to a sequence.
 fn has(matched: u64) -> ReplicaReply {
-    ReplicaReply::Ack(Ack { session: 1, matched: Sequence(matched), copying: None })
+    ReplicaReply::Ack(Ack { session: 1, matched: Sequence(matched), full_sync: None })
 }
 
 #[tokio::test(start_paused = true)]
@@ -147,7 +147,7 @@ fn only_what_is_served_is_handed_over_and_not_to_oneself() {
 async fn an_unknown_outcome_is_held_no_longer_than_allowed_and_asked_again() {
     let rig = replicated(1, 50_000);
     rig.engine.replicas.begin_switchover(PARTITION, OTHER.node);
-    rig.engine.replicas.report_outcome(PARTITION, 1, AskOutcome::Unknown);
+    rig.engine.replicas.report_outcome(PARTITION, 1, PromotionOutcome::Unknown);
     let waiting = held(&rig, "SET k v").await;
     rig.clock.advance_ms(50);
     assert_eq!(rig.engine.replicas.poll_switchovers(), []);
@@ -177,7 +177,7 @@ async fn a_state_that_gives_the_partition_back_under_a_new_epoch_serves_what_was
     rig.own(0, Some(ME), 2);
     assert_eq!(let_go(waiting).await, [ok()]);
     assert_eq!(
-        rig.engine.replicas.report_outcome(PARTITION, 1, AskOutcome::Refused),
+        rig.engine.replicas.report_outcome(PARTITION, 1, PromotionOutcome::Rejected),
         [],
         "an answer that comes late"
     );

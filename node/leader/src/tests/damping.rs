@@ -34,10 +34,10 @@ fn each_repeated_failure_doubles_the_quarantine() {
 fn a_quarantined_node_holds_no_replicas_unless_it_is_needed() {
     let mut fixture = Fixture::new(2, &["", "", ""]);
     let assigned = |fixture: &mut Fixture, node| {
-        fixture.planner.quarantined = left_out(&fixture.state, &Damping::default(), fixture.now_ms);
+        fixture.planner.quarantined = quarantined_nodes(&fixture.state, &Damping::default(), fixture.now_ms);
         fixture.settle();
         assert!(fixture.is_settled());
-        fixture.state.seats_of(NodeId(node)).count()
+        fixture.state.assigned_partitions(NodeId(node)).count()
     };
     assert!(assigned(&mut fixture, 3) > 0);
     for _ in 0..2 {

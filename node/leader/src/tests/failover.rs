@@ -49,6 +49,6 @@ fn a_stopping_node_is_drained_only_if_it_may_not_save() {
         fixture.settle();
         fixture.apply(Action::Stopping { node: NodeId(2), incarnation: Incarnation(1) });
         fixture.settle();
-        assert_eq!(fixture.state.seats_of(NodeId(2)).count() > 0, may_save);
+        assert_eq!(fixture.state.assigned_partitions(NodeId(2)).count() > 0, may_save);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::failure_detector::{FailureDetector, denial_to_send};
-use predis_replica::{LeaseConfig, Refusal, Renewal};
+use predis_replica::{LeaseConfig, LeaseDenial, Renewal};
 
 const LEASE_US: u64 = 1_000_000;
 
@@ -92,7 +92,10 @@ fn a_starting_voter_shows_that_the_leader_is_reachable() {
 #[test]
 fn a_denial_is_final_only_once_the_failure_is_committed() {
     let (mut fixture, _) = elected();
-    assert_eq!(denial_to_send(Refusal::Judged, renewal(3), &fixture.state), Refusal::Unknown);
+    assert_eq!(denial_to_send(LeaseDenial::DeclaredDead, renewal(3), &fixture.state), LeaseDenial::Unknown);
     fixture.down(3);
-    assert_eq!(denial_to_send(Refusal::Judged, renewal(3), &fixture.state), Refusal::Judged);
+    assert_eq!(
+        denial_to_send(LeaseDenial::DeclaredDead, renewal(3), &fixture.state),
+        LeaseDenial::DeclaredDead
+    );
 }

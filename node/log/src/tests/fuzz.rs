@@ -31,7 +31,7 @@ fn segment(salt: u32, rng: &mut SplitMix64) -> Vec<u8> {
             index = rng.below(records.len() as u64) as usize;
         }
         let mut payload = Vec::new();
-        records[index].clone().encode(ID, &mut payload).unwrap_or_default().put_into(&mut payload);
+        records[index].clone().encode(ID, &mut payload).unwrap_or_default().encode_into(&mut payload);
         if rng.below(8) == 0 {
             mutate(&mut payload, rng);
         }

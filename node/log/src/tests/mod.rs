@@ -7,7 +7,7 @@ mod fuzz;
 mod replay;
 
 use crate::*;
-use predis_changes::{ChangeError, Changes, Draft, read};
+use predis_changes::{ChangeEncoder, ChangeError, Changes, read};
 use predis_replica::{Cursor, Entries, Run, StreamConfig};
 use predis_shard::{Effect, Value};
 use predis_types::{Epoch, PartitionId, Sequence, TenantId};
@@ -60,7 +60,7 @@ impl Sink for Keys {
 fn sets(keys: &[&str]) -> Changes {
     let mut changes = Changes::default();
     for key in keys {
-        let mut draft = Draft::default();
+        let mut draft = ChangeEncoder::default();
         draft.add(
             &Effect::Set {
                 key: key.as_bytes(),
@@ -69,7 +69,7 @@ fn sets(keys: &[&str]) -> Changes {
             },
             None,
         );
-        changes.push(&draft.of(TenantId(1), AT_MS));
+        changes.push(&draft.as_change(TenantId(1), AT_MS));
     }
     changes
 }

@@ -9,7 +9,7 @@ async fn uncommitted_entries_are_held_back_and_can_be_replaced() {
         .await;
     let (keys, recovery) = load(&directory).await.unwrap();
     assert_eq!(keys.of(ID), ["a", "b"]);
-    assert_eq!(recovery.replicas[&ID].stream.unapplied().into_row(), sets(&["pending"]));
+    assert_eq!(recovery.replicas[&ID].stream.unapplied().into_payloads(), sets(&["pending"]));
 }
 
 #[tokio::test]

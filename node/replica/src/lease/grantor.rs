@@ -7,7 +7,7 @@
 //! A `Grantor` lasts for at most one Raft term. The caller reports the members from the applied cluster metadata, and fails
 //! over the partitions of dead nodes. The [parent module](super) has the safety argument.
 
-use super::{LeaseConfig, Refusal, Renewal};
+use super::{LeaseConfig, LeaseDenial, Renewal};
 use predis_types::{Incarnation, NodeId};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -38,24 +38,24 @@ pub struct Grant {
 
 /// The outcome of a renewal after its ReadIndex round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Answer {
+pub enum RenewalOutcome {
     /// The lease is granted.
     Granted(Grant),
     /// The lease is denied.
-    Refused(Refusal),
+    Denied(LeaseDenial),
 }
 
 /// The grantor's record of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Standing {
+pub struct MemberLease {
     /// The member's incarnation in the cluster metadata.
     pub incarnation: Incarnation,
     /// Whether the cluster metadata lists this incarnation as up.
     pub up: bool,
     /// The arrival time of the latest granted renewal. Initially, the time at which the grantor first observed the incarnation.
-    pub heard: u64,
+    pub renewed_at: u64,
     /// Whether this grantor has declared the incarnation dead.
-    pub judged: bool,
+    pub is_declared_dead: bool,
 }
 
 /// Grants and tracks leases during one Raft term.
@@ -65,7 +65,7 @@ pub struct Grantor {
     config: LeaseConfig,
     created_at: u64,
     detection_starts_at: u64,
-    members: BTreeMap<NodeId, Standing>,
+    members: BTreeMap<NodeId, MemberLease>,
 }
 
 impl Grantor {
@@ -78,7 +78,7 @@ impl Grantor {
 
     /// Extends the initial waiting period to cover leases of `lease_us`, which earlier leaders may have granted. Call it with
     /// the duration from the latest applied metadata before [`Grantor::declare_dead`].
-    pub fn outlast(&mut self, lease_us: u64) {
+    pub fn wait_for_earlier_leases(&mut self, lease_us: u64) {
         let wait_us = LeaseConfig { lease_us, ..self.config }.wait_us();
         self.detection_starts_at = self.detection_starts_at.max(self.created_at.saturating_add(wait_us));
     }
@@ -89,7 +89,7 @@ impl Grantor {
     }
 
     /// Returns the earliest time at which a node may be declared dead.
-    pub fn judges_from(&self) -> u64 {
+    pub fn detection_starts_at(&self) -> u64 {
         self.detection_starts_at
     }
 
@@ -99,7 +99,7 @@ impl Grantor {
     /// A newer incarnation gets one lease period to request its first lease, and an older one is ignored. An incarnation that
     /// was observed as down stays down.
     pub fn observe(&mut self, node: NodeId, incarnation: Incarnation, up: bool, now: u64) {
-        let fresh = Standing { incarnation, up, heard: now, judged: false };
+        let fresh = MemberLease { incarnation, up, renewed_at: now, is_declared_dead: false };
         let known = self.members.entry(node).or_insert(fresh);
         match incarnation.cmp(&known.incarnation) {
             Ordering::Less => {}
@@ -110,12 +110,12 @@ impl Grantor {
 
     /// Suspends failure detection for one lease period. Call it after the leader was paused or cut off, because it may have
     /// missed renewals. Incarnations that were already declared dead stay dead.
-    pub fn stood_still(&mut self, now: u64) {
+    pub fn suspend_detection(&mut self, now: u64) {
         self.detection_starts_at = self.detection_starts_at.max(now.saturating_add(self.config.wait_us()));
     }
 
     /// Forgets the nodes that are no longer members. They are neither granted leases nor declared dead.
-    pub fn forget_all_but(&mut self, is_member: impl Fn(NodeId) -> bool) {
+    pub fn retain_members(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.members.retain(|node, _| is_member(*node));
     }
 
@@ -124,32 +124,32 @@ impl Grantor {
     ///
     /// # Errors
     /// Returns the reason if the renewal can be denied without a round.
-    pub fn renewal_arrived(&self, renewal: Renewal, now: u64) -> Result<Ticket, Refusal> {
+    pub fn renewal_arrived(&self, renewal: Renewal, now: u64) -> Result<Ticket, LeaseDenial> {
         self.check(renewal)?;
         Ok(Ticket { renewal, term: self.term, arrived_at: now })
     }
 
     /// Grants or denies a renewal. A majority must have confirmed this leader in a round that began after `ticket` was issued.
-    pub fn majority_confirmed(&mut self, ticket: Ticket) -> Answer {
+    pub fn majority_confirmed(&mut self, ticket: Ticket) -> RenewalOutcome {
         if ticket.term != self.term {
-            return Answer::Refused(Refusal::NotLeader);
+            return RenewalOutcome::Denied(LeaseDenial::NotLeader);
         }
         if let Err(denial) = self.check(ticket.renewal) {
-            return Answer::Refused(denial);
+            return RenewalOutcome::Denied(denial);
         }
         if let Some(member) = self.members.get_mut(&ticket.renewal.node) {
-            debug_assert!(member.up && !member.judged, "a dead incarnation must not get a lease");
+            debug_assert!(member.up && !member.is_declared_dead, "a dead incarnation must not get a lease");
             // The renewal was sent before it arrived, so its lease expires at most `wait_us` after the arrival.
-            member.heard = member.heard.max(ticket.arrived_at);
+            member.renewed_at = member.renewed_at.max(ticket.arrived_at);
         }
-        Answer::Granted(Grant { renewal: ticket.renewal, lease_us: self.config.lease_us })
+        RenewalOutcome::Granted(Grant { renewal: ticket.renewal, lease_us: self.config.lease_us })
     }
 
     /// Declares dead the incarnations whose leases must have expired, and returns them in node order. Their renewals are denied
     /// from now on, so no grant can race with the commit of their failure. Process queued renewals before this call.
     ///
     /// Every call returns them again until they are removed, observed as down or replaced, so the caller can retry the commit.
-    pub fn overdue(&mut self, now: u64) -> Vec<(NodeId, Incarnation)> {
+    pub fn declare_dead(&mut self, now: u64) -> Vec<(NodeId, Incarnation)> {
         if now < self.detection_starts_at {
             return Vec::new();
         }
@@ -157,8 +157,8 @@ impl Grantor {
         debug_assert!(now >= self.created_at.saturating_add(wait_us), "earlier leases must have expired");
         let mut dead = Vec::new();
         for (&node, member) in &mut self.members {
-            if member.up && now >= member.heard.saturating_add(wait_us) {
-                member.judged = true;
+            if member.up && now >= member.renewed_at.saturating_add(wait_us) {
+                member.is_declared_dead = true;
                 dead.push((node, member.incarnation));
             }
         }
@@ -166,16 +166,16 @@ impl Grantor {
     }
 
     /// Returns the grantor's record of a member.
-    pub fn standing(&self, node: NodeId) -> Option<Standing> {
+    pub fn member(&self, node: NodeId) -> Option<MemberLease> {
         self.members.get(&node).copied()
     }
 
-    fn check(&self, renewal: Renewal) -> Result<(), Refusal> {
-        let member = self.members.get(&renewal.node).ok_or(Refusal::Unknown)?;
+    fn check(&self, renewal: Renewal) -> Result<(), LeaseDenial> {
+        let member = self.members.get(&renewal.node).ok_or(LeaseDenial::Unknown)?;
         match renewal.incarnation.cmp(&member.incarnation) {
-            Ordering::Less => Err(Refusal::OldIncarnation),
-            Ordering::Greater => Err(Refusal::Unknown),
-            Ordering::Equal if member.judged || !member.up => Err(Refusal::Judged),
+            Ordering::Less => Err(LeaseDenial::OldIncarnation),
+            Ordering::Greater => Err(LeaseDenial::Unknown),
+            Ordering::Equal if member.is_declared_dead || !member.up => Err(LeaseDenial::DeclaredDead),
             Ordering::Equal => Ok(()),
         }
     }
@@ -199,7 +199,7 @@ mod tests {
         g
     }
 
-    fn grant(g: &mut Grantor, seq: u64, arrived_at: u64) -> Answer {
+    fn grant(g: &mut Grantor, seq: u64, arrived_at: u64) -> RenewalOutcome {
         let ticket = g.renewal_arrived(renewal(5, seq), arrived_at).unwrap();
         g.majority_confirmed(ticket)
     }
@@ -207,34 +207,34 @@ mod tests {
     #[test]
     fn a_new_leader_declares_no_node_dead_during_the_waiting_period() {
         let mut g = grantor();
-        assert_eq!(g.judges_from(), 110);
-        assert_eq!(g.overdue(109), []);
-        assert_eq!(g.overdue(110), [(N, Incarnation(5))], "it never renewed");
-        assert_eq!(g.overdue(111), [(N, Incarnation(5))], "returned until it is observed as down");
+        assert_eq!(g.detection_starts_at(), 110);
+        assert_eq!(g.declare_dead(109), []);
+        assert_eq!(g.declare_dead(110), [(N, Incarnation(5))], "it never renewed");
+        assert_eq!(g.declare_dead(111), [(N, Incarnation(5))], "returned until it is observed as down");
         g.observe(N, Incarnation(5), false, 112);
-        assert_eq!(g.overdue(500), [], "already known to be down");
+        assert_eq!(g.declare_dead(500), [], "already known to be down");
     }
 
     #[test]
     fn expiry_is_measured_from_the_arrival_of_the_renewal() {
         let mut g = grantor();
         let outcome = grant(&mut g, 1, 200);
-        assert_eq!(outcome, Answer::Granted(Grant { renewal: renewal(5, 1), lease_us: 100 }));
-        assert_eq!(g.overdue(309), []);
-        assert_eq!(g.overdue(310), [(N, Incarnation(5))]);
+        assert_eq!(outcome, RenewalOutcome::Granted(Grant { renewal: renewal(5, 1), lease_us: 100 }));
+        assert_eq!(g.declare_dead(309), []);
+        assert_eq!(g.declare_dead(310), [(N, Incarnation(5))]);
     }
 
     #[test]
     fn a_paused_leader_suspends_detection_for_one_lease_period() {
         let mut g = grantor();
         grant(&mut g, 1, 200);
-        g.stood_still(400);
-        assert_eq!(g.overdue(509), [], "renewals may still be queued");
-        assert_eq!(g.overdue(510), [(N, Incarnation(5))]);
-        g.stood_still(600);
+        g.suspend_detection(400);
+        assert_eq!(g.declare_dead(509), [], "renewals may still be queued");
+        assert_eq!(g.declare_dead(510), [(N, Incarnation(5))]);
+        g.suspend_detection(600);
         assert_eq!(
             g.renewal_arrived(renewal(5, 2), 610),
-            Err(Refusal::Judged),
+            Err(LeaseDenial::DeclaredDead),
             "a dead incarnation stays dead"
         );
     }
@@ -242,20 +242,20 @@ mod tests {
     #[test]
     fn a_new_leader_waits_for_longer_leases_of_earlier_leaders() {
         let mut g = grantor();
-        g.outlast(50);
-        assert_eq!(g.judges_from(), 110);
-        g.outlast(300);
+        g.wait_for_earlier_leases(50);
+        assert_eq!(g.detection_starts_at(), 110);
+        g.wait_for_earlier_leases(300);
         grant(&mut g, 1, 60);
-        assert_eq!(g.overdue(329), []);
-        assert_eq!(g.overdue(330), [(N, Incarnation(5))]);
+        assert_eq!(g.declare_dead(329), []);
+        assert_eq!(g.declare_dead(330), [(N, Incarnation(5))]);
         assert_next_incarnation_expires_normally(&mut g);
     }
 
     /// Checks that after the initial waiting period, the grantor waits only for its own lease duration.
     fn assert_next_incarnation_expires_normally(g: &mut Grantor) {
         g.observe(N, Incarnation(6), true, 400);
-        assert_eq!(g.overdue(509), []);
-        assert_eq!(g.overdue(510), [(N, Incarnation(6))]);
+        assert_eq!(g.declare_dead(509), []);
+        assert_eq!(g.declare_dead(510), [(N, Incarnation(6))]);
     }
 
     #[test]
@@ -264,39 +264,39 @@ mod tests {
         let early = g.renewal_arrived(renewal(5, 1), 50).unwrap();
         grant(&mut g, 2, 200);
         g.majority_confirmed(early);
-        assert_eq!(g.overdue(309), []);
+        assert_eq!(g.declare_dead(309), []);
     }
 
     #[test]
     fn a_dead_incarnation_is_denied_even_if_its_round_has_begun() {
         let mut g = grantor();
         let ticket = g.renewal_arrived(renewal(5, 1), 105).unwrap();
-        assert_eq!(g.overdue(110).len(), 1);
-        assert_eq!(g.majority_confirmed(ticket), Answer::Refused(Refusal::Judged));
-        assert_eq!(g.renewal_arrived(renewal(5, 2), 112), Err(Refusal::Judged));
+        assert_eq!(g.declare_dead(110).len(), 1);
+        assert_eq!(g.majority_confirmed(ticket), RenewalOutcome::Denied(LeaseDenial::DeclaredDead));
+        assert_eq!(g.renewal_arrived(renewal(5, 2), 112), Err(LeaseDenial::DeclaredDead));
         g.observe(N, Incarnation(6), true, 120);
         assert!(g.renewal_arrived(renewal(6, 1), 121).is_ok());
-        assert_eq!(g.overdue(229), []);
-        assert_eq!(g.overdue(230), [(N, Incarnation(6))]);
+        assert_eq!(g.declare_dead(229), []);
+        assert_eq!(g.declare_dead(230), [(N, Incarnation(6))]);
     }
 
     #[test]
     fn only_the_current_incarnation_is_granted_a_lease() {
         let mut g = grantor();
-        assert_eq!(g.renewal_arrived(renewal(4, 1), 1), Err(Refusal::OldIncarnation));
-        assert_eq!(g.renewal_arrived(renewal(6, 1), 1), Err(Refusal::Unknown));
+        assert_eq!(g.renewal_arrived(renewal(4, 1), 1), Err(LeaseDenial::OldIncarnation));
+        assert_eq!(g.renewal_arrived(renewal(6, 1), 1), Err(LeaseDenial::Unknown));
         let stranger = Renewal { node: NodeId(9), ..renewal(1, 1) };
-        assert_eq!(g.renewal_arrived(stranger, 1), Err(Refusal::Unknown));
+        assert_eq!(g.renewal_arrived(stranger, 1), Err(LeaseDenial::Unknown));
         let ticket = g.renewal_arrived(renewal(5, 1), 2).unwrap();
         g.observe(N, Incarnation(6), true, 3);
-        assert_eq!(g.majority_confirmed(ticket), Answer::Refused(Refusal::OldIncarnation));
+        assert_eq!(g.majority_confirmed(ticket), RenewalOutcome::Denied(LeaseDenial::OldIncarnation));
         g.observe(N, Incarnation(5), true, 5);
-        assert_eq!(g.standing(N).unwrap().incarnation, Incarnation(6), "an old observation is ignored");
-        g.forget_all_but(|node| node == N);
-        assert!(g.standing(N).is_some());
-        g.forget_all_but(|node| node != N);
-        assert_eq!(g.renewal_arrived(renewal(6, 2), 6), Err(Refusal::Unknown));
-        assert_eq!(g.overdue(1000), []);
+        assert_eq!(g.member(N).unwrap().incarnation, Incarnation(6), "an old observation is ignored");
+        g.retain_members(|node| node == N);
+        assert!(g.member(N).is_some());
+        g.retain_members(|node| node != N);
+        assert_eq!(g.renewal_arrived(renewal(6, 2), 6), Err(LeaseDenial::Unknown));
+        assert_eq!(g.declare_dead(1000), []);
     }
 
     #[test]
@@ -304,6 +304,6 @@ mod tests {
         let ticket = grantor().renewal_arrived(renewal(5, 1), 1).unwrap();
         let mut next = Grantor::new(3, 2, CONFIG);
         next.observe(N, Incarnation(5), true, 2);
-        assert_eq!(next.majority_confirmed(ticket), Answer::Refused(Refusal::NotLeader));
+        assert_eq!(next.majority_confirmed(ticket), RenewalOutcome::Denied(LeaseDenial::NotLeader));
     }
 }

@@ -5,7 +5,7 @@
 //! ```
 //! A `Holder` uses only the local clock. Each incarnation has its own.
 
-use super::{LeaseConfig, Refusal, Renewal};
+use super::{LeaseConfig, LeaseDenial, Renewal};
 use predis_types::planted::{self, Bug};
 use predis_types::{Incarnation, NodeId};
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub struct Holder {
     /// The local send time of each renewal that awaits a reply, by sequence number.
     sent: BTreeMap<u64, u64>,
     expires_at: u64,
-    final_denial: Option<Refusal>,
+    final_denial: Option<LeaseDenial>,
 }
 
 impl Holder {
@@ -75,7 +75,7 @@ impl Holder {
     }
 
     /// Makes the next poll return a renewal regardless of the interval. Call it when the leader has changed.
-    pub fn renew_at_once(&mut self) {
+    pub fn renew_immediately(&mut self) {
         self.next_poll = 0;
     }
 
@@ -96,7 +96,7 @@ impl Holder {
     }
 
     /// Records that renewal `seq` was denied. A final denial ends the lease immediately and permanently.
-    pub fn refused(&mut self, seq: u64, reason: Refusal) {
+    pub fn denied(&mut self, seq: u64, reason: LeaseDenial) {
         if seq == 0 || seq >= self.next_seq {
             return;
         }
@@ -109,7 +109,7 @@ impl Holder {
     }
 
     /// Returns true if the lease is valid at `now`. Check it after executing a command and before queueing the reply.
-    pub fn valid(&self, now: u64) -> bool {
+    pub fn is_valid(&self, now: u64) -> bool {
         debug_assert!(self.final_denial.is_none() || self.expires_at == 0, "a final denial ends the lease");
         if planted::active(Bug::LeaseIgnored) && self.expires_at > 0 {
             return true;
@@ -118,12 +118,12 @@ impl Holder {
     }
 
     /// Returns the time at which the lease expires, or 0 if none was granted or the incarnation has ended.
-    pub fn until(&self) -> u64 {
+    pub fn expires_at(&self) -> u64 {
         self.expires_at
     }
 
     /// Returns the denial that ended this incarnation, if any. The node must then commit a new incarnation.
-    pub fn over(&self) -> Option<Refusal> {
+    pub fn final_denial(&self) -> Option<LeaseDenial> {
         self.final_denial
     }
 }
@@ -141,13 +141,13 @@ mod tests {
     #[test]
     fn the_lease_starts_when_the_renewal_is_sent() {
         let mut h = holder();
-        assert!(!h.valid(0));
+        assert!(!h.is_valid(0));
         let renewal = h.poll(10).unwrap();
         assert_eq!(renewal, Renewal { node: NodeId(1), incarnation: Incarnation(3), seq: 1 });
-        assert!(!h.valid(10), "asking grants nothing");
+        assert!(!h.is_valid(10), "asking grants nothing");
         h.granted(1, 60, 100);
-        assert_eq!(h.until(), 110);
-        assert!(h.valid(109) && !h.valid(110));
+        assert_eq!(h.expires_at(), 110);
+        assert!(h.is_valid(109) && !h.is_valid(110));
     }
 
     #[test]
@@ -156,7 +156,7 @@ mod tests {
         assert!(h.poll(0).is_some() && h.poll(24).is_none());
         assert_eq!(h.next_poll(), Some(25));
         assert_eq!(h.poll(25).unwrap().seq, 2);
-        h.renew_at_once();
+        h.renew_immediately();
         assert_eq!(h.poll(26).unwrap().seq, 3);
     }
 
@@ -167,17 +167,17 @@ mod tests {
         h.poll(25);
         h.poll(50);
         h.granted(2, 60, 100);
-        assert_eq!(h.until(), 125);
+        assert_eq!(h.expires_at(), 125);
         h.granted(1, 70, 100);
         h.granted(2, 80, 100);
         h.granted(9, 80, 100);
         h.granted(0, 80, 100);
-        assert_eq!(h.until(), 125);
+        assert_eq!(h.expires_at(), 125);
         h.granted(3, 90, 40);
-        assert_eq!(h.until(), 125, "a shorter grant does not cut a lease that holds");
+        assert_eq!(h.expires_at(), 125, "a shorter grant does not cut a lease that holds");
         h.poll(100);
         h.granted(4, 100, u64::MAX);
-        assert_eq!(h.until(), 200, "nor does a longer one exceed what was configured");
+        assert_eq!(h.expires_at(), 200, "nor does a longer one exceed what was configured");
     }
 
     #[test]
@@ -185,7 +185,7 @@ mod tests {
         let mut h = holder();
         h.poll(0);
         h.granted(1, 1, 40);
-        assert_eq!((h.until(), h.next_poll()), (40, Some(10)));
+        assert_eq!((h.expires_at(), h.next_poll()), (40, Some(10)));
         h.poll(10);
         assert_eq!(h.next_poll(), Some(20));
         h.granted(2, 11, 100);
@@ -199,18 +199,18 @@ mod tests {
         h.poll(0);
         h.granted(1, 1, 100);
         h.poll(25);
-        h.refused(2, Refusal::NotLeader);
+        h.denied(2, LeaseDenial::NotLeader);
         h.poll(50);
-        h.refused(3, Refusal::Unknown);
-        assert!(h.valid(99) && h.over().is_none());
-        h.refused(77, Refusal::Judged);
-        assert!(h.valid(99), "this renewal was never sent");
+        h.denied(3, LeaseDenial::Unknown);
+        assert!(h.is_valid(99) && h.final_denial().is_none());
+        h.denied(77, LeaseDenial::DeclaredDead);
+        assert!(h.is_valid(99), "this renewal was never sent");
         h.poll(75);
-        h.refused(4, Refusal::OldIncarnation);
-        assert!(!h.valid(76));
-        assert_eq!((h.over(), h.next_poll()), (Some(Refusal::OldIncarnation), None));
+        h.denied(4, LeaseDenial::OldIncarnation);
+        assert!(!h.is_valid(76));
+        assert_eq!((h.final_denial(), h.next_poll()), (Some(LeaseDenial::OldIncarnation), None));
         h.granted(3, 77, 100);
-        assert!(!h.valid(78) && h.poll(1000).is_none());
+        assert!(!h.is_valid(78) && h.poll(1000).is_none());
     }
 
     #[test]

@@ -70,7 +70,7 @@
 mod grantor;
 mod holder;
 
-pub use grantor::{Answer, Grant, Grantor, Standing, Ticket};
+pub use grantor::{Grant, Grantor, MemberLease, RenewalOutcome, Ticket};
 pub use holder::Holder;
 
 use predis_types::{Incarnation, NodeId};
@@ -123,7 +123,7 @@ pub struct Renewal {
 
 /// The reason why a renewal was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
-pub enum Refusal {
+pub enum LeaseDenial {
     /// The receiver is not the Raft leader. Another member may grant the lease.
     #[error("the node is not the Raft leader")]
     NotLeader,
@@ -135,13 +135,13 @@ pub enum Refusal {
     OldIncarnation,
     /// The leader has declared this incarnation dead, and its partitions fail over.
     #[error("this incarnation was declared dead")]
-    Judged,
+    DeclaredDead,
 }
 
-impl Refusal {
+impl LeaseDenial {
     /// Returns true if this incarnation can never hold a lease again, so the node must commit a new one.
     pub fn is_final(self) -> bool {
-        matches!(self, Refusal::OldIncarnation | Refusal::Judged)
+        matches!(self, LeaseDenial::OldIncarnation | LeaseDenial::DeclaredDead)
     }
 }
 

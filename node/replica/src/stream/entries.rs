@@ -1,6 +1,6 @@
 //! Consecutive log entries: their payloads, and their run-length encoded epochs. The owner tracks the sequence numbers.
 
-use super::Row;
+use super::EntryStore;
 use predis_types::Epoch;
 use smallvec::SmallVec;
 
@@ -21,7 +21,7 @@ pub struct Entries<R> {
     payloads: R,
 }
 
-impl<R: Row> Entries<R> {
+impl<R: EntryStore> Entries<R> {
     /// Combines payloads with their epochs. Returns `None` if the runs do not add up to the number of payloads.
     pub fn new(runs: impl IntoIterator<Item = Run>, payloads: R) -> Option<Entries<R>> {
         let mut entries = Entries { runs: SmallVec::new(), payloads };
@@ -49,12 +49,12 @@ impl<R: Row> Entries<R> {
     }
 
     /// Returns the entries' payloads.
-    pub fn row(&self) -> &R {
+    pub fn payloads(&self) -> &R {
         &self.payloads
     }
 
     /// Returns the payloads, and discards the epochs.
-    pub fn into_row(self) -> R {
+    pub fn into_payloads(self) -> R {
         self.payloads
     }
 

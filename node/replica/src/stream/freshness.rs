@@ -8,7 +8,7 @@
 //! acknowledgement sent at t, so the bound holds regardless of clock offsets and network delays. A part counts only if the
 //! primary was allowed to serve the partition when it built the part, which the caller checks.
 
-use super::{Follow, Part, Row};
+use super::{EntryStore, Part, ReplicaStream};
 use predis_types::{
     Sequence,
     planted::{self, Bug},
@@ -41,25 +41,30 @@ impl Freshness {
     ///
     /// Every later primary has the committed entries. A former primary may also have applied entries that never were
     /// committed, so those have to appear in the new primary's history.
-    pub fn may_follow<R: Row>(&self, stream: &Follow<R>, probe: &Part<R>) -> bool {
+    pub fn may_follow<R: EntryStore>(&self, stream: &ReplicaStream<R>, probe: &Part<R>) -> bool {
         let is_shared = |end: &super::EpochEnd| end.epoch == stream.last_epoch() && stream.last() <= end.last;
-        stream.is_whole()
+        stream.is_complete()
             && stream.applied() <= probe.last
             && (self.is_clean(stream) || probe.history.iter().any(is_shared))
     }
 
     /// Carries the state over into a later epoch. All entries up to `applied` must be committed.
     #[must_use]
-    pub fn again(self, applied: Sequence) -> Freshness {
+    pub fn into_next_epoch(self, applied: Sequence) -> Freshness {
         // In the new epoch, the awaited sequence number may belong to a different entry.
         Freshness { committed: applied, awaited: None, ..self }
     }
 
     /// Updates the bound after a part and its page were applied. `made_after` is a time on this replica's clock, in
     /// microseconds, after which a serving primary built the part, or `None` if no such time is known.
-    pub fn heard<R: Row>(&mut self, part: &Part<R>, stream: &Follow<R>, made_after: Option<u64>) {
+    pub fn record_part<R: EntryStore>(
+        &mut self,
+        part: &Part<R>,
+        stream: &ReplicaStream<R>,
+        made_after: Option<u64>,
+    ) {
         self.committed = self.committed.max(part.committed);
-        if !stream.is_whole() {
+        if !stream.is_complete() {
             self.awaited = None;
             self.current_at = None;
             return;
@@ -79,13 +84,13 @@ impl Freshness {
 
     /// Returns true if the replica is complete and exposes only committed writes. Its history is then a prefix of every later
     /// primary's, until the partition loses its data.
-    pub fn is_clean<R: Row>(&self, stream: &Follow<R>) -> bool {
-        stream.is_whole() && !stream.is_spoiled() && stream.applied() <= self.committed
+    pub fn is_clean<R: EntryStore>(&self, stream: &ReplicaStream<R>) -> bool {
+        stream.is_complete() && !stream.needs_resync() && stream.applied() <= self.committed
     }
 
     /// Returns an upper bound on the replica's staleness, in microseconds. Returns `None` if no bound is known, or if the
     /// replica may expose uncommitted writes.
-    pub fn stale_us<R: Row>(&self, stream: &Follow<R>, now: u64) -> Option<u64> {
+    pub fn stale_us<R: EntryStore>(&self, stream: &ReplicaStream<R>, now: u64) -> Option<u64> {
         let is_clean = self.is_clean(stream) || planted::active(Bug::UncommittedShown);
         let current_at = self.current_at.filter(|_| is_clean)?;
         let now = if planted::active(Bug::AgeForgotten) { current_at } else { now };
@@ -99,7 +104,7 @@ mod tests {
     use super::*;
     use predis_types::Epoch;
 
-    struct Replica(Follow<Vec<u64>>, Freshness);
+    struct Replica(ReplicaStream<Vec<u64>>, Freshness);
 
     fn part(first: u64, count: u64, committed: u64, last: u64) -> Part<Vec<u64>> {
         let run = Run { epoch: Epoch(1), count };
@@ -117,12 +122,12 @@ mod tests {
 
     impl Replica {
         fn new() -> Replica {
-            Replica(Follow::new(Epoch(1), StreamConfig::default()), Freshness::default())
+            Replica(ReplicaStream::new(Epoch(1), StreamConfig::default()), Freshness::default())
         }
 
         fn receive(&mut self, part: &Part<Vec<u64>>, made_after: Option<u64>) {
             self.0.receive(part);
-            self.1.heard(part, &self.0, made_after);
+            self.1.record_part(part, &self.0, made_after);
         }
 
         fn stale_at(&self, now: u64) -> Option<u64> {
@@ -154,13 +159,13 @@ mod tests {
     fn a_replica_with_uncommitted_writes_is_not_readable() {
         let mut replica = Replica::new();
         replica.receive(&part(0, 0, 0, 0), Some(1));
-        let head = PageHead { copy: 1, index: 0, at: Sequence(5), from: Default::default() };
+        let head = PageHead { sync_id: 1, index: 0, at: Sequence(5), from: Default::default() };
         let page = Part { page: Some(head), ..part(0, 0, 3, 5) };
         replica.0.receive(&page);
-        replica.1.heard(&page, &replica.0, Some(2));
+        replica.1.record_part(&page, &replica.0, Some(2));
         assert_eq!(replica.stale_at(3), None, "the full sync is incomplete");
-        replica.0.took(head, true);
-        replica.1.heard(&page, &replica.0, Some(2));
+        replica.0.page_loaded(head, true);
+        replica.1.record_part(&page, &replica.0, Some(2));
         assert_eq!(replica.stale_at(3), None, "of what was there at 5, 4 and 5 may be lost yet");
         assert!(!replica.1.is_clean(&replica.0));
         replica.receive(&part(0, 0, 5, 5), None);
@@ -173,12 +178,12 @@ mod tests {
         replica.receive(&part(0, 0, 0, 0), Some(10));
         replica.receive(&part(1, 1, 0, 2), Some(20));
         let Replica(stream, freshness) = replica;
-        let stream = stream.again(Epoch(2));
-        let mut again = Replica(stream, freshness.again(Sequence(0)));
+        let stream = stream.into_epoch(Epoch(2));
+        let mut again = Replica(stream, freshness.into_next_epoch(Sequence(0)));
         assert_eq!(again.stale_at(30), Some(20));
         let other = Part { epoch: Epoch(2), ..part(1, 0, 2, 2) };
         again.0.receive(&Part { entries: part(1, 2, 2, 2).entries, ..other.clone() });
-        again.1.heard(&other, &again.0, None);
+        again.1.record_part(&other, &again.0, None);
         assert_eq!(again.stale_at(30), Some(20), "entry 2 is another one now");
     }
 }

@@ -1,6 +1,6 @@
 //! A partition's in-memory replication log, on the primary or a replica. Its owner tracks the commit position.
 
-use super::{Entries, EpochEnd, Row};
+use super::{Entries, EntryStore, EpochEnd};
 use predis_types::{Epoch, Sequence};
 
 /// Entries `base + 1 ..= last`, in order.
@@ -12,7 +12,7 @@ pub(super) struct Log<R> {
     entries: Entries<R>,
 }
 
-impl<R: Row> Log<R> {
+impl<R: EntryStore> Log<R> {
     /// Creates an empty log whose next entry is `base + 1`.
     pub(super) fn new(base: Sequence, base_epoch: Epoch) -> Log<R> {
         Log { base: base.0, base_epoch, entries: Entries::default() }
@@ -49,12 +49,12 @@ impl<R: Row> Log<R> {
 
     /// Returns the total size of the entries, in bytes.
     pub(super) fn size_bytes(&self) -> usize {
-        self.entries.row().size_bytes()
+        self.entries.payloads().size_bytes()
     }
 
     /// Returns the size of the largest entry if it is about 1 MiB or more, and 0 otherwise.
     pub(super) fn largest_bytes(&self) -> usize {
-        self.entries.row().largest_bytes()
+        self.entries.payloads().largest_bytes()
     }
 
     /// Appends one entry, whose payload `write` must add to the store.
@@ -124,7 +124,7 @@ mod tests {
         let from = |log: &Log<Vec<u64>>, first, last, max_bytes| {
             let copy = log.copy(Sequence(first), Sequence(last), max_bytes);
             let runs: Vec<_> = copy.runs().iter().map(|run| (run.epoch.0, run.count)).collect();
-            (copy.into_row(), runs)
+            (copy.into_payloads(), runs)
         };
         assert_eq!(from(&log, 8, u64::MAX, 9), (vec![8, 9], vec![(1, 2)]));
         assert_eq!(from(&log, 1, 8, 9), (vec![6, 7, 8], vec![(0, 2), (1, 1)]));

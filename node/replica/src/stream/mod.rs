@@ -29,9 +29,9 @@ mod tests;
 
 pub use entries::{Entries, Run};
 pub use freshness::Freshness;
-pub use primary::{Lead, ResponsiveLag, SetChange};
-pub use replica::{Follow, Received};
-pub use store::Row;
+pub use primary::{PrimaryStream, ResponsiveLag, SetChange};
+pub use replica::{Received, ReplicaStream};
+pub use store::EntryStore;
 
 use predis_types::{Epoch, Replica, Sequence, TenantId};
 use std::collections::BTreeSet;
@@ -43,11 +43,11 @@ pub struct StreamConfig {
     pub keep_bytes: usize,
     /// How many bytes of entries are kept for a lagging replica. One very large entry may exceed the limit, so that it has time
     /// to be transferred.
-    pub most_bytes: usize,
+    pub max_bytes: usize,
     /// The factor by which the log may exceed `max_bytes` for entries whose commit clients are waiting for.
-    pub waited_for: usize,
+    pub awaited_factor: usize,
     /// How long the primary waits for an acknowledgement before it removes a replica from the in-sync set, in microseconds.
-    pub patience_us: u64,
+    pub ack_timeout_us: u64,
     /// The delay before a change of the in-sync set with an unknown outcome is proposed again, in microseconds.
     pub retry_us: u64,
     /// The approximate size of the first pages of a full sync. A single large key may exceed it.
@@ -73,9 +73,9 @@ impl Default for StreamConfig {
     fn default() -> Self {
         StreamConfig {
             keep_bytes: 256 << 10,
-            most_bytes: 64 << 20,
-            waited_for: 8,
-            patience_us: 1_000_000,
+            max_bytes: 64 << 20,
+            awaited_factor: 8,
+            ack_timeout_us: 1_000_000,
             retry_us: 300_000,
             page_bytes: 64 << 10,
         }
@@ -95,10 +95,10 @@ pub struct Members {
     /// The in-sync set: the replicas that have every committed entry.
     pub in_sync: BTreeSet<Replica>,
     /// The assigned replicas whose nodes are up, including the primary and the rest of the in-sync set.
-    pub seated: BTreeSet<Replica>,
+    pub assigned: BTreeSet<Replica>,
     /// The assigned replicas that never join the in-sync set. One that is already in the set leaves it once all the other,
     /// synchronous replicas have joined.
-    pub apart: BTreeSet<Replica>,
+    pub asynchronous: BTreeSet<Replica>,
 }
 
 /// A position in the scan of a full sync, which is ordered by tenant and then by hash position.
@@ -147,7 +147,7 @@ pub struct EpochEnd {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PageHead {
     /// The ID of the full sync. The primary numbers them from 1 in each epoch.
-    pub copy: u64,
+    pub sync_id: u64,
     /// The index of the page. Page 0 makes the replica discard its data.
     pub index: u64,
     /// The last entry whose effects the page includes.
@@ -165,5 +165,5 @@ pub struct Ack {
     pub matched: Sequence,
     /// The ID of the full sync in progress and the number of pages received. `None` if the replica is complete up to `matched`,
     /// which includes a new, empty replica.
-    pub copying: Option<(u64, u64)>,
+    pub full_sync: Option<(u64, u64)>,
 }

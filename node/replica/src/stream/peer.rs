@@ -82,7 +82,7 @@ impl Peer {
     /// Records an acknowledgement. Returns true if the replica needs a new full sync. The primary's log begins after `base`.
     pub(super) fn handle_ack(&mut self, ack: Ack, base: Sequence) -> bool {
         self.awaits_disk = false;
-        match (&mut self.stage, ack.copying) {
+        match (&mut self.stage, ack.full_sync) {
             (Stage::FullSync(sync), Some((id, pages))) if id == sync.id => {
                 let ended = sync.in_flight.take().and_then(|page| page.next);
                 if pages == sync.pages + 1

@@ -11,7 +11,7 @@ pub use in_sync::SetChange;
 pub use progress::ResponsiveLag;
 
 use super::{
-    Ack, Cursor, Entries, Members, PageHead, Part, Row, StreamConfig,
+    Ack, Cursor, Entries, EntryStore, Members, PageHead, Part, StreamConfig,
     log::Log,
     peer::{FullSync, InFlightPage, Peer, Stage},
     replica::Tail,
@@ -26,7 +26,7 @@ const APPEND_TRIM_DIVISOR: usize = 128;
 
 /// The replication state of a partition's primary during one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Lead<R> {
+pub struct PrimaryStream<R> {
     me: Replica,
     epoch: Epoch,
     config: StreamConfig,
@@ -49,11 +49,17 @@ pub struct Lead<R> {
     synced: Option<Sequence>,
 }
 
-impl<R: Row> Lead<R> {
+impl<R: EntryStore> PrimaryStream<R> {
     /// Creates the stream of a partition that starts empty.
-    pub fn new(me: Replica, epoch: Epoch, members: Members, now: u64, config: StreamConfig) -> Lead<R> {
+    pub fn new(
+        me: Replica,
+        epoch: Epoch,
+        members: Members,
+        now: u64,
+        config: StreamConfig,
+    ) -> PrimaryStream<R> {
         let log = Log::new(Sequence(0), epoch);
-        Lead::from_log(me, epoch, log, Sequence(0), members, now, config)
+        PrimaryStream::from_log(me, epoch, log, Sequence(0), members, now, config)
     }
 
     /// Creates the stream of a partition that resumes from saved data whose last entry is `last`. Every replica needs a full
@@ -65,8 +71,8 @@ impl<R: Row> Lead<R> {
         members: Members,
         now: u64,
         config: StreamConfig,
-    ) -> Lead<R> {
-        Lead::from_log(me, epoch, Log::new(last.next(), epoch), last.next(), members, now, config)
+    ) -> PrimaryStream<R> {
+        PrimaryStream::from_log(me, epoch, Log::new(last.next(), epoch), last.next(), members, now, config)
     }
 
     pub(super) fn from_log(
@@ -77,9 +83,9 @@ impl<R: Row> Lead<R> {
         members: Members,
         now: u64,
         config: StreamConfig,
-    ) -> Lead<R> {
+    ) -> PrimaryStream<R> {
         let inherited = log.last();
-        let mut primary = Lead {
+        let mut primary = PrimaryStream {
             me,
             epoch,
             config,
@@ -96,22 +102,23 @@ impl<R: Row> Lead<R> {
             allowed_bytes: 0,
             synced: None,
         };
-        primary.observed(members, now);
+        primary.update_members(members, now);
         primary
     }
 
     /// Continues the stream in a later epoch. This node must have been the primary without interruption.
     #[must_use]
-    pub fn again(self, epoch: Epoch, members: Members, now: u64) -> Lead<R> {
-        let primary = Lead::from_log(self.me, epoch, self.log, self.committed, members, now, self.config);
-        Lead { backlog_bytes: self.backlog_bytes, allowed_bytes: self.allowed_bytes, ..primary }
+    pub fn into_epoch(self, epoch: Epoch, members: Members, now: u64) -> PrimaryStream<R> {
+        let primary =
+            PrimaryStream::from_log(self.me, epoch, self.log, self.committed, members, now, self.config);
+        PrimaryStream { backlog_bytes: self.backlog_bytes, allowed_bytes: self.allowed_bytes, ..primary }
     }
 
     /// Turns the primary into a replica that has applied every entry. Unless all of them were committed, it may follow another
     /// primary only if [`Freshness::may_follow`](super::Freshness::may_follow) allows it.
-    pub fn retire(self, epoch: Epoch) -> super::Follow<R> {
+    pub fn demote(self, epoch: Epoch) -> super::ReplicaStream<R> {
         let tail = Tail { applied: self.log.last(), log: self.log };
-        super::Follow::from_log(epoch, tail, self.config)
+        super::ReplicaStream::from_log(epoch, tail, self.config)
     }
 
     /// Returns the epoch in which this node is the primary.
@@ -140,12 +147,12 @@ impl<R: Row> Lead<R> {
     }
 
     /// Returns the assigned replicas other than the primary.
-    pub fn followers(&self) -> impl Iterator<Item = Replica> + '_ {
+    pub fn replicas(&self) -> impl Iterator<Item = Replica> + '_ {
         self.peers.keys().copied()
     }
 
     /// Returns true if there is a replica to send changes to.
-    pub fn has_followers(&self) -> bool {
+    pub fn has_replicas(&self) -> bool {
         !self.peers.is_empty()
     }
 
@@ -159,7 +166,7 @@ impl<R: Row> Lead<R> {
             for peer in self.peers.values_mut() {
                 peer.awaiting_ack_since.get_or_insert(now);
             }
-            if self.log.size_bytes() > self.config.most_bytes / APPEND_TRIM_DIVISOR {
+            if self.log.size_bytes() > self.config.max_bytes / APPEND_TRIM_DIVISOR {
                 self.trim(now);
             }
         }
@@ -171,14 +178,14 @@ impl<R: Row> Lead<R> {
     }
 
     /// Applies a change of the partition's replicas within this epoch. Every in-sync replica must also be assigned.
-    pub fn observed(&mut self, members: Members, now: u64) {
+    pub fn update_members(&mut self, members: Members, now: u64) {
         if members.version != self.members.version {
             self.pending = None;
         }
         // In a skipped version, an out-of-sync replica may have been unassigned and dropped its data, so its progress is reset.
         let skipped = members.version > self.members.version + 1;
         self.members = members;
-        let Members { seated: assigned, in_sync, .. } = &self.members;
+        let Members { assigned, in_sync, .. } = &self.members;
         self.peers.retain(|replica, _| assigned.contains(replica) && (in_sync.contains(replica) || !skipped));
         for replica in assigned.iter().filter(|replica| **replica != self.me) {
             self.peers.entry(*replica).or_insert_with(|| {
@@ -200,12 +207,12 @@ impl<R: Row> Lead<R> {
     /// Returns the next part for a replica, with up to `max_bytes` of entries; the first entry may exceed that. Returns `None`
     /// if there is nothing to send or the replica is unknown. Report the outcome to [`PrimaryStream::handle_ack`] or
     /// [`PrimaryStream::handle_failure`] before requesting another part.
-    pub fn part(&mut self, to: Replica, max_bytes: usize) -> Option<Part<R>> {
-        self.part_now(to, max_bytes, true)
+    pub fn next_part(&mut self, to: Replica, max_bytes: usize) -> Option<Part<R>> {
+        self.next_part_throttled(to, max_bytes, true)
     }
 
     /// Like [`PrimaryStream::next_part`], but includes a page of a full sync only if `may_page` is true.
-    pub fn part_now(&mut self, to: Replica, max_bytes: usize, may_page: bool) -> Option<Part<R>> {
+    pub fn next_part_throttled(&mut self, to: Replica, max_bytes: usize, may_page: bool) -> Option<Part<R>> {
         let last = self.log.last();
         let committed = self.committed;
         let epoch = self.epoch;
@@ -224,7 +231,7 @@ impl<R: Row> Lead<R> {
                 if may_full_sync {
                     self.last_sync_id += 1;
                     peer.start_full_sync(self.last_sync_id, last);
-                    return self.part_now(to, max_bytes, may_page);
+                    return self.next_part_throttled(to, max_bytes, may_page);
                 }
                 peer.stage = Stage::NeedsFullSync;
                 None
@@ -238,7 +245,7 @@ impl<R: Row> Lead<R> {
                 peer.sent_to_end = peer.sent == last;
                 let page = match stage {
                     Stage::FullSync(sync) if may_page && peer.sent == last => {
-                        Some(PageHead { copy: sync.id, index: sync.pages, at: last, from: sync.from })
+                        Some(PageHead { sync_id: sync.id, index: sync.pages, at: last, from: sync.from })
                     }
                     _ => None,
                 };
@@ -253,7 +260,7 @@ impl<R: Row> Lead<R> {
 
     /// Returns a heartbeat, from which a streaming replica learns that it is up to date. Use it when there is no other part to
     /// send.
-    pub fn beat(&self, to: Replica) -> Option<Part<R>> {
+    pub fn heartbeat(&self, to: Replica) -> Option<Part<R>> {
         let peer = self.peers.get(&to).filter(|peer| peer.stage == Stage::Streaming)?;
         Some(Part {
             epoch: self.epoch,
@@ -277,14 +284,14 @@ impl<R: Row> Lead<R> {
     }
 
     /// Records where the page that is being sent to a replica ends. `next` is `None` for the last page of the full sync.
-    pub fn page_ends(&mut self, to: Replica, head: PageHead, next: Option<Cursor>) {
+    pub fn record_page_end(&mut self, to: Replica, head: PageHead, next: Option<Cursor>) {
         if let Some(Peer { stage: Stage::FullSync(sync), .. }) = self.peers.get_mut(&to) {
             sync.in_flight = Some(InFlightPage { at: head.at, next });
         }
     }
 
     /// Handles a replica's acknowledgement of a part of this epoch. Returns true if the commit position has advanced.
-    pub fn answered(&mut self, from: Replica, ack: Ack, now: u64) -> bool {
+    pub fn handle_ack(&mut self, from: Replica, ack: Ack, now: u64) -> bool {
         let last = self.log.last();
         let base = self.log.base();
         let may_full_sync = !self.may_be_in_sync(from);
@@ -302,7 +309,7 @@ impl<R: Row> Lead<R> {
             }
         }
         peer.awaiting_ack_since = (peer.matched < last || peer.stage == Stage::NeedsFullSync).then_some(now);
-        let joins = may_full_sync && !self.members.apart.contains(&from);
+        let joins = may_full_sync && !self.members.asynchronous.contains(&from);
         peer.is_joining = joins && peer.sent_to_end && peer.stage == Stage::Streaming;
         self.trim(now);
         self.commit()
@@ -310,7 +317,7 @@ impl<R: Row> Lead<R> {
 
     /// Starts a new session, because the last part may have been lost or the replica was not ready for it. Returns true if the
     /// commit position has advanced, which can happen because commits stop waiting for a replica that was only about to join.
-    pub fn failed(&mut self, to: Replica, now: u64) -> bool {
+    pub fn handle_failure(&mut self, to: Replica, now: u64) -> bool {
         if let Some(peer) = self.peers.get_mut(&to) {
             peer.awaiting_ack_since.get_or_insert(now);
             self.last_session += 1;
@@ -321,14 +328,14 @@ impl<R: Row> Lead<R> {
 
     /// Restarts a replica's acknowledgement timer, if it is running. Call it when a delay is expected, as behind a large
     /// transfer.
-    pub fn excuse(&mut self, replica: Replica, now: u64) {
+    pub fn restart_ack_timer(&mut self, replica: Replica, now: u64) {
         if let Some(since) = self.peers.get_mut(&replica).and_then(|peer| peer.awaiting_ack_since.as_mut()) {
             *since = now;
         }
     }
 
     /// Returns true if `to` is another in-sync replica and every entry is committed, so that a switchover loses nothing.
-    pub fn may_hand_over_to(&self, to: Replica) -> bool {
+    pub fn may_switch_over_to(&self, to: Replica) -> bool {
         to != self.me && self.members.in_sync.contains(&to) && self.lag() == 0
     }
 
@@ -379,9 +386,9 @@ impl<R: Row> Lead<R> {
         self.log.trim(unneeded, self.config.keep_bytes.max(self.backlog_bytes));
         // Entries that clients are waiting for are exempt from the normal limit. The requests in flight bound their size, and
         // without them the replicas could not catch up.
-        let max_bytes = self.config.most_bytes.saturating_add(self.log.largest_bytes());
+        let max_bytes = self.config.max_bytes.saturating_add(self.log.largest_bytes());
         self.log.trim(self.committed.max(self.exposed), max_bytes.max(self.allowed_bytes));
         // A hard limit is still needed, because clients may time out and send further writes.
-        self.log.trim(self.log.last(), max_bytes.saturating_mul(self.config.waited_for));
+        self.log.trim(self.log.last(), max_bytes.saturating_mul(self.config.awaited_factor));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! It behaves the same whether or not the replica is in the in-sync set.
 
-use super::{Ack, Entries, Lead, Members, PageHead, Part, Row, StreamConfig, log::Log};
+use super::{Ack, Entries, EntryStore, Members, PageHead, Part, PrimaryStream, StreamConfig, log::Log};
 use predis_types::planted::{self, Bug};
 use predis_types::{Epoch, Replica, Sequence};
 
@@ -22,7 +22,7 @@ struct IncomingSync {
 
 /// The replication state of one replica of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Follow<R> {
+pub struct ReplicaStream<R> {
     epoch: Epoch,
     /// The latest session seen in this epoch.
     session: u64,
@@ -42,7 +42,7 @@ pub struct Follow<R> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Received<R> {
     /// Whether a full sync starts, so that the shard must be cleared first.
-    pub begin_empty: bool,
+    pub starts_full_sync: bool,
     /// The entries to apply now, in order.
     pub apply: R,
     /// Whether to load the part's page. Call [`ReplicaStream::page_loaded`] afterwards.
@@ -51,21 +51,25 @@ pub struct Received<R> {
     pub kept: Sequence,
 }
 
-impl<R: Row> Follow<R> {
+impl<R: EntryStore> ReplicaStream<R> {
     /// Creates an empty replica.
-    pub fn new(epoch: Epoch, config: StreamConfig) -> Follow<R> {
-        Follow::from_log(epoch, Tail { log: Log::new(Sequence(0), Epoch(0)), applied: Sequence(0) }, config)
+    pub fn new(epoch: Epoch, config: StreamConfig) -> ReplicaStream<R> {
+        ReplicaStream::from_log(
+            epoch,
+            Tail { log: Log::new(Sequence(0), Epoch(0)), applied: Sequence(0) },
+            config,
+        )
     }
 
     /// A replica that was loaded from disk. It has applied every entry up to `last`, which is of `last_epoch`.
-    pub fn restored(last: Sequence, last_epoch: Epoch, config: StreamConfig) -> Follow<R> {
-        Follow::from_log(last_epoch, Tail { log: Log::new(last, last_epoch), applied: last }, config)
+    pub fn restored(last: Sequence, last_epoch: Epoch, config: StreamConfig) -> ReplicaStream<R> {
+        ReplicaStream::from_log(last_epoch, Tail { log: Log::new(last, last_epoch), applied: last }, config)
     }
 
-    pub(super) fn from_log(epoch: Epoch, tail: Tail<R>, config: StreamConfig) -> Follow<R> {
+    pub(super) fn from_log(epoch: Epoch, tail: Tail<R>, config: StreamConfig) -> ReplicaStream<R> {
         let matched = tail.applied;
         let primary_last = (epoch, tail.log.last());
-        Follow {
+        ReplicaStream {
             epoch,
             session: 0,
             config,
@@ -93,7 +97,7 @@ impl<R: Row> Follow<R> {
     }
 
     /// Returns the last entry that the most recent primary is known to have had.
-    pub fn known(&self) -> Sequence {
+    pub fn primary_last(&self) -> Sequence {
         self.primary_last.1
     }
 
@@ -103,18 +107,18 @@ impl<R: Row> Follow<R> {
     }
 
     /// Returns true unless a full sync is in progress.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.receiving.is_none()
     }
 
     /// Records that an entry could not be applied. The replica keeps applying later entries, so that nothing more is lost if it
     /// is promoted. But it requests a full sync until it gets one, which makes the primary remove it from the in-sync set.
-    pub fn spoil(&mut self) {
+    pub fn request_resync(&mut self) {
         self.needs_resync = true;
     }
 
     /// Returns true if an entry could not be applied, and no full sync has started since.
-    pub fn is_spoiled(&self) -> bool {
+    pub fn needs_resync(&self) -> bool {
         self.needs_resync
     }
 
@@ -132,7 +136,7 @@ impl<R: Row> Follow<R> {
     /// Continues in a later epoch. All applied entries must be committed. Unapplied entries have to be matched against the new
     /// primary's log, and are kept until then, because no other node may have them.
     #[must_use]
-    pub fn again(mut self, epoch: Epoch) -> Follow<R> {
+    pub fn into_epoch(mut self, epoch: Epoch) -> ReplicaStream<R> {
         self.epoch = epoch;
         self.session = 0;
         self.matched = self.tail.applied;
@@ -141,17 +145,23 @@ impl<R: Row> Follow<R> {
 
     /// Promotes the replica. Returns the primary's stream, the entries that must be applied before serving, and a lower bound
     /// on the number of the previous primary's entries that are lost.
-    pub fn promote(self, me: Replica, epoch: Epoch, members: Members, now: u64) -> (Lead<R>, R, u64) {
+    pub fn promote(
+        self,
+        me: Replica,
+        epoch: Epoch,
+        members: Members,
+        now: u64,
+    ) -> (PrimaryStream<R>, R, u64) {
         let Tail { log, applied } = self.tail;
-        let unapplied = log.copy(applied.next(), log.last(), usize::MAX).into_row();
+        let unapplied = log.copy(applied.next(), log.last(), usize::MAX).into_payloads();
         let lost = self.primary_last.1.0.saturating_sub(log.last().0);
-        (Lead::from_log(me, epoch, log, applied, members, now, self.config), unapplied, lost)
+        (PrimaryStream::from_log(me, epoch, log, applied, members, now, self.config), unapplied, lost)
     }
 
     /// Handles a part from this epoch's primary, and returns the work that the caller must do.
     pub fn receive(&mut self, part: &Part<R>) -> Received<R> {
         let mut received =
-            Received { begin_empty: false, apply: R::default(), page: false, kept: self.last() };
+            Received { starts_full_sync: false, apply: R::default(), page: false, kept: self.last() };
         if part.session < self.session {
             return received;
         }
@@ -160,7 +170,7 @@ impl<R: Row> Follow<R> {
         self.truncate_stale_tail(part.last);
         received.kept = self.append_entries(part);
         if let Some(head) = part.page {
-            received.begin_empty = self.start_full_sync(head);
+            received.starts_full_sync = self.start_full_sync(head);
             received.page = self.is_next_page(head);
         }
         received.apply = self.commit(part.committed);
@@ -193,9 +203,9 @@ impl<R: Row> Follow<R> {
     }
 
     /// Records that the page `head` was loaded into the shard. The last page completes the full sync.
-    pub fn took(&mut self, head: PageHead, is_last: bool) {
+    pub fn page_loaded(&mut self, head: PageHead, is_last: bool) {
         if self.is_next_page(head) {
-            let receiving = IncomingSync { sync_id: head.copy, pages: head.index + 1 };
+            let receiving = IncomingSync { sync_id: head.sync_id, pages: head.index + 1 };
             self.receiving = (!is_last).then_some(receiving);
         }
     }
@@ -206,7 +216,7 @@ impl<R: Row> Follow<R> {
         let resync_request = self.needs_resync.then_some((u64::MAX, 0));
         let full_sync =
             resync_request.or(self.receiving.map(|receiving| (receiving.sync_id, receiving.pages)));
-        Ack { session: self.session, matched: self.matched, copying: full_sync }
+        Ack { session: self.session, matched: self.matched, full_sync }
     }
 
     /// Drops entries of earlier epochs beyond `last`, the end of the current primary's log, because clients may already have
@@ -244,7 +254,7 @@ impl<R: Row> Follow<R> {
 
     /// Resets the log if `head` is the first page of a new full sync that this replica needs. Returns true if it did.
     fn start_full_sync(&mut self, head: PageHead) -> bool {
-        let known = self.receiving.is_some_and(|receiving| receiving.sync_id >= head.copy);
+        let known = self.receiving.is_some_and(|receiving| receiving.sync_id >= head.sync_id);
         let is_unneeded = self.matched >= head.at && self.receiving.is_none() && !self.needs_resync;
         if head.index != 0 || known || is_unneeded {
             return false;
@@ -252,14 +262,14 @@ impl<R: Row> Follow<R> {
         self.needs_resync = false;
         self.tail = Tail { log: Log::new(head.at, self.epoch), applied: head.at };
         self.matched = head.at;
-        self.receiving = Some(IncomingSync { sync_id: head.copy, pages: 0 });
+        self.receiving = Some(IncomingSync { sync_id: head.sync_id, pages: 0 });
         true
     }
 
     /// Returns true if `head` is the next page of the current full sync.
     fn is_next_page(&self, head: PageHead) -> bool {
         self.matched == head.at
-            && self.receiving == Some(IncomingSync { sync_id: head.copy, pages: head.index })
+            && self.receiving == Some(IncomingSync { sync_id: head.sync_id, pages: head.index })
     }
 
     /// Advances the applied position towards `committed`, and returns the entries to apply. During a full sync, uncommitted
@@ -268,7 +278,7 @@ impl<R: Row> Follow<R> {
         let applies_uncommitted = self.receiving.is_some() || planted::active(Bug::UncommittedShown);
         let upto = if applies_uncommitted { self.matched } else { committed.min(self.matched) };
         let Tail { log, applied } = &mut self.tail;
-        let mut apply = log.copy(applied.next(), upto, usize::MAX).into_row();
+        let mut apply = log.copy(applied.next(), upto, usize::MAX).into_payloads();
         *applied = Sequence(applied.0 + apply.len() as u64);
         if planted::active(Bug::SnapshotWithoutTail) && self.receiving.is_some() {
             apply = R::default();

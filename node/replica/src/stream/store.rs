@@ -2,7 +2,7 @@
 
 /// The payloads of consecutive log entries. A stream only counts them, copies ranges, and drops them at either end. Their
 /// content and memory layout are up to the implementation.
-pub trait Row: Default {
+pub trait EntryStore: Default {
     /// Returns the number of entries.
     fn len(&self) -> usize;
 
@@ -33,7 +33,7 @@ pub trait Row: Default {
 }
 
 /// A store for tests, in which each element counts as one byte.
-impl<T: Clone> Row for Vec<T> {
+impl<T: Clone> EntryStore for Vec<T> {
     fn len(&self) -> usize {
         Vec::len(self)
     }

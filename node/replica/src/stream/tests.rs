@@ -2,7 +2,9 @@
 
 mod joining;
 
-use super::{Ack, Cursor, Entries, Follow, Lead, Members, PageHead, Part, Run, SetChange, StreamConfig};
+use super::{
+    Ack, Cursor, Entries, Members, PageHead, Part, PrimaryStream, ReplicaStream, Run, SetChange, StreamConfig,
+};
 use predis_types::{Epoch, Incarnation, NodeId, Replica, Sequence, TenantId};
 use std::collections::BTreeSet;
 
@@ -11,9 +13,9 @@ const B: Replica = identity(2);
 const C: Replica = identity(3);
 const CONFIG: StreamConfig = StreamConfig {
     keep_bytes: 0,
-    most_bytes: 100,
-    waited_for: 8,
-    patience_us: 1000,
+    max_bytes: 100,
+    awaited_factor: 8,
+    ack_timeout_us: 1000,
     retry_us: 300,
     page_bytes: 0,
 };
@@ -28,50 +30,54 @@ fn set(replicas: &[Replica]) -> BTreeSet<Replica> {
 }
 
 fn members(version: u64, in_sync: &[Replica], assigned: &[Replica]) -> Members {
-    Members { version, in_sync: set(in_sync), seated: set(assigned), ..Members::default() }
+    Members { version, in_sync: set(in_sync), assigned: set(assigned), ..Members::default() }
 }
 
-fn primary(in_sync: &[Replica], assigned: &[Replica]) -> Lead<Vec<u64>> {
-    Lead::new(ME, Epoch(1), members(1, in_sync, assigned), 0, CONFIG)
+fn primary(in_sync: &[Replica], assigned: &[Replica]) -> PrimaryStream<Vec<u64>> {
+    PrimaryStream::new(ME, Epoch(1), members(1, in_sync, assigned), 0, CONFIG)
 }
 
-fn replica(epoch: u64) -> Follow<Vec<u64>> {
-    Follow::new(Epoch(epoch), CONFIG)
+fn replica(epoch: u64) -> ReplicaStream<Vec<u64>> {
+    ReplicaStream::new(Epoch(epoch), CONFIG)
 }
 
 /// Appends one entry for each payload. Each counts as one byte.
-fn append(primary: &mut Lead<Vec<u64>>, payloads: std::ops::RangeInclusive<u64>) {
+fn append(primary: &mut PrimaryStream<Vec<u64>>, payloads: std::ops::RangeInclusive<u64>) {
     for payload in payloads {
         primary.append(0, |payloads| payloads.push(payload));
     }
 }
 
 /// Sends one part and acknowledges it. Returns the entries that the replica applied, or `None` if there was nothing to send.
-fn replicate(primary: &mut Lead<Vec<u64>>, to: Replica, replica: &mut Follow<Vec<u64>>) -> Option<Vec<u64>> {
-    let part = primary.part(to, MAX_BYTES)?;
+fn replicate(
+    primary: &mut PrimaryStream<Vec<u64>>,
+    to: Replica,
+    replica: &mut ReplicaStream<Vec<u64>>,
+) -> Option<Vec<u64>> {
+    let part = primary.next_part(to, MAX_BYTES)?;
     let applied = deliver(primary, to, replica, &part, None);
-    primary.answered(to, replica.ack(), 0);
+    primary.handle_ack(to, replica.ack(), 0);
     Some(applied)
 }
 
 /// Delivers a part without acknowledging it. Its page, if it has one, ends at `next`.
 fn deliver(
-    primary: &mut Lead<Vec<u64>>,
+    primary: &mut PrimaryStream<Vec<u64>>,
     to: Replica,
-    replica: &mut Follow<Vec<u64>>,
+    replica: &mut ReplicaStream<Vec<u64>>,
     part: &Part<Vec<u64>>,
     next: Option<Cursor>,
 ) -> Vec<u64> {
     if let Some(head) = part.page {
-        primary.page_ends(to, head, next);
+        primary.record_page_end(to, head, next);
     }
     receive(replica, part, next)
 }
 
-fn receive(replica: &mut Follow<Vec<u64>>, part: &Part<Vec<u64>>, next: Option<Cursor>) -> Vec<u64> {
+fn receive(replica: &mut ReplicaStream<Vec<u64>>, part: &Part<Vec<u64>>, next: Option<Cursor>) -> Vec<u64> {
     let received = replica.receive(part);
     if let Some(head) = part.page.filter(|_| received.page) {
-        replica.took(head, next.is_none());
+        replica.page_loaded(head, next.is_none());
     }
     received.apply
 }
@@ -97,13 +103,13 @@ fn an_entry_is_committed_once_every_in_sync_replica_has_it() {
     assert_eq!(replicate(&mut primary, B, &mut b).unwrap(), [], "nothing is applied before it is committed");
     assert_eq!((b.last(), b.applied(), primary.committed()), (Sequence(2), Sequence(0), Sequence(0)));
     assert_eq!(replicate(&mut primary, C, &mut c).unwrap(), []);
-    assert_eq!((primary.committed(), primary.holders(Sequence(2))), (Sequence(2), 2));
+    assert_eq!((primary.committed(), primary.acknowledged_by(Sequence(2))), (Sequence(2), 2));
     // Both replicas still need the new commit position. After that, there is nothing to send.
     assert!(!primary.has_more_for(B));
     assert_eq!(replicate(&mut primary, B, &mut b).unwrap(), [1, 2]);
     assert_eq!(replicate(&mut primary, C, &mut c).unwrap(), [1, 2]);
-    assert!(primary.part(B, MAX_BYTES).is_none() && primary.part(C, MAX_BYTES).is_none());
-    assert_eq!(primary.change(0), None);
+    assert!(primary.next_part(B, MAX_BYTES).is_none() && primary.next_part(C, MAX_BYTES).is_none());
+    assert_eq!(primary.poll_set_change(0), None);
 }
 
 #[test]
@@ -114,17 +120,17 @@ fn a_replica_that_fails_to_apply_leaves_the_set_and_gets_a_full_sync() {
     append(&mut primary, 1..=3);
     replicate(&mut primary, B, &mut b);
     assert_eq!(replicate(&mut primary, B, &mut b).unwrap(), [1, 2, 3]);
-    b.spoil();
+    b.request_resync();
     append(&mut primary, 4..=4);
     replicate(&mut primary, B, &mut b);
-    assert!(primary.part(B, MAX_BYTES).is_none(), "no full sync starts while it is in sync");
-    assert_eq!(primary.change(0), change(1, 1, &[ME]));
-    primary.observed(members(2, &[ME], &[ME, B]), 0);
+    assert!(primary.next_part(B, MAX_BYTES).is_none(), "no full sync starts while it is in sync");
+    assert_eq!(primary.poll_set_change(0), change(1, 1, &[ME]));
+    primary.update_members(members(2, &[ME], &[ME, B]), 0);
     replicate(&mut primary, B, &mut b);
-    let part = primary.part(B, MAX_BYTES).unwrap();
+    let part = primary.next_part(B, MAX_BYTES).unwrap();
     deliver(&mut primary, B, &mut b, &part, None);
-    primary.answered(B, b.ack(), 0);
-    assert_eq!(primary.change(0), change(1, 2, &[ME, B]));
+    primary.handle_ack(B, b.ack(), 0);
+    assert_eq!(primary.poll_set_change(0), change(1, 2, &[ME, B]));
 }
 
 #[test]
@@ -134,12 +140,12 @@ fn a_part_respects_the_size_limit_but_has_at_least_one_entry() {
     replicate(&mut primary, B, &mut b);
     append(&mut primary, 1..=5);
     let sizes: Vec<usize> =
-        [2, 0, 100].map(|max_bytes| primary.part(B, max_bytes).unwrap().entries.len()).into();
+        [2, 0, 100].map(|max_bytes| primary.next_part(B, max_bytes).unwrap().entries.len()).into();
     assert_eq!(sizes, [2, 1, 2]);
     // All three parts are lost.
-    primary.failed(B, 0);
+    primary.handle_failure(B, 0);
     replicate(&mut primary, B, &mut b);
-    assert_eq!(primary.part(B, MAX_BYTES).unwrap().entries.len(), 5);
+    assert_eq!(primary.next_part(B, MAX_BYTES).unwrap().entries.len(), 5);
 }
 
 #[test]
@@ -149,23 +155,23 @@ fn a_replica_behind_the_log_gets_a_full_sync_and_concurrent_writes() {
     append(&mut primary, 1..=3);
     assert_eq!(primary.committed(), Sequence(3));
     replicate(&mut primary, B, &mut b);
-    assert_eq!(primary.copies().count(), 1);
-    let first = primary.part(B, MAX_BYTES).unwrap();
-    let head = PageHead { copy: 1, index: 0, at: Sequence(3), from: Cursor::default() };
+    assert_eq!(primary.full_syncs().count(), 1);
+    let first = primary.next_part(B, MAX_BYTES).unwrap();
+    let head = PageHead { sync_id: 1, index: 0, at: Sequence(3), from: Cursor::default() };
     assert_eq!((first.page, first.entries.len()), (Some(head), 0));
-    assert!(b.receive(&first).begin_empty && !b.is_whole());
-    primary.page_ends(B, head, at(7));
-    b.took(head, false);
-    primary.answered(B, b.ack(), 0);
+    assert!(b.receive(&first).starts_full_sync && !b.is_complete());
+    primary.record_page_end(B, head, at(7));
+    b.page_loaded(head, false);
+    primary.handle_ack(B, b.ack(), 0);
     // A write between two pages is sent with the second, and applied immediately because that page already reflects it.
     append(&mut primary, 4..=4);
-    let second = primary.part(B, MAX_BYTES).unwrap();
+    let second = primary.next_part(B, MAX_BYTES).unwrap();
     let page = second.page.unwrap();
     assert_eq!((page.index, page.at, page.from), (1, Sequence(4), at(7).unwrap()));
     assert_eq!(deliver(&mut primary, B, &mut b, &second, None), [4]);
-    assert!(b.is_whole() && b.applied() == Sequence(4));
-    primary.answered(B, b.ack(), 0);
-    assert_eq!(primary.change(0), change(1, 1, &[ME, B]));
+    assert!(b.is_complete() && b.applied() == Sequence(4));
+    primary.handle_ack(B, b.ack(), 0);
+    assert_eq!(primary.poll_set_change(0), change(1, 1, &[ME, B]));
 }
 
 #[test]
@@ -174,29 +180,29 @@ fn a_delayed_page_from_an_earlier_session_is_ignored() {
     let mut b = replica(1);
     append(&mut primary, 1..=3);
     replicate(&mut primary, B, &mut b);
-    let first = primary.part(B, MAX_BYTES).unwrap();
+    let first = primary.next_part(B, MAX_BYTES).unwrap();
     deliver(&mut primary, B, &mut b, &first, at(3));
-    primary.answered(B, b.ack(), 0);
-    let late = primary.part(B, MAX_BYTES).unwrap();
-    primary.page_ends(B, late.page.unwrap(), at(5));
-    primary.failed(B, 0);
+    primary.handle_ack(B, b.ack(), 0);
+    let late = primary.next_part(B, MAX_BYTES).unwrap();
+    primary.record_page_end(B, late.page.unwrap(), at(5));
+    primary.handle_failure(B, 0);
     // The probe shows that the page is missing. It is read again, and may end at a different position.
     replicate(&mut primary, B, &mut b);
-    let again = primary.part(B, MAX_BYTES).unwrap();
+    let again = primary.next_part(B, MAX_BYTES).unwrap();
     assert_eq!(again.page, late.page);
     let before = b.clone();
     receive(&mut b, &late, at(5));
     assert_eq!(b, before);
     deliver(&mut primary, B, &mut b, &again, at(9));
-    primary.answered(B, b.ack(), 0);
-    assert_eq!(primary.part(B, MAX_BYTES).unwrap().page.unwrap().from, at(9).unwrap());
+    primary.handle_ack(B, b.ack(), 0);
+    assert_eq!(primary.next_part(B, MAX_BYTES).unwrap().page.unwrap().from, at(9).unwrap());
 }
 
 #[test]
 fn an_older_full_sync_never_replaces_a_newer_one() {
     let mut b = replica(1);
     let page = |sync_id, at| {
-        let head = PageHead { copy: sync_id, index: 0, at: Sequence(at), from: Cursor::default() };
+        let head = PageHead { sync_id, index: 0, at: Sequence(at), from: Cursor::default() };
         let epoch = Epoch(1);
         let first = Sequence(at + 1);
         let last = Sequence(at);
@@ -212,14 +218,19 @@ fn an_older_full_sync_never_replaces_a_newer_one() {
         }
     };
     receive(&mut b, &page(2, 9), at(4));
-    assert_eq!(b.ack().copying, Some((2, 1)));
+    assert_eq!(b.ack().full_sync, Some((2, 1)));
     receive(&mut b, &page(1, 8), at(4));
-    assert_eq!(b.ack(), Ack { session: 1, matched: Sequence(9), copying: Some((2, 1)) });
-    assert!(b.receive(&page(3, 9)).begin_empty);
+    assert_eq!(b.ack(), Ack { session: 1, matched: Sequence(9), full_sync: Some((2, 1)) });
+    assert!(b.receive(&page(3, 9)).starts_full_sync);
 }
 
 /// Delivers `entries`, which are pairs of epoch and payload, starting at sequence number `first`.
-fn receive_entries(replica: &mut Follow<Vec<u64>>, first: u64, entries: &[(u64, u64)], committed: u64) {
+fn receive_entries(
+    replica: &mut ReplicaStream<Vec<u64>>,
+    first: u64,
+    entries: &[(u64, u64)],
+    committed: u64,
+) {
     let run = |&(epoch, _): &(u64, u64)| Run { epoch: Epoch(epoch), count: 1 };
     let epoch = replica.epoch();
     let first = Sequence(first);
@@ -247,10 +258,10 @@ fn a_new_primary_keeps_its_log_and_others_replace_theirs_where_it_differs() {
     receive_entries(&mut b, 1, &[(2, 1), (2, 2), (2, 3), (2, 4), (2, 5)], 2);
     receive_entries(&mut c, 1, &[(2, 1), (2, 2), (2, 3), (1, 41), (1, 51), (1, 61)], 2);
     let two = members(2, &[B, C], &[B, C]);
-    let (mut primary, unapplied, lost) = b.again(Epoch(3)).promote(B, Epoch(4), two, 0);
+    let (mut primary, unapplied, lost) = b.into_epoch(Epoch(3)).promote(B, Epoch(4), two, 0);
     assert_eq!((unapplied, lost), (vec![3, 4, 5], 0));
     assert_eq!((primary.last(), primary.committed()), (Sequence(5), Sequence(2)));
-    let mut c = c.again(Epoch(4));
+    let mut c = c.into_epoch(Epoch(4));
     assert_eq!(c.ack().matched, Sequence(2), "of the rest it is not known whether it is shared");
     replicate(&mut primary, C, &mut c);
     assert_eq!(c.last(), Sequence(5), "the sixth is none of its; the others stay until they are replaced");
@@ -280,9 +291,9 @@ fn lost_entries_are_counted_once() {
         }
     };
     b.receive(&part(1, 9));
-    let lost = |b: &Follow<Vec<u64>>| b.clone().promote(B, Epoch(9), Members::default(), 0).2;
+    let lost = |b: &ReplicaStream<Vec<u64>>| b.clone().promote(B, Epoch(9), Members::default(), 0).2;
     assert_eq!(lost(&b), 9);
-    let mut b = b.again(Epoch(2)).again(Epoch(3));
+    let mut b = b.into_epoch(Epoch(2)).into_epoch(Epoch(3));
     assert_eq!(lost(&b), 9);
     // Another replica was promoted with 4 entries, and reports the loss of the other 5 itself.
     b.receive(&part(3, 4));
@@ -295,19 +306,19 @@ fn commits_wait_for_a_proposed_replica_until_the_version_changes() {
     let mut b = replica(1);
     replicate(&mut primary, B, &mut b);
     let joins = change(1, 1, &[ME, B]);
-    assert_eq!(primary.change(0), joins);
+    assert_eq!(primary.poll_set_change(0), joins);
     append(&mut primary, 1..=1);
     assert_eq!(primary.committed(), Sequence(0), "it counts from the moment of the proposal");
-    assert_eq!(primary.change(5000), None, "its outcome is awaited");
-    primary.not_changed(Epoch(1), 1, false, 5000);
-    assert_eq!(primary.change(5299), None);
+    assert_eq!(primary.poll_set_change(5000), None, "its outcome is awaited");
+    primary.set_change_failed(Epoch(1), 1, false, 5000);
+    assert_eq!(primary.poll_set_change(5299), None);
     // B has timed out, but the proposal to add it is unresolved until the version changes. So the primary repeats that
     // proposal, and then proposes to remove B.
-    assert_eq!(primary.change(5300), joins);
-    primary.observed(members(2, &[ME, B], &[ME, B]), 5300);
-    assert_eq!((primary.committed(), primary.change(5300)), (Sequence(0), change(1, 2, &[ME])));
-    primary.observed(members(3, &[ME], &[ME, B]), 5300);
-    assert_eq!((primary.committed(), primary.change(5300)), (Sequence(1), None));
+    assert_eq!(primary.poll_set_change(5300), joins);
+    primary.update_members(members(2, &[ME, B], &[ME, B]), 5300);
+    assert_eq!((primary.committed(), primary.poll_set_change(5300)), (Sequence(0), change(1, 2, &[ME])));
+    primary.update_members(members(3, &[ME], &[ME, B]), 5300);
+    assert_eq!((primary.committed(), primary.poll_set_change(5300)), (Sequence(1), None));
 }
 
 #[test]
@@ -315,13 +326,13 @@ fn the_rejection_of_another_proposal_is_ignored() {
     let mut primary = primary(&[ME], &[ME, B]);
     replicate(&mut primary, B, &mut replica(1));
     let joins = change(1, 1, &[ME, B]);
-    assert_eq!(primary.change(0), joins);
-    primary.not_changed(Epoch(1), 0, true, 0);
-    primary.not_changed(Epoch(0), 1, true, 0);
-    assert_eq!(primary.change(0), None);
-    primary.not_changed(Epoch(1), 1, true, 0);
+    assert_eq!(primary.poll_set_change(0), joins);
+    primary.set_change_failed(Epoch(1), 0, true, 0);
+    primary.set_change_failed(Epoch(0), 1, true, 0);
+    assert_eq!(primary.poll_set_change(0), None);
+    primary.set_change_failed(Epoch(1), 1, true, 0);
     append(&mut primary, 1..=1);
-    assert_eq!((primary.change(0), primary.committed()), (joins, Sequence(0)));
+    assert_eq!((primary.poll_set_change(0), primary.committed()), (joins, Sequence(0)));
 }
 
 #[test]
@@ -329,10 +340,10 @@ fn commits_wait_until_an_unresponsive_replica_has_left_the_set() {
     let mut primary = primary(&[ME, B], &[ME, B]);
     replicate(&mut primary, B, &mut replica(1));
     primary.append(100, |payloads| payloads.push(1));
-    assert_eq!(primary.change(1099), None);
-    assert_eq!(primary.change(1100), change(1, 1, &[ME]));
+    assert_eq!(primary.poll_set_change(1099), None);
+    assert_eq!(primary.poll_set_change(1100), change(1, 1, &[ME]));
     assert_eq!(primary.committed(), Sequence(0));
-    primary.observed(members(2, &[ME], &[ME, B]), 1100);
+    primary.update_members(members(2, &[ME], &[ME, B]), 1100);
     assert_eq!(primary.committed(), Sequence(1));
 }
 
@@ -346,19 +357,19 @@ fn out_of_sync_replicas_are_probed_again_after_skipped_versions() {
         replicate(&mut primary, B, &mut b);
         replicate(&mut primary, C, &mut c);
     }
-    assert_eq!(primary.holders(Sequence(2)), 2);
+    assert_eq!(primary.acknowledged_by(Sequence(2)), 2);
     // Version 2 unassigned B, which dropped its data, and version 3 assigned it again. Then an old acknowledgement arrives.
-    primary.observed(members(3, &[ME, C], &[ME, B, C]), 0);
-    primary.answered(B, b.ack(), 0);
-    assert_eq!((primary.holders(Sequence(2)), primary.change(0)), (1, None));
+    primary.update_members(members(3, &[ME, C], &[ME, B, C]), 0);
+    primary.handle_ack(B, b.ack(), 0);
+    assert_eq!((primary.acknowledged_by(Sequence(2)), primary.poll_set_change(0)), (1, None));
     replicate(&mut primary, B, &mut replica(1));
-    assert_eq!((primary.holders(Sequence(2)), primary.change(0)), (1, None));
+    assert_eq!((primary.acknowledged_by(Sequence(2)), primary.poll_set_change(0)), (1, None));
 }
 
 #[test]
 fn entries_that_clients_wait_for_have_a_higher_limit() {
-    let config = StreamConfig { most_bytes: 2, waited_for: 2, ..CONFIG };
-    let mut primary = Lead::new(ME, Epoch(1), members(1, &[ME, B], &[ME, B]), 0, config);
+    let config = StreamConfig { max_bytes: 2, awaited_factor: 2, ..CONFIG };
+    let mut primary = PrimaryStream::new(ME, Epoch(1), members(1, &[ME, B], &[ME, B]), 0, config);
     append(&mut primary, 1..=4);
     assert_eq!(primary.log_bytes(), 4);
     append(&mut primary, 5..=9);
@@ -367,21 +378,21 @@ fn entries_that_clients_wait_for_have_a_higher_limit() {
 
 #[test]
 fn an_in_sync_replica_leaves_the_set_before_a_full_sync() {
-    let config = StreamConfig { most_bytes: 2, ..CONFIG };
-    let mut primary = Lead::new(ME, Epoch(1), members(1, &[ME, B], &[ME, B]), 0, config);
+    let config = StreamConfig { max_bytes: 2, ..CONFIG };
+    let mut primary = PrimaryStream::new(ME, Epoch(1), members(1, &[ME, B], &[ME, B]), 0, config);
     let mut b = replica(1);
     replicate(&mut primary, B, &mut b);
     append(&mut primary, 1..=3);
     assert_eq!(primary.log_bytes(), 3, "clients wait for all of it");
-    primary.told();
+    primary.mark_exposed();
     append(&mut primary, 4..=4);
     assert_eq!(primary.log_bytes(), 2, "a bound is a bound");
-    assert!(primary.part(B, MAX_BYTES).is_none() && !primary.has_more_for(B));
-    assert_eq!((primary.committed(), primary.change(0)), (Sequence(0), change(1, 1, &[ME])));
-    primary.observed(members(2, &[ME], &[ME, B]), 0);
+    assert!(primary.next_part(B, MAX_BYTES).is_none() && !primary.has_more_for(B));
+    assert_eq!((primary.committed(), primary.poll_set_change(0)), (Sequence(0), change(1, 1, &[ME])));
+    primary.update_members(members(2, &[ME], &[ME, B]), 0);
     assert_eq!(primary.committed(), Sequence(4));
     replicate(&mut primary, B, &mut b);
-    assert!(primary.part(B, MAX_BYTES).unwrap().page.is_some());
+    assert!(primary.next_part(B, MAX_BYTES).unwrap().page.is_some());
 }
 
 #[test]
@@ -390,12 +401,12 @@ fn a_drained_primary_switches_over_and_continues_as_a_replica() {
     let mut b = replica(1);
     append(&mut old, 1..=2);
     replicate(&mut old, B, &mut b);
-    assert!(!old.may_hand_over_to(B));
+    assert!(!old.may_switch_over_to(B));
     replicate(&mut old, B, &mut b);
-    assert!(old.may_hand_over_to(B) && !old.may_hand_over_to(C) && !old.may_hand_over_to(ME));
+    assert!(old.may_switch_over_to(B) && !old.may_switch_over_to(C) && !old.may_switch_over_to(ME));
     let (mut new, unapplied, lost) = b.promote(B, Epoch(2), members(1, &[ME, B], &[ME, B, C]), 0);
     assert_eq!((unapplied, lost), (vec![1, 2], 0));
-    let mut me = old.retire(Epoch(2));
+    let mut me = old.demote(Epoch(2));
     append(&mut new, 3..=3);
     replicate(&mut new, ME, &mut me);
     replicate(&mut new, ME, &mut me);

@@ -1,15 +1,15 @@
 //! Tests whether a replica retained from an earlier incarnation can catch up from the new primary.
 
-use predis_replica::{Follow, Freshness, Lead, Members, StreamConfig};
+use predis_replica::{Freshness, Members, PrimaryStream, ReplicaStream, StreamConfig};
 use predis_types::{Epoch, Incarnation, NodeId, Replica, Sequence};
 
 type Log = Vec<u64>;
 
 const CONFIG: StreamConfig = StreamConfig {
     keep_bytes: 1,
-    most_bytes: 100,
-    waited_for: 1,
-    patience_us: 1,
+    max_bytes: 100,
+    awaited_factor: 1,
+    ack_timeout_us: 1,
     retry_us: 1,
     page_bytes: 1,
 };
@@ -20,17 +20,22 @@ fn replica(node: u64, incarnation: u64) -> Replica {
 
 fn members(version: u64, in_sync: &[Replica], syncing: &[Replica]) -> Members {
     let assigned = in_sync.iter().chain(syncing).copied().collect();
-    Members { version, in_sync: in_sync.iter().copied().collect(), seated: assigned, ..Members::default() }
+    Members { version, in_sync: in_sync.iter().copied().collect(), assigned, ..Members::default() }
 }
 
 /// Replicates until nothing is left to send. Returns false if the replica needs a full sync.
-fn replicate(primary: &mut Lead<Log>, to: Replica, stream: &mut Follow<Log>, data: &mut Log) -> bool {
-    while let Some(part) = primary.part(to, 1) {
+fn replicate(
+    primary: &mut PrimaryStream<Log>,
+    to: Replica,
+    stream: &mut ReplicaStream<Log>,
+    data: &mut Log,
+) -> bool {
+    while let Some(part) = primary.next_part(to, 1) {
         if part.page.is_some() {
             return false;
         }
         data.extend(stream.receive(&part).apply);
-        primary.answered(to, stream.ack(), 0);
+        primary.handle_ack(to, stream.ack(), 0);
     }
     true
 }
@@ -41,16 +46,16 @@ fn fail_over(written: u64, received: u64, confirmed: u64, missed: u64, backlog: 
     let first = replica(1, 1);
     let second = replica(2, 1);
     let returned = replica(1, 2);
-    let mut old = Lead::<Log>::new(first, Epoch(1), members(1, &[first, second], &[]), 0, CONFIG);
-    let mut stream = Follow::new(Epoch(1), CONFIG);
+    let mut old = PrimaryStream::<Log>::new(first, Epoch(1), members(1, &[first, second], &[]), 0, CONFIG);
+    let mut stream = ReplicaStream::new(Epoch(1), CONFIG);
     let mut new_data = Log::new();
     replicate(&mut old, second, &mut stream, &mut new_data);
     let mut old_data: Log = (1..=written).collect();
     old_data.iter().for_each(|entry| _ = old.append(0, |log| log.push(*entry)));
     for entry in 1..=received {
-        new_data.extend(stream.receive(&old.part(second, 1).unwrap()).apply);
+        new_data.extend(stream.receive(&old.next_part(second, 1).unwrap()).apply);
         if entry <= confirmed {
-            old.answered(second, stream.ack(), 0);
+            old.handle_ack(second, stream.ack(), 0);
         }
     }
 
@@ -63,11 +68,11 @@ fn fail_over(written: u64, received: u64, confirmed: u64, missed: u64, backlog: 
     }
 
     let freshness = Freshness::committed_up_to(old.committed());
-    let retained = old.retire(Epoch(1));
-    new.observed(members(3, &[second], &[returned]), 0);
-    let probe = new.clone().part(returned, 1).unwrap();
+    let retained = old.demote(Epoch(1));
+    new.update_members(members(3, &[second], &[returned]), 0);
+    let probe = new.clone().next_part(returned, 1).unwrap();
     let is_accepted = freshness.may_follow(&retained, &probe);
-    let mut stream = retained.again(Epoch(3));
+    let mut stream = retained.into_epoch(Epoch(3));
     (is_accepted && replicate(&mut new, returned, &mut stream, &mut old_data)).then_some((old_data, new_data))
 }
 
@@ -98,7 +103,9 @@ fn a_replica_needs_a_full_sync_once_the_backlog_is_exceeded() {
 fn a_replica_that_is_ahead_of_its_primary_does_not_follow_it() {
     let me = replica(1, 1);
     let other = replica(2, 2);
-    let mut primary = Lead::<Log>::new(me, Epoch(2), members(1, &[me], &[other]), 0, CONFIG);
-    let loaded = Follow::<Log>::restored(Sequence(5), Epoch(1), CONFIG);
-    assert!(!Freshness::committed_up_to(Sequence(5)).may_follow(&loaded, &primary.part(other, 1).unwrap()));
+    let mut primary = PrimaryStream::<Log>::new(me, Epoch(2), members(1, &[me], &[other]), 0, CONFIG);
+    let loaded = ReplicaStream::<Log>::restored(Sequence(5), Epoch(1), CONFIG);
+    assert!(
+        !Freshness::committed_up_to(Sequence(5)).may_follow(&loaded, &primary.next_part(other, 1).unwrap())
+    );
 }

@@ -9,15 +9,15 @@
 
 use crate::explore::{Step, World, explore};
 use predis_replica::{
-    Ask, AskOutcome, Decision, HandOver, HandOverConfig, Hold, Local, Ownership, Phase, Todo, decide,
-    may_reply,
+    Decision, Hold, Local, Ownership, Phase, Promotion, PromotionOutcome, Switchover, SwitchoverConfig,
+    SwitchoverStep, decide, may_reply,
 };
 use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica};
 use std::collections::BTreeSet;
 
 const SOURCE: Replica = Replica { node: NodeId(1), incarnation: Incarnation(1) };
 const TARGET: Replica = Replica { node: NodeId(2), incarnation: Incarnation(1) };
-const CONFIG: HandOverConfig = HandOverConfig { hold_us: 2, retry_us: 1 };
+const CONFIG: SwitchoverConfig = SwitchoverConfig { hold_us: 2, retry_us: 1 };
 const MAX_STATES: usize = 1_000_000;
 
 fn owner(log: &[Replica], applied: usize) -> Ownership {
@@ -59,9 +59,9 @@ struct Model {
     log: Vec<Replica>,
     source: Node,
     target: Node,
-    switchover: HandOver,
-    proposals: BTreeSet<(u32, Ask)>,
-    replies: BTreeSet<(u32, AskOutcome)>,
+    switchover: Switchover,
+    proposals: BTreeSet<(u32, Promotion)>,
+    replies: BTreeSet<(u32, PromotionOutcome)>,
     /// The attempts for which the source is still awaiting a reply.
     expected: BTreeSet<u32>,
     duplicates: u8,
@@ -76,7 +76,7 @@ struct Model {
 
 impl Model {
     fn new(mistake: Mistake) -> Model {
-        let switchover = HandOver::start(PartitionId(0), Epoch(1), SOURCE.node, TARGET.node, 0, CONFIG);
+        let switchover = Switchover::start(PartitionId(0), Epoch(1), SOURCE.node, TARGET.node, 0, CONFIG);
         Model {
             now: 0,
             log: Vec::new(),
@@ -95,20 +95,21 @@ impl Model {
         }
     }
 
-    fn run(&mut self, effects: Vec<Todo>) {
+    fn run(&mut self, effects: Vec<SwitchoverStep>) {
         for effect in effects {
             match effect {
-                Todo::Ask { attempt, ask: promotion } => {
+                SwitchoverStep::Propose { attempt, promotion } => {
                     self.proposals.insert((attempt, promotion));
                     self.expected.insert(attempt);
                 }
-                Todo::ReleaseHeld => self.released += 1,
+                SwitchoverStep::ReleaseHeld => self.released += 1,
             }
         }
     }
 
-    fn commit(&mut self, promotion: Ask) -> AskOutcome {
-        let rejection = |certain| if certain { AskOutcome::Refused } else { AskOutcome::Unknown };
+    fn commit(&mut self, promotion: Promotion) -> PromotionOutcome {
+        let rejection =
+            |certain| if certain { PromotionOutcome::Rejected } else { PromotionOutcome::Unknown };
         if promotion.expected != owner(&self.log, self.log.len()).epoch {
             return rejection(self.mistake == Mistake::EpochMismatch);
         }
@@ -116,7 +117,7 @@ impl Model {
             return rejection(!self.repeated || self.mistake == Mistake::RejectedDuplicate);
         }
         self.log.push(if promotion.primary == TARGET.node { TARGET } else { SOURCE });
-        AskOutcome::Committed
+        PromotionOutcome::Committed
     }
 
     fn source_decides(&self) -> Decision {
@@ -144,8 +145,8 @@ impl Model {
             step(("no reply to proposal", u64::from(attempt)), &|m| {
                 m.expected.remove(&attempt);
                 let mistake = m.mistake == Mistake::Timeout;
-                let outcome = if mistake { AskOutcome::Refused } else { AskOutcome::Unknown };
-                let effects = m.switchover.answered(attempt, outcome, m.now);
+                let outcome = if mistake { PromotionOutcome::Rejected } else { PromotionOutcome::Unknown };
+                let effects = m.switchover.report_outcome(attempt, outcome, m.now);
                 m.run(effects);
             });
         }
@@ -153,14 +154,14 @@ impl Model {
             step(("reply to proposal", u64::from(attempt)), &|m| {
                 m.replies.remove(&(attempt, outcome));
                 m.expected.remove(&attempt);
-                let effects = m.switchover.answered(attempt, outcome, m.now);
+                let effects = m.switchover.report_outcome(attempt, outcome, m.now);
                 m.run(effects);
             });
         }
         if self.source.applied < self.log.len() {
             step(("source applies", 0), &|m| {
                 m.source.apply(&m.log);
-                let effects = m.switchover.observed(owner(&m.log, m.source.applied).epoch);
+                let effects = m.switchover.observe_epoch(owner(&m.log, m.source.applied).epoch);
                 m.run(effects);
             });
         }
@@ -237,14 +238,18 @@ fn mistaking_an_unknown_outcome_for_a_rejection_is_detected() {
     }
 }
 
-fn start() -> HandOver {
-    HandOver::start(PartitionId(3), Epoch(7), NodeId(1), NodeId(2), 100, HandOverConfig::default())
+fn start() -> Switchover {
+    Switchover::start(PartitionId(3), Epoch(7), NodeId(1), NodeId(2), 100, SwitchoverConfig::default())
 }
 
-fn promotion(attempt: u32, primary: u64) -> Vec<Todo> {
-    let promotion =
-        Ask { partition: PartitionId(3), expected: Epoch(7), primary: NodeId(primary), leaves: false };
-    vec![Todo::Ask { attempt, ask: promotion }]
+fn promotion(attempt: u32, primary: u64) -> Vec<SwitchoverStep> {
+    let promotion = Promotion {
+        partition: PartitionId(3),
+        expected: Epoch(7),
+        primary: NodeId(primary),
+        steps_down: false,
+    };
+    vec![SwitchoverStep::Propose { attempt, promotion }]
 }
 
 #[test]
@@ -253,21 +258,21 @@ fn a_successful_switchover_redirects_to_the_target() {
     assert_eq!(h.hold(Epoch(7), 100), Hold::Wait);
     assert_eq!(h.drained(200, true), promotion(1, 2));
     assert_eq!(h.hold(Epoch(7), 50_099), Hold::Wait);
-    assert_eq!(h.answered(1, AskOutcome::Committed, 300), [Todo::ReleaseHeld]);
+    assert_eq!(h.report_outcome(1, PromotionOutcome::Committed, 300), [SwitchoverStep::ReleaseHeld]);
     assert_eq!(h.hold(Epoch(7), 300), Hold::Moved(NodeId(2)));
     assert!(!h.is_finished());
-    assert_eq!(h.observed(Epoch(8)), []);
+    assert_eq!(h.observe_epoch(Epoch(8)), []);
     assert!(h.is_finished() && h.hold(Epoch(8), 400) == Hold::Open);
 }
 
 #[test]
 fn the_source_resumes_if_the_target_is_not_ready_or_draining_times_out() {
     let mut h = start();
-    assert_eq!(h.drained(200, false), [Todo::ReleaseHeld]);
+    assert_eq!(h.drained(200, false), [SwitchoverStep::ReleaseHeld]);
     assert_eq!((h.phase(), h.hold(Epoch(7), 200)), (Phase::Resumed, Hold::Open));
     let mut h = start();
     assert_eq!(h.next_poll(), Some(50_100));
-    assert_eq!(h.poll(50_100), [Todo::ReleaseHeld]);
+    assert_eq!(h.poll(50_100), [SwitchoverStep::ReleaseHeld]);
     assert_eq!((h.phase(), h.drained(50_200, true)), (Phase::Resumed, vec![]));
 }
 
@@ -275,7 +280,7 @@ fn the_source_resumes_if_the_target_is_not_ready_or_draining_times_out() {
 fn a_definite_rejection_resumes_the_source() {
     let mut h = start();
     h.drained(200, true);
-    assert_eq!(h.answered(1, AskOutcome::Refused, 300), [Todo::ReleaseHeld]);
+    assert_eq!(h.report_outcome(1, PromotionOutcome::Rejected, 300), [SwitchoverStep::ReleaseHeld]);
     assert_eq!((h.phase(), h.is_finished()), (Phase::Resumed, true));
 }
 
@@ -283,16 +288,20 @@ fn a_definite_rejection_resumes_the_source() {
 fn an_unknown_outcome_is_retried_and_then_fenced_off() {
     let mut h = start();
     h.drained(200, true);
-    assert_eq!(h.answered(1, AskOutcome::Unknown, 1000), []);
-    assert_eq!(h.poll(50_100), [Todo::ReleaseHeld]);
+    assert_eq!(h.report_outcome(1, PromotionOutcome::Unknown, 1000), []);
+    assert_eq!(h.poll(50_100), [SwitchoverStep::ReleaseHeld]);
     assert_eq!(h.hold(Epoch(7), 50_100), Hold::TryAgain);
-    assert_eq!(h.observed(Epoch(7)), [], "the same epoch settles nothing");
+    assert_eq!(h.observe_epoch(Epoch(7)), [], "the same epoch settles nothing");
     assert_eq!(h.poll(201_000), promotion(2, 2));
-    assert_eq!(h.answered(2, AskOutcome::Refused, 202_000), [], "the first proposal may still arrive");
+    assert_eq!(
+        h.report_outcome(2, PromotionOutcome::Rejected, 202_000),
+        [],
+        "the first proposal may still arrive"
+    );
     assert_eq!(h.poll(402_000), promotion(3, 1));
-    assert_eq!(h.answered(3, AskOutcome::Committed, 403_000), []);
+    assert_eq!(h.report_outcome(3, PromotionOutcome::Committed, 403_000), []);
     assert_eq!(h.hold(Epoch(7), 403_000), Hold::TryAgain, "until the new epoch is applied here");
-    h.observed(Epoch(8));
+    h.observe_epoch(Epoch(8));
     assert_eq!((h.phase(), h.hold(Epoch(8), 404_000)), (Phase::Observed, Hold::Open));
 }
 

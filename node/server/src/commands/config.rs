@@ -139,7 +139,7 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     if assignments.iter().any(|assignment| assignment.name == REQUIREPASS) && !may_access_password(request) {
         return Err(Error::NoPermission { user: request.session.user(), command: "config|set requirepass" });
     }
-    let level = server.context.meta.published().state.level();
+    let level = server.context.meta.published().state.metadata_version();
     for assignment in &assignments {
         let Some(value) = assignment.log_value() else { continue };
         let name = assignment.name;

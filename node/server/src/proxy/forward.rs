@@ -261,7 +261,7 @@ impl Router<'_> {
     async fn execute_upstream(&self, commands: &[OwnedCommand]) -> Vec<Outcome> {
         self.server.cache_forwarded_scripts(self.caller.tenant, commands);
         if commands.len() > 1
-            && self.server.context.meta.published().state.level() >= ORDERED_CONNECTION_VERSION
+            && self.server.context.meta.published().state.metadata_version() >= ORDERED_CONNECTION_VERSION
         {
             return self
                 .upstream

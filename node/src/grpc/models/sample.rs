@@ -2,7 +2,7 @@
 
 use super::MODEL_SETTINGS_VERSION;
 use crate::{
-    agent::{ANYBODY, MODEL_SIGNERS},
+    agent::{ANY_SIGNER, MODEL_SIGNERS},
     grpc::tenants,
     node::Running,
 };
@@ -24,13 +24,13 @@ pub(super) fn reply(
     };
     let (summary, sample) =
         running.serving.engine.memory.read_traffic_sample(tenant, copy).unwrap_or_default();
-    let signers = state.config().get(MODEL_SIGNERS).filter(|signers| *signers != ANYBODY);
+    let signers = state.config().get(MODEL_SIGNERS).filter(|signers| *signers != ANY_SIGNER);
     Ok(TrafficSampleReply {
         accesses: summary.accesses,
         total_accesses: summary.total_accesses,
         accesses_since_drift: summary.accesses_since_drift,
         entries: summary.entries,
-        accepts_settings: state.level() >= MODEL_SETTINGS_VERSION,
+        accepts_settings: state.metadata_version() >= MODEL_SETTINGS_VERSION,
         trusted_signers: signers
             .iter()
             .flat_map(|list| list.split(','))

@@ -158,7 +158,7 @@ async fn the_status_distinguishes_a_clean_stop_from_a_crash() {
         rig.join(node).await;
         let action = Action::NodeDown { node: NodeId(node), incarnation: Incarnation(1) };
         let command = MetaCommand { at_ms: START_MS, actor: actor.to_owned(), action };
-        rig.shared.meta.propose(&command, rig.shared.limit).await.unwrap();
+        rig.shared.meta.propose(&command, rig.shared.timeout).await.unwrap();
     }
     let status =
         rig.cluster().status(StatusRequest { stale: true, copying: false }).await.unwrap().into_inner();

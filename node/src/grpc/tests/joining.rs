@@ -1,7 +1,7 @@
 //! Tests of the metadata version check on nodes that join.
 
 use super::Rig;
-use crate::grpc::{describe, membership::Membership};
+use crate::grpc::{join_request, membership::Membership};
 use predis_meta::{Addresses, VERSION};
 use predis_proto::node::{JoinRequest, node_server::Node};
 use predis_types::NodeId;
@@ -11,7 +11,7 @@ impl Rig {
     async fn request_join(&self, name: &str, metadata_version: u32) -> Result<NodeId, Status> {
         let at = |kind: &str| format!("{name}:{kind}");
         let addrs = Addresses { resp: at("1"), grpc: at("2"), metrics: at("3") };
-        let request = JoinRequest { metadata_version, ..describe(name, &addrs, "", "", 100) };
+        let request = JoinRequest { metadata_version, ..join_request(name, &addrs, "", "", 100) };
         let reply = Membership(self.shared.clone()).join(Request::new(request)).await?;
         Ok(NodeId(reply.into_inner().node_id))
     }
@@ -37,6 +37,6 @@ async fn a_newer_node_joins_without_raising_the_metadata_version() {
             assert_eq!(rig.request_join(name, version).await.unwrap(), node, "asking again gets the same id");
             assert_eq!(rig.state().node(node).unwrap().metadata_version, version);
         }
-        assert_eq!(rig.state().level(), cluster_version);
+        assert_eq!(rig.state().metadata_version(), cluster_version);
     }
 }

@@ -12,9 +12,10 @@ mod replica;
 use super::{Shared, audit, backup::Backup, change::Admin, cluster, config, guard::Guarded, tenants, users};
 use crate::config::Profile;
 use crate::node::Status as NodeStatus;
-use crate::supervisor::{Damping, Desk};
+use crate::supervisor::LeaseManager;
 use predis_access::Access;
 use predis_engine::steady::SteadyTime;
+use predis_leader::damping::Damping;
 use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, ClusterState, MetaCommand, NewMember, NewTenant, TenantPlacement,
     TenantSettings, VERSION,
@@ -80,7 +81,7 @@ fn bootstrap_command(metadata_version: u32) -> MetaCommand {
 }
 
 /// Returns the metadata of a newly bootstrapped cluster.
-pub(crate) fn founded_state() -> ClusterState {
+pub(crate) fn bootstrapped_state() -> ClusterState {
     let mut state = ClusterState::new();
     state.apply(1, &bootstrap_command(VERSION)).unwrap();
     state
@@ -103,7 +104,7 @@ async fn leader() -> MetaRaft {
         connector: Arc::new(RefusingConnector),
         probe: Arc::new(NoProbe),
         seeds: BTreeMap::new(),
-        places: Vec::new(),
+        discovery_addrs: Vec::new(),
         addr: "10.0.0.1:2".into(),
     };
     let meta = MetaRaft::start(options).await.unwrap();
@@ -154,7 +155,7 @@ impl Rig {
         let clock = Arc::new(ManualClock::new(START_MS));
         let access = Arc::new(Access::new(clock.clone(), false));
         access.update(&meta.published());
-        let lease_manager = Arc::new(Desk::new(meta.clone(), clock.clone(), Profile::lan()));
+        let lease_manager = Arc::new(LeaseManager::new(meta.clone(), clock.clone(), Profile::lan()));
         let tunables = Tunables::new(None, 100, 0);
         let status = Arc::new(NodeStatus::new(meta.clone(), lease_manager.clone(), None, tunables));
         let shared = Shared {
@@ -162,14 +163,14 @@ impl Rig {
             announcer: String::new(),
             meta,
             access,
-            desk: lease_manager,
+            lease_manager,
             status,
             clock: clock.clone(),
             time: Arc::new(SteadyTime::new(clock.clone())),
             round_trip_ms: 0,
             damping: Damping::default(),
-            limit: TIMEOUT,
-            patience: TIMEOUT,
+            timeout: TIMEOUT,
+            quiet_period: TIMEOUT,
             members_only: false,
         };
         Rig { admin: Admin::new(shared.clone()), shared, clock, stop: watch::channel(false).0 }

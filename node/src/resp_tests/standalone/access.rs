@@ -41,7 +41,7 @@ async fn the_password_is_not_a_token_and_cannot_create_one() {
     let disk = disk();
     let mut launch = Launch::new(&["requirepass p"]);
     launch.start =
-        Start::Bootstrap(Founding { admin: Some(users::token(1).digest().to_string()), ..founding() });
+        Start::Bootstrap(BootstrapConfig { admin: Some(users::token(1).digest().to_string()), ..founding() });
     let instance = launch.run(&disk).await;
     // The admin API authenticates through this.
     let access = instance.serving().access.clone();

@@ -10,7 +10,7 @@ mod settings;
 use super::*;
 use crate::config::{DEFAULT_GROUP, DEFAULT_QUERY_BUFFER_BYTES, StandaloneConfig};
 use crate::io::Binder;
-use crate::{BootError, ControlRuntime, Founding, Io, Node, NodeConfig, Profile, Start, boot, system};
+use crate::{BootError, BootstrapConfig, ControlRuntime, Io, Node, NodeConfig, Profile, Start, boot, system};
 use predis_log::MemoryDirectory;
 use predis_types::{Secret, lock};
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
@@ -65,12 +65,12 @@ struct Launch {
     internal_token: Secret,
 }
 
-fn founding() -> Founding {
-    Founding {
+fn founding() -> BootstrapConfig {
+    BootstrapConfig {
         partitions: PartitionCount::new(4).unwrap(),
         placement: TenantPlacement::Colocated,
         policy: "noeviction".to_owned(),
-        ..Founding::default()
+        ..BootstrapConfig::default()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Several standalone nodes that stand for one Redis.
 
 use super::*;
-use crate::{Ending, is_settled};
+use crate::{ExitReason, is_settled};
 use predis_meta::Mode;
 
 pub(super) async fn pair(first: &[&str], second: &[&str]) -> [Instance; 2] {
@@ -154,9 +154,9 @@ async fn a_switchover_closes_no_connection() {
 async fn a_sharded_cluster_is_rejected() {
     let disk = disk();
     let mut launch = Launch::new(&[]);
-    launch.start = Start::Bootstrap(Founding { placement: TenantPlacement::Spread, ..founding() });
+    launch.start = Start::Bootstrap(BootstrapConfig { placement: TenantPlacement::Spread, ..founding() });
     let mut instance = launch.boot(&disk).await.unwrap();
-    let Ending::Failed(reason) = instance.node.ended().await else { panic!("the node did not fail") };
+    let ExitReason::Failed(reason) = instance.node.ended().await else { panic!("the node did not fail") };
     assert!(reason.contains("this one is sharded"), "{reason}");
     instance.node.shutdown().await.unwrap();
 }

@@ -45,7 +45,7 @@ fn validate(state: &ClusterState, change: &InSyncChange) -> Result<(), Rejected>
         return Err(Rejected::NotInSync { partition: id, replica: primary });
     }
     for &replica in &change.in_sync {
-        if !partition.is_seated(replica.node) {
+        if !partition.is_assigned(replica.node) {
             return Err(Rejected::NotSeated { partition: id, node: replica.node });
         }
         ensure_live(state, replica)?;

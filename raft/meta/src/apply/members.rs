@@ -129,7 +129,7 @@ pub(super) fn remove(state: &mut ClusterState, node: NodeId) -> Result<Outcome, 
     if member.is_up() && member.mode != Mode::Leaving {
         return Err(Rejected::NodeIsActive { node });
     }
-    if let Some(partition) = state.seats_of(node).next() {
+    if let Some(partition) = state.assigned_partitions(node).next() {
         return Err(Rejected::NodeHoldsPartition { node, partition });
     }
     state.nodes.remove(&node);
@@ -178,7 +178,7 @@ pub(super) fn ensure_live(state: &ClusterState, replica: Replica) -> Result<(), 
 
 /// Rejects a node that is too old to read the cluster metadata. Uses `Rejected::Invalid` because every release can decode it.
 fn ensure_compatible(state: &ClusterState, version: u32) -> Result<(), Rejected> {
-    let required = state.level();
+    let required = state.metadata_version();
     if version >= required {
         return Ok(());
     }

@@ -6,7 +6,7 @@
 use super::members::ensure_live;
 use crate::{
     ClusterState, Outcome, PartitionState, PlacementChange, PlacementKind, Rejected,
-    limits::{MAX_PLACEMENT_CHANGES, MAX_SEATS, ensure},
+    limits::{MAX_ASSIGNED_REPLICAS, MAX_PLACEMENT_CHANGES, ensure},
     partition::History,
 };
 use predis_types::{Epoch, NodeId, PartitionId, Replica};
@@ -93,7 +93,12 @@ fn validate(state: &ClusterState, change: &PlacementChange) -> Result<(), Reject
 }
 
 fn validate_replicas(state: &ClusterState, replicas: &[NodeId]) -> Result<(), Rejected> {
-    ensure((1..=MAX_SEATS).contains(&replicas.len()), "replicas", replicas.len(), "must list 1 to 10 nodes")?;
+    ensure(
+        (1..=MAX_ASSIGNED_REPLICAS).contains(&replicas.len()),
+        "replicas",
+        replicas.len(),
+        "must list 1 to 10 nodes",
+    )?;
     let distinct: BTreeSet<&NodeId> = replicas.iter().collect();
     ensure(distinct.len() == replicas.len(), "replicas", join_ids(replicas), "must be distinct nodes")?;
     match replicas.iter().find(|&&node| state.node(node).is_none()) {

@@ -1,6 +1,6 @@
 //! The generic migration chain: decodes any earlier version of a stored type, and encodes a type in its previous version.
 
-use crate::{DecodeError, NotYet};
+use crate::{DecodeError, VersionTooOld};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// One version of a stored type.
@@ -80,16 +80,16 @@ pub(crate) fn write<T: Versioned + Serialize>(body: &T) -> Vec<u8> {
 }
 
 /// Encodes `body` in its own version if `max_version` allows, and otherwise in the previous one.
-pub(crate) fn write_at<T: Downgrade>(body: &T, max_version: u32) -> Result<Vec<u8>, NotYet> {
+pub(crate) fn write_at<T: Downgrade>(body: &T, max_version: u32) -> Result<Vec<u8>, VersionTooOld> {
     if max_version >= T::VERSION {
         return Ok(write(body));
     }
     if max_version < T::Older::VERSION {
-        return Err(NotYet { what: "anything", level: max_version });
+        return Err(VersionTooOld { what: "anything", level: max_version });
     }
     match body.downgrade() {
         Ok(older) => Ok(write(&older)),
-        Err(Unsupported(what)) => Err(NotYet { what, level: max_version }),
+        Err(Unsupported(what)) => Err(VersionTooOld { what, level: max_version }),
     }
 }
 
@@ -158,7 +158,7 @@ mod tests {
     fn downgrade_fails_for_unsupported_data() {
         let two = named(&["a", "b"]);
         let error = write_at(&two, 7).unwrap_err();
-        assert_eq!(error, NotYet { what: "other than one name", level: 7 });
+        assert_eq!(error, VersionTooOld { what: "other than one name", level: 7 });
         assert_eq!(read::<Named>(&write_at(&two, 8).unwrap()).unwrap(), two);
     }
 

@@ -8,7 +8,7 @@ use crate::samples::{POPULATED, actions, command, create, replica, state_after, 
 use predis_meta::{
     Action, ClusterState, DecodeError, InSyncChange, NewToken, OLDEST_WRITTEN, PlacementChange,
     PlacementKind, UserRole, VERSION, decode_command, decode_state, encode_command, encode_state,
-    limits::{MAX_INITIAL_USERS, MAX_PLACEMENT_CHANGES, MAX_SEATS},
+    limits::{MAX_ASSIGNED_REPLICAS, MAX_INITIAL_USERS, MAX_PLACEMENT_CHANGES},
 };
 use predis_types::{
     Epoch, Incarnation, NodeId, PartitionId, Replica,
@@ -186,7 +186,7 @@ fn the_largest_placement_and_bootstrap_commands_fit_into_an_entry() {
         partition: PartitionId(16383),
         epoch: Epoch(u64::MAX),
         version: u64::MAX,
-        replicas: vec![to.node; MAX_SEATS],
+        replicas: vec![to.node; MAX_ASSIGNED_REPLICAS],
         kind: PlacementKind::HandOver { from: to, to },
     };
     let largest = Action::Place { changes: vec![change; MAX_PLACEMENT_CHANGES] };

@@ -23,7 +23,10 @@ fn step(state: &mut ClusterState, index: u64, seed: u64) -> (&'static str, Resul
     state.check().unwrap_or_else(|violation| panic!("{violation}\nafter {command:?}\nin {before:?}"));
     assert_eq!(state.applied_index(), index);
     let has_member = state.nodes().values().any(|member| member.incarnation > Incarnation(0));
-    assert!(!has_member || state.level() >= before.level(), "the metadata version decreased\n{command:?}");
+    assert!(
+        !has_member || state.metadata_version() >= before.metadata_version(),
+        "the metadata version decreased\n{command:?}"
+    );
     if outcome.is_err() {
         assert_eq!(state.digest(), before.digest(), "{outcome:?} changed something");
     }
@@ -57,7 +60,7 @@ fn is_abandoned(state: &ClusterState) -> bool {
 
 /// Checks that the state and the command survive a round trip through the cluster's metadata version.
 fn check_round_trip(state: &ClusterState, command: &MetaCommand) {
-    let level = state.level();
+    let level = state.metadata_version();
     let written = state.encode_at(if is_abandoned(state) { predis_meta::VERSION } else { level }).unwrap();
     assert_eq!(encode_state(&decode_state(&written).unwrap()), encode_state(state));
     assert_eq!(decode_command(&command.encode_at(level).unwrap()).unwrap(), *command);

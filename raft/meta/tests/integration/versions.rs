@@ -37,7 +37,7 @@ fn replaying_the_version_4_log_reproduces_its_cluster() {
         (partition.epoch.0, partition.primary.unwrap().node.0, partition.in_sync.len(), partition.lost)
     });
     assert_eq!(partitions.collect::<Vec<_>>(), [(5, 1, 2, 0), (7, 2, 2, 0), (4, 2, 2, 0), (5, 1, 2, 0)]);
-    assert_eq!((state.tenants().len(), state.users().len(), state.level()), (1, 1, 4));
+    assert_eq!((state.tenants().len(), state.users().len(), state.metadata_version()), (1, 1, 4));
 }
 
 /// The first release wrote its bootstrap command as version 3 (see `src/version/v4/bootstrap.rs`).

@@ -14,7 +14,7 @@ mod survey;
 
 pub use order::GENERATION;
 pub(crate) use order::Order;
-pub use survey::{RollCall, Standing};
+pub use survey::{MemberStatus, MemberSurvey};
 
 use super::MetaRaft;
 use crate::{
@@ -38,13 +38,13 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An operator's decision to run a majority recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Decision {
+pub struct RecoveryDecision {
     /// The actor that the audit log records.
     pub actor: String,
     /// The time of the decision, in milliseconds since the Unix epoch.
     pub at_ms: u64,
     /// How long every survivor must have been without a leader. It must cover an election and a lease.
-    pub patience: Duration,
+    pub quiet_period: Duration,
 }
 
 impl MetaRaft {
@@ -53,13 +53,13 @@ impl MetaRaft {
     ///
     /// # Errors
     /// Fails if a member is reachable but cannot report its status.
-    pub async fn call_roll(&self, timeout: Duration) -> Result<RollCall, RecoverError> {
-        let mut survey = RollCall::default();
+    pub async fn survey_members(&self, timeout: Duration) -> Result<MemberSurvey, RecoverError> {
+        let mut survey = MemberSurvey::default();
         let mut addresses = self.member_addresses();
         addresses.entry(self.node).or_default();
         loop {
             let is_new =
-                |node: &NodeId| !survey.standings.contains_key(node) && !survey.silent.contains(node);
+                |node: &NodeId| !survey.statuses.contains_key(node) && !survey.unreachable.contains(node);
             let targets: BTreeSet<NodeId> = addresses.keys().copied().filter(is_new).collect();
             if targets.is_empty() {
                 break;
@@ -73,24 +73,26 @@ impl MetaRaft {
                         }
                         let addr = addresses.get(&node).cloned().unwrap_or_default();
                         survey.addresses.insert(node, addr);
-                        survey.standings.insert(node, status);
+                        survey.statuses.insert(node, status);
                     }
                     Err(error) if is_unreachable(&error) => {
-                        survey.silent.insert(node);
+                        survey.unreachable.insert(node);
                     }
-                    Err(error) => return Err(RecoverError::Unable { node, reason: error.to_string() }),
+                    Err(error) => {
+                        return Err(RecoverError::StatusUnavailable { node, reason: error.to_string() });
+                    }
                 }
             }
         }
-        if !survey.silent.is_empty() {
+        if !survey.unreachable.is_empty() {
             let status_order =
-                Order::Stand { others: survey.silent.clone(), limit_ms: timeout.as_millis() as u64 };
+                Order::Stand { others: survey.unreachable.clone(), limit_ms: timeout.as_millis() as u64 };
             for (node, reply) in
                 self.send_to_all(&addresses, &survey.survivors(), &status_order, 2 * timeout).await
             {
-                let status =
-                    reply.map_err(|error| RecoverError::Unable { node, reason: error.to_string() })?;
-                survey.standings.insert(node, status);
+                let status = reply
+                    .map_err(|error| RecoverError::StatusUnavailable { node, reason: error.to_string() })?;
+                survey.statuses.insert(node, status);
             }
         }
         Ok(survey)
@@ -102,31 +104,31 @@ impl MetaRaft {
     /// # Errors
     /// [`RecoverError::Interrupted`] means that the recovery has started and must be run again. The lost members must stay
     /// stopped.
-    pub async fn go_on_without(
+    pub async fn recover_majority(
         &self,
-        survey: &RollCall,
+        survey: &MemberSurvey,
         lost: &BTreeSet<NodeId>,
-        decision: &Decision,
+        decision: &RecoveryDecision,
         timeout: Duration,
     ) -> Result<NodeId, RecoverError> {
-        survey.check(lost, decision.patience)?;
+        survey.check(lost, decision.quiet_period)?;
         let survivors = survey.survivors();
-        let latest = survey.standings.values().map(|status| status.generation);
+        let latest = survey.statuses.values().map(|status| status.generation);
         let latest = latest.max_by_key(|generation| generation.number()).unwrap_or_default();
         let generation = latest.next(next_random());
-        let patience_ms = decision.patience.as_millis() as u64;
+        let patience_ms = decision.quiet_period.as_millis() as u64;
         let begin = Order::Begin { generation, survivors: survivors.clone(), patience_ms };
         // In the new generation, a log can gain only entries that a survivor already has. So these replies determine the most
         // up-to-date log for good.
-        let mut fenced = RollCall::default();
+        let mut fenced = MemberSurvey::default();
         for (node, reply) in self.send_to_all(&survey.addresses, &survivors, &begin, timeout).await {
             match reply {
                 Ok(status) => {
-                    fenced.standings.insert(node, status);
+                    fenced.statuses.insert(node, status);
                 }
                 Err(error) => {
                     // Nothing was appended in the new generation. Undo it, so that no survivor is fenced off from the others.
-                    let before = survey.standings.iter().map(|(node, status)| (*node, status.generation));
+                    let before = survey.statuses.iter().map(|(node, status)| (*node, status.generation));
                     let undo = Order::Undo { generation, before: before.collect() };
                     self.send_to_all(&survey.addresses, &survivors, &undo, timeout).await;
                     return Err(interrupted(node, &error));
@@ -140,7 +142,7 @@ impl MetaRaft {
             lost: lost.clone(),
             actor: decision.actor.clone(),
             at_ms: decision.at_ms,
-            term: fenced.standings.values().map(|status| status.term).max().unwrap_or_default(),
+            term: fenced.statuses.values().map(|status| status.term).max().unwrap_or_default(),
         };
         let targets = BTreeSet::from([most_advanced]);
         for (node, reply) in self.send_to_all(&survey.addresses, &targets, &Order::GoOn(plan), timeout).await
@@ -149,11 +151,11 @@ impl MetaRaft {
         }
         // Some survivors may have followed a leader without a majority until now, and deny other candidates their vote for a
         // while.
-        let timeout = timeout + decision.patience;
+        let timeout = timeout + decision.quiet_period;
         let reason = format!("no leader was elected within {timeout:?}");
         self.wait_for_leader(generation, timeout)
             .await
-            .ok_or(RecoverError::CutShort { node: most_advanced, reason })
+            .ok_or(RecoverError::Interrupted { node: most_advanced, reason })
     }
 
     /// Waits until a leader of `generation` has committed an entry, and returns that leader. Returns `None` after `timeout`.
@@ -201,7 +203,7 @@ impl MetaRaft {
         targets: &BTreeSet<NodeId>,
         order: &Order,
         timeout: Duration,
-    ) -> Vec<(NodeId, Result<Standing, CallError>)> {
+    ) -> Vec<(NodeId, Result<MemberStatus, CallError>)> {
         let send = |node: NodeId| async move {
             let addr = addresses.get(&node).map_or("", String::as_str);
             (node, self.send(node, addr, order, timeout).await)
@@ -215,7 +217,7 @@ impl MetaRaft {
         addr: &str,
         order: &Order,
         timeout: Duration,
-    ) -> Result<Standing, CallError> {
+    ) -> Result<MemberStatus, CallError> {
         if node != self.node {
             return self.call(node, addr, order, timeout).await;
         }
@@ -228,7 +230,7 @@ impl MetaRaft {
         addr: &str,
         order: &Order,
         timeout: Duration,
-    ) -> Result<Standing, CallError> {
+    ) -> Result<MemberStatus, CallError> {
         let message = encode(order).map_err(|error| failed(addr, internal(error)))?;
         let envelope = Envelope { cluster: self.cluster.to_string(), message: message.into(), to: node.0 };
         let call = self
@@ -244,7 +246,7 @@ fn failed(addr: &str, status: Status) -> CallError {
 }
 
 fn interrupted(node: NodeId, error: &CallError) -> RecoverError {
-    RecoverError::CutShort { node, reason: error.to_string() }
+    RecoverError::Interrupted { node, reason: error.to_string() }
 }
 
 /// Returns true if the error suggests that the member is not running. That includes another node replying at its address.

@@ -1,6 +1,6 @@
 //! A survivor's side of majority recovery: it reports its status, enters a new generation, and forces a new membership.
 
-use super::Standing;
+use super::MemberStatus;
 use crate::{
     generation::Generation,
     metadata::MetaRaft,
@@ -63,11 +63,11 @@ pub(crate) struct RecoveryPlan {
 
 impl MetaRaft {
     /// Executes one recovery order, and returns this member's Raft status afterwards.
-    pub(crate) async fn execute_order(&self, order: Order) -> Result<Standing, Status> {
+    pub(crate) async fn execute_order(&self, order: Order) -> Result<MemberStatus, Status> {
         match order {
             Order::Stand { others, limit_ms } => {
                 let reaches = self.reachable_among(&others, Duration::from_millis(limit_ms)).await;
-                return Ok(Standing { reaches, ..self.status()? });
+                return Ok(MemberStatus { reaches, ..self.status()? });
             }
             Order::Begin { generation, survivors, patience_ms } => {
                 let quiet_period = Duration::from_millis(patience_ms);
@@ -94,7 +94,7 @@ impl MetaRaft {
     }
 
     /// Returns this member's Raft status.
-    fn status(&self) -> Result<Standing, Status> {
+    fn status(&self) -> Result<MemberStatus, Status> {
         let log = self.log.last_log_id().map_err(internal)?;
         let published = self.published();
         let metrics = self.raft.metrics();
@@ -105,7 +105,7 @@ impl MetaRaft {
         let since_contact_ms = self.last_leader_contact().elapsed().as_millis() as u64;
         let is_leader = metrics.state == ServerState::Leader;
         let set = |ids: &BTreeSet<u64>| ids.iter().copied().map(NodeId).collect();
-        Ok(Standing {
+        Ok(MemberStatus {
             generation: self.fence.own(),
             settled: self.is_generation_committed(),
             term: metrics.current_term,
@@ -168,7 +168,7 @@ impl MetaRaft {
                     "a command of the majority recovery will be rejected and have no effect"
                 );
             }
-            let text = command.encode_at(preview.state.level()).map_err(internal)?;
+            let text = command.encode_at(preview.state.metadata_version()).map_err(internal)?;
             let command = String::from_utf8(text).map_err(internal)?;
             payloads.push(EntryPayload::Normal(Proposal { command, term: None }));
         }
@@ -186,7 +186,7 @@ impl MetaRaft {
     fn choose_voters(&self, state: &ClusterState, plan: &RecoveryPlan) -> BTreeSet<u64> {
         let candidate = |member: &predis_meta::Member| Candidate {
             node: member.id,
-            fit: member.is_up() && member.mode != Mode::Leaving,
+            is_eligible: member.is_up() && member.mode != Mode::Leaving,
             region: member.region.clone(),
             zone: member.zone.clone(),
         };

@@ -11,7 +11,7 @@ use std::{
 
 /// One member's Raft status. The field names are part of the wire format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct MemberStatus {
     /// The cluster generation that the member belongs to.
     pub generation: Generation,
     /// Whether the member knows that its generation is committed, which excludes all members of earlier generations.
@@ -32,7 +32,7 @@ pub struct Standing {
     pub(crate) reaches: BTreeSet<NodeId>,
 }
 
-impl Standing {
+impl MemberStatus {
     /// Returns the index of the member's last log entry.
     pub fn last_index(&self) -> u64 {
         self.last.map_or(0, |last| last.index)
@@ -54,25 +54,25 @@ impl Standing {
 
 /// The result of asking every member for its Raft status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RollCall {
+pub struct MemberSurvey {
     /// The status of each member that replied.
-    pub standings: BTreeMap<NodeId, Standing>,
+    pub statuses: BTreeMap<NodeId, MemberStatus>,
     /// The addresses at which they replied.
     pub(super) addresses: BTreeMap<NodeId, String>,
     /// The members that did not reply.
-    pub silent: BTreeSet<NodeId>,
+    pub unreachable: BTreeSet<NodeId>,
 }
 
-impl RollCall {
+impl MemberSurvey {
     /// Returns the members that replied.
     pub fn survivors(&self) -> BTreeSet<NodeId> {
-        self.standings.keys().copied().collect()
+        self.statuses.keys().copied().collect()
     }
 
     /// Returns the survivor with the most up-to-date log. By Raft's Leader Completeness and Log Matching properties, it has every
     /// committed entry that any survivor has.
     pub fn most_advanced(&self) -> Option<NodeId> {
-        let longest = self.standings.iter().max_by_key(|(node, status)| (status.last, Reverse(**node)));
+        let longest = self.statuses.iter().max_by_key(|(node, status)| (status.last, Reverse(**node)));
         longest.map(|(node, _)| *node)
     }
 
@@ -83,71 +83,71 @@ impl RollCall {
     /// Returns the first obstacle that it finds.
     pub fn check(&self, lost: &BTreeSet<NodeId>, quiet_period: Duration) -> Result<(), RecoverError> {
         let survivors = self.survivors();
-        let with_leader = |(node, status): &(&NodeId, &Standing)| {
+        let with_leader = |(node, status): &(&NodeId, &MemberStatus)| {
             status.has_recent_leader(**node, &survivors, quiet_period)
         };
         let in_unfinished_recovery = self.in_unfinished_recovery();
-        if let Some((&node, status)) = self.standings.iter().find(with_leader) {
+        if let Some((&node, status)) = self.statuses.iter().find(with_leader) {
             if in_unfinished_recovery.is_empty() || in_unfinished_recovery.contains(&node) {
-                return Err(RecoverError::Led { node, quiet_ms: status.quiet_ms });
+                return Err(RecoverError::LeaderActive { node, quiet_ms: status.quiet_ms });
             }
-            return Err(RecoverError::Begun(in_unfinished_recovery));
+            return Err(RecoverError::Unfinished(in_unfinished_recovery));
         }
-        for (&by, status) in &self.standings {
+        for (&by, status) in &self.statuses {
             if let Some(&node) = status.reaches.first() {
-                return Err(RecoverError::Reached { node, by });
+                return Err(RecoverError::Reachable { node, by });
             }
         }
         if let Some(node) = self.excluded_member() {
-            return Err(RecoverError::GivenUp { node });
+            return Err(RecoverError::Excluded { node });
         }
-        if *lost != self.silent {
-            return Err(RecoverError::Silent(self.silent.clone()));
+        if *lost != self.unreachable {
+            return Err(RecoverError::LostMismatch(self.unreachable.clone()));
         }
-        let same = |a: &Standing, b: &Standing| a.generation == b.generation;
+        let same = |a: &MemberStatus, b: &MemberStatus| a.generation == b.generation;
         if let Some(node) = self.electable(same) {
             return Err(RecoverError::Electable { node });
         }
         // The survivors may be a majority that is merely split across generations. Once in the same generation, they
         // would elect a leader of their own while the recovery forces entries into another member's log.
         match self.electable(|_, _| true) {
-            Some(_) => Err(RecoverError::Begun(in_unfinished_recovery)),
+            Some(_) => Err(RecoverError::Unfinished(in_unfinished_recovery)),
             None => Ok(()),
         }
     }
 
     /// Returns the members that an unfinished recovery left in an uncommitted generation, ahead of other survivors.
     fn in_unfinished_recovery(&self) -> BTreeSet<NodeId> {
-        let least = self.standings.values().map(|status| status.generation.number()).min();
-        let ahead = |status: &Standing| !status.settled && Some(status.generation.number()) > least;
-        self.standings.iter().filter(|(_, status)| ahead(status)).map(|(node, _)| *node).collect()
+        let least = self.statuses.values().map(|status| status.generation.number()).min();
+        let ahead = |status: &MemberStatus| !status.settled && Some(status.generation.number()) > least;
+        self.statuses.iter().filter(|(_, status)| ahead(status)).map(|(node, _)| *node).collect()
     }
 
     /// Returns a member that an earlier recovery excluded, or that belongs to a separately recovered part of the cluster.
     fn excluded_member(&self) -> Option<NodeId> {
-        let supersedes = |other: &Standing, own: Generation| {
+        let supersedes = |other: &MemberStatus, own: Generation| {
             other.settled && other.generation != own && other.generation.number() >= own.number()
         };
         let is_superseded =
-            |status: &Standing| self.standings.values().any(|other| supersedes(other, status.generation));
-        self.standings.iter().find(|(_, status)| is_superseded(status)).map(|(node, _)| *node)
+            |status: &MemberStatus| self.statuses.values().any(|other| supersedes(other, status.generation));
+        self.statuses.iter().find(|(_, status)| is_superseded(status)).map(|(node, _)| *node)
     }
 
     /// Returns a member that the survivors could elect. A voter grants its vote if `can_communicate` holds for the two, and the
     /// candidate's log is at least as up to date as its own.
-    fn electable(&self, can_communicate: impl Fn(&Standing, &Standing) -> bool) -> Option<NodeId> {
-        let grants_vote = |candidate: &Standing, node: &NodeId| {
-            let voter = self.standings.get(node);
+    fn electable(&self, can_communicate: impl Fn(&MemberStatus, &MemberStatus) -> bool) -> Option<NodeId> {
+        let grants_vote = |candidate: &MemberStatus, node: &NodeId| {
+            let voter = self.statuses.get(node);
             voter.is_some_and(|voter| can_communicate(voter, candidate) && voter.last <= candidate.last)
         };
-        let has_majority = |candidate: &Standing, voters: &BTreeSet<NodeId>| {
+        let has_majority = |candidate: &MemberStatus, voters: &BTreeSet<NodeId>| {
             2 * voters.iter().filter(|node| grants_vote(candidate, node)).count() > voters.len()
         };
-        let electable = |(node, status): &(&NodeId, &Standing)| {
+        let electable = |(node, status): &(&NodeId, &MemberStatus)| {
             let is_voter = status.voters.iter().any(|voters| voters.contains(node));
             is_voter && status.voters.iter().all(|voters| has_majority(status, voters))
         };
-        self.standings.iter().find(electable).map(|(node, _)| *node)
+        self.statuses.iter().find(electable).map(|(node, _)| *node)
     }
 }
 
@@ -163,21 +163,21 @@ mod tests {
     }
 
     /// Returns the status of a member that has long been without a leader, and whose log ends at `index` in `term`.
-    fn status(voters: &[u64], term: u64, index: u64) -> Standing {
+    fn status(voters: &[u64], term: u64, index: u64) -> MemberStatus {
         let last = Some(LogId::new(CommittedLeaderId::new(term, 1), index));
-        Standing {
+        MemberStatus {
             last,
             term,
             settled: true,
             quiet_ms: 60_000,
             voters: vec![ids(voters)],
-            ..Standing::default()
+            ..MemberStatus::default()
         }
     }
 
-    fn survey(standings: Vec<(u64, Standing)>, silent: &[u64]) -> RollCall {
-        let standings = standings.into_iter().map(|(node, status)| (NodeId(node), status)).collect();
-        RollCall { standings, addresses: BTreeMap::new(), silent: ids(silent) }
+    fn survey(statuses: Vec<(u64, MemberStatus)>, unreachable: &[u64]) -> MemberSurvey {
+        let statuses = statuses.into_iter().map(|(node, status)| (NodeId(node), status)).collect();
+        MemberSurvey { statuses, addresses: BTreeMap::new(), unreachable: ids(unreachable) }
     }
 
     #[test]
@@ -192,22 +192,22 @@ mod tests {
         );
         for named in [&[][..], &[1, 2], &[1, 2, 3, 4]] {
             let error = survey.check(&ids(named), QUIET_PERIOD).unwrap_err();
-            assert_eq!(error, RecoverError::Silent(ids(&[1, 2, 3])));
+            assert_eq!(error, RecoverError::LostMismatch(ids(&[1, 2, 3])));
         }
     }
 
     #[test]
     fn recent_leader_contact_prevents_recovery() {
         let voters = [1, 2, 3];
-        let fresh = Standing { quiet_ms: 2_999, leader: Some(NodeId(1)), ..status(&voters, 2, 9) };
+        let fresh = MemberStatus { quiet_ms: 2_999, leader: Some(NodeId(1)), ..status(&voters, 2, 9) };
         let with_leader = survey(vec![(3, fresh.clone())], &[1, 2]);
         let error = with_leader.check(&ids(&[1, 2]), QUIET_PERIOD).unwrap_err();
-        assert_eq!(error, RecoverError::Led { node: NodeId(3), quiet_ms: 2_999 });
+        assert_eq!(error, RecoverError::LeaderActive { node: NodeId(3), quiet_ms: 2_999 });
 
         // A leader that has lost its majority keeps sending heartbeats to its remaining followers.
         let voters = [1, 2, 3, 4, 5];
-        let leader = Standing { leader: Some(NodeId(1)), ..status(&voters, 2, 9) };
-        let follower = Standing { quiet_ms: 20, leader: Some(NodeId(1)), ..status(&voters, 2, 9) };
+        let leader = MemberStatus { leader: Some(NodeId(1)), ..status(&voters, 2, 9) };
+        let follower = MemberStatus { quiet_ms: 20, leader: Some(NodeId(1)), ..status(&voters, 2, 9) };
         let minority = survey(vec![(1, leader), (2, follower)], &[3, 4, 5]);
         minority.check(&ids(&[3, 4, 5]), QUIET_PERIOD).unwrap();
     }
@@ -238,7 +238,7 @@ mod tests {
         let mut sees = status(&[1, 2, 3], 2, 9);
         sees.reaches = ids(&[2]);
         let error = survey(vec![(3, sees)], &[1, 2]).check(&ids(&[1, 2]), QUIET_PERIOD).unwrap_err();
-        assert_eq!(error, RecoverError::Reached { node: NodeId(2), by: NodeId(3) });
+        assert_eq!(error, RecoverError::Reachable { node: NodeId(2), by: NodeId(3) });
     }
 
     #[test]
@@ -246,17 +246,17 @@ mod tests {
         let voters = [1, 2, 3, 4, 5];
         let recovering = |index| {
             let generation = Generation::default().next(1);
-            Standing { generation, settled: false, ..status(&voters, 2, index) }
+            MemberStatus { generation, settled: false, ..status(&voters, 2, index) }
         };
         let two = [(1, recovering(9)), (2, recovering(8))];
         let back =
             survey([&two[..], &[(3, status(&voters, 2, 9)), (4, status(&voters, 2, 9))]].concat(), &[5]);
         let error = back.check(&ids(&[5]), QUIET_PERIOD).unwrap_err();
-        assert_eq!(error, RecoverError::Begun(ids(&[1, 2])), "3 and 4 lack the votes of these");
-        let with_leader = Standing { quiet_ms: 9, leader: Some(NodeId(5)), ..status(&voters, 2, 9) };
+        assert_eq!(error, RecoverError::Unfinished(ids(&[1, 2])), "3 and 4 lack the votes of these");
+        let with_leader = MemberStatus { quiet_ms: 9, leader: Some(NodeId(5)), ..status(&voters, 2, 9) };
         let with_leader = survey([&two[..1], &[(3, with_leader)]].concat(), &[2, 4, 5]);
         let error = with_leader.check(&ids(&[2, 4, 5]), QUIET_PERIOD).unwrap_err();
-        assert_eq!(error, RecoverError::Begun(ids(&[1])));
+        assert_eq!(error, RecoverError::Unfinished(ids(&[1])));
         let minority = survey([&two[..1], &[(3, status(&voters, 2, 9))]].concat(), &[2, 4, 5]);
         minority.check(&ids(&[2, 4, 5]), QUIET_PERIOD).expect("they are no majority together either");
     }
@@ -265,15 +265,16 @@ mod tests {
     fn a_previously_excluded_member_prevents_recovery() {
         let voters = [1, 2, 3, 4, 5];
         let recovering = Generation::default().next(1);
-        let in_generation = |generation, settled| Standing { generation, settled, ..status(&voters, 2, 9) };
-        let check = |a: Standing, b: Standing| {
+        let in_generation =
+            |generation, settled| MemberStatus { generation, settled, ..status(&voters, 2, 9) };
+        let check = |a: MemberStatus, b: MemberStatus| {
             survey(vec![(1, a), (2, b)], &[3, 4, 5]).check(&ids(&[3, 4, 5]), QUIET_PERIOD)
         };
         check(in_generation(recovering, false), in_generation(Generation::default(), true))
             .expect("an interrupted recovery can be run again");
         let error =
             check(in_generation(recovering, true), in_generation(Generation::default(), true)).unwrap_err();
-        assert_eq!(error, RecoverError::GivenUp { node: NodeId(2) });
+        assert_eq!(error, RecoverError::Excluded { node: NodeId(2) });
         let separate = Generation::default().next(2);
         check(in_generation(recovering, true), in_generation(separate, true))
             .expect_err("two parts that recovered separately");

@@ -1,10 +1,10 @@
 //! What a primary keeps and sends so that a replica that was absent can catch up without a full sync.
 
-use super::{Lead, Stage};
-use crate::stream::{EpochEnd, Row};
+use super::{PrimaryStream, Stage};
+use crate::stream::{EntryStore, EpochEnd};
 use predis_types::Sequence;
 
-impl<R: Row> Lead<R> {
+impl<R: EntryStore> PrimaryStream<R> {
     /// Keeps up to `bytes` of entries that every present replica already has. Zero releases the backlog.
     pub fn keep_backlog(&mut self, bytes: usize, now: u64) {
         self.backlog_bytes = bytes;
@@ -41,7 +41,7 @@ impl<R: Row> Lead<R> {
                 Stage::Unknown => self.may_be_in_sync(**replica),
                 Stage::NeedsFullSync => false,
             };
-            needs_log && !self.has_timed_out(peer, now) && !self.members.apart.contains(replica)
+            needs_log && !self.has_timed_out(peer, now) && !self.members.asynchronous.contains(replica)
         });
         awaited.map(|(_, peer)| peer.matched).min()
     }
@@ -53,7 +53,7 @@ impl<R: Row> Lead<R> {
 
     /// Whether [`PrimaryStream::append`] stores the content of a change, for a replica or for the backlog.
     pub fn records_changes(&self) -> bool {
-        self.has_followers() || self.backlog_bytes > 0
+        self.has_replicas() || self.backlog_bytes > 0
     }
 
     /// Where each epoch ends in the log. The current epoch is listed even if it has no entry yet, because a replica

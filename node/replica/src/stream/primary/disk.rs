@@ -3,11 +3,11 @@
 //! Replicas treat a committed entry as final. If a primary could lose one in a crash and then resume from its disk, it would
 //! reuse the entry's sequence number, and those replicas would diverge.
 
-use super::{Lead, Peer, Stage};
-use crate::stream::Row;
+use super::{Peer, PrimaryStream, Stage};
+use crate::stream::EntryStore;
 use predis_types::{Replica, Sequence};
 
-impl<R: Row> Lead<R> {
+impl<R: EntryStore> PrimaryStream<R> {
     /// Commits no further than `synced`, the last entry on this node's disk. `None` removes the limit. Returns true if the commit
     /// position has advanced.
     pub fn limit_commits(&mut self, synced: Option<Sequence>) -> bool {
@@ -29,7 +29,7 @@ impl<R: Row> Lead<R> {
     pub fn delayed(&mut self, replica: Replica, now: u64) {
         // An in-sync replica may fall behind only while writers wait for it. Otherwise its timeout bounds what a failover loses.
         if self.waits_for_disk() || !self.may_be_in_sync(replica) {
-            self.excuse(replica, now);
+            self.restart_ack_timer(replica, now);
         }
         let Some(peer) = self.peers.get_mut(&replica) else { return };
         let Peer { sent_to_end, is_joining, .. } = *peer;

@@ -1,7 +1,7 @@
 //! Decides which replicas the primary adds to the in-sync set or removes from it, and when to check again.
 
-use super::{Lead, Members, Peer, Stage};
-use crate::stream::Row;
+use super::{Members, Peer, PrimaryStream, Stage};
+use crate::stream::EntryStore;
 use predis_types::planted::{self, Bug};
 use predis_types::{Epoch, Replica};
 use std::collections::BTreeSet;
@@ -26,10 +26,10 @@ pub(super) struct PendingChange {
     pub(super) retry_at: Option<u64>,
 }
 
-impl<R: Row> Lead<R> {
+impl<R: EntryStore> PrimaryStream<R> {
     /// Returns the change of the in-sync set to propose now, if any. It removes replicas that have timed out or need a full
     /// sync, and adds those that have caught up.
-    pub fn change(&mut self, now: u64) -> Option<SetChange> {
+    pub fn poll_set_change(&mut self, now: u64) -> Option<SetChange> {
         let version = self.members.version;
         if self.pending.as_ref().is_some_and(|pending| pending.retry_at.is_none_or(|at| now < at)) {
             return None;
@@ -61,7 +61,7 @@ impl<R: Row> Lead<R> {
 
     /// Returns the time at which [`PrimaryStream::poll_set_change`] will have a proposal if no message arrives first, or `None`
     /// if it never will.
-    pub fn next_change(&self, now: u64) -> Option<u64> {
+    pub fn next_set_change_at(&self, now: u64) -> Option<u64> {
         let may_propose_at = match &self.pending {
             Some(pending) => pending.retry_at?,
             None => 0,
@@ -76,7 +76,7 @@ impl<R: Row> Lead<R> {
             in_sync_peers
                 .filter_map(|(_, peer)| peer.awaiting_ack_since)
                 .min()?
-                .checked_add(self.config.patience_us)
+                .checked_add(self.config.ack_timeout_us)
         };
         if due { Some(now.max(may_propose_at)) } else { Some(timeout_at()?.max(may_propose_at)) }
     }
@@ -91,7 +91,7 @@ impl<R: Row> Lead<R> {
 
     /// Returns the replicas that should leave the in-sync set.
     fn leaving(&self, now: u64) -> impl Iterator<Item = Replica> + '_ {
-        let Members { seated: assigned, in_sync, apart: asynchronous, .. } = &self.members;
+        let Members { assigned, in_sync, asynchronous, .. } = &self.members;
         let all_synchronous_joined = !asynchronous.is_empty()
             && !asynchronous.contains(&self.me)
             && assigned.iter().all(|replica| asynchronous.contains(replica) || in_sync.contains(replica));
@@ -107,7 +107,7 @@ impl<R: Row> Lead<R> {
     /// Returns the replicas that should join the in-sync set. They have every committed or inherited entry, and have applied no
     /// uncommitted one.
     fn joining(&self, now: u64) -> impl Iterator<Item = Replica> + '_ {
-        let Members { in_sync, apart: asynchronous, .. } = &self.members;
+        let Members { in_sync, asynchronous, .. } = &self.members;
         let joins = move |(replica, peer): (&Replica, &Peer)| {
             let ready = peer.stage == Stage::Streaming
                 && peer.matched >= self.committed.max(self.inherited)
@@ -119,11 +119,11 @@ impl<R: Row> Lead<R> {
     }
 
     pub(super) fn has_timed_out(&self, peer: &Peer, now: u64) -> bool {
-        peer.awaiting_ack_since.is_some_and(|since| now.saturating_sub(since) >= self.config.patience_us)
+        peer.awaiting_ack_since.is_some_and(|since| now.saturating_sub(since) >= self.config.ack_timeout_us)
     }
 
     /// Reports that the proposal for this epoch and version was rejected (`certain`), or that its outcome is unknown.
-    pub fn not_changed(&mut self, epoch: Epoch, version: u64, certain: bool, now: u64) {
+    pub fn set_change_failed(&mut self, epoch: Epoch, version: u64, certain: bool, now: u64) {
         if (epoch, version) != (self.epoch, self.members.version) {
             return;
         }

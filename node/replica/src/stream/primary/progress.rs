@@ -1,7 +1,7 @@
 //! Reports the progress of a primary's replicas, for WAIT, flow control and metrics.
 
-use super::{Lead, Stage};
-use crate::stream::{Cursor, Row};
+use super::{PrimaryStream, Stage};
+use crate::stream::{Cursor, EntryStore};
 use predis_types::{Replica, Sequence};
 
 /// A replica counts as responsive until its acknowledgement has been pending for the timeout divided by this number.
@@ -16,9 +16,9 @@ pub struct ResponsiveLag {
     pub joining_bytes: usize,
 }
 
-impl<R: Row> Lead<R> {
+impl<R: EntryStore> PrimaryStream<R> {
     /// Returns the number of streaming replicas that have acknowledged every entry up to `at`.
-    pub fn holders(&self, at: Sequence) -> usize {
+    pub fn acknowledged_by(&self, at: Sequence) -> usize {
         self.peers.values().filter(|peer| peer.stage == Stage::Streaming && peer.matched >= at).count()
     }
 
@@ -37,8 +37,8 @@ impl<R: Row> Lead<R> {
             let pending_us = peer.awaiting_ack_since.map_or(0, |since| now.saturating_sub(since));
             let is_receiving = matches!(peer.stage, Stage::Streaming | Stage::FullSync(_))
                 && peer.matched >= self.log.base()
-                && pending_us < self.config.patience_us / RESPONSIVE_DIVISOR;
-            if !is_receiving || self.members.apart.contains(replica) {
+                && pending_us < self.config.ack_timeout_us / RESPONSIVE_DIVISOR;
+            if !is_receiving || self.members.asynchronous.contains(replica) {
                 continue;
             }
             let lacking = self.log.last().0.saturating_sub(peer.matched.0);
@@ -56,7 +56,7 @@ impl<R: Row> Lead<R> {
     }
 
     /// Returns each replica that is in a full sync, with the position at which its next page begins.
-    pub fn copies(&self) -> impl Iterator<Item = (Replica, Cursor)> + '_ {
+    pub fn full_syncs(&self) -> impl Iterator<Item = (Replica, Cursor)> + '_ {
         self.peers.iter().filter_map(|(replica, peer)| match &peer.stage {
             Stage::FullSync(sync) => Some((*replica, sync.from)),
             _ => None,

@@ -11,19 +11,19 @@
 //!   it has recently renewed its lease with the Raft leader.
 //! - **Too few replicas would remain** to reach `min-in-sync`, so stepping down would not help.
 
-use super::{Lead, Stage};
-use crate::stream::Row;
+use super::{PrimaryStream, Stage};
+use crate::stream::EntryStore;
 use predis_types::{Replica, Sequence};
 use std::{cmp::Reverse, collections::BTreeSet};
 
-impl<R: Row> Lead<R> {
+impl<R: EntryStore> PrimaryStream<R> {
     /// Records that clients may see the last entry, or have it acknowledged, before it is committed.
-    pub fn told(&mut self) {
+    pub fn mark_exposed(&mut self) {
         self.exposed = self.log.last();
     }
 
     /// Returns the in-sync replicas whose acknowledgements have timed out.
-    pub fn silent(&self, now: u64) -> BTreeSet<Replica> {
+    pub fn unresponsive(&self, now: u64) -> BTreeSet<Replica> {
         let in_sync = |replica: &Replica| self.members.in_sync.contains(replica);
         let unresponsive =
             self.peers.iter().filter(|(replica, peer)| in_sync(replica) && self.has_timed_out(peer, now));
@@ -33,8 +33,13 @@ impl<R: Row> Lead<R> {
     /// Returns the replica to promote if this primary should step down: the most advanced one that is unresponsive but `alive`.
     /// That requires that removing the unresponsive replicas would leave fewer than `min_in_sync`, while removing the primary
     /// would not.
-    pub fn heir(&self, now: u64, min_in_sync: usize, alive: &BTreeSet<Replica>) -> Option<Replica> {
-        let unresponsive = self.silent(now);
+    pub fn step_down_target(
+        &self,
+        now: u64,
+        min_in_sync: usize,
+        alive: &BTreeSet<Replica>,
+    ) -> Option<Replica> {
+        let unresponsive = self.unresponsive(now);
         // A replica that needs a full sync lacks data, whatever it has acknowledged.
         let is_intact = |replica: &Replica| {
             self.peers.get(replica).is_some_and(|peer| peer.stage != Stage::NeedsFullSync)
@@ -52,7 +57,7 @@ impl<R: Row> Lead<R> {
         let matched = |replica: &Replica| self.peers.get(replica).map_or(Sequence(0), |peer| peer.matched);
         let candidates = unresponsive.intersection(alive);
         let candidates =
-            candidates.filter(|replica| is_intact(replica) && !self.members.apart.contains(replica));
+            candidates.filter(|replica| is_intact(replica) && !self.members.asynchronous.contains(replica));
         candidates.copied().max_by_key(|replica| (matched(replica), Reverse(*replica)))
     }
 }

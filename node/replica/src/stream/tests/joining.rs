@@ -4,20 +4,20 @@ use super::*;
 
 #[test]
 fn a_replica_needs_all_inherited_entries_to_join() {
-    let mut b = Follow::new(Epoch(1), StreamConfig { keep_bytes: 1000, ..CONFIG });
+    let mut b = ReplicaStream::new(Epoch(1), StreamConfig { keep_bytes: 1000, ..CONFIG });
     receive_entries(&mut b, 1, &[(1, 1), (1, 2), (1, 3)], 2);
     let (mut primary, ..) = b.promote(B, Epoch(2), members(2, &[B, C], &[ME, B, C]), 0);
     // C is in sync but does not respond, so entry 3 may have been committed. A third replica receives two entries, and then the
     // last.
     let mut third = replica(2);
     replicate(&mut primary, ME, &mut third);
-    let part = primary.part(ME, 2).unwrap();
+    let part = primary.next_part(ME, 2).unwrap();
     receive(&mut third, &part, None);
-    primary.answered(ME, third.ack(), 0);
+    primary.handle_ack(ME, third.ack(), 0);
     assert_eq!((third.last(), primary.committed()), (Sequence(2), Sequence(2)));
-    assert_eq!(primary.change(0), None);
+    assert_eq!(primary.poll_set_change(0), None);
     replicate(&mut primary, ME, &mut third);
-    assert_eq!(primary.change(0), change(2, 2, &[ME, B, C]));
+    assert_eq!(primary.poll_set_change(0), change(2, 2, &[ME, B, C]));
 }
 
 #[test]
@@ -28,11 +28,11 @@ fn a_replica_that_has_timed_out_does_not_join() {
     replicate(&mut primary, B, &mut b);
     replicate(&mut primary, C, &mut c);
     primary.append(0, |payloads| payloads.push(1));
-    primary.answered(C, c.ack(), 600);
-    assert_eq!(primary.change(999), change(1, 1, &[ME, B, C]), "it has all that is committed");
-    primary.not_changed(Epoch(1), 1, true, 999);
-    primary.observed(members(2, &[ME, C], &[ME, B, C]), 999);
-    assert_eq!(primary.change(1000), None, "and owes the rest for too long");
+    primary.handle_ack(C, c.ack(), 600);
+    assert_eq!(primary.poll_set_change(999), change(1, 1, &[ME, B, C]), "it has all that is committed");
+    primary.set_change_failed(Epoch(1), 1, true, 999);
+    primary.update_members(members(2, &[ME, C], &[ME, B, C]), 999);
+    assert_eq!(primary.poll_set_change(1000), None, "and owes the rest for too long");
 }
 
 #[test]
@@ -49,14 +49,14 @@ fn a_replica_joins_only_once_the_writes_in_its_full_sync_are_committed() {
     // B's full sync includes entry 3, which C lacks.
     replicate(&mut primary, B, &mut b);
     replicate(&mut primary, B, &mut b);
-    assert!(b.is_whole() && b.applied() == Sequence(3) && primary.committed() == Sequence(2));
-    assert_eq!(primary.change(0), None);
+    assert!(b.is_complete() && b.applied() == Sequence(3) && primary.committed() == Sequence(2));
+    assert_eq!(primary.poll_set_change(0), None);
     // A skipped version makes the primary forget the full sync, but B keeps its data.
-    primary.observed(members(3, &[ME, C], &[ME, B, C]), 0);
+    primary.update_members(members(3, &[ME, C], &[ME, B, C]), 0);
     replicate(&mut primary, B, &mut b);
-    assert_eq!((primary.holders(Sequence(3)), primary.change(0)), (1, None));
+    assert_eq!((primary.acknowledged_by(Sequence(3)), primary.poll_set_change(0)), (1, None));
     replicate(&mut primary, C, &mut c);
-    assert_eq!((primary.committed(), primary.change(0)), (Sequence(3), change(1, 3, &[ME, B, C])));
+    assert_eq!((primary.committed(), primary.poll_set_change(0)), (Sequence(3), change(1, 3, &[ME, B, C])));
 }
 
 #[test]
@@ -66,13 +66,13 @@ fn a_replica_joins_even_if_writes_outpace_its_acks() {
     replicate(&mut primary, B, &mut b);
     append(&mut primary, 1..=3);
     let mut rounds = 0;
-    while primary.change(0).is_none() {
+    while primary.poll_set_change(0).is_none() {
         rounds += 1;
         assert!(rounds < 5, "it never has all");
-        let part = primary.part(B, MAX_BYTES).unwrap();
+        let part = primary.next_part(B, MAX_BYTES).unwrap();
         append(&mut primary, 1..=3);
         deliver(&mut primary, B, &mut b, &part, None);
-        primary.answered(B, b.ack(), 0);
+        primary.handle_ack(B, b.ack(), 0);
         append(&mut primary, 1..=3);
     }
     assert!(rounds > 0 && primary.committed() < primary.last());

@@ -11,7 +11,7 @@ mod cases;
 
 use crate::explore::{Step, World};
 use predis_replica::{
-    Answer, Decision, Grantor, Hold, Holder, LeaseConfig, Local, Ownership, Renewal, Ticket, decide,
+    Decision, Grantor, Hold, Holder, LeaseConfig, Local, Ownership, Renewal, RenewalOutcome, Ticket, decide,
 };
 use predis_types::{Epoch, Incarnation, NodeId, Replica};
 use std::collections::BTreeSet;
@@ -194,7 +194,7 @@ impl Cluster {
         let early = if self.bounds.mutation == Mutation::NoWaitingTime { config.wait_us() } else { 0 };
         let mut grantor = Grantor::new(leader as u64 + 1, now - early, config);
         if !matches!(self.bounds.mutation, Mutation::OwnLengthOnly | Mutation::NoWaitingTime) {
-            grantor.outlast(self.bounds.longest_us());
+            grantor.wait_for_earlier_leases(self.bounds.longest_us());
         }
         let state = metadata_after(&self.log);
         grantor.observe(A, state.incarnation, state.up, now - early);
@@ -293,7 +293,8 @@ impl Cluster {
             if confirmed {
                 step(("an answer by leader", at as u64 + 1), &|c| {
                     c.leaders[at].rounds.remove(&(ticket, true));
-                    let Answer::Granted(grant) = c.leaders[at].grantor.majority_confirmed(ticket) else {
+                    let RenewalOutcome::Granted(grant) = c.leaders[at].grantor.majority_confirmed(ticket)
+                    else {
                         return;
                     };
                     let Renewal { incarnation, seq, .. } = grant.renewal;
@@ -302,7 +303,7 @@ impl Cluster {
             }
         }
         let mut after_detection = leader.grantor.clone();
-        if let Some(&(_, incarnation)) = after_detection.overdue(self.leader_now(at)).first()
+        if let Some(&(_, incarnation)) = after_detection.declare_dead(self.leader_now(at)).first()
             && leader.proposes_down.is_none()
         {
             step(("A is declared dead by leader", at as u64 + 1), &|c| {
@@ -354,7 +355,7 @@ impl World for Cluster {
     }
 
     fn violation(&self) -> Option<String> {
-        let valid = self.holder.as_ref().is_some_and(|holder| holder.valid(self.a_now()));
+        let valid = self.holder.as_ref().is_some_and(|holder| holder.is_valid(self.a_now()));
         let both = self.a.serves(&self.log, valid) && self.b.serves(&self.log, true);
         both.then(|| format!("A and B both serve at time {}", self.real))
     }

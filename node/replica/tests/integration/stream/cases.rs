@@ -11,9 +11,9 @@ const MAX_STATES: usize = 200_000;
 /// Keeps no backlog, so a replica that falls behind needs a full sync.
 const STREAM: StreamConfig = StreamConfig {
     keep_bytes: 0,
-    most_bytes: 100,
-    waited_for: 8,
-    patience_us: ACK_TIMEOUT,
+    max_bytes: 100,
+    awaited_factor: 8,
+    ack_timeout_us: ACK_TIMEOUT,
     retry_us: RETRY,
     page_bytes: 0,
 };
@@ -78,8 +78,8 @@ fn in_pages(keys: u64, mutation: Mutation) -> World {
 /// Returns a cluster whose log holds only one entry, even if a replica needs more.
 fn tiny_log(mutation: Mutation) -> World {
     let mut world = in_sync(2, mutation);
-    world.setting.stream.most_bytes = 1;
-    world.setting.stream.waited_for = 1;
+    world.setting.stream.max_bytes = 1;
+    world.setting.stream.awaited_factor = 1;
     // The new limits take effect when the nodes restart.
     (0..2).for_each(|node| world.boot(node));
     assert_eq!(world.settle(), Ok(()));

@@ -2,7 +2,7 @@
 
 use super::node::{Change, Data, LocalReplica, Node, apply_to};
 use super::world::{ACK_TIMEOUT, RETRY, World};
-use predis_replica::Lead;
+use predis_replica::PrimaryStream;
 use predis_types::Replica;
 
 impl World {
@@ -17,9 +17,9 @@ impl World {
 
     /// Checks that `next_set_change_at` predicts when `poll_set_change` first returns a proposal.
     fn check_change_timer(&self) -> Option<String> {
-        let differs = |primary: &Lead<Vec<Change>>| {
-            let next = primary.next_change(0).unwrap_or(u64::MAX);
-            let due = |at: &u64| primary.clone().change(*at).is_some();
+        let differs = |primary: &PrimaryStream<Vec<Change>>| {
+            let next = primary.next_set_change_at(0).unwrap_or(u64::MAX);
+            let due = |at: &u64| primary.clone().poll_set_change(*at).is_some();
             // Only the first due time matters, because the primary computes the next one after each proposal.
             let first = [0, RETRY, ACK_TIMEOUT, ACK_TIMEOUT + RETRY].into_iter().find(due);
             first != [0, RETRY, ACK_TIMEOUT, ACK_TIMEOUT + RETRY].into_iter().find(|at| next <= *at)
@@ -31,7 +31,7 @@ impl World {
     /// Returns an incarnation's replica, if it is complete and dates from after the partition's latest data loss.
     fn replica_of(&self, identity: Replica) -> Option<&LocalReplica> {
         let node = self.nodes.iter().find(|node| node.identity == identity)?;
-        node.replica.as_ref().filter(|replica| replica.lost == self.state().lost && replica.is_whole())
+        node.replica.as_ref().filter(|replica| replica.lost == self.state().lost && replica.is_complete())
     }
 
     /// Checks that every in-sync replica has all acknowledged writes, and all writes that any of them considers committed.
@@ -56,7 +56,7 @@ impl World {
     /// Checks that each complete replica's data matches its history, and that this history is a prefix of its primary's.
     fn check_histories(&self) -> Option<String> {
         let replicas = || self.nodes.iter().filter_map(|node| node.replica.as_ref());
-        for replica in replicas().filter(|replica| replica.is_whole()) {
+        for replica in replicas().filter(|replica| replica.is_complete()) {
             if replica.data != replay(&replica.history) {
                 return Some("data does not match its history".into());
             }
@@ -81,7 +81,7 @@ impl World {
             let recovered = self.state().recovered.contains(&replica.lost);
             let belongs =
                 |change: &Change| change.lost == replica.lost || recovered && change.lost + 1 == replica.lost;
-            if replica.is_whole() && !all.iter().all(belongs) {
+            if replica.is_complete() && !all.iter().all(belongs) {
                 return Some("what was lost comes back".into());
             }
         }

@@ -61,8 +61,8 @@ impl Metadata {
             lost: self.lost,
             recovered: self.recovered.contains(&self.lost),
             in_sync: self.in_sync.clone(),
-            seated: identities(0),
-            apart: identities(self.first_asynchronous),
+            assigned: identities(0),
+            asynchronous: identities(self.first_asynchronous),
         }
     }
 
@@ -156,7 +156,7 @@ impl Metadata {
         let members = self.members();
         let is_current = (change.epoch, change.version) == (self.owner.epoch, self.version);
         let primary = self.owner.primary.is_some_and(|primary| change.in_sync.contains(&primary));
-        if !is_current || !primary || !change.in_sync.is_subset(&members.seated) {
+        if !is_current || !primary || !change.in_sync.is_subset(&members.assigned) {
             return None;
         }
         Some(Metadata { version: self.version + 1, in_sync: change.in_sync.clone(), ..self.clone() })

@@ -8,7 +8,7 @@
 
 use super::metadata::Metadata;
 use predis_replica::{
-    Ack, Cursor, Follow, Freshness, Lead, Members, Ownership, PageHead, Part, ReplicaSummary,
+    Ack, Cursor, Freshness, Members, Ownership, PageHead, Part, PrimaryStream, ReplicaStream, ReplicaSummary,
     ReplicaTransition, Role, StreamConfig, may_replicate, replica_transition,
 };
 use predis_types::{Epoch, Replica, TenantId};
@@ -84,8 +84,8 @@ pub struct Message {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Stream {
-    Primary(Lead<Vec<Change>>),
-    Replica(Follow<Vec<Change>>),
+    Primary(PrimaryStream<Vec<Change>>),
+    Replica(ReplicaStream<Vec<Change>>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -119,19 +119,20 @@ impl LocalReplica {
         }
     }
 
-    pub fn is_whole(&self) -> bool {
-        matches!(&self.stream, Stream::Primary(_)) || self.as_replica().is_some_and(Follow::is_whole)
+    pub fn is_complete(&self) -> bool {
+        matches!(&self.stream, Stream::Primary(_))
+            || self.as_replica().is_some_and(ReplicaStream::is_complete)
     }
 
-    pub fn primary(&self) -> Option<&Lead<Vec<Change>>> {
+    pub fn primary(&self) -> Option<&PrimaryStream<Vec<Change>>> {
         if let Stream::Primary(primary) = &self.stream { Some(primary) } else { None }
     }
 
-    pub fn primary_mut(&mut self) -> Option<&mut Lead<Vec<Change>>> {
+    pub fn primary_mut(&mut self) -> Option<&mut PrimaryStream<Vec<Change>>> {
         if let Stream::Primary(primary) = &mut self.stream { Some(primary) } else { None }
     }
 
-    pub fn as_replica(&self) -> Option<&Follow<Vec<Change>>> {
+    pub fn as_replica(&self) -> Option<&ReplicaStream<Vec<Change>>> {
         if let Stream::Replica(replica_stream) = &self.stream { Some(replica_stream) } else { None }
     }
 
@@ -165,7 +166,7 @@ impl LocalReplica {
             Stream::Replica(_) => Role::Replica,
         };
         let clean = self.as_replica().is_some_and(|replica_stream| self.fresh.is_clean(replica_stream));
-        ReplicaSummary { epoch: self.epoch(), lost: self.lost, whole: self.is_whole(), clean, role }
+        ReplicaSummary { epoch: self.epoch(), lost: self.lost, is_complete: self.is_complete(), clean, role }
     }
 
     /// Reads a page of up to `limit` keys, starting at key `from`.
@@ -197,16 +198,18 @@ impl Node {
 
     /// Returns all received changes and the count of data losses, if the node has a complete replica and is not the primary.
     pub fn received(&self) -> Option<(Vec<Change>, u64)> {
-        let replica =
-            self.replica.as_ref().filter(|replica| replica.as_replica().is_some() && replica.is_whole())?;
+        let replica = self
+            .replica
+            .as_ref()
+            .filter(|replica| replica.as_replica().is_some() && replica.is_complete())?;
         Some((replica.full_history(self.identity), replica.lost))
     }
 
-    pub fn primary(&self) -> Option<&Lead<Vec<Change>>> {
+    pub fn primary(&self) -> Option<&PrimaryStream<Vec<Change>>> {
         self.replica.as_ref()?.primary()
     }
 
-    pub fn primary_mut(&mut self) -> Option<&mut Lead<Vec<Change>>> {
+    pub fn primary_mut(&mut self) -> Option<&mut PrimaryStream<Vec<Change>>> {
         self.replica.as_mut()?.primary_mut()
     }
 
@@ -223,21 +226,22 @@ impl Node {
         match (replica_transition(me, summary.as_ref(), &state.owner, &members), self.replica.take()) {
             (ReplicaTransition::None | ReplicaTransition::Discard, _) => {}
             (ReplicaTransition::Primary { empty: true }, _) => {
-                let primary = Lead::new(me, epoch, members, 0, config);
+                let primary = PrimaryStream::new(me, epoch, members, 0, config);
                 self.replica = Some(LocalReplica::new(Stream::Primary(primary), lost));
             }
             (ReplicaTransition::Replica { empty: true }, _) => {
-                self.replica = Some(LocalReplica::new(Stream::Replica(Follow::new(epoch, config)), lost));
+                self.replica =
+                    Some(LocalReplica::new(Stream::Replica(ReplicaStream::new(epoch, config)), lost));
             }
             (ReplicaTransition::Keep, Some(mut replica)) => {
                 if let Stream::Primary(primary) = &mut replica.stream {
-                    primary.observed(members, 0);
+                    primary.update_members(members, 0);
                 }
                 self.replica = Some(replica);
             }
             (ReplicaTransition::Primary { empty: false }, Some(replica)) => {
                 let (primary, unapplied) = match replica.stream {
-                    Stream::Primary(primary) => (primary.again(epoch, members, 0), Vec::new()),
+                    Stream::Primary(primary) => (primary.into_epoch(epoch, members, 0), Vec::new()),
                     Stream::Replica(replica_stream) => {
                         let (primary, unapplied, _) = replica_stream.promote(me, epoch, members, 0);
                         (primary, unapplied)
@@ -255,10 +259,10 @@ impl Node {
             }
             (ReplicaTransition::Replica { empty: false }, Some(replica)) => {
                 let replica_stream = match replica.stream {
-                    Stream::Primary(primary) => primary.retire(epoch),
-                    Stream::Replica(replica_stream) => replica_stream.again(epoch),
+                    Stream::Primary(primary) => primary.demote(epoch),
+                    Stream::Replica(replica_stream) => replica_stream.into_epoch(epoch),
                 };
-                let fresh = replica.fresh.again(replica_stream.applied());
+                let fresh = replica.fresh.into_next_epoch(replica_stream.applied());
                 self.replica = Some(LocalReplica {
                     stream: Stream::Replica(replica_stream),
                     fresh,
@@ -287,7 +291,7 @@ impl Node {
             if let Some(primary) = replica.primary_mut() {
                 primary.append(0, |row| row.push(change));
                 if exposed && mutation != Mutation::ExposedIgnored {
-                    primary.told();
+                    primary.mark_exposed();
                 }
             }
         }
@@ -298,10 +302,10 @@ impl Node {
         let from = self.identity;
         let applied = self.applied;
         let replica = self.replica.as_mut()?;
-        let part = replica.primary_mut()?.part(to, max_entries)?;
+        let part = replica.primary_mut()?.next_part(to, max_entries)?;
         let page = part.page.map(|head| replica.page(head.from.position, page_keys));
         if let (Some(head), Some(page)) = (part.page, &page) {
-            replica.primary_mut()?.page_ends(to, head, page.next.map(cursor));
+            replica.primary_mut()?.record_page_end(to, head, page.next.map(cursor));
         }
         Some(Message { from, to, applied, part, page })
     }
@@ -321,8 +325,8 @@ impl Node {
         let Stream::Replica(replica_stream) = &mut replica.stream else { return None };
         let session = if mutation == Mutation::StalePartAccepted { 0 } else { message.part.session };
         let received = replica_stream.receive(&Part { session, ..message.part.clone() });
-        let is_complete = replica_stream.is_whole();
-        if received.begin_empty {
+        let is_complete = replica_stream.is_complete();
+        if received.starts_full_sync {
             replica.data = Data::new();
             replica.history = Vec::new();
             replica.cursor = 0;
@@ -338,11 +342,11 @@ impl Node {
             replica.load_page(head, page);
         }
         let Stream::Replica(replica_stream) = &replica.stream else { return None };
-        replica.fresh.heard(&message.part, replica_stream, None);
+        replica.fresh.record_part(&message.part, replica_stream, None);
         let ack = replica_stream.ack();
         let session =
             if mutation == Mutation::StalePartAccepted { message.part.session } else { ack.session };
-        Some((Ack { session, ..ack }, received.begin_empty))
+        Some((Ack { session, ..ack }, received.starts_full_sync))
     }
 }
 
@@ -351,9 +355,9 @@ impl LocalReplica {
     fn load_page(&mut self, head: PageHead, page: &Page) {
         self.data.extend(page.entries.iter().copied());
         if let Stream::Replica(replica_stream) = &mut self.stream {
-            replica_stream.took(head, page.next.is_none());
+            replica_stream.page_loaded(head, page.next.is_none());
             self.cursor = page.next.unwrap_or(0);
-            if replica_stream.is_whole() {
+            if replica_stream.is_complete() {
                 self.history.clone_from(&page.history);
             }
         }
@@ -374,9 +378,9 @@ fn mutated(
         Mutation::AllRecovered if members.recovered => ReplicaSummary { lost: members.lost, ..summary },
         Mutation::LostIgnored => ReplicaSummary { lost: members.lost, ..summary },
         Mutation::KeptOnlyIfKnownInSync => {
-            ReplicaSummary { whole: summary.whole && was_in_sync, clean: false, ..summary }
+            ReplicaSummary { is_complete: summary.is_complete && was_in_sync, clean: false, ..summary }
         }
-        Mutation::UncommittedKept => ReplicaSummary { clean: summary.whole, ..summary },
+        Mutation::UncommittedKept => ReplicaSummary { clean: summary.is_complete, ..summary },
         _ => summary,
     }
 }

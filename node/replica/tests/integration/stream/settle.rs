@@ -59,7 +59,7 @@ impl World {
     /// Lets a primary exchange one message with each replica, and propose any change of the in-sync set that is due.
     fn replicate(&mut self, node: usize) {
         let followers: Vec<_> =
-            self.nodes[node].primary().into_iter().flat_map(|primary| primary.followers()).collect();
+            self.nodes[node].primary().into_iter().flat_map(|primary| primary.replicas()).collect();
         for identity in followers {
             let to = self.node_of(identity);
             if !self.flights.contains_key(&(node, to)) {
@@ -114,7 +114,8 @@ impl World {
         let equal = replicas
             .iter()
             .all(|replica| replica.data == replicas[0].data && replica.history == replicas[0].history);
-        let whole = replicas.iter().all(|replica| replica.is_whole() && replica.epoch() == state.owner.epoch);
+        let whole =
+            replicas.iter().all(|replica| replica.is_complete() && replica.epoch() == state.owner.epoch);
         if equal && whole { Ok(()) } else { Err("at rest with copies that differ".into()) }
     }
 }

@@ -62,7 +62,7 @@ impl World {
                 actions.extend(replica.data.keys().map(|&key| Action::Remove(node, key)));
             }
         }
-        for identity in primary.followers() {
+        for identity in primary.replicas() {
             let to = self.node_of(identity);
             if !self.flights.contains_key(&(node, to)) {
                 actions.extend(
@@ -72,7 +72,7 @@ impl World {
             if budget.switchovers > 0
                 && !replica.drained
                 && !replica.stepping_down
-                && primary.may_hand_over_to(identity)
+                && primary.may_switch_over_to(identity)
             {
                 actions.push(Action::SwitchOver(node, to));
             }

@@ -31,9 +31,9 @@ fn world(rng: &mut SplitMix64) -> World {
     let nodes = 2 + rng.below(3) as usize;
     let stream = StreamConfig {
         keep_bytes: rng.below(3) as usize,
-        most_bytes: [3, 100][rng.below(2) as usize],
-        waited_for: 1,
-        patience_us: [0, ACK_TIMEOUT][rng.below(2) as usize],
+        max_bytes: [3, 100][rng.below(2) as usize],
+        awaited_factor: 1,
+        ack_timeout_us: [0, ACK_TIMEOUT][rng.below(2) as usize],
         retry_us: RETRY,
         page_bytes: 0,
     };
@@ -100,12 +100,12 @@ fn record_coverage(before: &World, after: &World, coverage: &mut Coverage) {
         };
         let [follows, followed] = [is, was].map(LocalReplica::as_replica);
         if let Some((was, is)) = followed.zip(follows) {
-            count("a full sync begins", was.is_whole() && !is.is_whole());
+            count("a full sync begins", was.is_complete() && !is.is_complete());
             count(
                 "a full sync of several pages goes on",
-                was.ack().copying < is.ack().copying && !was.is_whole(),
+                was.ack().full_sync < is.ack().full_sync && !was.is_complete(),
             );
-            count("a full sync completes", !was.is_whole() && is.is_whole());
+            count("a full sync completes", !was.is_complete() && is.is_complete());
             count("entries are replaced", is.last() < was.last());
         }
         let is_primary = is.primary().is_some();

@@ -177,7 +177,7 @@ impl World {
         self.nodes[node].applied = upto;
         self.nodes[node].apply(&self.metadata[upto], was_in_sync, mutation, stream);
         let Metadata { owner, lost, .. } = &self.metadata[upto];
-        let is_assigned = self.metadata[upto].members().seated.contains(&self.nodes[node].identity);
+        let is_assigned = self.metadata[upto].members().assigned.contains(&self.nodes[node].identity);
         if let Some((had, of)) = had
             && (owner.primary, *lost, is_assigned) == (None, of, true)
             && self.nodes[node].received() != Some((had, of))
@@ -228,28 +228,29 @@ impl World {
         let Some(primary) = self.nodes[by].primary_mut().filter(|primary| primary.epoch() == epoch) else {
             return;
         };
-        if let Some(part) = primary.clone().part(of, 1).filter(|_| late_too) {
+        if let Some(part) = primary.clone().next_part(of, 1).filter(|_| late_too) {
             ack.session = part.session;
         }
-        primary.answered(of, ack, 0);
+        primary.handle_ack(of, ack, 0);
     }
 
     /// Returns the incarnation of node `to` that the primary on node `from` replicates to.
     pub fn peer_identity(&self, from: usize, to: usize) -> Option<Replica> {
-        self.nodes[from].primary()?.followers().find(|identity| self.node_of(*identity) == to)
+        self.nodes[from].primary()?.replicas().find(|identity| self.node_of(*identity) == to)
     }
 
     pub fn failed(&mut self, from: usize, to: usize) {
         let identity = self.peer_identity(from, to);
         if let Some((identity, primary)) = identity.zip(self.nodes[from].primary_mut()) {
-            primary.failed(identity, 0);
+            primary.handle_failure(identity, 0);
         }
     }
 
     /// Proposes the change of the in-sync set that is due at `now`. Returns false if there is none.
     pub fn propose(&mut self, by: usize, now: u64) -> bool {
         let identity = self.nodes[by].identity;
-        let Some(change) = self.nodes[by].primary_mut().and_then(|primary| primary.change(now)) else {
+        let Some(change) = self.nodes[by].primary_mut().and_then(|primary| primary.poll_set_change(now))
+        else {
             return false;
         };
         self.proposals.push(Proposal { by, identity, awaited: true, what: Proposed::Sets(change) });
@@ -300,17 +301,17 @@ impl World {
             let node = self.node_of(*identity);
             self.state().is_up(node) && self.nodes[node].identity == *identity && self.nodes[node].lease
         };
-        primary.heir(
+        primary.step_down_target(
             ACK_TIMEOUT,
             MIN_IN_SYNC,
-            &primary.silent(ACK_TIMEOUT).into_iter().filter(alive).collect(),
+            &primary.unresponsive(ACK_TIMEOUT).into_iter().filter(alive).collect(),
         )
     }
 
     pub fn set_change_failed(&mut self, by: usize, change: &SetChange, certain: bool) {
         let is_reported = certain || self.setting.mutation != Mutation::OutcomeNotReported;
         if let Some(primary) = self.nodes[by].primary_mut().filter(|_| is_reported) {
-            primary.not_changed(change.epoch, change.version, certain, 0);
+            primary.set_change_failed(change.epoch, change.version, certain, 0);
         }
     }
 

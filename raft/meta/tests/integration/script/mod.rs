@@ -50,7 +50,7 @@ impl Runner {
             ["at", at_ms] => self.at_ms = at_ms.parse().expect("a time"),
             ["actor", actor] => self.actor = actor.to_owned(),
             ["show"] => return show::state(&self.state),
-            ["level"] => return format!("  level {}\n", self.state.level()),
+            ["level"] => return format!("  level {}\n", self.state.metadata_version()),
             ["show", "audit"] => return show::audit(&self.state),
             ["reload"] => {
                 self.state = decode_state(&encode_state(&self.state)).expect("what was just encoded")

@@ -87,9 +87,10 @@ fn any(random: &mut Generator<'_>, at_ms: u64) -> Action {
         6 => {
             let node = random.node();
             let incarnation = random.incarnation_of(node).incarnation;
-            if random.state.level() >= predis_meta::HOLDERS_VERSION && random.one_in(3) {
+            if random.state.metadata_version() >= predis_meta::HOLDERS_VERSION && random.one_in(3) {
                 Action::Stopping { node, incarnation }
-            } else if random.state.level() >= predis_meta::DISK_HEALTH_VERSION && random.one_in(3) {
+            } else if random.state.metadata_version() >= predis_meta::DISK_HEALTH_VERSION && random.one_in(3)
+            {
                 Action::SetDiskFailing { node, incarnation, failing: random.one_in(2) }
             } else {
                 Action::NodeDown { node, incarnation }
@@ -106,14 +107,14 @@ fn any(random: &mut Generator<'_>, at_ms: u64) -> Action {
         18..=19 => tenants(random),
         20 => config(random),
         21..=22 => roles(random, at_ms),
-        23..=25 if random.state.level() >= 5 => models(random, at_ms),
+        23..=25 if random.state.metadata_version() >= 5 => models(random, at_ms),
         _ => users::users(random, at_ms),
     }
 }
 
 /// Returns a metadata version for a node: usually the cluster's, and sometimes one lower or higher.
 fn supported_version(random: &mut Generator<'_>) -> u32 {
-    let level = random.state.level();
+    let level = random.state.metadata_version();
     if random.one_in(4) { random.pick(&[level - 1, level + 1]).unwrap() } else { level }
 }
 
