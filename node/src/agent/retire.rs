@@ -195,10 +195,8 @@ fn choose_targets(
 async fn commit_node_down(node: &NodeState) {
     let actor = node_actor(node.node());
     let me = node.identity;
-    if has_live_peers(node) {
-        node.lease.release_permanently();
-    }
     while has_live_peers(node) {
+        node.lease.release_permanently();
         let leadership = node.meta.leadership();
         let down = Action::NodeDown { node: me.node, incarnation: me.incarnation };
         match node.propose_within(STEP_TIMEOUT + 4 * node.round_trip, &actor, down).await {
