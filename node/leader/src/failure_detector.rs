@@ -27,7 +27,7 @@ pub struct FailureDetector {
     /// When the last successful ReadIndex round began.
     confirmed_us: u64,
     step_downs: StepDownAttempts,
-    /// When each member last requested a lease for an incarnation that is not in the metadata yet.
+    /// When each member last requested a lease while starting up, before its start was committed.
     starting_us: BTreeMap<NodeId, u64>,
 }
 

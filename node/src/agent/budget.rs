@@ -19,7 +19,7 @@ fn limit_bytes(node: &NodeState, memory_bytes: Option<u64>) -> Option<u64> {
     memory_bytes.into_iter().chain(by_host).min()
 }
 
-/// Applies the memory limit and every change to it, for as long as the incarnation lasts.
+/// Applies the memory limit and every change to it,, until the task is cancelled.
 pub async fn budget(node: Arc<NodeState>) -> String {
     let mut memory_setting = node.tunables.watch_memory_bytes();
     let follows_device =

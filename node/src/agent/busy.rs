@@ -25,7 +25,7 @@ fn timeout_us(node: &NodeState) -> u64 {
     durations::setting(&node.meta.published().state, BUSY_TIMEOUT, DEFAULT_TIMEOUT).as_micros() as u64
 }
 
-/// Scans the partitions for as long as the incarnation lasts.
+/// Scans the partitions, until the task is cancelled.
 pub async fn watch_busy(node: Arc<NodeState>) -> String {
     let mut logged = BTreeSet::new();
     loop {

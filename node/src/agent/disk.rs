@@ -42,7 +42,7 @@ pub fn check_metadata_disk(node: &NodeState) {
     node.engine.partitions.write_gate().set(ReadOnlyReason::Metadata, must_reject);
 }
 
-/// Watches the disk for as long as the incarnation lasts.
+/// Watches the disk, until the task is cancelled.
 pub async fn watch_disk(node: Arc<NodeState>) -> String {
     let Replica { node: id, incarnation } = node.identity;
     let mut last_matched_at = Instant::now();

@@ -10,7 +10,7 @@ const MAX_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval while more keys are due than one cycle removes.
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Removes expired keys for as long as the incarnation lasts.
+/// Removes expired keys, until the task is cancelled.
 pub async fn expire(node: Arc<NodeState>) -> String {
     loop {
         node.time.poll_wall_clock();

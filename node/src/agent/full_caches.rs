@@ -35,7 +35,7 @@ const HIGH_PERMILLE: u32 = 900;
 const INFERENCE_INTERVAL_US: u64 = 5_000_000;
 const INFERENCE_MEMBERS: usize = 8;
 
-/// Keeps the flags and the engine up to date for as long as the incarnation lasts.
+/// Keeps the flags and the engine up to date, until the task is cancelled.
 pub async fn track_full_caches(node: Arc<NodeState>) -> String {
     let mut tracker = Tracker {
         node: &node,

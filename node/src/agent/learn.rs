@@ -14,7 +14,7 @@ const LEARN_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the leader checks for expired experiments.
 const EXPERIMENT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs the engine's periodic learning step for as long as the incarnation lasts.
+/// Runs the engine's periodic learning step, until the task is cancelled.
 pub async fn learn(node: Arc<NodeState>) -> String {
     let memory = &node.engine.memory;
     loop {

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 /// The dependencies of [`hold_lease`].
 pub struct LeaseAgent {
-    /// The incarnation that holds the lease.
+    /// The state of the node that holds the lease.
     pub node: Arc<NodeState>,
     /// The local lease manager, which handles the renewals while this node is the leader.
     pub lease_manager: Arc<LeaseManager>,

@@ -26,10 +26,10 @@ use std::{
 /// How often a step that cannot complete yet is retried.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The timeout for a proposal or an election, excluding round trips.
+/// The timeout for a proposal or an election, on a local network.
 const STEP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The timeout for all switchovers, excluding round trips. A partition may fail to drain in time if its replica cannot keep up
+/// The timeout for all switchovers, on a local network. A partition may fail to drain in time if its replica cannot keep up
 /// with the writes. It then fails over as soon as `NodeDown` is committed.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-/// The timeout for each reply, excluding round trips.
+/// The timeout for each reply, on a local network.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Fails if the data directory's node is already running at an address other than `grpc_addr`, which is this process's own.

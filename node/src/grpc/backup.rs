@@ -1,9 +1,9 @@
 //! The admin API's `Backup` service: streams partitions for a backup, and writes keys for a restore.
 //!
-//! ```text
-//! Begin -> commit an audited lease on the role `backup` or `restore` -> fencing token for Read and Write on any member
-//! Read -> PartitionReader -> pages, changes, cut          Write -> the executor, like any other write
-//! ```
+//! - `Begin` takes a cluster-wide lock, and returns the fencing token that `Read` and `Write` require on any member.
+//! - `Read` streams a partition's keys, the writes that happened during the scan, and the position at which they end.
+//! - `Write` passes keys to the executor, like any other write.
+//!
 //! The caller reads and writes the backup files.
 
 use super::{change::Admin, guard::Permit};

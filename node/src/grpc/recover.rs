@@ -1,12 +1,12 @@
-//! `Cluster.Recover`: resumes partitions that have no in-sync replica from asynchronous replicas, accepting data loss.
+//! `Cluster.Recover`: promotes asynchronous replicas in another region when no in-sync replica is left, accepting data loss.
 //!
 //! 1. The operator names the members of the home region that are down.
 //! 2. The replicas in the target region are surveyed, and the decision is recorded for the audit log.
-//! 3. A recovery timestamp is committed. Commands with that timestamp restart each partition on its most advanced replica.
-//! 4. The target becomes the home region if no member of the old one is up. Otherwise the partitions move back.
+//! 3. Each partition's most advanced replica becomes its primary, through the Raft command `Restart`.
+//! 4. The target becomes the home region if no member of the old one is up. Otherwise rebalancing returns the partitions there.
 //!
-//! A restart normally empties a partition. If it has a recovery timestamp, the new primary keeps its data, and only the other
-//! replicas drop theirs.
+//! `Restart` normally empties a partition. So the command's timestamp is first committed to a list of recoveries, which tells the
+//! new primary to keep its data. Only the other replicas drop theirs.
 
 use super::{change::Admin, codes, guard::Permit};
 use crate::supervisor::query_positions;

@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::Instant};
 use tonic::{Code, Response, Status, Streaming};
 
-/// The timeout for a reply, excluding round trips and the transfer time of the message.
+/// The timeout for a reply. It is extended for slow links and large messages.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The lowest throughput that the timeout allows for, in bytes per millisecond.

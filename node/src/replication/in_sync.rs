@@ -11,14 +11,14 @@ use predis_replica::SetChange;
 use predis_types::{PartitionId, Replica};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-/// The timeout for a proposal, excluding round trips. While it is pending, the primary keeps acknowledging writes that only it
+/// The timeout for a proposal, on a local network. While it is pending, the primary keeps acknowledging writes that only it
 /// has. Retrying is safe and a new leader may have been elected, so this is only as long as a healthy leader needs.
 const PROPOSE_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The delay after a failed proposal.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Maintains the in-sync sets of this node's primaries for as long as the incarnation lasts.
+/// Maintains the in-sync sets of this node's primaries, until the task is cancelled.
 pub async fn keep_in_sync(node: Arc<NodeState>, lease_manager: Arc<LeaseManager>) -> String {
     loop {
         let partitions = node.engine.replication.wait_for_in_sync_checks().await;

@@ -7,7 +7,7 @@ use predis_raft::MetaRaft;
 use predis_types::{Incarnation, NodeId, Replica};
 use std::{collections::BTreeSet, time::Duration};
 
-/// The timeout for the leader's reply, excluding round trips.
+/// The timeout for the leader's reply, on a local network.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Returns the incarnations that the leader has heard from recently. The set is empty if no leader replies.

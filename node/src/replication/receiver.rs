@@ -11,7 +11,7 @@ use predis_types::{PartitionId, Replica};
 use std::{sync::atomic::Ordering, time::Duration};
 use tonic::Status;
 
-/// How long a request waits for this node to apply the metadata that the caller already has, excluding round trips.
+/// How long a request waits for this node to apply the metadata that the caller already has, on a local network.
 const METADATA_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Applies a primary's message, and returns an acknowledgement for each of its parts.

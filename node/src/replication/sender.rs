@@ -27,7 +27,7 @@ const LARGE_MESSAGE_GRACE: Duration = Duration::from_millis(500);
 /// The delay before the next message after a failed send.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Keeps a sender running for every replica, for as long as the incarnation lasts.
+/// Keeps a sender running for every replica,, until the task is cancelled.
 pub async fn send(node: Arc<NodeState>) -> String {
     // Replication has its own connections, so that a full sync cannot delay Raft or lease renewals.
     let channels = Arc::new(node.meta.channels().separate_pool());

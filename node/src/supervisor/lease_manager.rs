@@ -43,7 +43,7 @@ pub enum RenewalResult {
     Denied(LeaseDenial),
     /// The lease is denied because the node's wall clock differs too much from those of the other members.
     WrongClock {
-        /// The smallest possible offset from their median, in microseconds. It is negative if the clock is behind.
+        /// The clock is at least this many microseconds ahead of the members' median, or behind it if negative.
         offset_us: i64,
     },
     /// This member is not the leader, or could not confirm that it is. Contains the leader, if another one is known.

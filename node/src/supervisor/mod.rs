@@ -42,7 +42,7 @@ use predis_types::{Clock, Incarnation, NodeId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
-/// How long a leader withholds its heartbeats to step down, before the allowance for round trips. It must exceed the time for
+/// How long a leader withholds its heartbeats to step down, on a local network. It must exceed the time for
 /// which voters reject other candidates, plus an election.
 const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -52,7 +52,7 @@ const SURVEY_INTERVAL: Duration = Duration::from_millis(200);
 /// How long one tick waits for a plan before it returns to failure detection.
 const PLAN_WAIT: Duration = Duration::from_millis(100);
 
-/// How long replicas may take to reply to a survey, before the allowance for round trips.
+/// How long replicas may take to reply to a survey, on a local network.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The actor that the audit log shows for the supervisor's commands.

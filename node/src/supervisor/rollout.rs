@@ -20,7 +20,7 @@ const MAX_WINDOW_MS: u64 = 2_000;
 /// The number of requests to each node in a window. The last one fetches its vitals, and the others measure latency.
 const PROBES: u32 = 20;
 
-/// The timeout of a probe, before the allowance for round trips.
+/// The timeout of a probe, on a local network.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Drives rollouts whenever this member is the leader, and records the health gate's evaluations in `log`.
