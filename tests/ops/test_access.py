@@ -56,7 +56,10 @@ def start_proxy(lab, target_port, certificate, key):
 
     def forward(request):
         headers = {name: value for name, value in request.headers.items() if name.lower() != "host"}
-        return Api(target_port, headers=headers).request(request.method, request.path, request.body or None)
+        reply = Api(target_port, headers=headers).request(request.method, request.path, request.body or None)
+        # The body has been decoded, and is sent on with its length.
+        del reply.headers["Transfer-Encoding"]
+        return reply
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
