@@ -124,6 +124,17 @@ def test_a_stopping_node_does_not_rely_on_a_replica_that_has_just_crashed(lab):
     assert_kept(first.client, strings)
 
 
+def test_a_node_with_nothing_to_save_does_not_wait_for_a_lost_majority(cluster):
+    *others, last = cluster
+    last.ctl("cluster", "drain", last.name)
+    cluster.wait_for_voters()
+    for node in others:
+        node.kill()
+    last.stop()
+    assert "cannot yet commit that this node has stopped" in last.log()
+    assert "the switchover to other nodes timed out" not in last.log()
+
+
 def test_a_stop_lets_a_script_that_has_written_finish(lab):
     move = """
         local job, start = redis.call('LPOP', KEYS[1]), redis.call('TIME')[1]

@@ -22,6 +22,7 @@ use std::{
     sync::atomic::Ordering,
     time::Duration,
 };
+use tokio::time::Instant;
 
 /// How often a step that cannot complete yet is retried.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -57,8 +58,9 @@ pub async fn retire(node: &NodeState) {
     if has_other_voters && !node.meta.published().state.partitions().iter().any(is_primary) {
         transfer_leadership(node).await;
     }
-    commit_node_down(node).await;
-    transfer_leadership(node).await;
+    if commit_node_down(node).await {
+        transfer_leadership(node).await;
+    }
 }
 
 /// Lets another member take over if this one is the Raft leader, once it has promoted the replicas that it can.
@@ -192,23 +194,40 @@ fn choose_targets(
 
 /// Commits `NodeDown` for this incarnation, unless no other member is up. Its remaining partitions then fail over without a
 /// waiting period, so the lease must be released first (see `node/replica/src/lease/mod.rs`).
-async fn commit_node_down(node: &NodeState) {
+///
+/// Returns false if it gave up because the cluster has lost its majority, as it does when all nodes stop.
+async fn commit_node_down(node: &NodeState) -> bool {
     let actor = node_actor(node.node());
     let me = node.identity;
+    let timeout = STEP_TIMEOUT + 4 * node.round_trip;
+    let started = Instant::now();
     while has_live_peers(node) {
         node.lease.release_permanently();
         let leadership = node.meta.leadership();
         let down = Action::NodeDown { node: me.node, incarnation: me.incarnation };
-        match node.propose_within(STEP_TIMEOUT + 4 * node.round_trip, &actor, down).await {
+        match node.propose_within(timeout, &actor, down).await {
             // The proposal may be rejected because the leader has already declared this incarnation dead.
-            Ok(_) | Err(ProposeError::Rejected(_)) => return,
+            Ok(_) | Err(ProposeError::Rejected(_)) => break,
             Err(error) => {
                 tracing::info!(%error, "cannot yet commit that this node has stopped");
+                // Early failures are normal during a change of leader, and a query would only delay the next attempt.
+                if started.elapsed() >= timeout && !reaches_majority(node, timeout).await {
+                    return false;
+                }
                 let changed = node.meta.leadership_changed(leadership);
                 let _ = tokio::time::timeout(POLL_INTERVAL, changed).await;
             }
         }
     }
+    true
+}
+
+/// Returns true if a majority of the Raft voters reply within `timeout`.
+async fn reaches_majority(node: &NodeState, timeout: Duration) -> bool {
+    let replies = ReplicaReports::query(&node.meta, &node.meta.published(), &[], timeout).await;
+    let (voters, _) = node.meta.members();
+    let reachable = voters.iter().filter(|voter| **voter == node.node() || replies.0.contains_key(voter));
+    2 * reachable.count() > voters.len()
 }
 
 #[cfg(test)]
