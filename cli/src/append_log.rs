@@ -3,9 +3,8 @@
 use anyhow::{Context, anyhow, bail};
 use clap::{Args, Subcommand};
 use predis_cli_common::{addresses::DATA_DIR_EXTENSION, failure::Failure, output, runtime::block_on};
-use predis_log::{
-    DEFAULT_DIRECTORY, Directory, FileDirectory, LOCATION_FILE, Repair, RepairMode, TornTail, repair,
-};
+use predis_io::{Directory, FileDirectory};
+use predis_log::{DEFAULT_DIRECTORY, LOCATION_FILE, Repair, RepairMode, TornTail, repair};
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},

@@ -18,7 +18,7 @@ use crate::config::{NodeConfig, Profile, Standalone, Start};
 use crate::grpc;
 use crate::http;
 use crate::identity::Identity;
-use crate::io::{Io, Listener, SharedListener};
+use crate::io::Io;
 use crate::life::{Lifecycle, announcer};
 use crate::links;
 use crate::node::{Node, Status};
@@ -30,6 +30,7 @@ use ports::Ports;
 use predis_access::Access;
 use predis_device::DeviceQueue;
 use predis_engine::steady::SteadyTime;
+use predis_io::{Listener, SharedListener};
 use predis_raft::{MetaRaft, MetadataDisk, Options, last_known_addresses};
 use predis_rollout::Labels;
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
@@ -102,7 +103,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     };
     let mut tasks = spawn_tasks(shared, grpc, metrics, config.profile, &io, &planes, &stopped);
     let device = io.device.clone();
-    let log = Arc::new(LogService::new(io.log_directory.clone(), io.disk.clone(), status.clone()));
+    let log = Arc::new(LogService::new(io.log_directory.clone(), io.data_directory.clone(), status.clone()));
     let lifecycle = Lifecycle {
         labels: Labels {
             group: config.group.clone(),

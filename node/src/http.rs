@@ -2,12 +2,12 @@
 //!
 //! The content comes from an implementation of [`Pages`].
 
-use crate::io::Listener;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
+use predis_io::Listener;
 use std::{sync::Arc, time::Duration};
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
@@ -55,7 +55,7 @@ pub async fn serve(
     }
 }
 
-async fn connection(pages: Arc<dyn Pages>, data: Option<Handle>, stream: predis_raft::BoxedStream) {
+async fn connection(pages: Arc<dyn Pages>, data: Option<Handle>, stream: predis_io::BoxedStream) {
     let service = service_fn(move |request: Request<Incoming>| {
         let pages = pages.clone();
         let data = data.clone().filter(|_| request.uri().path() == "/metrics");

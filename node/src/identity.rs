@@ -4,7 +4,7 @@
 //! disk before it is proposed, so two boots never share one.
 
 use crate::config::{Ack, BootstrapConfig, TenantPlacement};
-use predis_raft::Disk;
+use predis_io::Disk;
 use predis_types::{
     ClusterId, Incarnation, NodeId, PartitionCount,
     planted::{self, Bug},
@@ -173,7 +173,7 @@ impl Identity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use predis_raft::MemoryDisk;
+    use predis_io::MemoryDisk;
 
     #[tokio::test]
     async fn every_boot_has_an_incarnation_of_its_own() {

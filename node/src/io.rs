@@ -8,38 +8,9 @@
 //! plane.
 
 use predis_device::{DeviceQueue, Rings};
-use predis_log::Directory;
-use predis_raft::{Connector, Disk, Pending};
+use predis_io::{Binder, Connector, Directory, Disk, SharedListener, Worker};
 use predis_types::{Clock, Rng, lock, probe::Probe};
-use std::{
-    io,
-    sync::{Arc, Mutex},
-};
-
-pub use predis_server::listener::{Incoming, Listener, Peer, SharedListener};
-
-/// Opens listeners.
-pub trait Binder: Send + Sync + 'static {
-    /// Listens on `host:port`.
-    ///
-    /// # Errors
-    /// Fails if the address is in use or does not belong to this machine.
-    fn bind<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>>;
-
-    /// Like [`Binder::bind`], but an IPv6 address does not also accept IPv4, so that both wildcards can share a port.
-    ///
-    /// # Errors
-    /// As [`Binder::bind`].
-    fn bind_one_family<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>> {
-        self.bind(addr)
-    }
-}
-
-/// Runs long computations outside the node's runtimes, where they would delay other tasks, including lease renewals.
-pub trait Worker: Send + Sync + 'static {
-    /// Schedules `work`. If the caller needs its result or completion, the closure must send that itself.
-    fn run(&self, work: Box<dyn FnOnce() + Send>);
-}
+use std::sync::{Arc, Mutex};
 
 /// The environment of a node, which is either the operating system or the simulator.
 pub struct Io {
@@ -51,8 +22,10 @@ pub struct Io {
     pub clock: Arc<dyn Clock>,
     /// The random number generator, which must not be used for secrets.
     pub rng: Mutex<Box<dyn Rng>>,
-    /// The durable storage of the data directory.
+    /// Holds the Raft log, the cluster metadata and the node's identity.
     pub disk: Arc<dyn Disk>,
+    /// Holds saved keys. It must be the directory in which `disk` stores its files.
+    pub data_directory: Arc<dyn Directory>,
     /// Holds the append-only log.
     pub log_directory: Arc<dyn Directory>,
     /// Runs long computations.

@@ -43,7 +43,7 @@ mod resp_tests;
 pub use boot::{BootError, boot};
 pub use config::{BootstrapConfig, NodeConfig, Profile, Start};
 pub use identity::FILE as IDENTITY_FILE;
-pub use io::{Binder, Incoming, Io, Listener, Peer, Worker};
+pub use io::Io;
 pub use node::{ExitReason, Node, Running, Status};
 pub use planes::ControlRuntime;
 pub use predis_leader::damping::Damping;

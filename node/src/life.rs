@@ -14,7 +14,7 @@ use crate::agent::{self, LeaseAgent};
 use crate::append_log::LogService;
 use crate::config::NodeConfig;
 use crate::identity::Identity;
-use crate::io::{Io, SharedListener};
+use crate::io::Io;
 use crate::links;
 use crate::node::{Running, Status};
 use crate::planes::Planes;
@@ -27,6 +27,7 @@ use predis_access::{self as access, Access};
 use predis_engine::Lease;
 use predis_engine::steady::SteadyTime;
 use predis_engine::{Engine, EngineConfig};
+use predis_io::SharedListener;
 use predis_meta::{Action, Addresses, MetaCommand};
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
 use predis_server::standalone::Standalone;
@@ -183,7 +184,7 @@ impl Lifecycle {
         let saves = match &previous {
             Some(previous) => previous.saves.clone(),
             None => {
-                let saves = Saves::new(self.io.disk.clone(), self.io.clock.wall_ms());
+                let saves = Saves::new(self.io.data_directory.clone(), self.io.clock.wall_ms());
                 let opened =
                     saves.open(self.meta.disk(), incarnation, self.config.standalone.is_some()).await;
                 Arc::new(opened.map_err(|error| format!("data directory: {error}"))?)

@@ -6,7 +6,7 @@ mod sockets;
 
 pub(crate) use sockets::UserSockets;
 
-use crate::io::SharedListener;
+use predis_io::SharedListener;
 use predis_meta::{ClusterState, TenantPlacement};
 use predis_types::TenantId;
 use std::{convert::Infallible, time::Duration};

@@ -8,13 +8,11 @@ mod unixsocket;
 pub use orphans::Orphaned;
 pub use unixsocket::listen_locally;
 
-use crate::{
-    identity,
-    io::{Binder, Incoming, Io, Listener, Worker},
-};
+use crate::{identity, io::Io};
 use predis_device::Rings;
-use predis_log::{DEFAULT_DIRECTORY, FileDirectory};
-use predis_raft::{BoxedStream, Connector, FileDisk, Pending};
+use predis_io::{Binder, BoxedStream, Connector, FileDirectory, Incoming, Listener, Pending, Worker};
+use predis_log::DEFAULT_DIRECTORY;
+use predis_raft::FileDisk;
 use predis_types::{Clock, Rng, SplitMix64, probe::NoProbe};
 use rustix::{
     net::sockopt,
@@ -83,6 +81,7 @@ pub fn open(data_dir: &Path) -> Result<Io, DataDirError> {
         connector: Arc::new(Tcp),
         clock: Arc::new(SystemClock),
         rng: Mutex::new(os_rng()),
+        data_directory: Arc::new(disk.directory()),
         disk: Arc::new(disk),
         log_directory: Arc::new(FileDirectory::new(data_dir.join(DEFAULT_DIRECTORY))),
         worker: Arc::new(Threads),

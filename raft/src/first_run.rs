@@ -1,6 +1,9 @@
 //! Detects that a member has lost its Raft state. Without its vote and its log, it could vote twice in one term.
 
-use crate::disk::{Change, Disk, Space};
+use predis_io::{
+    Disk,
+    disk::{Change, Space},
+};
 use std::io;
 
 /// The key of a marker that is stored with the vote before the member's first run.
@@ -25,7 +28,7 @@ pub async fn is_raft_state_intact(disk: &dyn Disk, has_run: bool) -> io::Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::MemoryDisk;
+    use predis_io::MemoryDisk;
 
     #[tokio::test]
     async fn an_empty_disk_is_accepted_only_before_the_first_run() {

@@ -4,7 +4,10 @@
 //! leader, grant leases and overwrite the survivors' logs. Therefore every call between members carries the caller's generation,
 //! and is rejected if the receiver's differs. The first generation sends no header, like releases that predate generations.
 
-use crate::disk::{Change, Disk, Space};
+use predis_io::{
+    Disk,
+    disk::{Change, Space},
+};
 use predis_types::mix64;
 use serde::{Deserialize, Serialize};
 use std::{

@@ -3,7 +3,8 @@
 //! It replays the snapshot and all later log entries, committed or not. So use the result to find members to ask, and do not
 //! treat it as authoritative.
 
-use crate::{disk::Disk, log_store::LogStore, snapshot::Applied, state_machine::StateMachine};
+use crate::{log_store::LogStore, snapshot::Applied, state_machine::StateMachine};
+use predis_io::Disk;
 use predis_meta::ClusterState;
 use predis_types::{NodeId, probe::NoProbe};
 use std::{collections::BTreeMap, io, sync::Arc};

@@ -25,7 +25,7 @@ mod transport;
 mod types;
 mod voters;
 
-pub use disk::{Change, Disk, DiskFaults, FileDisk, MemoryDisk, MetadataDisk, Pair, Pending, Space};
+pub use disk::{FileDisk, MetadataDisk};
 pub use error::{ProposeError, RecoverError, StartError};
 pub use first_run::is_raft_state_intact;
 pub use generation::Generation;
@@ -37,10 +37,7 @@ pub use options::{Options, Timing};
 pub use runtime::seeded;
 pub use snapshot::FILE as SNAPSHOT_FILE;
 pub use state_machine::Published;
-pub use transport::{
-    Accepted, BoxedStream, CallError, CallFaults, Channels, Connector, MAX_MESSAGE_BYTES, PeerChannel,
-    RoundTrips, RpcInterceptor, Stream,
-};
+pub use transport::{Accepted, CallError, Channels, MAX_MESSAGE_BYTES, PeerChannel, RoundTrips};
 pub use voters::{Candidate, choose as choose_voters};
 
 #[cfg(test)]

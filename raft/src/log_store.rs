@@ -8,7 +8,6 @@
 //! mistakes a damaged log for a short one.
 
 use crate::{
-    disk::{Change, Disk, Space},
     generation::Generation,
     state_machine::SnapshotStatus,
     types::{Entry, LogId, StorageError, TypeConfig, Vote},
@@ -16,6 +15,10 @@ use crate::{
 use openraft::{
     LogState, OptionalSend, RaftLogReader, StorageIOError,
     storage::{LogFlushed, RaftLogStorage},
+};
+use predis_io::{
+    Disk,
+    disk::{Change, Space},
 };
 use predis_types::{
     NodeId,
@@ -318,8 +321,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::MemoryDisk;
     use openraft::{CommittedLeaderId, EntryPayload};
+    use predis_io::MemoryDisk;
     use predis_types::probe::NoProbe;
 
     fn id(index: u64) -> LogId {

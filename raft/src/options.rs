@@ -1,7 +1,8 @@
 //! The configuration of a Raft member.
 
-use crate::{disk::MetadataDisk, transport::Connector};
+use crate::disk::MetadataDisk;
 use openraft::SnapshotPolicy;
+use predis_io::Connector;
 use predis_types::{ClusterId, NodeId, probe::Probe};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -2,11 +2,9 @@
 //!
 //! The file is replaced atomically. If its checksum is wrong, none of it is used, and the error names the file.
 
-use crate::{
-    disk::Disk,
-    types::{LogId, Snapshot, SnapshotMeta, StoredMembership},
-};
+use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership};
 use openraft::BasicNode;
+use predis_io::Disk;
 use predis_meta::{ClusterState, decode_state};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, io, io::Cursor};

@@ -4,13 +4,13 @@
 //! command that this release cannot decode stops the member instead of being skipped.
 
 use crate::{
-    disk::Disk,
     snapshot::Applied,
     types::{Entry, LogId, Response, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig},
 };
 use openraft::{
     AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError, storage::RaftStateMachine,
 };
+use predis_io::Disk;
 use predis_meta::{ClusterState, decode_command};
 use predis_types::{
     NodeId, lock,

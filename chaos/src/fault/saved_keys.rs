@@ -1,7 +1,7 @@
 //! A disk fills up during a save, or saved keys are damaged while their node is down.
 
 use crate::world::{DamagedSave, World};
-use predis_raft::MemoryDisk;
+use predis_io::MemoryDisk;
 use predis_types::{PartitionId, Rng};
 use std::collections::BTreeMap;
 

@@ -5,7 +5,8 @@
 
 use super::Invariant;
 use crate::world::{Host, World};
-use predis_log::{Directory, Manifest, ReadError, Validator, recover};
+use predis_io::Directory;
+use predis_log::{Manifest, ReadError, Validator, recover};
 use predis_replica::StreamConfig;
 use predis_types::PartitionId;
 use std::{sync::Arc, time::Duration};

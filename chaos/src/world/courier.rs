@@ -1,7 +1,7 @@
 //! What becomes of the gRPC calls that a node makes of others: some come twice, late, or are never answered.
 
 use crate::oracle::Oracle;
-use predis_raft::{CallFaults, RpcInterceptor};
+use predis_io::{CallFaults, RpcInterceptor};
 use predis_types::{Rng, SplitMix64, lock};
 use std::{
     collections::BTreeMap,

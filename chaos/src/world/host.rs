@@ -13,8 +13,8 @@ use super::{
 };
 use crate::oracle::Oracle;
 use predis_engine::Engine;
+use predis_io::{Disk, DiskFaults, MemoryDisk};
 use predis_node::{Damping, Node, Profile};
-use predis_raft::{Disk, DiskFaults, MemoryDisk};
 use predis_replica::StreamConfig;
 use predis_types::{Clock, NodeId, PartitionId, Rng, SplitMix64, lock, mix64};
 use std::{

@@ -1,8 +1,7 @@
 //! The node's seam to the world, simulated: sockets of its machine's kernel behind the traits that production uses.
 
 use super::kernel::{Accepted, Call};
-use predis_node::{Binder, Incoming, Listener};
-use predis_raft::{BoxedStream, Connector, Pending, RpcInterceptor};
+use predis_io::{Binder, BoxedStream, Connector, Incoming, Listener, Pending, RpcInterceptor};
 use std::{io, net::SocketAddr, sync::Arc};
 use tokio::sync::{mpsc, oneshot};
 

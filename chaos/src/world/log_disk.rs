@@ -4,7 +4,7 @@
 //! scenarios without a log.
 
 use super::{DAMPING, Host, LogMode, World};
-use predis_log::MemoryDirectory;
+use predis_io::MemoryDirectory;
 use predis_node::is_settled;
 use predis_types::{Clock, Rng, SplitMix64, mix64};
 use std::time::Duration;

@@ -39,8 +39,9 @@ use crate::{oracle::Oracle, workload};
 use layout::Map;
 use links::Links;
 pub(crate) use orders::Order;
+use predis_io::DiskFaults;
 use predis_meta::Action;
-use predis_raft::{DiskFaults, Published};
+use predis_raft::Published;
 use predis_types::{NodeId, Rng, SplitMix64, lock, mix64};
 use std::{
     collections::BTreeMap,

@@ -14,11 +14,9 @@ use crate::{
     workload,
 };
 use predis_device::{DeviceQueue, Rings};
-use predis_log::MemoryDirectory;
-use predis_node::{
-    BootstrapConfig, ControlRuntime, ExitReason, Io, Node, NodeConfig, Profile, Start, Worker, boot,
-};
-use predis_raft::{Disk, MemoryDisk, seeded};
+use predis_io::{Disk, MemoryDirectory, MemoryDisk, Worker};
+use predis_node::{BootstrapConfig, ControlRuntime, ExitReason, Io, Node, NodeConfig, Profile, Start, boot};
+use predis_raft::seeded;
 use predis_types::{PartitionCount, SplitMix64, lock, mix64};
 use std::{
     error::Error,
@@ -90,6 +88,7 @@ impl Boot {
             clock: self.clock,
             rng: Mutex::new(Box::new(SplitMix64::new(mix64(seed ^ 1)))),
             disk: Arc::new(self.disk.clone()),
+            data_directory: Arc::new(self.disk.clone()),
             log_directory: Arc::new(self.log_directory),
             worker: Arc::new(SimWorker(self.map.layout.calculates_ms)),
             control: self.control.map(ControlRuntime::borrowed),

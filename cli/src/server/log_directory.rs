@@ -2,7 +2,7 @@
 
 use crate::config::File;
 use anyhow::{Context, Result};
-use predis_log::{Directory, FileDirectory};
+use predis_io::{Directory, FileDirectory};
 use predis_node::Io;
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The errors of reading and writing a log.
+//! The errors of reading a log.
 
 use serde::Serialize;
 use std::io;
@@ -35,15 +35,4 @@ pub enum ReadError {
     /// Its directory cannot be used.
     #[error(transparent)]
     Io(#[from] io::Error),
-}
-
-/// Why a write to a log has failed.
-#[derive(Debug, thiserror::Error)]
-pub enum WriteError {
-    /// Nothing was lost, and the same call may succeed later.
-    #[error(transparent)]
-    Retryable(#[from] io::Error),
-    /// A sync has failed. The kernel may have dropped the unsynced data, so a later sync would prove nothing.
-    #[error("cannot sync {0}")]
-    SyncFailed(io::Error),
 }

@@ -4,10 +4,11 @@
 //! dropped it. So a crash at any moment leaves a valid log.
 
 use crate::{
-    Directory, Manifest, Payloads, Pending, Stamp, WriteError,
+    Manifest, Payloads, Stamp,
     frame::Location,
     manifest::{self, Segment, segment_name, segment_number},
 };
+use predis_io::{Directory, WriteError, directory::FileOperation};
 use std::{
     io,
     sync::{Arc, OnceLock},
@@ -157,7 +158,7 @@ impl LogFiles {
 
     /// Returns a sync of everything that has been appended, or `None` if that is durable. It may run beside later appends. Pass its result to
     /// [`LogFiles::record_sync`].
-    pub fn background_sync(&self) -> Option<Pending<SyncPoint, WriteError>> {
+    pub fn background_sync(&self) -> Option<FileOperation<SyncPoint, WriteError>> {
         if self.unsynced_bytes() == 0 {
             return None;
         }
@@ -223,7 +224,7 @@ impl LogFiles {
     ///
     /// # Errors
     /// Fails if the manifest cannot be written.
-    pub async fn drop_old_segments(&mut self) -> io::Result<Pending<()>> {
+    pub async fn drop_old_segments(&mut self) -> io::Result<FileOperation<()>> {
         self.manifest.segments.retain(|segment| segment.size_bytes.is_none());
         self.is_manifest_stale = true;
         self.write_manifest().await?;
@@ -283,7 +284,7 @@ impl LogFiles {
     }
 
     /// Returns the deletion of the segments that the manifest has dropped.
-    fn delete_unlisted(&self) -> Pending<()> {
+    fn delete_unlisted(&self) -> FileOperation<()> {
         let directory = self.directory.clone();
         let Manifest { segments, last_number, .. } = self.manifest.clone();
         Box::pin(async move {

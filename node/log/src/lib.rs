@@ -8,9 +8,9 @@
 //! writing:  Record -> Payloads -> LogFiles -> Directory
 //! loading:  Directory -> reader.rs -> replay.rs -> Sink
 //! ```
-//! The engine decides what is logged, and the node decides when to sync and compact. All disk access goes through [`Directory`].
+//! The engine decides what is logged, and the node decides when to sync and compact. All disk access goes through
+//! [`predis_io::Directory`].
 
-mod directory;
 mod error;
 mod files;
 mod frame;
@@ -25,8 +25,7 @@ mod replay;
 #[cfg(test)]
 mod tests;
 
-pub use directory::{Directory, FileDirectory, MemoryDirectory, Pending, Space};
-pub use error::{Damage, ReadError, WriteError};
+pub use error::{Damage, ReadError};
 pub use files::{LogFiles, SyncPoint};
 pub use frame::Payloads;
 pub use manifest::{Manifest, Stamp, is_log_file};

@@ -1,6 +1,7 @@
 //! The manifest, a small JSON file that lists a log's segments. It is replaced atomically.
 
-use crate::{Continuity, Damage, Directory, ReadError};
+use crate::{Continuity, Damage, ReadError};
+use predis_io::Directory;
 use serde::{Deserialize, Serialize};
 use std::{io, ops::Range};
 

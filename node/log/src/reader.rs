@@ -1,11 +1,11 @@
 //! Reads the frames of one segment, and finds the next frame after a bad one.
 
 use crate::{
-    Directory,
     frame::{HEADER_BYTES, Header, Location, MAGIC},
     manifest::segment_name,
 };
 use bytes::{Buf, Bytes};
+use predis_io::Directory;
 use std::io;
 
 /// How much is read from the disk at a time, unless a frame is larger.

@@ -4,12 +4,13 @@
 //! copied into a new segment, which replaces the old one.
 
 use crate::{
-    Directory, Manifest, Payloads,
+    Manifest, Payloads,
     frame::Location,
     manifest::{Segment, segment_name},
     reader::{Frame, SegmentReader},
     record::decode_all,
 };
+use predis_io::Directory;
 use std::io;
 
 /// Removes the [redundant records](crate::Recovery::redundant_records) from the last segment of a recovered log.

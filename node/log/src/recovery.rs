@@ -1,13 +1,14 @@
 //! Reads a whole log. One task reads, verifies and decodes frames while the caller replays them.
 
 use crate::{
-    Continuity, Damage, Directory, Manifest, ReadError, Record, RecoveredReplica, Sink,
+    Continuity, Damage, Manifest, ReadError, Record, RecoveredReplica, Sink,
     frame::Location,
     manifest::{Segment, segment_name},
     reader::{Frame, SegmentReader},
     record::decode_all,
     replay::{Limits, Replay},
 };
+use predis_io::Directory;
 use predis_replica::StreamConfig;
 use predis_types::{
     PartitionId,

@@ -1,12 +1,13 @@
 //! Makes a damaged log readable. A repair changes only the manifest, which then excludes the damaged bytes.
 
 use crate::{
-    Continuity, Damage, Directory, Manifest, ReadError, Recovery, Validator,
+    Continuity, Damage, Manifest, ReadError, Recovery, Validator,
     frame::{HEADER_BYTES, Location, salt_of},
     manifest::{Segment, segment_name, segment_number},
     reader::SegmentReader,
     recover,
 };
+use predis_io::Directory;
 use predis_replica::StreamConfig;
 use std::{io, sync::Arc};
 

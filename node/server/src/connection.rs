@@ -28,7 +28,7 @@ use crate::{
 };
 use bytes::{Buf, BufMut, BytesMut, buf::Limit};
 use predis_engine::ReplyBuffer;
-use predis_raft::BoxedStream;
+use predis_io::BoxedStream;
 use predis_resp::{
     CommandId, CommandSpec, Flag, Limits, Protocol, ProtocolError, Read, Reply, RequestDecoder, lookup,
 };

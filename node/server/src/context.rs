@@ -9,8 +9,9 @@ use arc_swap::ArcSwap;
 use predis_access::Access;
 use predis_device::Rings;
 use predis_engine::{Engine, Lease, steady::SteadyTime};
+use predis_io::Connector;
 use predis_meta::{Action, MetaCommand};
-use predis_raft::{CommittedCommand, Connector, MetaRaft, ProposeError};
+use predis_raft::{CommittedCommand, MetaRaft, ProposeError};
 use predis_router::Topology;
 use predis_types::{Clock, NodeId, Replica, Rng, lock};
 use std::{

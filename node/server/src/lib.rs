@@ -10,7 +10,7 @@
 //! ```
 //! Other requests leave that path in `pipeline/single.rs`, for `commands/`, `transaction.rs`, `blocking.rs` or `proxy/`.
 //!
-//! Time, randomness and the network come in through [`NodeContext`] and [`listener::Listener`], so the simulator runs this crate
+//! Time, randomness and the network come in through [`NodeContext`] and [`predis_io::Listener`], so the simulator runs this crate
 //! unchanged.
 
 pub mod append_log;
@@ -33,7 +33,6 @@ mod histogram;
 mod inheritance;
 mod insight;
 mod libraries;
-pub mod listener;
 mod loading;
 mod notifications;
 mod pause;

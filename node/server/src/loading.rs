@@ -3,10 +3,9 @@
 //! Commands are rejected with a LOADING error, so that a client tries another node instead of hanging. The exceptions are
 //! the CLUSTER subcommands with which clients discover the topology: they describe a cluster in which no slot is served.
 
-use crate::listener::{Incoming, Listener, SharedListener};
 use crate::server::ACCEPT_BACKOFF;
 use bytes::{Bytes, BytesMut};
-use predis_raft::BoxedStream;
+use predis_io::{BoxedStream, Incoming, Listener, SharedListener};
 use predis_resp::{Limits, Protocol, Reply, RequestDecoder};
 use std::convert::Infallible;
 use tokio::{

@@ -9,7 +9,6 @@ use crate::{
     error::Error,
     inheritance::{BufferCounts, InheritedCounters},
     insight::Insight,
-    listener::{Incoming, Listener},
     pause::Pauses,
     proxy::Proxy,
     scripts::Scripts,
@@ -20,6 +19,7 @@ use crate::{
     subscriber_input::SubscriberInput,
 };
 use predis_access::{Denial, DenialReason, OverQuota};
+use predis_io::{Incoming, Listener};
 use predis_types::{TenantId, lock};
 use std::{
     collections::BTreeMap,

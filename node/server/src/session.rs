@@ -12,7 +12,6 @@ pub(crate) use buffer_usage::{ClientMemory, SharedString};
 
 use crate::channels::Subscriptions;
 use crate::client_limits::OutputLimits;
-use crate::listener::DescriptorSlot;
 use crate::proxy::{Presented, Upstream};
 use crate::pushes::{PushQueue, Span};
 use crate::subscriber_input::InputWatch;
@@ -24,6 +23,7 @@ use pending_writes::PendingWrites;
 use predis_access::{ConnectionPermit, Identity, OverQuota};
 use predis_device::Ring;
 use predis_engine::{Caller, ReplyBuffer};
+use predis_io::DescriptorSlot;
 use predis_resp::{CommandId, Protocol, Reply, Role};
 use predis_types::{Database, PartitionId, Secret, TenantId, lock};
 use std::future::poll_fn;

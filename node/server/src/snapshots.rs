@@ -1,8 +1,8 @@
 //! What SAVE, BGSAVE, LASTSAVE and INFO need to know about snapshots. The node, which owns the disk, implements it.
 
 use crate::standalone::ShutdownMode;
+use predis_io::Pending;
 use predis_meta::ClusterState;
-use predis_raft::Pending;
 use std::io;
 
 /// The cluster setting that says when nodes save their keys: `no`, `stop`, or a period in seconds.

@@ -9,7 +9,7 @@
 
 use super::{POLL_INTERVAL, RETRY_DELAY, Shared};
 use predis_engine::{LogSettings, LogSurvey, SnapshotStep};
-use predis_log::WriteError;
+use predis_io::WriteError;
 use predis_types::planted::{self, Bug};
 use std::{convert::Infallible, io, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};

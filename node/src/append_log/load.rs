@@ -6,7 +6,8 @@ use super::{
 };
 use crate::{saving, state::NodeState};
 use predis_engine::LogLoader;
-use predis_log::{Damage, Manifest, ReadError, RepairMode, TornTail, WriteError, reclaim, recover, repair};
+use predis_io::WriteError;
+use predis_log::{Damage, Manifest, ReadError, RepairMode, TornTail, reclaim, recover, repair};
 use predis_meta::PartitionState;
 use std::{io, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -56,7 +57,7 @@ pub(super) async fn load(shared: &Shared) -> Result<(), String> {
 async fn replay(shared: &Shared) -> Result<Writer, ReadError> {
     let serving = shared.serving().await;
     let mut manifest = read_own_manifest(shared, &serving).await?;
-    if registration::is_outdated(&*shared.disk, &shared.directory.path_of(""), &manifest)? {
+    if registration::is_outdated(&*shared.data_directory, &shared.directory.path_of(""), &manifest).await? {
         tracing::warn!(
             "the append-only log lacks this node's latest writes: it is used only where nothing newer exists"
         );

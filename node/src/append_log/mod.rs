@@ -16,7 +16,7 @@
 mod acknowledge;
 mod compaction;
 mod load;
-pub(crate) mod registration;
+mod registration;
 mod removal;
 mod superseded;
 mod syncing;
@@ -27,8 +27,8 @@ pub(crate) use superseded::to_restore;
 
 use crate::{agent, node::Status, state::NodeState};
 use predis_engine::{AppendLog, LogFault};
-use predis_log::{Directory, LOCATION_FILE, Manifest, ReadError};
-use predis_raft::Disk;
+use predis_io::Directory;
+use predis_log::{LOCATION_FILE, Manifest, ReadError};
 use predis_types::{Clock, lock};
 use std::{
     io,
@@ -50,7 +50,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The append-only log of a process, from before its first incarnation exists.
 pub(crate) struct LogService {
     directory: Arc<dyn Directory>,
-    disk: Arc<dyn Disk>,
+    data_directory: Arc<dyn Directory>,
     status: Arc<Status>,
     shared: OnceLock<Arc<Shared>>,
     attached: Notify,
@@ -59,7 +59,7 @@ pub(crate) struct LogService {
 /// What the log's tasks share.
 struct Shared {
     directory: Arc<dyn Directory>,
-    disk: Arc<dyn Disk>,
+    data_directory: Arc<dyn Directory>,
     status: Arc<Status>,
     clock: Arc<dyn Clock>,
     log: Arc<AppendLog>,
@@ -70,8 +70,12 @@ struct Shared {
 }
 
 impl LogService {
-    pub(crate) fn new(directory: Arc<dyn Directory>, disk: Arc<dyn Disk>, status: Arc<Status>) -> LogService {
-        LogService { directory, disk, status, shared: OnceLock::new(), attached: Notify::new() }
+    pub(crate) fn new(
+        directory: Arc<dyn Directory>,
+        data_directory: Arc<dyn Directory>,
+        status: Arc<Status>,
+    ) -> LogService {
+        LogService { directory, data_directory, status, shared: OnceLock::new(), attached: Notify::new() }
     }
 
     /// Returns true if there is a log to load.
@@ -79,7 +83,8 @@ impl LogService {
     /// # Errors
     /// Fails if the directory cannot be read, or lacks a log that it should have.
     pub(crate) async fn exists(&self) -> Result<bool, String> {
-        let location = registration::location(&*self.disk).map_err(failure)?.unwrap_or_default();
+        let location =
+            registration::location(&*self.data_directory).await.map_err(failure)?.unwrap_or_default();
         match Manifest::read(&*self.directory).await {
             Ok(Some(_)) | Err(ReadError::Damaged(_)) => Ok(true),
             Ok(None) if !location.is_empty() => Err(format!(
@@ -99,7 +104,7 @@ impl LogService {
         self.shared.get_or_init(|| {
             Arc::new(Shared {
                 directory: self.directory.clone(),
-                disk: self.disk.clone(),
+                data_directory: self.data_directory.clone(),
                 status: self.status.clone(),
                 clock: serving.clock.clone(),
                 log: serving.engine.log.clone(),

@@ -2,47 +2,52 @@
 //!
 //! The log may be on another disk. These files reveal a log that is missing, and an older copy that has taken its place.
 
+use predis_io::Directory;
 use predis_log::{LOCATION_FILE, Manifest, Stamp};
-use predis_raft::Disk;
 use std::io;
 
 const STAMP_FILE: &str = "append-log-stamp";
 
 /// Returns the path of the log that the node was last writing, if it was writing one.
-pub(crate) fn location(disk: &dyn Disk) -> io::Result<Option<String>> {
-    let path = disk.get_file(LOCATION_FILE)?.filter(|path| !path.is_empty());
+pub(super) async fn location(data_directory: &dyn Directory) -> io::Result<Option<String>> {
+    let path = data_directory.read_all(LOCATION_FILE).await?.filter(|path| !path.is_empty());
     Ok(path.map(|path| String::from_utf8_lossy(&path).into_owned()))
 }
 
 /// Records that the node writes the log at `path`.
-pub(super) async fn register(disk: &dyn Disk, path: String, stamp: Stamp) -> io::Result<()> {
-    disk.put_file(STAMP_FILE, serde_json::to_vec(&stamp)?).await?;
-    if location(disk)?.as_ref() != Some(&path) {
-        disk.put_file(LOCATION_FILE, path.into_bytes()).await?;
+pub(super) async fn register(data_directory: &dyn Directory, path: String, stamp: Stamp) -> io::Result<()> {
+    data_directory.replace(STAMP_FILE, serde_json::to_vec(&stamp)?).await?;
+    if location(data_directory).await?.as_ref() != Some(&path) {
+        data_directory.replace(LOCATION_FILE, path.into_bytes()).await?;
     }
     Ok(())
 }
 
 /// Records that the node continues without its log. This works on a full disk.
-pub(super) async fn unregister(disk: &dyn Disk) -> io::Result<()> {
-    disk.remove_file(LOCATION_FILE).await?;
-    disk.remove_file(STAMP_FILE).await
+pub(super) async fn unregister(data_directory: &dyn Directory) -> io::Result<()> {
+    data_directory.remove(LOCATION_FILE).await?;
+    data_directory.remove(STAMP_FILE).await
 }
 
 /// Returns true if the node has accepted writes after the end of the log that it has found at `path`.
 ///
 /// # Errors
 /// Fails if those writes are in a log at another path.
-pub(super) fn is_outdated(disk: &dyn Disk, path: &str, manifest: &Manifest) -> io::Result<bool> {
-    let Some(location) = location(disk)? else { return Ok(true) };
+pub(super) async fn is_outdated(
+    data_directory: &dyn Directory,
+    path: &str,
+    manifest: &Manifest,
+) -> io::Result<bool> {
+    let Some(location) = location(data_directory).await? else { return Ok(true) };
     // Older releases wrote no stamp.
-    let stamp = disk.get_file(STAMP_FILE)?.and_then(|text| serde_json::from_slice(&text).ok());
+    let stamp =
+        data_directory.read_all(STAMP_FILE).await?.and_then(|text| serde_json::from_slice(&text).ok());
     let is_outdated = stamp.is_some_and(|stamp| !manifest.has_reached(stamp));
     if is_outdated && location != path {
         return Err(io::Error::other(format!(
             "the log in {path} is older than the one that this node last wrote in {location}: correct \
              --append-log-dir. To continue without the newer log, delete {}",
-            disk.path_of(LOCATION_FILE)
+            data_directory.path_of(LOCATION_FILE)
         )));
     }
     Ok(is_outdated)

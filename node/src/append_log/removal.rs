@@ -19,7 +19,7 @@ pub(super) async fn wait_until_off(shared: &Shared) -> io::Result<()> {
         match save_keys(shared).await {
             _ if shared.log.settings().is_enabled => {}
             Ok(()) => return Ok(()),
-            Err(SnapshotError::Disk(error)) => return Err(error),
+            Err(SnapshotError::Directory(error)) => return Err(error),
             Err(SnapshotError::Unreadable(_)) => {}
         }
     }
@@ -48,7 +48,7 @@ pub(super) async fn remove(
     writer: Writer,
     saved: io::Result<()>,
 ) -> io::Result<Option<Manifest>> {
-    registration::unregister(&*shared.disk).await?;
+    registration::unregister(&*shared.data_directory).await?;
     let mut files = writer.into_files(&shared.log);
     shared.deactivate().await;
     let mut obstacle = match saved {

@@ -5,7 +5,8 @@
 use super::{RETRY_DELAY, Shared, writer::wall_ahead_ms};
 use crate::state::NodeState;
 use predis_engine::LogLoader;
-use predis_log::{ReadError, WriteError, recover_superseded};
+use predis_io::WriteError;
+use predis_log::{ReadError, recover_superseded};
 use predis_meta::PartitionState;
 use predis_types::PartitionId;
 use std::{convert::Infallible, sync::Arc, time::Duration};

@@ -2,7 +2,7 @@
 
 use super::{POLL_INTERVAL, Shared, writer::count_sync};
 use predis_engine::{AppendLog, SyncPolicy};
-use predis_log::WriteError;
+use predis_io::WriteError;
 use predis_types::planted::{self, Bug};
 use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout, timeout_at};

@@ -3,8 +3,8 @@
 use super::{Shared, registration};
 use crate::state::NodeState;
 use predis_engine::{AppendLog, Engine, LogBatch, LogFault, SnapshotStep, WrittenPositions};
-use predis_log::{Directory, LogFiles, Manifest, Space, Stamp, WriteError};
-use predis_raft::Disk;
+use predis_io::{Directory, WriteError, directory::Capacity};
+use predis_log::{LogFiles, Manifest, Stamp};
 use std::{io, sync::Arc};
 
 /// Writes are rejected when less than this is free, or less than a sixth of a smaller disk. A compaction may use half of this
@@ -23,12 +23,12 @@ pub(super) struct Writer {
     /// The positions that the next sync makes durable.
     pub(super) unsynced: WrittenPositions,
     directory: Arc<dyn Directory>,
-    disk: Arc<dyn Disk>,
+    data_directory: Arc<dyn Directory>,
     /// The stamp that this writer has last tried to record in the data directory.
     stamp: Option<Stamp>,
     /// The batch whose write has failed.
     unwritten: Option<LogBatch>,
-    space: Space,
+    space: Capacity,
     /// When `space` has to be measured again, on the monotonic clock.
     space_valid_until_us: u64,
 }
@@ -40,10 +40,10 @@ impl Writer {
             files: LogFiles::new(shared.directory.clone(), manifest, wall_ahead_ms(serving)),
             unsynced: WrittenPositions::default(),
             directory: shared.directory.clone(),
-            disk: shared.disk.clone(),
+            data_directory: shared.data_directory.clone(),
             stamp: None,
             unwritten: None,
-            space: Space::default(),
+            space: Capacity::default(),
             space_valid_until_us: 0,
         }
     }
@@ -92,7 +92,8 @@ impl Writer {
         self.files.prepare().await?;
         let stamp = self.files.stamp();
         if self.stamp != Some(stamp) {
-            let registered = registration::register(&*self.disk, self.directory.path_of(""), stamp).await;
+            let registered =
+                registration::register(&*self.data_directory, self.directory.path_of(""), stamp).await;
             // An earlier stamp of the same log is still valid, so only the first one is worth rejecting writes for.
             if self.stamp.is_none() {
                 registered?;
@@ -177,7 +178,7 @@ impl Writer {
         let stamp = self.files.sealed_manifest().stamp();
         self.files.close().await?;
         // The earlier stamp stays valid if this fails.
-        let _ = registration::register(&*self.disk, self.directory.path_of(""), stamp).await;
+        let _ = registration::register(&*self.data_directory, self.directory.path_of(""), stamp).await;
         Ok(())
     }
 

@@ -8,8 +8,9 @@
 use super::BootError;
 use crate::identity::Identity;
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use predis_io::Disk;
 use predis_proto::node::{IdentifyReply, IdentifyRequest, node_client::NodeClient};
-use predis_raft::{Channels, Disk, last_known_addresses};
+use predis_raft::{Channels, last_known_addresses};
 use predis_types::{ClusterId, NodeId};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -8,9 +8,10 @@ use crate::{
     io::Io,
     links::MAX_ROUND_TRIP_MS,
 };
+use predis_io::Disk;
 use predis_meta::Addresses;
 use predis_proto::node::{IdentifyRequest, node_client::NodeClient};
-use predis_raft::{CallError, Channels, Disk, Generation, is_raft_state_intact};
+use predis_raft::{CallError, Channels, Generation, is_raft_state_intact};
 use predis_types::{ClusterId, NodeId};
 use std::{collections::BTreeMap, time::Duration};
 

@@ -3,11 +3,12 @@
 use super::BootError;
 use crate::{
     config::NodeConfig,
-    io::{Io, Listener, SharedListener},
+    io::Io,
     planes::Planes,
     standalone::UserSockets,
     tls::{Port, Tls},
 };
+use predis_io::{Listener, SharedListener};
 use predis_meta::Addresses;
 use std::{io as stdio, sync::Arc};
 

@@ -3,9 +3,9 @@
 //! The same CA signs client certificates, so a valid certificate alone does not prove membership.
 
 use super::{Caller, Shared};
-use crate::io::Peer;
 use crate::tls::MEMBER_NAME;
 use predis_access::{Access, Denial, DenialReason};
+use predis_io::Peer;
 use std::sync::Arc;
 use tonic::{
     Request, Status,

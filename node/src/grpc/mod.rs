@@ -36,12 +36,12 @@ pub use codes::is_permanent_error;
 pub use membership::{join_request, join_through};
 
 use crate::http::Pages;
-use crate::io::{Incoming, Listener, Peer};
 use crate::node::Status;
 use crate::supervisor::LeaseManager;
 use guard::Guarded;
 use predis_access::Access;
 use predis_engine::steady::SteadyTime;
+use predis_io::{Incoming, Listener, Peer};
 use predis_leader::damping::Damping;
 use predis_proto::{
     DESCRIPTORS,

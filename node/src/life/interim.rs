@@ -2,9 +2,9 @@
 
 use super::Lifecycle;
 use crate::agent;
-use crate::io::SharedListener;
 use crate::standalone::delay_then_reject;
 use predis_access as access;
+use predis_io::SharedListener;
 use predis_server::ListenerKind;
 use predis_types::{Incarnation, Replica};
 use std::{convert::Infallible, future::pending, sync::Arc};
@@ -37,7 +37,7 @@ impl Lifecycle {
         let identity = Replica { node: self.identity.node, incarnation };
         let node = usable.map_err(|_| "Raft stopped".to_owned()).and_then(|metadata| {
             self.access.update(&metadata);
-            let saves = Arc::new(crate::saving::Saves::new(self.io.disk.clone(), 0));
+            let saves = Arc::new(crate::saving::Saves::new(self.io.data_directory.clone(), 0));
             self.new_state(identity, &metadata, saves, None)
         });
         let Ok(node) = node else {

@@ -155,11 +155,12 @@ fn client(channel: PeerChannel) -> ReplicaClient<PeerChannel> {
 mod tests {
     use super::*;
     use futures_util::{Stream, StreamExt};
+    use predis_io::{BoxedStream, Connector, Pending};
     use predis_proto::replica::{
         CopiesReply, CopiesRequest, SurveyReply, SurveyRequest,
         replica_server::{Replica, ReplicaServer},
     };
-    use predis_raft::{Accepted, BoxedStream, Connector, Pending};
+    use predis_raft::Accepted;
     use std::{
         io,
         pin::Pin,

@@ -28,18 +28,18 @@ mod transaction;
 mod users;
 
 use crate::agent;
-use crate::io::{Incoming, Listener};
 use crate::state::NodeState;
 use bytes::BytesMut;
 use predis_access::Access;
 use predis_engine::Lease;
 use predis_engine::steady::SteadyTime;
 use predis_engine::{Engine, EngineConfig};
+use predis_io::{BoxedStream, Connector, Incoming, Listener, MemoryDisk, Pending};
 use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, InSyncChange, NewMember, NewTenant, PartitionState, PlacementChange,
     PlacementKind, TenantPlacement, TenantSettings, VERSION,
 };
-use predis_raft::{BoxedStream, Connector, MemoryDisk, MetaRaft, MetadataDisk, Options, Pending, Timing};
+use predis_raft::{MetaRaft, MetadataDisk, Options, Timing};
 use predis_replica::SwitchoverConfig;
 use predis_resp::{Reply, ReplyDecoder, encode_command};
 use predis_router::Topology;

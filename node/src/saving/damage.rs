@@ -54,7 +54,7 @@ pub(super) async fn resolve(serving: &NodeState) -> Result<(), String> {
             return Err(format!(
                 "saved keys cannot be loaded, and no replica has them: {error}. Restore the file or correct its \
                  permissions. To start without the keys, move the files {} away",
-                saves.disk.path_of("keys*")
+                saves.directory.path_of("keys*")
             ));
         }
         *lock(&saves.damage) = Some(Damage { error, is_accepted: true });
@@ -62,7 +62,7 @@ pub(super) async fn resolve(serving: &NodeState) -> Result<(), String> {
     // After a failure this is repeated, and saves report the error.
     let index = saves.files.lock().await;
     if unblock_writes(serving).await.is_ok() {
-        let _ = index.install(&*saves.disk).await;
+        let _ = index.install(&*saves.directory).await;
     }
     Ok(())
 }
@@ -75,7 +75,7 @@ pub(super) async fn unblock_writes(serving: &NodeState) -> io::Result<()> {
     if !is_accepted {
         return Err(io::Error::other(error));
     }
-    let folder = files::set_aside(&*saves.disk, serving.clock.wall_ms() / 1000).await?;
+    let folder = files::set_aside(&*saves.directory, serving.clock.wall_ms() / 1000).await?;
     tracing::warn!(
         folder,
         "set the damaged save aside: its partitions continue from other replicas if there are any"

@@ -10,7 +10,7 @@
 use bytes::{Buf, Bytes};
 use crc::{CRC_32_ISO_HDLC, Crc, Table};
 use predis_engine::SavedReplica;
-use predis_raft::Disk;
+use predis_io::Directory;
 use predis_types::PartitionId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -42,8 +42,8 @@ fn checksum_of(fields: &mut Value) -> Value {
     CRC.checksum(fields.to_string().as_bytes()).into()
 }
 
-fn damaged(disk: &dyn Disk, name: &str, problem: &str) -> io::Error {
-    io::Error::other(format!("file {} {problem}", disk.path_of(name)))
+fn damaged(directory: &dyn Directory, name: &str, problem: &str) -> io::Error {
+    io::Error::other(format!("file {} {problem}", directory.path_of(name)))
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -61,14 +61,19 @@ pub(super) struct Index {
 
 impl Index {
     /// That of a directory, if it has one.
-    pub(super) fn read(disk: &dyn Disk) -> io::Result<Index> {
-        let Some(text) = disk.get_file(INDEX)? else {
+    pub(super) async fn read(directory: &dyn Directory) -> io::Result<Index> {
+        let Some(text) = directory.read_all(INDEX).await? else {
             let has_segments =
-                disk.list_files()?.iter().any(|(name, size_bytes)| is_segment(name) && *size_bytes > 0);
-            return if has_segments { Err(damaged(disk, INDEX, "is missing")) } else { Ok(Index::default()) };
+                directory.list().await?.iter().any(|(name, size_bytes)| is_segment(name) && *size_bytes > 0);
+            return if has_segments {
+                Err(damaged(directory, INDEX, "is missing"))
+            } else {
+                Ok(Index::default())
+            };
         };
-        Index::decode(&text)
-            .ok_or_else(|| damaged(disk, INDEX, &format!("is corrupt, or does not have format {FORMAT}")))
+        Index::decode(&text).ok_or_else(|| {
+            damaged(directory, INDEX, &format!("is corrupt, or does not have format {FORMAT}"))
+        })
     }
 
     fn decode(text: &[u8]) -> Option<Index> {
@@ -79,20 +84,20 @@ impl Index {
         serde_json::from_slice(text).ok().filter(|index: &Index| index.format == FORMAT)
     }
 
-    fn encode(&self) -> io::Result<Vec<u8>> {
+    pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
         let mut fields = serde_json::to_value(Index { format: FORMAT, ..self.clone() })?;
         fields[CHECKSUM] = checksum_of(&mut fields);
         Ok(serde_json::to_vec(&fields)?)
     }
 
-    pub(super) async fn write(&self, disk: &dyn Disk) -> io::Result<()> {
-        disk.put_file(INDEX, self.encode()?).await
+    pub(super) async fn write(&self, directory: &dyn Directory) -> io::Result<()> {
+        directory.replace(INDEX, self.encode()?).await
     }
 
     /// Makes this the save on the disk, and removes all segments that it does not use.
-    pub(super) async fn install(&self, disk: &dyn Disk) -> io::Result<()> {
-        if disk.get_file(INDEX).ok().flatten() != Some(self.encode()?) {
-            self.write(disk).await?;
+    pub(super) async fn install(&self, directory: &dyn Directory) -> io::Result<()> {
+        if directory.read_all(INDEX).await.ok().flatten() != Some(self.encode()?.into()) {
+            self.write(directory).await?;
         }
         let used: BTreeSet<String> = self
             .copies
@@ -100,9 +105,9 @@ impl Index {
             .flat_map(|(id, _)| self.segments_of(*id))
             .map(|segment| self.name(segment))
             .collect();
-        for name in disk.list_files()?.into_keys() {
+        for name in directory.list().await?.into_keys() {
             if is_segment(name.trim_end_matches(".tmp")) && !used.contains(&name) {
-                disk.remove_file(&name).await?;
+                directory.remove(&name).await?;
             }
         }
         Ok(())
@@ -131,12 +136,17 @@ impl Index {
     }
 
     /// The changes of a segment.
-    pub(super) fn changes(&self, disk: &dyn Disk, segment: usize) -> io::Result<Vec<(PartitionId, Bytes)>> {
-        let bytes = disk
-            .get_file(&self.name(segment))?
+    pub(super) async fn changes(
+        &self,
+        directory: &dyn Directory,
+        segment: usize,
+    ) -> io::Result<Vec<(PartitionId, Bytes)>> {
+        let bytes = directory
+            .read_all(&self.name(segment))
+            .await?
             .filter(|bytes| CRC.checksum(bytes) == self.checksums[segment]);
         let mut rest =
-            Bytes::from(bytes.ok_or_else(|| damaged(disk, &self.name(segment), "is missing or corrupt"))?);
+            bytes.ok_or_else(|| damaged(directory, &self.name(segment), "is missing or corrupt"))?;
         let next = || {
             let (id, len) = (rest.try_get_u16().ok()?, rest.try_get_u32().ok()? as usize);
             Some((PartitionId(id), rest.split_to(len.min(rest.len()))))
@@ -146,32 +156,32 @@ impl Index {
 }
 
 /// Keeps the current files of the save in a new folder, and returns its path.
-pub(super) async fn set_aside(disk: &dyn Disk, now_s: u64) -> io::Result<String> {
-    let files = disk.list_files()?;
+pub(super) async fn set_aside(directory: &dyn Directory, now_s: u64) -> io::Result<String> {
+    let files = directory.list().await?;
     let mut folders = (now_s..).map(|time_s| format!("{SET_ASIDE_PREFIX}{time_s}"));
     let folder = folders
         .find(|folder| !files.keys().any(|name| name.starts_with(folder)))
         .expect("the range is endless");
     for name in files.keys().filter(|name| *name == INDEX || is_segment(name)) {
-        disk.preserve_file(name, &folder).await?;
+        directory.preserve(name, &folder).await?;
     }
-    Ok(disk.path_of(&folder))
+    Ok(directory.path_of(&folder))
 }
 
 /// A save that is being written.
 pub(super) struct Writer<'d> {
-    disk: &'d dyn Disk,
+    directory: &'d dyn Directory,
     pub(super) index: Index,
     segment: Vec<u8>,
 }
 
 impl<'d> Writer<'d> {
     /// Begins the save that is to replace `before`.
-    pub(super) async fn after(before: &Index, disk: &'d dyn Disk) -> io::Result<Writer<'d>> {
+    pub(super) async fn after(before: &Index, directory: &'d dyn Directory) -> io::Result<Writer<'d>> {
         // Even the first save is preceded by an index, so that segments without one are a sign of damage.
-        before.install(disk).await?;
+        before.install(directory).await?;
         let index = Index { set: before.set ^ 1, ranges: Some(BTreeMap::new()), ..Index::default() };
-        Ok(Writer { disk, index, segment: Vec::new() })
+        Ok(Writer { directory, index, segment: Vec::new() })
     }
 
     pub(super) async fn add(&mut self, id: PartitionId, change: &[u8]) -> io::Result<()> {
@@ -199,7 +209,7 @@ impl<'d> Writer<'d> {
     async fn flush(&mut self) -> io::Result<()> {
         let name = self.index.name(self.index.segments());
         self.index.checksums.push(CRC.checksum(&self.segment));
-        self.disk.put_file(&name, std::mem::take(&mut self.segment)).await
+        self.directory.replace(&name, std::mem::take(&mut self.segment)).await
     }
 
     /// Replaces the save `current` if everything was `written`. Otherwise it leaves nothing behind, to free the space.
@@ -214,25 +224,25 @@ impl<'d> Writer<'d> {
                 self.flush().await?;
             }
             self.index.copies.sort_by_key(|(id, _)| *id);
-            Ok(self.index.write(self.disk).await?)
+            Ok(self.index.write(self.directory).await?)
         };
         let committed: Result<(), E> = committed.await;
         if committed.is_ok() {
             *current = self.index;
         }
-        committed.and(current.install(self.disk).await.map_err(E::from))
+        committed.and(current.install(self.directory).await.map_err(E::from))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use predis_raft::MemoryDisk;
+    use predis_io::MemoryDisk;
 
     const ID: PartitionId = PartitionId(3);
 
-    async fn save(disk: &MemoryDisk, index: &mut Index, change: &[u8]) -> io::Result<()> {
-        let mut writer = Writer::after(index, disk).await?;
+    async fn save(directory: &MemoryDisk, index: &mut Index, change: &[u8]) -> io::Result<()> {
+        let mut writer = Writer::after(index, directory).await?;
         writer.index.copies.push((ID, SavedReplica::default()));
         let written = writer.add(ID, change).await;
         writer.finish(written, index).await
@@ -240,41 +250,42 @@ mod tests {
 
     #[tokio::test]
     async fn no_damage_to_the_index_changes_its_meaning() {
-        let disk = MemoryDisk::new();
-        save(&disk, &mut Index::default(), b"a").await.unwrap();
-        let whole = disk.files()[INDEX].clone();
+        let directory = MemoryDisk::new();
+        save(&directory, &mut Index::default(), b"a").await.unwrap();
+        let whole = directory.files()[INDEX].clone();
         for at in 0..whole.len() {
             let mut text = whole.clone();
             text[at] ^= 1;
             assert!(Index::decode(&text).is_none_or(|index| index.encode().unwrap() == whole), "byte {at}");
         }
-        disk.set_file(INDEX, None);
-        assert!(Index::read(&disk).is_err());
+        directory.set_file(INDEX, None);
+        assert!(Index::read(&directory).await.is_err());
     }
 
     #[tokio::test]
     async fn a_save_that_fills_the_disk_leaves_exactly_the_previous_one() {
-        let disk = MemoryDisk::new();
+        let directory = MemoryDisk::new();
         let mut index = Index::default();
-        save(&disk, &mut index, b"a").await.unwrap();
-        let before = disk.files();
+        save(&directory, &mut index, b"a").await.unwrap();
+        let before = directory.files();
         // The first limit stops the segment, and the second the index.
         for free_bytes in [0, 100] {
-            disk.limit_file_space(Some(free_bytes));
-            save(&disk, &mut index, b"b").await.unwrap_err();
-            assert_eq!(disk.files(), before);
+            directory.limit_file_space(Some(free_bytes));
+            save(&directory, &mut index, b"b").await.unwrap_err();
+            assert_eq!(directory.files(), before);
         }
     }
 
     #[tokio::test]
     async fn abandoned_changes_are_not_read() {
-        let disk = MemoryDisk::new();
-        let mut writer = Writer::after(&Index::default(), &disk).await.unwrap();
+        let directory = MemoryDisk::new();
+        let mut writer = Writer::after(&Index::default(), &directory).await.unwrap();
         writer.add(ID, b"partial").await.unwrap();
         writer.abandon(ID).await.unwrap();
         writer.add(ID, b"whole").await.unwrap();
         writer.flush().await.unwrap();
-        let changes = [0, 1].map(|segment| writer.index.changes(&disk, segment).unwrap()).concat();
+        let mut changes = writer.index.changes(&directory, 0).await.unwrap();
+        changes.extend(writer.index.changes(&directory, 1).await.unwrap());
         assert_eq!(changes, [(ID, Bytes::from("whole"))]);
     }
 }

@@ -43,13 +43,16 @@ pub(super) async fn load(serving: &NodeState) {
                 break;
             }
             let read = async {
-                for (id, change) in
-                    index.changes(&*saves.disk, segment)?.into_iter().filter(|(id, _)| wanted.contains(id))
+                for (id, change) in index
+                    .changes(&*saves.directory, segment)
+                    .await?
+                    .into_iter()
+                    .filter(|(id, _)| wanted.contains(id))
                 {
                     copies.load(id, change).map_err(|error| {
                         io::Error::other(format!(
                             "file {}: {error}",
-                            saves.disk.path_of(&index.name(segment))
+                            saves.directory.path_of(&index.name(segment))
                         ))
                     })?;
                     tokio::task::yield_now().await;

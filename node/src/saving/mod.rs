@@ -28,7 +28,8 @@ pub use write::{SnapshotError, snapshot};
 use crate::state::NodeState;
 use files::Index;
 use predis_engine::SavedReplica;
-use predis_raft::{Disk, Pending};
+use predis_io::{Directory, Disk, Pending};
+use predis_raft::MetadataDisk;
 use predis_server::snapshots::{SnapshotStatus, Snapshots};
 use predis_server::standalone::ShutdownMode;
 use predis_types::{
@@ -54,7 +55,7 @@ const LOOK: Duration = Duration::from_secs(1);
 
 /// The saved keys of one process, shared by its incarnations.
 pub struct Saves {
-    disk: Arc<dyn Disk>,
+    directory: Arc<dyn Directory>,
     /// What is on the disk. Held while files are read or written.
     files: Mutex<Index>,
     /// The index's list of replicas, for those who cannot wait for that lock.
@@ -97,9 +98,9 @@ struct Start {
 
 impl Saves {
     /// Nothing saved.
-    pub fn new(disk: Arc<dyn Disk>, now_ms: u64) -> Saves {
+    pub fn new(directory: Arc<dyn Directory>, now_ms: u64) -> Saves {
         Saves {
-            disk,
+            directory,
             files: Mutex::default(),
             on_disk: std::sync::Mutex::default(),
             start: Start::default(),
@@ -123,11 +124,12 @@ impl Saves {
     /// index is rewritten to say that. The write goes to `metadata_disk`, because a full disk must not fail it.
     pub async fn open(
         self,
-        metadata_disk: &dyn Disk,
+        metadata_disk: &MetadataDisk,
         incarnation: Incarnation,
         is_standalone: bool,
     ) -> io::Result<Saves> {
-        let mut index = Index::read(&*self.disk)
+        let mut index = Index::read(&*self.directory)
+            .await
             .inspect_err(|error| self.record_damage(error, !is_standalone))
             .unwrap_or_default();
         let has_stopped = std::mem::take(&mut index.has_stopped);
@@ -147,9 +149,9 @@ impl Saves {
         if planted::active(Bug::SaveErasedAtStart) {
             let mut erased = index.clone();
             erased.copies.clear();
-            erased.write(metadata_disk).await?;
+            metadata_disk.put_file(INDEX, erased.encode()?).await?;
         } else if is_changed {
-            index.write(metadata_disk).await?;
+            metadata_disk.put_file(INDEX, index.encode()?).await?;
         }
         let has_snapshots = index.copies.iter().any(|(_, saved)| saved.is_snapshot());
         Ok(Saves {

@@ -42,7 +42,7 @@ pub async fn prepare_stop(serving: &NodeState, mode: ShutdownMode) -> io::Result
         Ok(()) if pause.is_some() => _ = gate.set(ReadOnlyReason::Stopping, true),
         // If only the partition's role has changed, the save at the stop takes over.
         Ok(()) | Err(SnapshotError::Unreadable(_)) => {}
-        Err(SnapshotError::Disk(error)) => {
+        Err(SnapshotError::Directory(error)) => {
             tracing::error!(%error, "keys cannot be saved before stopping: fix the disk and try again, or use SHUTDOWN NOSAVE");
             return Err(error);
         }
@@ -93,15 +93,15 @@ async fn save_retained(serving: &NodeState, is_log_closed: bool, has_final_snaps
     };
     if last.is_empty() && index.copies.iter().all(|(_, saved)| is_intact(saved)) {
         index.has_stopped = has_stopped;
-        return index.write(&*saves.disk).await;
+        return index.write(&*saves.directory).await;
     }
     if has_final_snapshot && let Some(mut reused) = reuse_snapshot(index, &last, state.nodes().len() == 1) {
         reused.has_stopped = has_stopped;
-        return reused.write(&*saves.disk).await;
+        return reused.write(&*saves.directory).await;
     }
 
     tracing::info!(partitions = last.len(), "saving keys");
-    let mut writer = Writer::after(index, &*saves.disk).await?;
+    let mut writer = Writer::after(index, &*saves.directory).await?;
     writer.index.has_stopped = has_stopped;
     let written = async {
         for (id, _) in last {

@@ -30,7 +30,7 @@ const LOG_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 pub enum SnapshotError {
     /// The files cannot be written.
     #[error(transparent)]
-    Disk(#[from] io::Error),
+    Directory(#[from] io::Error),
     /// The keys cannot be read at the moment, for example during a failover.
     #[error("{0}")]
     Unreadable(String),
@@ -70,7 +70,7 @@ pub(super) async fn take_snapshot(
             saves.full_syncs.store(full_syncs, Relaxed);
             *lock(&saves.disk_error) = None;
         }
-        Err(SnapshotError::Disk(error)) => *lock(&saves.disk_error) = Some(error.to_string()),
+        Err(SnapshotError::Directory(error)) => *lock(&saves.disk_error) = Some(error.to_string()),
         Err(SnapshotError::Unreadable(_)) => {}
     }
     rules::update_write_gate(serving);
@@ -89,7 +89,7 @@ async fn write_snapshot(
         return Err(SnapshotError::Unreadable("the node has no lease, so it serves no partition".to_owned()));
     }
     unblock_writes(serving).await?;
-    let mut writer = Writer::after(index, &*serving.saves.disk).await?;
+    let mut writer = Writer::after(index, &*serving.saves.directory).await?;
     let written = async {
         write_partitions(serving, &mut writer, purpose).await?;
         let mut older = not_replaced(index, &writer);
@@ -118,7 +118,7 @@ async fn write_snapshot(
 /// Removes all saved keys.
 pub(super) async fn erase(serving: &NodeState, index: &mut Index) -> io::Result<()> {
     unblock_writes(serving).await?;
-    let result = Writer::after(index, &*serving.saves.disk).await?.finish(Ok(()), index).await;
+    let result = Writer::after(index, &*serving.saves.directory).await?.finish(Ok(()), index).await;
     serving.saves.note_index(index);
     result
 }
@@ -223,7 +223,7 @@ pub(super) async fn carry_over(
     let segments: BTreeSet<usize> = replicas.iter().flat_map(|(id, _)| previous.segments_of(*id)).collect();
     replicas.iter_mut().for_each(|(_, saved)| saved.tenants = Some(Vec::new()));
     for segment in segments {
-        let changes = previous.changes(&*saves.disk, segment).unwrap_or_else(|error| {
+        let changes = previous.changes(&*saves.directory, segment).await.unwrap_or_else(|error| {
             let is_served = |(id, _): &(PartitionId, _)| {
                 state.partition(*id).is_some_and(|partition| !partition.is_vacant())
             };

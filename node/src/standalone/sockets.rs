@@ -3,10 +3,10 @@
 //! Together they act as one listener, whose sockets CONFIG SET can replace while the node serves.
 
 use crate::boot::BootError;
-use crate::io::{Binder, Incoming, Io, Listener};
+use crate::io::Io;
 use crate::tls::UserTls;
 use futures_util::future::select_all;
-use predis_raft::Pending;
+use predis_io::{Binder, Incoming, Listener, Pending};
 use predis_server::standalone::{ListenError, ListenSettings, UserPorts};
 use predis_types::Clock;
 use rustix::io::Errno;

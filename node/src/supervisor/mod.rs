@@ -25,7 +25,8 @@ pub use survey::query_positions;
 
 use crate::config::Profile;
 use crate::durations;
-use crate::io::{Io, Worker};
+use crate::io::Io;
+use predis_io::Worker;
 use predis_leader::{
     Settings,
     damping::{Damping, quarantined_nodes},

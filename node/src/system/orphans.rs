@@ -4,12 +4,12 @@
 
 use super::{DataDirError, SystemClock, open_disk};
 use crate::{
-    append_log::registration,
     identity::{self, Identity},
     saving,
 };
+use predis_io::Disk;
 use predis_log::{DEFAULT_DIRECTORY, LOCATION_FILE};
-use predis_raft::{Disk, SNAPSHOT_FILE, last_known_state};
+use predis_raft::{SNAPSHOT_FILE, last_known_state};
 use predis_types::Clock;
 use std::{
     collections::BTreeMap,
@@ -47,7 +47,9 @@ impl Orphaned {
             return Ok(None);
         }
         let disk: Arc<dyn Disk> = Arc::new(open_disk(data_dir)?);
-        let was_logging = !matches!(registration::location(&*disk), Ok(None));
+        let was_logging = disk
+            .get_file(LOCATION_FILE)
+            .map_or(true, |location| location.is_some_and(|path| !path.is_empty()));
         let log_dir = log_dir
             .filter(|_| was_logging)
             .map(Path::to_owned)
@@ -71,7 +73,7 @@ impl Orphaned {
         identity.boots = member.incarnation.0;
         let name = format!("{}.rebuilt", identity::FILE);
         self.disk.put_file(&name, serde_json::to_vec_pretty(&identity).ok()?).await.ok()?;
-        Some(self.disk.path_of(&name))
+        Some(self.data_dir.join(name).display().to_string())
     }
 
     /// Moves the earlier node's files into a new folder, so that a new node can use the directory.
@@ -91,7 +93,7 @@ impl Orphaned {
         // This marks the directory as Predis's despite the files that remain.
         open_disk(&self.data_dir)?;
         tracing::warn!(
-            folder = self.disk.path_of(&folder),
+            folder = self.data_dir.join(&folder).display().to_string(),
             "{} is missing: set the other files aside, and starting as a new node",
             identity::FILE
         );

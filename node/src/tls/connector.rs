@@ -1,7 +1,7 @@
 //! Connections to other members: both sides prove that they are members of this cluster.
 
 use super::{Tls, heard::Watched, peer, words};
-use predis_raft::{BoxedStream, Connector, Pending};
+use predis_io::{BoxedStream, Connector, Pending};
 use predis_types::lock;
 use std::{
     collections::BTreeMap,

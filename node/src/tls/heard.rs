@@ -4,7 +4,7 @@
 //! it was refused arrives as an alert in the place of the first bytes.
 
 use super::{Outcome, Tls, connector::Complaints, words};
-use predis_raft::BoxedStream;
+use predis_io::BoxedStream;
 use std::{
     io,
     pin::Pin,

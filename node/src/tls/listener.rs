@@ -6,8 +6,7 @@
 //! Handshakes belong to the listener: dropping a future of `accept` loses none, dropping the listener ends them.
 
 use super::{Outcome, Port, Tls, peer, words};
-use crate::io::{Incoming, Listener};
-use predis_raft::{BoxedStream, Pending};
+use predis_io::{BoxedStream, Incoming, Listener, Pending};
 use rustls::ServerConfig;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{

@@ -9,7 +9,7 @@
 //! that are open when certificates are read anew go on as they are. Knows no protocol above TLS, and not who may do
 //! what.
 //!
-//! [`Peer`]: crate::Peer
+//! [`Peer`]: predis_io::Peer
 
 mod configs;
 mod connector;
@@ -27,12 +27,11 @@ pub use error::TlsError;
 pub(crate) use handshakes::{Outcome, Port};
 pub(crate) use user_port::UserTls;
 
-use crate::io::Listener;
 use arc_swap::ArcSwap;
 use configs::Configs;
 use handshakes::Handshakes;
 use predis_access::Access;
-use predis_raft::Connector;
+use predis_io::{Connector, Listener};
 use predis_types::Clock;
 use std::{path::PathBuf, sync::Arc};
 

@@ -1,7 +1,7 @@
 //! What a verified certificate proves: that it is a member's, or just one of the cluster's authority.
 
 use super::MEMBER_NAME;
-use crate::io::Peer;
+use predis_io::Peer;
 use rustls::pki_types::{CertificateDer, ServerName};
 use webpki::EndEntityCert;
 

@@ -10,8 +10,8 @@ use super::{
     time::NodeTime,
     words,
 };
-use crate::io::Listener;
 use arc_swap::ArcSwap;
+use predis_io::Listener;
 use predis_server::standalone::{TlsAuthClients, TlsSettings};
 use predis_types::Clock;
 use rustls::{

@@ -5,6 +5,7 @@
 mod authority;
 
 use authority::{ALWAYS, Authority, Issued, Kind};
+use predis_io::{BoxedStream, Connector, Pending};
 use predis_node::{
     BootstrapConfig, Node, NodeConfig, Profile, Start, boot, system,
     tls::{ClientCertificates, TlsConfig},
@@ -14,7 +15,7 @@ use predis_proto::{
     node::{RenewRequest, node_client::NodeClient},
     raft::{Envelope, raft_client::RaftClient},
 };
-use predis_raft::{BoxedStream, CallError, Channels, Connector, Pending};
+use predis_raft::{CallError, Channels};
 use predis_types::PartitionCount;
 use rustls::{
     ClientConfig, RootCertStore,
@@ -53,7 +54,7 @@ impl Client {
         }))
     }
 
-    async fn open(&self, addr: &str) -> io::Result<impl predis_raft::Stream + use<>> {
+    async fn open(&self, addr: &str) -> io::Result<impl predis_io::Stream + use<>> {
         let stream = TcpStream::connect(addr).await?;
         let name = ServerName::try_from("127.0.0.1").unwrap();
         tokio_rustls::TlsConnector::from(self.0.clone()).connect(name, stream).await

@@ -6,12 +6,15 @@
 //! ```
 //! The stored state depends on no other files. Every error names its file.
 
-use super::{Change, Disk, Pair, Pending, Space, backend::Backend, check_sizes, sled};
+use super::{backend::Backend, sled};
+use predis_io::{
+    Directory, Disk, FileDirectory, Pending,
+    disk::{Change, Pair, Space, check_sizes},
+};
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
 use std::{
-    collections::BTreeMap,
     fs::{self, File},
-    io::{self, Write},
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -70,6 +73,11 @@ impl FileDisk {
         Ok(disk)
     }
 
+    /// Returns the directory of this disk's files. The umask decides who may read them, so that a backup job can be allowed to.
+    pub fn directory(&self) -> FileDirectory {
+        FileDirectory::with_file_mode(self.inner.directory.clone(), 0o666)
+    }
+
     fn with_backend(directory: &Path, path: PathBuf, backend: Backend) -> io::Result<FileDisk> {
         let mut builder = Database::builder();
         builder.set_cache_size(CACHE_BYTES);
@@ -126,47 +134,6 @@ impl Inner {
         self.change(Durability::Immediate, |_| Ok(()))?;
         drain()
     }
-
-    fn put_file(&self, name: &str, content: &[u8]) -> io::Result<()> {
-        let temporary = self.directory.join(format!("{name}.tmp"));
-        let path = self.directory.join(name);
-        let put = || -> io::Result<()> {
-            let mut file = File::create(&temporary)?;
-            file.write_all(content)?;
-            file.sync_all()?;
-            fs::rename(&temporary, &path)?;
-            sync_directory(&self.directory)
-        };
-        // A partial file would keep the last of the disk's space.
-        put().inspect_err(|_| drop(fs::remove_file(&temporary))).map_err(|error| in_file(&path, &error))
-    }
-
-    fn remove_file(&self, name: &str) -> io::Result<()> {
-        let path = self.directory.join(name);
-        ignore_not_found(fs::remove_file(&path))
-            .and_then(|()| sync_directory(&self.directory))
-            .map_err(|error| in_file(&path, &error))
-    }
-
-    fn preserve_file(&self, name: &str, folder: &str) -> io::Result<()> {
-        let path = self.directory.join(name);
-        let folder = self.directory.join(folder);
-        let target = folder.join(name);
-        let preserve = || -> io::Result<()> {
-            fs::create_dir_all(&folder)?;
-            // Files are replaced and never modified, so a link is as good as a copy, and it needs no space.
-            match fs::hard_link(&path, &target) {
-                Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Err(error),
-                // A file that cannot be read is of no use where it is.
-                Err(_) if fs::read(&path).is_err() => fs::rename(&path, &target)?,
-                Err(_) => fs::copy(&path, &target).and_then(|_| File::open(&target)?.sync_all())?,
-            }
-            sync_directory(&folder)?;
-            sync_directory(&self.directory)
-        };
-        preserve().map_err(|error| in_file(&target, &error))
-    }
 }
 
 fn in_file(path: &Path, error: &io::Error) -> io::Error {
@@ -190,10 +157,6 @@ pub(super) fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
 
 fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
-}
-
-async fn blocking(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::Result<()> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
 impl Disk for FileDisk {
@@ -236,13 +199,11 @@ impl Disk for FileDisk {
 
     fn sync(&self) -> Pending<'_, io::Result<()>> {
         let inner = self.inner.clone();
-        Box::pin(blocking(move || inner.sync()))
+        Box::pin(async { tokio::task::spawn_blocking(move || inner.sync()).await? })
     }
 
     fn put_file<'a>(&'a self, name: &'a str, content: Vec<u8>) -> Pending<'a, io::Result<()>> {
-        let inner = self.inner.clone();
-        let name = name.to_owned();
-        Box::pin(blocking(move || inner.put_file(&name, &content)))
+        self.directory().replace(name, content)
     }
 
     fn get_file(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
@@ -252,34 +213,6 @@ impl Disk for FileDisk {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(in_file(&path, &error)),
         }
-    }
-
-    fn list_files(&self) -> io::Result<BTreeMap<String, u64>> {
-        let mut sizes = BTreeMap::new();
-        for entry in fs::read_dir(&self.inner.directory)? {
-            let entry = entry?;
-            // A temporary file may have been renamed since it was listed.
-            let size_bytes = entry.metadata().map_or(0, |metadata| metadata.len());
-            sizes.insert(entry.file_name().to_string_lossy().into_owned(), size_bytes);
-        }
-        Ok(sizes)
-    }
-
-    fn remove_file<'a>(&'a self, name: &'a str) -> Pending<'a, io::Result<()>> {
-        let inner = self.inner.clone();
-        let name = name.to_owned();
-        Box::pin(blocking(move || inner.remove_file(&name)))
-    }
-
-    fn preserve_file<'a>(&'a self, name: &'a str, folder: &'a str) -> Pending<'a, io::Result<()>> {
-        let inner = self.inner.clone();
-        let name = name.to_owned();
-        let folder = folder.to_owned();
-        Box::pin(blocking(move || inner.preserve_file(&name, &folder)))
-    }
-
-    fn path_of(&self, name: &str) -> String {
-        self.inner.directory.join(name).display().to_string()
     }
 }
 
@@ -361,7 +294,7 @@ mod tests {
         let file = Volatile::default();
         let disk = file.disk().unwrap();
         for key in 0..20 {
-            put(&disk, key, super::super::MAX_VALUE_BYTES).unwrap();
+            put(&disk, key, predis_io::disk::MAX_VALUE_BYTES).unwrap();
             disk.sync().await.unwrap();
             put(&disk, 100 + key, 100).unwrap();
             let after = file.after_power_loss().disk().unwrap();

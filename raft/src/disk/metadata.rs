@@ -4,7 +4,11 @@
 //! *defers* its writes instead: it keeps them in memory, in order. A crash then returns it to an earlier state, which no other
 //! node can contradict.
 
-use super::{Change, Disk, Pair, Pending, Space, check_sizes, is_out_of_space};
+use super::is_out_of_space;
+use predis_io::{
+    Disk, Pending,
+    disk::{Change, Pair, Space, check_sizes},
+};
 use predis_types::lock;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -225,28 +229,12 @@ impl Disk for MetadataDisk {
             });
         if latest.is_some() { Ok(latest) } else { self.disk.get_file(name) }
     }
-
-    fn list_files(&self) -> io::Result<BTreeMap<String, u64>> {
-        self.disk.list_files()
-    }
-
-    fn remove_file<'a>(&'a self, name: &'a str) -> Pending<'a, io::Result<()>> {
-        self.disk.remove_file(name)
-    }
-
-    fn preserve_file<'a>(&'a self, name: &'a str, folder: &'a str) -> Pending<'a, io::Result<()>> {
-        self.disk.preserve_file(name, folder)
-    }
-
-    fn path_of(&self, name: &str) -> String {
-        self.disk.path_of(name)
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::MemoryDisk;
+    use predis_io::MemoryDisk;
 
     fn put(key: u8) -> Change {
         Change::Put(vec![key], vec![key])

@@ -1,6 +1,7 @@
 //! Migration from the sled database of the previous release, which is read once and then removed.
 
-use super::{Pair, Space, files::ignore_not_found};
+use super::files::ignore_not_found;
+use predis_io::disk::{Pair, Space};
 use std::{fs, io, path::Path};
 
 /// The name of the sled tree for each key space.

@@ -2,7 +2,6 @@
 
 use super::MetaRaft;
 use crate::{
-    disk::MAX_VALUE_BYTES,
     error::ProposeError,
     state_machine::Published,
     types::{Proposal, Response},
@@ -11,6 +10,7 @@ use openraft::{
     BasicNode,
     error::{CheckIsLeaderError, ClientWriteError, ForwardToLeader, RaftError},
 };
+use predis_io::disk::MAX_VALUE_BYTES;
 use predis_meta::{MetaCommand, VersionTooOld, decode_command};
 use predis_proto::raft::{
     ProposeRequest, ReadIndexRequest, propose_reply, raft_client::RaftClient, read_index_reply,

@@ -1,6 +1,9 @@
 //! A disk that can inject faults into log reads, and can reject metadata versions that an older release could not read.
 
-use crate::disk::{Change, Disk, MemoryDisk, Pair, Pending, Space};
+use predis_io::{
+    Disk, MemoryDisk, Pending,
+    disk::{Change, Pair, Space},
+};
 use std::{
     io,
     sync::{
@@ -116,17 +119,5 @@ impl Disk for FaultyDisk {
 
     fn get_file(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         self.disk.get_file(name)
-    }
-
-    fn list_files(&self) -> io::Result<std::collections::BTreeMap<String, u64>> {
-        self.disk.list_files()
-    }
-
-    fn remove_file<'a>(&'a self, name: &'a str) -> Pending<'a, io::Result<()>> {
-        self.disk.remove_file(name)
-    }
-
-    fn preserve_file<'a>(&'a self, name: &'a str, folder: &'a str) -> Pending<'a, io::Result<()>> {
-        self.disk.preserve_file(name, folder)
     }
 }

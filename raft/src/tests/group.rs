@@ -2,11 +2,11 @@
 
 use super::faulty_disk::FaultyDisk;
 use crate::{
-    disk::Pending,
     metadata::MetaRaft,
     options::{Options, Timing},
-    transport::{Accepted, BoxedStream, Connector},
+    transport::Accepted,
 };
+use predis_io::{BoxedStream, Connector, Pending};
 use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, Expect, MetaCommand, NewMember, NewTenant, TenantPlacement,
     TenantSettings, VERSION,

@@ -1,10 +1,8 @@
 //! Faults that an interceptor injects into calls: delays, duplicates and lost replies.
 
 use super::group::{Group, TIMEOUT, TestNetwork, name, set};
-use crate::{
-    disk::Pending,
-    transport::{BoxedStream, CallError, CallFaults, Channels, Connector, RpcInterceptor},
-};
+use crate::transport::{CallError, Channels};
+use predis_io::{BoxedStream, CallFaults, Connector, Pending, RpcInterceptor};
 use predis_meta::encode_command;
 use predis_proto::raft::{ProposeRequest, raft_client::RaftClient};
 use predis_types::ClusterId;

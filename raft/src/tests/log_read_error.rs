@@ -7,7 +7,7 @@ use super::{
     faulty_disk::ReadFault,
     group::{Group, TIMEOUT, name, set},
 };
-use crate::disk::{Disk, Space};
+use predis_io::{Disk, disk::Space};
 
 async fn leader_fails_to_read(fault: ReadFault) {
     let group = Group::start(3).await;

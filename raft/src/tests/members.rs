@@ -4,10 +4,8 @@ use super::{
     faulty_disk::FaultyDisk,
     group::{Group, TIMEOUT, create_cluster, name, set},
 };
-use crate::{
-    disk::{Disk, Space},
-    error::ProposeError,
-};
+use crate::error::ProposeError;
+use predis_io::{Disk, disk::Space};
 use predis_meta::VERSION;
 use predis_types::NodeId;
 use std::time::Duration;

@@ -1,12 +1,13 @@
 //! openraft's own storage suite against our stores, on both disks.
 
 use crate::{
-    disk::{Disk, FileDisk, MemoryDisk},
+    disk::FileDisk,
     log_store::LogStore,
     state_machine::StateMachine,
     types::{StorageError, TypeConfig},
 };
 use openraft::{StorageIOError, testing::StoreBuilder, testing::Suite};
+use predis_io::{Disk, MemoryDisk};
 use predis_types::{NodeId, probe::NoProbe};
 use std::sync::Arc;
 

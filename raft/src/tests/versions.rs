@@ -6,7 +6,6 @@ use super::{
 };
 use crate::{
     SNAPSHOT_FILE,
-    disk::{Disk, MemoryDisk, Space},
     error::ProposeError,
     metadata::{CommittedCommand, LeaderResult},
     snapshot::Applied,
@@ -14,6 +13,7 @@ use crate::{
     types::{Entry, LogId, Proposal},
 };
 use openraft::{CommittedLeaderId, EntryPayload, storage::RaftStateMachine};
+use predis_io::{Disk, MemoryDisk, disk::Space};
 use predis_meta::{Action, Addresses, MetaCommand, NewMember, OLDEST_WRITTEN, VERSION};
 use predis_types::{Incarnation, NodeId, probe::NoProbe};
 use std::{collections::BTreeSet, sync::Arc};

@@ -1,6 +1,6 @@
 //! An incoming connection in the form that tonic serves.
 
-use super::BoxedStream;
+use predis_io::BoxedStream;
 use std::{
     io,
     pin::Pin,

@@ -1,11 +1,9 @@
 //! One gRPC channel per address, opened lazily, dropped when a call on it fails.
 
-use super::{
-    Connector, RoundTrips,
-    interceptor::{PeerChannel, RpcInterceptor},
-};
+use super::{RoundTrips, interceptor::PeerChannel};
 use crate::generation::Fence;
 use hyper_util::rt::TokioIo;
+use predis_io::{Connector, RpcInterceptor};
 use predis_types::lock;
 use std::{
     collections::BTreeMap,

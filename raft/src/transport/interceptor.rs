@@ -8,12 +8,12 @@ use crate::generation::Fence;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
+use predis_io::RpcInterceptor;
 use std::{
     future::Future,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
-    time::Duration,
 };
 use tonic::{
     Status,
@@ -21,25 +21,6 @@ use tonic::{
     transport::{Channel, Error, channel::ResponseFuture},
 };
 use tower::{Service, ServiceExt};
-
-/// The faults to inject into one call.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CallFaults {
-    /// How long the call is delayed. Later calls may overtake it.
-    pub delay: Duration,
-    /// The time after which a duplicate is sent. The duplicate's reply is ignored.
-    pub duplicate_after: Option<Duration>,
-    /// Whether the reply is dropped, so that the caller times out.
-    pub drop_reply: bool,
-    /// Whether the call fails with `Unimplemented`, as if the receiver ran a release without the method.
-    pub unimplemented: bool,
-}
-
-/// Chooses the faults to inject into calls. Only unary calls may be duplicated.
-pub trait RpcInterceptor: Send + Sync + 'static {
-    /// Returns the faults for the next call of `method` (`/package.Service/Method`) to the member at `addr`.
-    fn faults(&self, addr: &str, method: &str) -> CallFaults;
-}
 
 /// A gRPC channel to one member. It adds the generation to each call, and applies the interceptor if there is one.
 #[derive(Clone)]

@@ -1,4 +1,4 @@
-//! The transport between members: gRPC over the connections that a [`Connector`] opens.
+//! The transport between members: gRPC over the connections that a [`predis_io::Connector`] opens.
 //!
 //! ```text
 //! openraft -> Network -> Channels -> PeerChannel -> Connector (tokio TCP, turmoil TCP, or a pair of pipes in tests)
@@ -11,7 +11,6 @@
 mod accepted;
 mod append_timeouts;
 mod channels;
-mod connector;
 mod interceptor;
 mod network;
 mod round_trips;
@@ -20,8 +19,7 @@ mod service;
 pub use accepted::Accepted;
 pub(crate) use append_timeouts::{AppendTimeouts, MAX_APPEND_TIMEOUT};
 pub use channels::{CallError, Channels};
-pub use connector::{BoxedStream, Connector, Stream};
-pub use interceptor::{CallFaults, PeerChannel, RpcInterceptor};
+pub use interceptor::PeerChannel;
 pub(crate) use network::{Network, SnapshotMessage};
 pub use round_trips::RoundTrips;
 pub(crate) use service::Service;

@@ -42,11 +42,12 @@ pub(crate) const CRATES: &[Crate] = &[
         may_use: &["predis-types", "predis-resp", "predis-proto", "predis-router"],
     },
     Crate { package: "predis-meta", folder: "raft/meta", is_pure: true, may_use: &["predis-types"] },
+    Crate { package: "predis-io", folder: "node/io", is_pure: false, may_use: &["predis-types"] },
     Crate {
         package: "predis-raft",
         folder: "raft",
         is_pure: false,
-        may_use: &["predis-types", "predis-proto", "predis-meta"],
+        may_use: &["predis-types", "predis-proto", "predis-meta", "predis-io"],
     },
     Crate { package: "predis-policy", folder: "node/policy", is_pure: true, may_use: &["predis-types"] },
     Crate {
@@ -103,7 +104,7 @@ pub(crate) const CRATES: &[Crate] = &[
         package: "predis-log",
         folder: "node/log",
         is_pure: false,
-        may_use: &["predis-types", "predis-shard", "predis-replica", "predis-changes"],
+        may_use: &["predis-types", "predis-shard", "predis-replica", "predis-changes", "predis-io"],
     },
     Crate {
         package: "predis-engine",
@@ -123,6 +124,7 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-script",
             "predis-shard",
             "predis-types",
+            "predis-io",
         ],
     },
     Crate {
@@ -152,6 +154,7 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-script",
             "predis-shard",
             "predis-types",
+            "predis-io",
         ],
     },
     Crate {
@@ -181,6 +184,7 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-emulator",
             "predis-kernels",
             "predis-device",
+            "predis-io",
         ],
     },
     Crate {
@@ -331,6 +335,7 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-emulator",
             "predis-kernels",
             "predis-device",
+            "predis-io",
         ],
     },
     Crate {
@@ -355,6 +360,7 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-rollout",
             "predis-kernels",
             "predis-device",
+            "predis-io",
         ],
     },
     Crate {

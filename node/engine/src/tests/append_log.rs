@@ -4,7 +4,8 @@ use super::*;
 use crate::{
     InSyncAction, LogFault, LogLoader, LogSettings, ReplicaReply, SnapshotStep, SyncPolicy, WrittenPositions,
 };
-use predis_log::{Directory, LogFiles, Manifest, MemoryDirectory, recover};
+use predis_io::{Directory, MemoryDirectory};
+use predis_log::{LogFiles, Manifest, recover};
 use predis_types::Rng;
 use std::sync::atomic::Ordering::Relaxed;
 

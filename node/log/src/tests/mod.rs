@@ -8,6 +8,7 @@ mod replay;
 
 use crate::*;
 use predis_changes::{ChangeEncoder, ChangeError, Changes, read};
+use predis_io::{Directory, FileDirectory, MemoryDirectory, WriteError};
 use predis_replica::{Cursor, Entries, Run, StreamConfig};
 use predis_shard::{Effect, Value};
 use predis_types::{Epoch, PartitionId, Sequence, TenantId};

@@ -5,7 +5,7 @@
 use crate::buffers::{self, BUFFER_BYTES};
 use crate::subscriber_input::WatchGuard;
 use bytes::{Buf, BufMut, BytesMut};
-use predis_raft::BoxedStream;
+use predis_io::BoxedStream;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};

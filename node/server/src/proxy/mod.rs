@@ -81,7 +81,7 @@ pub(super) struct Presented {
 
 /// Connects to other members' cluster ports. It prefers a member's internal address to the one that it advertises to clients.
 struct MemberConnector {
-    connector: Arc<dyn predis_raft::Connector>,
+    connector: Arc<dyn predis_io::Connector>,
     meta: predis_raft::MetaRaft,
 }
 
@@ -92,7 +92,7 @@ impl Connector for MemberConnector {
         let inner = member.and_then(|member| predis_rollout::Labels::of(&state, member.id).inner_resp);
         let connecting = self.connector.connect(inner.as_deref().unwrap_or(addr));
         Box::pin(async move {
-            let stream: io::Result<predis_raft::BoxedStream> = connecting.await;
+            let stream: io::Result<predis_io::BoxedStream> = connecting.await;
             Ok(Box::new(stream?) as predis_client::BoxedStream)
         })
     }

@@ -5,8 +5,8 @@ use crate::grpc::{
     Caller,
     guard::{Guarded, METHODS, Method, Scope},
 };
-use crate::io::Peer;
 use predis_access::{DenialEntry, DenialReason};
+use predis_io::Peer;
 use predis_meta::{Action, MetaCommand};
 use predis_proto::admin::{
     AddTokenRequest, ListAuditRequest, ListTenantsRequest, ListUsersRequest, SetWeightRequest, StatusRequest,

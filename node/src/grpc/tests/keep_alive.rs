@@ -1,11 +1,8 @@
 //! Tests that keep-alive pings detect a caller that disappears without closing its connection.
 
 use super::Rig;
-use crate::{
-    grpc::{KEEP_ALIVE, serve},
-    io::{Incoming, Listener},
-};
-use predis_raft::Pending;
+use crate::grpc::{KEEP_ALIVE, serve};
+use predis_io::{Incoming, Listener, Pending};
 use std::{io, net::SocketAddr};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},

@@ -15,6 +15,7 @@ use crate::node::Status as NodeStatus;
 use crate::supervisor::LeaseManager;
 use predis_access::Access;
 use predis_engine::steady::SteadyTime;
+use predis_io::{BoxedStream, Connector, MemoryDisk, Pending};
 use predis_leader::damping::Damping;
 use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, ClusterState, MetaCommand, NewMember, NewTenant, TenantPlacement,
@@ -27,7 +28,7 @@ use predis_proto::admin::{
     config_server::ConfigServer, tenants_client::TenantsClient, tenants_server::TenantsServer,
     users_client::UsersClient, users_server::UsersServer,
 };
-use predis_raft::{BoxedStream, Connector, MemoryDisk, MetaRaft, MetadataDisk, Options, Pending, Timing};
+use predis_raft::{MetaRaft, MetadataDisk, Options, Timing};
 use predis_server::tunables::Tunables;
 use predis_types::{
     ClusterId, Incarnation, ManualClock, NodeId, PartitionCount, Secret, TenantId, probe::NoProbe,

@@ -9,9 +9,8 @@ mod settings;
 
 use super::*;
 use crate::config::{DEFAULT_GROUP, DEFAULT_QUERY_BUFFER_BYTES, StandaloneConfig};
-use crate::io::Binder;
 use crate::{BootError, BootstrapConfig, ControlRuntime, Io, Node, NodeConfig, Profile, Start, boot, system};
-use predis_log::MemoryDirectory;
+use predis_io::{Binder, MemoryDirectory};
 use predis_types::{Secret, lock};
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 
@@ -129,6 +128,7 @@ impl Launch {
             clock: Arc::new(system::SystemClock),
             rng: Mutex::new(Box::new(SplitMix64::new(seed))),
             disk: disk.clone(),
+            data_directory: disk.clone(),
             log_directory: Arc::new(self.log),
             worker: Arc::new(system::Threads),
             control: Some(ControlRuntime::start().unwrap()),

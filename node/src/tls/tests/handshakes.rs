@@ -4,8 +4,8 @@ use super::{
     listener::{LIMIT, MOST},
     *,
 };
-use crate::io::Peer;
 use futures_util::FutureExt;
+use predis_io::Peer;
 use std::time::Duration;
 
 static TLS12_ONLY: [&SupportedProtocolVersion; 1] = [&rustls::version::TLS12];

@@ -1,7 +1,7 @@
 //! Connections between members: both sides prove what they are.
 
 use super::*;
-use crate::io::Peer;
+use predis_io::Peer;
 use rustls::ServerConfig;
 use std::sync::Mutex;
 
@@ -9,7 +9,7 @@ use std::sync::Mutex;
 struct Pipe(Mutex<Option<DuplexStream>>);
 
 impl Connector for Pipe {
-    fn connect(&self, _: &str) -> Pending<'static, io::Result<predis_raft::BoxedStream>> {
+    fn connect(&self, _: &str) -> Pending<'static, io::Result<predis_io::BoxedStream>> {
         let stream = self.0.lock().unwrap().take();
         Box::pin(async {
             stream.map(|s| Box::new(s) as _).ok_or_else(|| io::ErrorKind::ConnectionRefused.into())

@@ -8,9 +8,8 @@ mod reload;
 mod user_port;
 
 use super::*;
-use crate::io::Incoming;
 use authority::{ALWAYS, Authority, Issued, Kind};
-use predis_raft::Pending;
+use predis_io::{Incoming, Pending};
 use predis_types::ManualClock;
 use rustls::{
     ClientConfig, RootCertStore, SupportedProtocolVersion,
@@ -157,7 +156,7 @@ impl Client {
 }
 
 /// Both ends of a connection say something that the other hears.
-async fn converse(server: &mut (impl predis_raft::Stream + ?Sized), client: &mut ClientStream) {
+async fn converse(server: &mut (impl predis_io::Stream + ?Sized), client: &mut ClientStream) {
     let mut heard = [0; 4];
     client.write_all(b"ping").await.unwrap();
     client.flush().await.unwrap();

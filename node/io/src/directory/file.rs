@@ -1,7 +1,6 @@
 //! A directory of the operating system. Every operation runs on a thread for blocking work.
 
-use super::{Directory, Pending, Space};
-use crate::WriteError;
+use super::{Capacity, Directory, FileOperation, WriteError, if_found};
 use bytes::Bytes;
 use predis_types::lock;
 use rustix::io::Errno;
@@ -22,6 +21,8 @@ pub struct FileDirectory(Arc<Shared>);
 
 struct Shared {
     path: PathBuf,
+    /// The permissions of new files, before the umask.
+    file_mode: u32,
     /// The directory itself, once it is locked.
     lock: Mutex<Option<File>>,
     /// The file that was written last. It stays open, so that a sync reports the errors of earlier writes.
@@ -29,9 +30,14 @@ struct Shared {
 }
 
 impl FileDirectory {
-    /// Refers to a directory, which need not exist yet.
+    /// Refers to a directory, which need not exist yet. Only their owner can read its new files.
     pub fn new(path: PathBuf) -> FileDirectory {
-        FileDirectory(Arc::new(Shared { path, lock: Mutex::default(), open: Mutex::default() }))
+        FileDirectory::with_file_mode(path, 0o600)
+    }
+
+    /// Like [`FileDirectory::new`], but new files get the permissions in `file_mode` that the umask allows.
+    pub fn with_file_mode(path: PathBuf, file_mode: u32) -> FileDirectory {
+        FileDirectory(Arc::new(Shared { path, file_mode, lock: Mutex::default(), open: Mutex::default() }))
     }
 
     /// Runs `work` with the path of a file, and adds that path to its error.
@@ -39,7 +45,7 @@ impl FileDirectory {
         &self,
         name: &str,
         work: impl FnOnce(&Shared, &Path) -> io::Result<T> + Send + 'static,
-    ) -> Pending<T> {
+    ) -> FileOperation<T> {
         let shared = self.0.clone();
         let path = shared.path_of(name);
         let work = move || work(&shared, &path).map_err(|error| with_path(&path, &error));
@@ -78,20 +84,12 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Turns the error for a missing file into `None`.
-fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
-}
-
 impl Directory for FileDirectory {
     fn path_of(&self, name: &str) -> String {
         self.0.path_of(name).display().to_string()
     }
 
-    fn lock(&self) -> Pending<()> {
+    fn lock(&self) -> FileOperation<()> {
         self.run("", |shared, path| {
             let mut held = lock(&shared.lock);
             if !path.exists() {
@@ -113,7 +111,7 @@ impl Directory for FileDirectory {
         })
     }
 
-    fn list(&self) -> Pending<BTreeMap<String, u64>> {
+    fn list(&self) -> FileOperation<BTreeMap<String, u64>> {
         self.run("", |_, path| {
             let mut sizes = BTreeMap::new();
             for entry in if_found(fs::read_dir(path))?.into_iter().flatten() {
@@ -127,7 +125,7 @@ impl Directory for FileDirectory {
         })
     }
 
-    fn read(&self, name: &str, offset: u64, len: u64) -> Pending<Bytes> {
+    fn read(&self, name: &str, offset: u64, len: u64) -> FileOperation<Bytes> {
         self.run(name, move |_, path| {
             let mut file = File::open(path)?;
             let len = len.min(file.metadata()?.len().saturating_sub(offset));
@@ -138,7 +136,7 @@ impl Directory for FileDirectory {
         })
     }
 
-    fn uncache(&self, name: &str, offset: u64) -> Pending<()> {
+    fn uncache(&self, name: &str, offset: u64) -> FileOperation<()> {
         self.run(name, move |_, path| {
             let file = File::open(path)?;
             // Only clean pages can be dropped. A failed sync also leaves them clean.
@@ -158,7 +156,7 @@ impl Directory for FileDirectory {
         mut offset: u64,
         pieces: Vec<Bytes>,
         should_sync: bool,
-    ) -> Pending<(), WriteError> {
+    ) -> FileOperation<(), WriteError> {
         let written = self.run(name, move |shared, path| {
             let file = shared.open_for_writing(path)?;
             for piece in pieces {
@@ -171,7 +169,7 @@ impl Directory for FileDirectory {
         Box::pin(async { written.await? })
     }
 
-    fn truncate(&self, name: &str, len: u64) -> Pending<()> {
+    fn truncate(&self, name: &str, len: u64) -> FileOperation<()> {
         self.run(name, move |shared, path| {
             let file = shared.open_for_writing(path)?;
             file.set_len(len)?;
@@ -179,20 +177,25 @@ impl Directory for FileDirectory {
         })
     }
 
-    fn replace(&self, name: &str, content: Vec<u8>) -> Pending<()> {
+    fn replace(&self, name: &str, content: Vec<u8>) -> FileOperation<()> {
         self.run(name, move |shared, path| {
             let temporary = path.with_extension("tmp");
-            let mut file =
-                File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-            file.write_all(&content)?;
-            file.sync_all()?;
-            shared.close(path);
-            fs::rename(&temporary, path)?;
-            sync_directory(&shared.path)
+            let replace = || {
+                let mut options = File::options();
+                options.write(true).create(true).truncate(true).mode(shared.file_mode);
+                let mut file = options.open(&temporary)?;
+                file.write_all(&content)?;
+                file.sync_all()?;
+                shared.close(path);
+                fs::rename(&temporary, path)?;
+                sync_directory(&shared.path)
+            };
+            // A partial file would keep the last of the disk's space.
+            replace().inspect_err(|_| drop(fs::remove_file(&temporary)))
         })
     }
 
-    fn rename(&self, name: &str, new_name: &str) -> Pending<()> {
+    fn rename(&self, name: &str, new_name: &str) -> FileOperation<()> {
         let new_name = new_name.to_owned();
         self.run(name, move |shared, path| {
             let new_path = path.with_file_name(new_name);
@@ -203,17 +206,35 @@ impl Directory for FileDirectory {
         })
     }
 
-    fn remove(&self, name: &str) -> Pending<()> {
+    fn remove(&self, name: &str) -> FileOperation<()> {
         self.run(name, |shared, path| {
             shared.close(path);
             if_found(fs::remove_file(path))?.map_or(Ok(()), |()| sync_directory(&shared.path))
         })
     }
 
-    fn space(&self) -> Pending<Space> {
+    fn preserve(&self, name: &str, folder: &str) -> FileOperation<()> {
+        let source = self.0.path_of(name);
+        let parent = self.0.path_of(folder);
+        self.run(&format!("{folder}/{name}"), move |shared, target| {
+            fs::create_dir_all(&parent)?;
+            // A link needs no space, and replacing or removing the source does not affect it.
+            match fs::hard_link(&source, target) {
+                Ok(()) => {}
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Err(error),
+                // A file that cannot be read is of no use where it is.
+                Err(_) if fs::read(&source).is_err() => fs::rename(&source, target)?,
+                Err(_) => fs::copy(&source, target).and_then(|_| File::open(target)?.sync_all())?,
+            }
+            sync_directory(&parent)?;
+            sync_directory(&shared.path)
+        })
+    }
+
+    fn space(&self) -> FileOperation<Capacity> {
         self.run("", |_, path| {
             let stats = rustix::fs::statvfs(path)?;
-            Ok(Space {
+            Ok(Capacity {
                 free_bytes: stats.f_bavail.saturating_mul(stats.f_frsize),
                 total_bytes: stats.f_blocks.saturating_mul(stats.f_frsize),
             })

@@ -7,6 +7,8 @@
 //! ```
 //! Like a real disk, it outlives the simulated process that writes to it. Only the simulator and tests use it.
 
+mod directory;
+
 use super::{Change, Disk, Pair, Pending, Space, check_sizes};
 use predis_types::lock;
 use std::{
@@ -269,32 +271,6 @@ impl Disk for MemoryDisk {
 
     fn get_file(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         Ok(self.lock_unless_failing()?.files.get(name).cloned())
-    }
-
-    fn list_files(&self) -> io::Result<BTreeMap<String, u64>> {
-        let inner = self.lock_unless_failing()?;
-        Ok(inner.files.iter().map(|(name, content)| (name.clone(), content.len() as u64)).collect())
-    }
-
-    fn remove_file<'a>(&'a self, name: &'a str) -> Pending<'a, io::Result<()>> {
-        Box::pin(async move {
-            self.wait_for_latency().await;
-            let mut inner = self.lock_unless_failing()?;
-            let freed_bytes = inner.files.remove(name).map_or(0, |content| content.len());
-            inner.file_space_bytes = inner.file_space_bytes.map(|free_bytes| free_bytes + freed_bytes);
-            Ok(())
-        })
-    }
-
-    fn preserve_file<'a>(&'a self, name: &'a str, folder: &'a str) -> Pending<'a, io::Result<()>> {
-        Box::pin(async move {
-            self.wait_for_latency().await;
-            let mut inner = self.lock_unless_failing()?;
-            inner.check_space()?;
-            let content = inner.files.get(name).cloned().ok_or(io::ErrorKind::NotFound)?;
-            inner.files.insert(format!("{folder}/{name}"), content);
-            Ok(())
-        })
     }
 }
 

@@ -3,8 +3,7 @@
 //! As on Linux, a failed sync marks its data as clean. The data stays readable, but later syncs skip it, and a power loss
 //! takes it unless it has been written again.
 
-use super::{Directory, Pending, Space};
-use crate::{DEFAULT_DIRECTORY, WriteError};
+use super::{Capacity, Directory, FileOperation, WriteError};
 use bytes::Bytes;
 use predis_types::{Rng, SplitMix64, lock};
 use std::{
@@ -120,7 +119,7 @@ impl MemoryDirectory {
         &self,
         name: &str,
         work: impl FnOnce(&mut Disk, &str) -> io::Result<T> + Send + 'static,
-    ) -> Pending<T> {
+    ) -> FileOperation<T> {
         let disk = self.0.clone();
         let name = name.to_owned();
         let half = lock(&disk).latency / 2;
@@ -186,20 +185,20 @@ impl Disk {
 
 impl Directory for MemoryDirectory {
     fn path_of(&self, name: &str) -> String {
-        format!("{DEFAULT_DIRECTORY}/{name}")
+        format!("append-log/{name}")
     }
 
-    fn lock(&self) -> Pending<()> {
+    fn lock(&self) -> FileOperation<()> {
         Box::pin(ready(Ok(())))
     }
 
-    fn list(&self) -> Pending<BTreeMap<String, u64>> {
+    fn list(&self) -> FileOperation<BTreeMap<String, u64>> {
         let disk = lock(&self.0);
         let sizes = disk.files.iter().map(|(name, file)| (name.clone(), file.content.len() as u64));
         Box::pin(ready(Ok(sizes.collect())))
     }
 
-    fn read(&self, name: &str, offset: u64, len: u64) -> Pending<Bytes> {
+    fn read(&self, name: &str, offset: u64, len: u64) -> FileOperation<Bytes> {
         self.run(name, move |disk, name| {
             let rest = disk.file(name)?.content.get(offset as usize..).unwrap_or_default();
             Ok(Bytes::copy_from_slice(&rest[..rest.len().min(len as usize)]))
@@ -212,7 +211,7 @@ impl Directory for MemoryDirectory {
         offset: u64,
         pieces: Vec<Bytes>,
         should_sync: bool,
-    ) -> Pending<(), WriteError> {
+    ) -> FileOperation<(), WriteError> {
         let directory = self.clone();
         let name = name.to_owned();
         Box::pin(async move {
@@ -227,14 +226,14 @@ impl Directory for MemoryDirectory {
         })
     }
 
-    fn truncate(&self, name: &str, len: u64) -> Pending<()> {
+    fn truncate(&self, name: &str, len: u64) -> FileOperation<()> {
         self.run(name, move |disk, name| {
             disk.file(name)?.content.truncate(len as usize);
             disk.sync(name, len as usize)
         })
     }
 
-    fn uncache(&self, name: &str, offset: u64) -> Pending<()> {
+    fn uncache(&self, name: &str, offset: u64) -> FileOperation<()> {
         self.run(name, move |disk, name| {
             let MemoryFile { content, cached_only, .. } = disk.file(name)?;
             for range in cached_only {
@@ -245,7 +244,7 @@ impl Directory for MemoryDirectory {
         })
     }
 
-    fn replace(&self, name: &str, content: Vec<u8>) -> Pending<()> {
+    fn replace(&self, name: &str, content: Vec<u8>) -> FileOperation<()> {
         self.run(name, |disk, name| {
             disk.ensure_space(name)?;
             disk.files.insert(name.to_owned(), MemoryFile::durable(content));
@@ -253,7 +252,7 @@ impl Directory for MemoryDirectory {
         })
     }
 
-    fn rename(&self, name: &str, new_name: &str) -> Pending<()> {
+    fn rename(&self, name: &str, new_name: &str) -> FileOperation<()> {
         let new_name = new_name.to_owned();
         self.run(name, move |disk, name| {
             let file = std::mem::take(disk.file(name)?);
@@ -263,16 +262,25 @@ impl Directory for MemoryDirectory {
         })
     }
 
-    fn remove(&self, name: &str) -> Pending<()> {
+    fn remove(&self, name: &str) -> FileOperation<()> {
         self.run(name, |disk, name| {
             disk.files.remove(name);
             Ok(())
         })
     }
 
-    fn space(&self) -> Pending<Space> {
+    fn preserve(&self, name: &str, folder: &str) -> FileOperation<()> {
+        let target = format!("{folder}/{name}");
+        self.run(name, move |disk, name| {
+            let content = disk.file(name)?.content.clone();
+            disk.files.insert(target, MemoryFile::durable(content));
+            Ok(())
+        })
+    }
+
+    fn space(&self) -> FileOperation<Capacity> {
         let free_bytes = lock(&self.0).free_bytes.unwrap_or(TOTAL_BYTES);
-        Box::pin(ready(Ok(Space { free_bytes, total_bytes: TOTAL_BYTES })))
+        Box::pin(ready(Ok(Capacity { free_bytes, total_bytes: TOTAL_BYTES })))
     }
 }
 

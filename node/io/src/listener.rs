@@ -1,6 +1,6 @@
 //! The interface through which connections arrive. Production, TLS and the simulator each implement it.
 
-use predis_raft::{BoxedStream, Pending};
+use crate::{BoxedStream, Pending};
 use predis_types::lock;
 use std::{
     io,
@@ -59,6 +59,23 @@ impl Incoming {
     /// Wraps a connection that does not use TLS.
     pub fn plain(stream: BoxedStream, addr: SocketAddr) -> Incoming {
         Incoming { stream, addr, peer: Peer::Unverified, descriptors: None }
+    }
+}
+
+/// Opens listeners.
+pub trait Binder: Send + Sync + 'static {
+    /// Listens on `host:port`.
+    ///
+    /// # Errors
+    /// Fails if the address is in use or does not belong to this machine.
+    fn bind<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>>;
+
+    /// Like [`Binder::bind`], but an IPv6 address does not also accept IPv4, so that both wildcards can share a port.
+    ///
+    /// # Errors
+    /// As [`Binder::bind`].
+    fn bind_one_family<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>> {
+        self.bind(addr)
     }
 }
 

@@ -1,0 +1,25 @@
+//! The interfaces through which a node reaches the network, disks and threads.
+//!
+//! Production implements them with the operating system, and the simulator with a world that one seed determines. The crates in
+//! between cannot tell which of the two they run on.
+
+mod connector;
+pub mod directory;
+pub mod disk;
+mod listener;
+
+pub use connector::{BoxedStream, CallFaults, Connector, RpcInterceptor, Stream};
+pub use directory::{Directory, FileDirectory, MemoryDirectory, WriteError};
+pub use disk::{Disk, DiskFaults, MemoryDisk};
+pub use listener::{Binder, DescriptorSlot, Incoming, Listener, Peer, SharedListener};
+
+use std::pin::Pin;
+
+/// A future that a trait object can return.
+pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Runs long computations outside the node's runtimes, where they would delay other tasks, including lease renewals.
+pub trait Worker: Send + Sync + 'static {
+    /// Schedules `work`. If the caller needs its result or completion, the closure must send that itself.
+    fn run(&self, work: Box<dyn FnOnce() + Send>);
+}
