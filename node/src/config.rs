@@ -3,16 +3,14 @@
 //! The caller has already merged the file, the environment and the flags. Settings on which all nodes must agree are in the
 //! cluster metadata instead.
 
-pub use crate::links::MAX_ROUND_TRIP_MS;
 pub use predis_meta::{Ack, TenantPlacement, limits::MAX_WEIGHT};
+pub use predis_settings::{MAX_ROUND_TRIP_MS, MIN_QUERY_BUFFER_BYTES};
 
 pub use predis_server::standalone::{
-    BindAddress, ListenSettings, LogLevel, Password, SaveRule, Settings, Standalone, StandaloneConfig,
-    TlsAuthClients, TlsSettings,
+    BindAddress, LogLevel, Password, SaveRule, Settings, Standalone, StandaloneConfig, TlsAuthClients,
+    TlsSettings,
 };
-pub use predis_server::tunables::{
-    ClientMemoryLimit, DEFAULT_QUERY_BUFFER_BYTES, MIN_QUERY_BUFFER_BYTES, parse_memory_size,
-};
+pub use predis_server::tunables::{ClientMemoryLimit, DEFAULT_QUERY_BUFFER_BYTES};
 
 use crate::{links, tls::TlsConfig};
 use predis_leader::damping::Damping;

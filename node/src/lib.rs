@@ -13,7 +13,6 @@ mod agent;
 mod append_log;
 mod boot;
 pub mod config;
-mod durations;
 mod grpc;
 mod http;
 mod identity;

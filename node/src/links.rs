@@ -5,14 +5,9 @@
 
 use predis_meta::ClusterState;
 use predis_raft::MetaRaft;
+use predis_settings::{MAX_ROUND_TRIP_MS, ROUND_TRIP};
 use predis_types::NodeId;
 use std::{collections::BTreeMap, time::Duration};
-
-/// The cluster setting for the longest round trip between members, in milliseconds. A member adopts it when it starts.
-pub const ROUND_TRIP: &str = "round-trip-ms";
-
-/// The maximum of `round-trip-ms`.
-pub const MAX_ROUND_TRIP_MS: u32 = 500;
 
 /// The margin by which a link may exceed the setting, because the timeouts tolerate that much.
 const SLACK: Duration = Duration::from_millis(20);
@@ -25,8 +20,7 @@ const CHECKS_PER_WARNING: u32 = 6;
 
 /// Returns the cluster's `round-trip-ms`, or 0 if it is not set.
 pub fn configured_ms(state: &ClusterState) -> u32 {
-    let setting = state.config().get(ROUND_TRIP).and_then(|text| text.parse().ok());
-    setting.unwrap_or(0).min(MAX_ROUND_TRIP_MS)
+    ROUND_TRIP.value(state).parse::<u32>().unwrap_or(0).min(MAX_ROUND_TRIP_MS)
 }
 
 /// Returns the `round-trip-ms` to recommend for the `slowest` link, or `None` if `allowed_ms` is enough or cannot be raised.

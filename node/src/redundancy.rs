@@ -8,11 +8,9 @@ use predis_leader::{
 };
 use predis_meta::{ClusterState, Member, Mode, PartitionState};
 use predis_rollout::{Labels, Rollout, members_of};
+use predis_settings::EVICT_FOR_MOVES;
 use predis_types::{Incarnation, NodeId, PartitionId};
 use std::collections::BTreeSet;
-
-/// The setting that controls whether keys are evicted to free memory for a new replica.
-pub const EVICT_FOR_MOVES: &str = "evict-for-moves";
 
 /// How long a partition waits for a lost replica to return before keys are evicted to replace it, in microseconds.
 const FAILURE_WAIT_US: u64 = 10_000_000;
@@ -34,9 +32,9 @@ pub fn is_under_replicated(state: &ClusterState) -> impl Fn(&PartitionState) -> 
 
 /// Returns which full syncs to `node` may evict keys.
 pub fn move_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now_ms: u64) -> MoveEviction {
-    match state.config().get(EVICT_FOR_MOVES).map(String::as_str) {
-        Some("yes") => MoveEviction::Always,
-        Some("no") => MoveEviction::Never,
+    match EVICT_FOR_MOVES.value(state) {
+        "yes" => MoveEviction::Always,
+        "no" => MoveEviction::Never,
         _ => automatic_eviction(state, node, damping, now_ms),
     }
 }

@@ -1,24 +1,13 @@
 //! Interprets a list of directives: the settings of the process, the parameters of the server, and what has no effect.
 
 use crate::arguments::Arguments;
-use crate::catalog::{self, Verdict};
 use crate::directive::{Directive, Error, Origin};
 use crate::{default_user, reader};
+use predis_settings::{Conf, Harmless, REQUIREPASS, Setting, Type, find_directive};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
 };
-
-/// How the server treats a parameter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Support {
-    /// It takes effect.
-    Effective,
-    /// CONFIG GET returns it, but it has no effect.
-    Inert,
-    /// The server does not know the name.
-    Unknown,
-}
 
 /// A parameter for the server, in the form that CONFIG SET takes.
 #[derive(Clone)]
@@ -57,36 +46,12 @@ pub struct RedisConf {
     pub warnings: Vec<String>,
 }
 
-/// The directives that [`RedisConf`] has fields for, or that the reader executes.
-const PROCESS_DIRECTIVES: [&str; 11] = [
-    "daemonize",
-    "dbfilename",
-    "dir",
-    "include",
-    "log-format",
-    "logfile",
-    "pidfile",
-    "supervised",
-    "unixsocket",
-    "unixsocketperm",
-    "user",
-];
-
-/// Returns true if `name` is a directive that this crate interprets itself.
-pub fn is_process_directive(name: &str) -> bool {
-    PROCESS_DIRECTIVES.contains(&name)
-}
-
 impl RedisConf {
-    /// Reads a configuration. `stdin` is the text of standard input, or empty. `support` says which parameters the server has.
+    /// Reads a configuration. `stdin` is the text of standard input, or empty.
     ///
     /// # Errors
     /// Returns the first unreadable file or malformed line, or else every directive that is invalid, unknown or rejected.
-    pub fn read(
-        arguments: &Arguments,
-        stdin: &[u8],
-        support: impl Fn(&str) -> Support,
-    ) -> Result<RedisConf, Vec<Error>> {
+    pub fn read(arguments: &Arguments, stdin: &[u8]) -> Result<RedisConf, Vec<Error>> {
         let directives = reader::read(arguments, stdin).map_err(|error| vec![error])?;
         let mut conf = RedisConf {
             dir: PathBuf::from("."),
@@ -104,22 +69,7 @@ impl RedisConf {
         };
         let mut errors = Vec::new();
         for (position, directive) in directives.iter().enumerate() {
-            let is_overridden = || {
-                !catalog::accumulates(&directive.name)
-                    && directives[position + 1..].iter().any(|later| later.name == directive.name)
-            };
-            let outcome = catalog::evaluate(directive).and_then(|verdict| match verdict {
-                None => conf.apply(directive, &support),
-                Some(Verdict::Satisfied) => Ok(()),
-                // `--cluster-enabled no` corrects a file's `cluster-enabled yes`.
-                Some(_) if is_overridden() => Ok(()),
-                Some(Verdict::Warning(reason)) => {
-                    conf.warnings.push(directive.error(format_args!("has no effect: {reason}")).to_string());
-                    Ok(())
-                }
-                Some(Verdict::Rejected(reason)) => Err(directive.error(reason)),
-            });
-            errors.extend(outcome.err());
+            errors.extend(conf.apply(directive, &directives[position + 1..]).err());
         }
         // As in Redis, users are loaded after everything else.
         for user in directives.iter().filter(|directive| directive.name == "user") {
@@ -133,7 +83,27 @@ impl RedisConf {
         self.parameters.iter().rfind(|parameter| parameter.directive.name == name)
     }
 
-    fn apply(&mut self, directive: &Directive, support: impl Fn(&str) -> Support) -> Result<(), Error> {
+    /// Applies a directive as its row in the registry says. `later` has the directives that follow it.
+    fn apply(&mut self, directive: &Directive, later: &[Directive]) -> Result<(), Error> {
+        let setting = find_directive(&directive.name).ok_or_else(|| unknown(directive))?;
+        if setting.is_server_parameter() {
+            self.add_parameter(directive, setting)?;
+        }
+        match setting.conf {
+            Some(Conf::Process) => self.apply_to_process(directive),
+            Some(Conf::Tuning) => self.ignore(directive, setting),
+            Some(Conf::Warning(unless, reason)) if !is_harmless(directive, unless, later)? => {
+                self.warnings.push(directive.error(format_args!("has no effect: {reason}")).to_string());
+                Ok(())
+            }
+            Some(Conf::Rejected(unless, reason)) if !is_harmless(directive, unless, later)? => {
+                Err(directive.error(reason))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn apply_to_process(&mut self, directive: &Directive) -> Result<(), Error> {
         match directive.name.as_str() {
             "dir" => {
                 self.dir.push(directive.path()?.ok_or_else(|| directive.error("must name a directory"))?)
@@ -152,29 +122,21 @@ impl RedisConf {
             "unixsocket" => self.unixsocket = directive.path()?,
             "unixsocketperm" => self.unixsocketperm = mode(directive)?,
             "user" => {}
-            name => match support(name) {
-                Support::Effective => self.add_parameter(directive)?,
-                Support::Inert => {
-                    self.add_parameter(directive)?;
-                    self.ignore(directive)?;
-                }
-                Support::Unknown if catalog::is_tuning(name) => self.ignore(directive)?,
-                Support::Unknown => return Err(unknown(directive)),
-            },
+            _ => return Err(unknown(directive)),
         }
         Ok(())
     }
 
-    fn add_parameter(&mut self, directive: &Directive) -> Result<(), Error> {
-        let value = match directive.name.as_str() {
-            "bind" | "client-output-buffer-limit" => directive.words()?.join(" ").into_bytes(),
+    fn add_parameter(&mut self, directive: &Directive, setting: &Setting) -> Result<(), Error> {
+        let value = match setting.kind {
+            Type::BindAddresses | Type::OutputLimits => directive.words()?.join(" ").into_bytes(),
             // Each line adds rules to the earlier ones, and `save ""` removes them.
-            "save" => {
+            Type::SaveRules => {
                 let rules = directive.words()?.join(" ").into_bytes();
                 if directive.words()?.len() % 2 == 1 {
                     return Err(directive.error("takes pairs of seconds and changes, or \"\""));
                 }
-                match self.parameter("save") {
+                match self.parameter(setting.name) {
                     Some(earlier) if !earlier.value.is_empty() && !rules.is_empty() => {
                         [&earlier.value[..], &rules[..]].join(&b' ')
                     }
@@ -187,12 +149,8 @@ impl RedisConf {
         Ok(())
     }
 
-    fn ignore(&mut self, directive: &Directive) -> Result<(), Error> {
-        let value = if catalog::SECRETS.contains(&directive.name.as_str()) {
-            String::new()
-        } else {
-            directive.words()?.join(" ")
-        };
+    fn ignore(&mut self, directive: &Directive, setting: &Setting) -> Result<(), Error> {
+        let value = if setting.kind == Type::Secret { String::new() } else { directive.words()?.join(" ") };
         self.ignored.insert(directive.name.clone(), value);
         Ok(())
     }
@@ -201,10 +159,27 @@ impl RedisConf {
         let requirepass = self.parameter("requirepass").map_or(&[][..], |parameter| &parameter.value);
         if let Some(password) = default_user::password(user, requirepass)? {
             let directive = Directive::new(b"requirepass", vec![password.to_vec()], user.origin.clone());
-            self.add_parameter(&directive)?;
+            self.add_parameter(&directive, REQUIREPASS)?;
         }
         Ok(())
     }
+}
+
+/// Returns true if an unsupported directive has one of the `harmless` values, or if one of the `later` directives replaces it.
+fn is_harmless(directive: &Directive, harmless: Harmless, later: &[Directive]) -> Result<bool, Error> {
+    let has_harmless_value = match harmless {
+        Harmless::Never => return Ok(false),
+        Harmless::No => !directive.switch()?,
+        Harmless::Empty => directive.bytes()?.is_empty(),
+        Harmless::Keyword(keyword) => directive.text()?.eq_ignore_ascii_case(keyword),
+        Harmless::Phrase(phrase) => directive.words()?.join(" ").eq_ignore_ascii_case(phrase),
+        Harmless::Listing(required) => {
+            let words = directive.words()?;
+            words.is_empty() || words.iter().any(|word| word.eq_ignore_ascii_case(required))
+        }
+    };
+    // `--cluster-enabled no` corrects a file's `cluster-enabled yes`.
+    Ok(has_harmless_value || later.iter().any(|other| other.name == directive.name))
 }
 
 fn unknown(directive: &Directive) -> Error {

@@ -3,13 +3,12 @@
 //! ```text
 //! arguments.rs: [FILE] [--name value ...] [-]
 //!   -> reader.rs: lines, quotes and includes, as one list of directives
-//!   -> conf.rs: what concerns the process is typed; the server's parameters are passed on; catalog.rs decides the rest
+//!   -> conf.rs: what concerns the process is typed; the server's parameters are passed on; the registry decides the rest
 //! ```
 //!
 //! The values of parameters that CONFIG SET also knows are not parsed here, so that each has only one parser.
 
 mod arguments;
-mod catalog;
 mod conf;
 mod default_user;
 mod directive;
@@ -20,7 +19,6 @@ mod wildcard;
 mod tests;
 
 pub use arguments::Arguments;
-pub use catalog::is_cataloged;
-pub use conf::{Parameter, RedisConf, Support, is_process_directive};
+pub use conf::{Parameter, RedisConf};
 pub use directive::{Directive, Error, Origin};
 pub use reader::read_text;

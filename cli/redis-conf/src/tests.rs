@@ -1,24 +1,14 @@
 //! Configurations as people write them, and the errors for those that are wrong.
 
-use crate::{Arguments, RedisConf, Support};
+use crate::{Arguments, RedisConf};
 use proptest::prelude::*;
 use std::{ffi::OsString, fs, path::Path};
-
-fn support(name: &str) -> Support {
-    match name {
-        "port" | "bind" | "save" | "requirepass" | "maxmemory" | "client-output-buffer-limit" => {
-            Support::Effective
-        }
-        "hz" => Support::Inert,
-        _ => Support::Unknown,
-    }
-}
 
 /// Reads these arguments and this standard input. Errors are joined by line feeds.
 fn read(args: &[&str], stdin: impl AsRef<[u8]>) -> Result<RedisConf, String> {
     let args: Vec<OsString> = args.iter().map(OsString::from).collect();
     let arguments = Arguments::parse(&args, &[]).map_err(|error| error.to_string())?;
-    RedisConf::read(&arguments, stdin.as_ref(), support)
+    RedisConf::read(&arguments, stdin.as_ref())
         .map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
 }
 

@@ -1,38 +1,28 @@
-//! Lists the settings with their names, flags, environment variables, defaults and rules, all derived from the schema
-//! of [`File`].
+//! Derives the keys, flags, environment variables and descriptions of a node's settings from the registry.
 
-use super::{
-    file::{File, Tls},
-    schema,
-};
-use serde::{Deserialize, de};
-use serde_json::{Map, Value};
-use std::{fmt, sync::OnceLock};
+use predis_policy::PolicyKind;
+use predis_settings::{FILE_FIELDS, FileField, Setting, Type};
+use predis_types::SLOTS;
+use serde_json::Value;
+use std::sync::OnceLock;
 
-/// The type of a setting's value.
+/// The tables of the file, with their descriptions. The field `tls_key` is the key `key` in the table `tls`.
+pub(super) const TABLES: [(&str, &str); 1] =
+    [("tls", "TLS for all ports and for connections between nodes. Set all three files or none.")];
+
+/// The form that a setting's value has in the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A text.
+    /// A string.
     Text,
-    /// A list of texts.
+    /// A list of strings.
     List,
-    /// A whole number from the first to the second.
+    /// An integer in an inclusive range.
     Whole(u64, u64),
-    /// Yes or no.
+    /// A boolean.
     Switch,
-    /// One of these.
+    /// One of these keywords.
     Choice(Vec<String>),
-}
-
-/// What is required to change a setting of a running node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
-    /// SIGHUP.
-    Reload,
-    /// A restart.
-    Restart,
-    /// The setting is only read when the cluster is bootstrapped.
-    Founding,
 }
 
 /// One name of a setting, as it is spelled in each source.
@@ -65,26 +55,33 @@ pub(crate) struct Field {
     pub(crate) name: Name,
     /// The former name, if the setting was renamed. It is accepted in every source.
     pub(crate) alias: Option<Name>,
-    /// The description shown in help and in the reference.
-    pub(crate) meaning: String,
+    /// The row in the registry.
+    pub(crate) row: &'static Setting,
+    /// The type of the field that stores the value, such as `u16`.
+    pub(crate) rust_type: &'static str,
     /// The placeholder for the value in help; `None` for a switch.
-    pub(crate) value_name: Option<String>,
+    pub(crate) value_name: Option<&'static str>,
     /// The constraint on the value, worded to follow "must be".
     pub(crate) rule: String,
     /// The type of the value.
     pub(crate) kind: Kind,
-    /// Whether the file may give this string value as an integer.
-    pub(crate) takes_digits: bool,
     /// The default value.
     pub(crate) default: Option<Value>,
-    /// What is required to change the setting.
-    pub(crate) change: Change,
 }
 
 impl Field {
     /// Returns every accepted name, the preferred one first.
     pub(crate) fn names(&self) -> impl Iterator<Item = &Name> {
         std::iter::once(&self.name).chain(&self.alias)
+    }
+
+    /// Returns the smallest integer that the file may give in place of a string, or `None` if it may give none.
+    pub(super) fn minimum_as_integer(&self) -> Option<u64> {
+        match self.row.kind {
+            Type::Size(min, _) => Some(min),
+            Type::Name | Type::Location | Type::SizeOrPercent => Some(0),
+            _ => None,
+        }
     }
 }
 
@@ -93,73 +90,81 @@ pub(crate) fn find(key: &str) -> Option<&'static Field> {
     fields().iter().find(|field| field.names().any(|name| name.key == key))
 }
 
-/// Returns all settings, in the order of [`File`].
+/// Returns all settings, in the order of the registry.
 pub(crate) fn fields() -> &'static [Field] {
     static FIELDS: OnceLock<Vec<Field>> = OnceLock::new();
-    FIELDS.get_or_init(|| {
-        let schema = schema::plain();
-        let root = properties(schema.as_value());
-        let mut fields = Vec::new();
-        for name in names::<File>() {
-            let property = &root[*name];
-            if property["type"] == "object" {
-                // `tls` is the only table. A second one needs a case here; a test, not the compiler, catches that.
-                let inner = names::<Tls>().iter();
-                fields.extend(inner.map(|key| field(format!("{name}.{key}"), &properties(property)[*key])));
-            } else {
-                fields.push(field((*name).to_owned(), property));
-            }
-        }
-        fields
-    })
+    FIELDS.get_or_init(|| FILE_FIELDS.iter().map(field).collect())
 }
 
-fn properties(schema: &Value) -> &Map<String, Value> {
-    schema["properties"].as_object().expect("a table's schema has properties")
-}
-
-fn field(key: String, property: &Value) -> Field {
-    let text = |name: &str| property[name].as_str().map(str::to_owned);
-    let kind = kind(property);
-    let change = match property["x-change"].as_str() {
-        Some("reload") => Change::Reload,
-        Some("founding") => Change::Founding,
-        _ => Change::Restart,
+fn field(declared: &FileField) -> Field {
+    let row = declared.row;
+    let (prefix, name) = match declared.name.split_once('_') {
+        Some((table, name)) if TABLES.iter().any(|(known, _)| *known == table) => (format!("{table}."), name),
+        _ => (String::new(), declared.name),
     };
-    let preferred = text("x-name").map(|name| match key.split_once('.') {
-        Some((table, _)) => format!("{table}.{name}"),
-        None => name,
-    });
+    let key = format!("{prefix}{name}");
+    let kind = kind(row.kind);
     Field {
-        alias: preferred.is_some().then(|| Name::new(key.clone())),
-        name: Name::new(preferred.unwrap_or_else(|| key.clone())),
-        meaning: text("description").unwrap_or_default(),
-        value_name: text("x-value"),
-        rule: text("x-rule").unwrap_or_else(|| in_words(&kind)),
-        default: property.get("default").cloned(),
-        takes_digits: schema::takes_digits(property),
+        alias: row.preferred_key.is_some().then(|| Name::new(key.clone())),
+        name: Name::new(format!("{prefix}{}", row.preferred_key.unwrap_or(name))),
+        row,
+        rust_type: declared.rust_type,
+        value_name: row.placeholder.or(placeholder(row.kind)),
+        rule: specific_rule(row).map_or_else(|| in_words(&kind), str::to_owned),
+        default: declared.default_json(),
         kind,
-        change,
         key,
     }
 }
 
-fn kind(property: &Value) -> Kind {
-    let texts = |values: &Value, of: fn(&Value) -> &Value| -> Vec<String> {
-        let values = values.as_array().map(Vec::as_slice).unwrap_or_default();
-        values.iter().filter_map(|value| of(value).as_str()).map(str::to_owned).collect()
-    };
-    match property["type"].as_str() {
-        _ if property["oneOf"].is_array() => Kind::Choice(texts(&property["oneOf"], |value| &value["const"])),
-        _ if property["enum"].is_array() => Kind::Choice(texts(&property["enum"], |value| value)),
-        Some("integer") => Kind::Whole(
-            property["minimum"].as_u64().unwrap_or(0),
-            property["maximum"].as_u64().unwrap_or(u64::MAX),
-        ),
-        Some("boolean") => Kind::Switch,
-        Some("array") => Kind::List,
+fn kind(declared: Type) -> Kind {
+    match declared {
+        Type::Switch => Kind::Switch,
+        Type::Integer(min, max) => Kind::Whole(min.max(0) as u64, max as u64),
+        Type::Partitions => Kind::Whole(1, SLOTS.into()),
+        Type::Choice(keywords) => Kind::Choice(keywords.iter().copied().map(str::to_owned).collect()),
+        Type::Policy => Kind::Choice(PolicyKind::known_names().map(str::to_owned).collect()),
+        Type::Seeds => Kind::List,
         _ => Kind::Text,
     }
+}
+
+fn placeholder(declared: Type) -> Option<&'static str> {
+    Some(match declared {
+        Type::Integer(..) | Type::Partitions => "N",
+        Type::Size(..) | Type::SizeOrPercent => "SIZE",
+        Type::Name | Type::Location | Type::Policy => "NAME",
+        Type::Address | Type::AnnouncedAddress => "HOST:PORT",
+        Type::Seeds => "HOST:PORT,...",
+        Type::Host => "HOST",
+        Type::Path => "FILE",
+        Type::Digest => "HEX",
+        Type::Device => "DEVICE",
+        Type::LogFilter => "FILTER",
+        _ => return None,
+    })
+}
+
+/// Returns the constraint on a value in words, unless it follows from the value's [`Kind`].
+pub(super) fn specific_rule(row: &Setting) -> Option<&'static str> {
+    let of_type = match row.kind {
+        Type::Partitions => "a power of two from 1 to 16384",
+        Type::Size(..) => "a number of bytes, or one with k, kb, m, mb, g, gb, t or tb",
+        Type::SizeOrPercent => {
+            "0, a percentage up to 100%, a number of bytes, or one with k, kb, m, mb, g, gb, t or tb"
+        }
+        Type::Name => "1 to 64 letters, digits, dots, underscores or hyphens",
+        Type::Location => "empty, or 1 to 64 letters, digits, dots, underscores or hyphens",
+        Type::Address | Type::AnnouncedAddress => "host:port",
+        Type::Seeds => "at least one node's gRPC address, as host:port",
+        Type::Host => "a host without a port; an IPv6 address in brackets",
+        Type::Path => "a path",
+        Type::Digest => "64 hexadecimal digits in lower case",
+        Type::Device => "host, auto, or cuda:N with the number of a GPU",
+        Type::LogFilter => "a level or a list of target=level",
+        _ => return row.file_rule,
+    };
+    Some(row.file_rule.unwrap_or(of_type))
 }
 
 fn in_words(kind: &Kind) -> String {
@@ -169,56 +174,5 @@ fn in_words(kind: &Kind) -> String {
         Kind::Whole(from, to) => format!("from {from} to {to}"),
         Kind::Switch => "true or false".to_owned(),
         Kind::Choice(choices) => format!("one of {}", choices.join(", ")),
-    }
-}
-
-/// The names of a type's fields, in the order in which they are declared.
-fn names<'de, T: Deserialize<'de>>() -> &'static [&'static str] {
-    let mut names: &'static [&'static str] = &[];
-    // Deserialization always fails here. It is only run to capture the field names.
-    let _ = T::deserialize(Names(&mut names));
-    names
-}
-
-/// A deserializer that records a struct's field names and provides no values.
-struct Names<'a>(&'a mut &'static [&'static str]);
-
-impl<'de> serde::Deserializer<'de> for Names<'_> {
-    type Error = NoValue;
-
-    fn deserialize_any<V: de::Visitor<'de>>(self, _: V) -> Result<V::Value, NoValue> {
-        Err(NoValue)
-    }
-
-    fn deserialize_struct<V: de::Visitor<'de>>(
-        self,
-        _: &'static str,
-        fields: &'static [&'static str],
-        _: V,
-    ) -> Result<V::Value, NoValue> {
-        *self.0 = fields;
-        Err(NoValue)
-    }
-
-    serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit unit_struct
-        newtype_struct seq tuple tuple_struct map enum identifier ignored_any
-    }
-}
-
-#[derive(Debug)]
-struct NoValue;
-
-impl fmt::Display for NoValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("there is no value")
-    }
-}
-
-impl std::error::Error for NoValue {}
-
-impl de::Error for NoValue {
-    fn custom<T: fmt::Display>(_: T) -> NoValue {
-        NoValue
     }
 }

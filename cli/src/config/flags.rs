@@ -40,7 +40,7 @@ impl Args for Flags {
                 Kind::Choice(choices) => format!(" [possible values: {}]", choices.join(", ")),
                 _ => String::new(),
             };
-            let meaning = field.meaning.trim_end_matches('.');
+            let meaning = field.row.summary.trim_end_matches('.');
             let mut help = format!("{meaning}{default}{choices} [env: {}]", field.name.variable);
             if let Some(alias) = &field.alias {
                 help += &format!(" [alias: --{}] [env: {}]", alias.flag, alias.variable);
@@ -60,7 +60,6 @@ impl Args for Flags {
 /// Builds the flag for one name of a setting.
 fn arg(field: &'static Field, name: &'static Name) -> Arg {
     let arg = Arg::new(&*name.key).long(&*name.flag);
-    let value_name = field.value_name.as_deref();
     match field.kind {
         Kind::Switch => arg
             .value_name("BOOL")
@@ -68,7 +67,7 @@ fn arg(field: &'static Field, name: &'static Name) -> Arg {
             .require_equals(true)
             .default_missing_value("true")
             .hide_possible_values(true),
-        Kind::List => arg.action(ArgAction::Append).value_name(value_name.unwrap_or("LIST")),
-        _ => arg.value_name(value_name.unwrap_or("VALUE")),
+        Kind::List => arg.action(ArgAction::Append).value_name(field.value_name.unwrap_or("LIST")),
+        _ => arg.value_name(field.value_name.unwrap_or("VALUE")),
     }
 }

@@ -1,14 +1,13 @@
 //! Node configuration, and the `predis config` command that inspects it.
 //!
 //! ```text
-//! File (fields, comments, defaults) --> schema --> fields: flags, variables, rules --> reference
+//! the registry (predis_settings)    --> fields --> flags, variables, rules, schema, reference
 //! flags, variables, file, defaults  --> Sources::resolve --> Resolved: each value and its origin, validated
 //! ```
 
 mod check;
 mod document;
 mod fields;
-mod file;
 mod flags;
 mod problem;
 mod reference;
@@ -22,9 +21,9 @@ mod tests;
 
 #[cfg(test)]
 pub(crate) use document::Document;
-pub(crate) use fields::{Change, Field, Name, fields};
-pub(crate) use file::{Clients, File};
+pub(crate) use fields::{Field, Name, fields};
 pub(crate) use flags::Flags;
+pub(crate) use predis_settings::{Change, File};
 pub(crate) use problem::{Origin, Problem, Problems};
 pub(crate) use resolved::{FILE_VARIABLE, Resolved, Setting, Sources, Variables};
 pub(crate) use rules::parse_client_memory_limit;

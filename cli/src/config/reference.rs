@@ -1,6 +1,7 @@
 //! Renders the reference of all settings as a Markdown table.
 
-use super::fields::{Change, Field, Kind};
+use super::fields::{Field, Kind};
+use predis_settings::Change;
 use serde_json::Value;
 
 /// The table.
@@ -25,16 +26,16 @@ fn row(field: &Field) -> String {
         Kind::Switch => String::new(),
         _ => format!(" Must be {}.", field.rule),
     };
-    let change = match field.change {
+    let change = match field.row.change {
         Change::Reload => "reload",
         Change::Restart => "restart",
-        Change::Founding => "read at bootstrap only",
+        Change::Bootstrap => "read at bootstrap only",
     };
     let alias = field.alias.as_ref().map_or_else(String::new, |alias| {
         format!(" Aliases: `{}`, `--{}`, `{}`.", alias.key, alias.flag, alias.variable)
     });
     format!(
         "| `{}` | `--{}` | `{}` | {default} | {}{rule}{alias} | {change} |",
-        field.name.key, field.name.flag, field.name.variable, field.meaning
+        field.name.key, field.name.flag, field.name.variable, field.row.summary
     )
 }

@@ -4,13 +4,13 @@
 use super::{
     document::Document,
     fields::{self, Field, Name},
-    file::File,
     flags::Flags,
     problem::{Origin, Problem, Problems},
     rules,
     typed::{of_file, typed},
 };
 use crate::server::has_identity;
+use predis_settings::File;
 use serde_json::{Map, Value};
 use std::{collections::BTreeMap, ffi::OsString, path::PathBuf};
 
@@ -171,15 +171,7 @@ impl Resolved {
         let mut root = Map::new();
         for Setting { field, value, .. } in &settings {
             let Some(value) = value.clone() else { continue };
-            match field.key.split_once('.') {
-                None => {
-                    root.insert(field.key.clone(), value);
-                }
-                Some((table, key)) => {
-                    let table = root.entry(table).or_insert_with(|| Map::new().into());
-                    table[key] = value;
-                }
-            }
+            root.insert(field.key.replace('.', "_"), value);
         }
         let file: File = serde_json::from_value(root.into()).map_err(|error| Problem {
             field: None,

@@ -11,9 +11,9 @@ use crate::server::{
     parse_size,
 };
 use predis_cli_common::logging;
-use predis_kernels::Layout;
-use predis_node::config::{ClientMemoryLimit, MIN_QUERY_BUFFER_BYTES};
-use predis_types::{PartitionCount, limits::MAX_NAME_BYTES};
+use predis_node::config::ClientMemoryLimit;
+use predis_settings::Type;
+use predis_types::PartitionCount;
 use serde_json::Value;
 
 /// Returns a problem if the setting has a value that breaks its own rule.
@@ -26,7 +26,8 @@ fn holds(field: &Field, value: &Value) -> bool {
     match (&field.kind, value) {
         (Kind::Switch, Value::Bool(_)) => true,
         (Kind::Whole(from, to), Value::Number(number)) => {
-            let in_range = |number: u64| (*from..=*to).contains(&number) && whole_fits(&field.key, number);
+            let in_range =
+                |number: u64| (*from..=*to).contains(&number) && whole_fits(field.row.kind, number);
             number.as_u64().is_some_and(in_range)
         }
         (Kind::Choice(choices), Value::String(text)) => choices.contains(text),
@@ -34,39 +35,27 @@ fn holds(field: &Field, value: &Value) -> bool {
             let fits = |value: &Value| value.as_str().is_some_and(|text| bind::host(text).is_some());
             !values.is_empty() && values.iter().all(fits)
         }
-        (Kind::Text, Value::String(text)) => text_fits(&field.key, text),
+        (Kind::Text, Value::String(text)) => text_fits(field.row.kind, text),
         _ => false,
     }
 }
 
-fn whole_fits(key: &str, number: u64) -> bool {
-    key != "partitions" || u16::try_from(number).is_ok_and(|count| PartitionCount::new(count).is_some())
+fn whole_fits(kind: Type, number: u64) -> bool {
+    kind != Type::Partitions || u16::try_from(number).is_ok_and(|count| PartitionCount::new(count).is_some())
 }
 
-fn text_fits(key: &str, text: &str) -> bool {
-    let plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
-    let is_name = plain && text.len() <= MAX_NAME_BYTES;
-    match key {
-        "listen" | "proxy_listen" | "grpc" | "metrics" => bind::host(text).is_some(),
-        "advertise_listen" | "advertise_grpc" | "advertise_metrics" => {
+fn text_fits(kind: Type, text: &str) -> bool {
+    match kind {
+        Type::Address => bind::host(text).is_some(),
+        Type::AnnouncedAddress => {
             bind::host(text).is_some() && !bind::is_unspecified(text) && !text.ends_with(":0")
         }
-        "admin_sha256" => {
-            predis_types::TokenDigest::from_hex(text).is_some_and(|digest| digest.to_string() == text)
-        }
-        // A host is one when it makes an address together with a port.
-        "advertise" => bind::host(&format!("{text}:1")).is_some(),
-        "name" | "founder" | "group" => is_name && !text.is_empty(),
-        "region" | "zone" => is_name,
-        "memory" | "host_memory" | "ring_memory" => parse_size(text).is_ok(),
-        "device" => Choice::of(text).is_some(),
-        "device_memory" => parse_size(text).is_ok_and(|bytes| Layout::BYTES.contains(&bytes)),
-        "client_query_buffer_limit" => {
-            parse_size(text).is_ok_and(|bytes| bytes >= MIN_QUERY_BUFFER_BYTES as u64)
-        }
-        "maxmemory_clients" => parse_client_memory_limit(text).is_some(),
-        "log" => !text.is_empty() && logging::filter(text).is_ok(),
-        _ => !text.is_empty(),
+        // A host is valid if adding a port gives a valid address.
+        Type::Host => bind::host(&format!("{text}:1")).is_some(),
+        Type::Device => Choice::of(text).is_some(),
+        Type::SizeOrPercent => parse_client_memory_limit(text).is_some(),
+        Type::LogFilter => !text.is_empty() && logging::filter(text).is_ok(),
+        _ => kind.accepts(text),
     }
 }
 
@@ -109,7 +98,7 @@ fn tls(resolved: &Resolved) -> Vec<Problem> {
 /// Checks that each listen address is safe to expose and that others can be told how to reach it.
 fn addresses(resolved: &Resolved, founds: bool) -> Vec<Problem> {
     let file = &resolved.file;
-    let guard = Guard { tls: file.tls.is_on(), auth: founds.then_some(file.require_auth) };
+    let guard = Guard { tls: file.has_tls(), auth: founds.then_some(file.require_auth) };
     let mut problems = Vec::new();
     for (key, addr) in file.ports() {
         let setting = resolved.setting(key);

@@ -1,97 +1,104 @@
-//! Generates the JSON schema of the configuration file from [`File`], and widens it to accept every spelling that a
-//! node accepts.
+//! Generates the JSON schema of the configuration file. It accepts every spelling that a node accepts.
 
-use super::file::File;
-use schemars::{
-    Schema,
-    transform::{RecursiveTransform, Transform},
-};
-use serde_json::{Map, Value, json};
+use super::fields::{Field, Kind, TABLES, fields, specific_rule};
+use predis_cli_common::logging;
+use predis_settings::{Change, Id, Type};
+use schemars::{Schema, schema_for};
+use serde_json::{Value, json};
 
-/// The schema with one way to write each value, the usual one.
-pub(super) fn plain() -> Schema {
-    let mut schema = schemars::schema_for!(File);
-    // TOML has no null: a setting without a value is not there. Comments are one line each.
-    let plain = |schema: &mut Schema| {
-        let Some(object) = schema.as_object_mut() else { return };
-        if let Some(Value::String(text)) = object.get_mut("description") {
-            *text = text.replace('\n', " ");
-        }
-        if object.get("default").is_some_and(Value::is_null) {
-            object.remove("default");
-        }
-        if let Some(Value::Array(types)) = object.get_mut("type") {
-            types.retain(|name| name != "null");
-            if let [only] = types.as_slice() {
-                let only = only.clone();
-                object.insert("type".to_owned(), only);
-            }
-        }
-    };
-    RecursiveTransform(plain).transform(&mut schema);
-    // The defaults of a table's fields stand with the fields.
-    let properties = schema.get_mut("properties").and_then(Value::as_object_mut);
-    for property in properties.into_iter().flat_map(Map::values_mut) {
-        if property["type"] == "object"
-            && let Some(object) = property.as_object_mut()
-        {
-            object.remove("default");
-        }
-    }
-    schema
-}
-
-/// The published schema, which takes what a node takes.
+/// Returns the published schema.
 pub(super) fn published() -> Schema {
-    let mut schema = plain();
-    if let Some(root) = schema.as_object_mut() {
-        widen_table(root, "#");
+    let mut root =
+        table("The settings of one Predis node. Flags and environment variables override the file.");
+    root["$schema"] = json!("https://json-schema.org/draft/2020-12/schema");
+    root["title"] = json!("Predis node");
+    for (name, description) in TABLES {
+        root["properties"][name] = table(description);
     }
-    schema
-}
-
-/// Whether a number may stand for a text: then it is said which is the least.
-pub(super) fn takes_digits(property: &Value) -> bool {
-    property["type"] == "string" && property["minimum"].is_number()
-}
-
-/// Lets a table's settings be written with hyphens or under their preferred names, and their values as strings.
-fn widen_table(table: &mut Map<String, Value>, path: &str) {
-    let Some(Value::Object(properties)) = table.get_mut("properties") else { return };
-    let mut patterns = Map::new();
-    for (name, property) in properties {
-        let path = format!("{path}/properties/{name}");
-        if name.contains('_') {
-            patterns.insert(format!("^{}$", name.replace('_', "-")), json!({ "$ref": path }));
-        }
-        if let Some(preferred) = property.get("x-name").and_then(Value::as_str) {
-            patterns.insert(format!("^{}$", preferred.replace('_', "[_-]")), json!({ "$ref": path }));
-        }
-        let Some(property) = property.as_object_mut() else { continue };
-        if property.get("type").is_some_and(|kind| kind == "object") {
-            widen_table(property, &path);
-        } else {
-            widen(property);
+    for field in fields() {
+        let (parent, name) = match field.key.split_once('.') {
+            Some((table, name)) => (&mut root["properties"][table], name),
+            None => (&mut root, field.key.as_str()),
+        };
+        parent["properties"][name] = property(field);
+        // A key may also be written with hyphens, or under its preferred name.
+        let hyphenated = name.contains('_').then(|| name.replace('_', "-"));
+        let preferred = field.row.preferred_key.map(|key| key.replace('_', "[_-]"));
+        let path = format!("#/properties/{}", field.key.replace('.', "/properties/"));
+        for spelling in hyphenated.into_iter().chain(preferred) {
+            parent["patternProperties"][format!("^{spelling}$")] = json!({ "$ref": path });
         }
     }
-    if !patterns.is_empty() {
-        table.insert("patternProperties".to_owned(), patterns.into());
+    Schema::try_from(root).expect("an object is a schema")
+}
+
+fn table(description: &str) -> Value {
+    json!({ "description": description, "type": "object", "additionalProperties": false })
+}
+
+fn property(field: &Field) -> Value {
+    let mut property = constraints(field);
+    property["description"] = json!(field.row.summary);
+    property["default"] = json!(field.default);
+    property["x-name"] = json!(field.row.preferred_key);
+    property["x-rule"] = json!(specific_rule(field.row));
+    property["x-value"] = json!(field.value_name);
+    property["x-change"] = Value::from(match field.row.change {
+        Change::Reload => "reload",
+        Change::Restart => "restart",
+        Change::Bootstrap => "founding",
+    });
+    if let Some(keywords) = property.as_object_mut() {
+        keywords.retain(|_, value| !value.is_null());
+    }
+    property
+}
+
+/// Returns the keywords that constrain a value, with null for those that do not apply. Any value may be written as a string.
+fn constraints(field: &Field) -> Value {
+    let pattern = pattern(field.row.kind);
+    match &field.kind {
+        Kind::Switch => json!({
+            "type": ["boolean", "string"],
+            "enum": [true, false, "true", "false", "yes", "no", "on", "off"],
+        }),
+        Kind::Whole(min, max) => json!({
+            "type": ["integer", "string"],
+            "format": field.rust_type.replace('u', "uint"),
+            "minimum": min,
+            "maximum": max,
+            "pattern": "^[0-9]+$",
+        }),
+        Kind::List => json!({
+            "type": ["array", "string"],
+            "items": { "type": "string", "pattern": pattern },
+            "minItems": 1,
+            "minLength": 1,
+        }),
+        // Each log format has a description of its own.
+        Kind::Choice(_) if field.row.id == Id::LOG_FORMAT => {
+            let formats = schema_for!(logging::Format);
+            json!({ "oneOf": formats.get("oneOf") })
+        }
+        Kind::Choice(choices) => json!({ "type": "string", "enum": choices }),
+        Kind::Text => match field.minimum_as_integer() {
+            Some(min) => json!({ "type": ["string", "integer"], "minimum": min, "pattern": pattern }),
+            None if pattern.is_some() => json!({ "type": "string", "pattern": pattern }),
+            None => json!({ "type": "string", "minLength": 1 }),
+        },
     }
 }
 
-/// Lets a value that is no text be one, with the number, the word or the list in it, and a text a number where it may be.
-fn widen(property: &mut Map<String, Value>) {
-    let kind = property.get("type").and_then(Value::as_str).unwrap_or_default().to_owned();
-    let (other, more) = match kind.as_str() {
-        "integer" => ("string", Some(("pattern", json!("^[0-9]+$")))),
-        "boolean" => {
-            let words = json!([true, false, "true", "false", "yes", "no", "on", "off"]);
-            ("string", Some(("enum", words)))
-        }
-        "array" => ("string", Some(("minLength", json!(1)))),
-        "string" if property.contains_key("minimum") => ("integer", None),
-        _ => return,
-    };
-    property.insert("type".to_owned(), json!([kind, other]));
-    property.extend(more.map(|(keyword, rule)| (keyword.to_owned(), rule)));
+fn pattern(declared: Type) -> Option<&'static str> {
+    Some(match declared {
+        Type::Size(..) => "^[0-9]+ ?[kmgtKMGT]?[iI]?[bB]?$",
+        Type::SizeOrPercent => "^[0-9]+(%| ?[kmgtKMGT]?[iI]?[bB]?)$",
+        Type::Name => "^[A-Za-z0-9._-]{1,64}$",
+        Type::Location => "^[A-Za-z0-9._-]{0,64}$",
+        Type::Address | Type::AnnouncedAddress | Type::Seeds => "^[^ ]+:[0-9]{1,5}$",
+        Type::Host => "^[^ ]+$",
+        Type::Digest => "^[0-9a-f]{64}$",
+        Type::Device => "^(host|auto|cuda(:[0-9]+)?)$",
+        _ => return None,
+    })
 }

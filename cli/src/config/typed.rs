@@ -4,6 +4,7 @@
 
 use super::fields::{Field, Kind};
 use predis_policy::PolicyKind;
+use predis_settings::Type;
 use serde_json::Value;
 
 /// What a text is for a field: a number, a truth value, a list or a choice, where that is wanted and the text is one.
@@ -25,14 +26,16 @@ pub(super) fn typed(field: &Field, text: &str) -> Value {
 pub(super) fn of_file(field: &Field, value: &Value) -> Value {
     match value {
         Value::String(text) => typed(field, text),
-        Value::Number(number) if field.takes_digits && !number.is_f64() => number.to_string().into(),
+        Value::Number(number) if field.minimum_as_integer().is_some() && !number.is_f64() => {
+            number.to_string().into()
+        }
         _ => value.clone(),
     }
 }
 
 /// The choice that a text means, in whatever case; for a policy that may be Redis's name.
 fn chosen<'a>(field: &Field, choices: &'a [String], text: &'a str) -> &'a str {
-    if field.key == "policy"
+    if field.row.kind == Type::Policy
         && let Ok(kind) = text.parse::<PolicyKind>()
     {
         return kind.name();

@@ -35,8 +35,9 @@ pub(crate) fn compare(node: &Node, resolved: &Resolved) -> impl Future<Output = 
 
 /// What somebody said for a founding.
 fn said(resolved: &Resolved) -> Vec<Setting> {
-    let is_said =
-        |setting: &&Setting| setting.field.change == Change::Founding && setting.origin != Origin::Default;
+    let is_said = |setting: &&Setting| {
+        setting.field.row.change == Change::Bootstrap && setting.origin != Origin::Default
+    };
     resolved.settings.iter().filter(is_said).cloned().collect()
 }
 
@@ -91,7 +92,7 @@ mod tests {
         // The first token is meant to be replaced, so it is not compared.
         for field in fields().iter().filter(|field| field.key != "admin_sha256") {
             let found = agreed(&field.key, &BootstrapConfig::default(), false);
-            assert_eq!(found.is_some(), field.change == Change::Founding, "{}", field.key);
+            assert_eq!(found.is_some(), field.row.change == Change::Bootstrap, "{}", field.key);
             assert!(found.is_none() || found == field.default, "{}", field.key);
         }
     }

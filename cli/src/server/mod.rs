@@ -11,7 +11,7 @@ mod reload;
 mod settings;
 
 pub(crate) use predis_types::parse_size;
-pub(crate) use settings::{profile, tls};
+pub(crate) use settings::{log_format, profile, tls};
 
 use crate::config::{Flags, Resolved, Sources, Variables};
 use crate::threads;
@@ -68,7 +68,7 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
     let began_small = crate::allocator::begin_small();
     let resolved = sources.resolve().map_err(Failure::usage)?;
     let filter = logging::filter(&resolved.file.log).map_err(Failure::usage)?;
-    let refilter = logging::start(resolved.file.log_format, filter);
+    let refilter = logging::start(log_format(&resolved.file), filter);
     if let Err(error) = predis_node::system::forbid_core_dumps() {
         tracing::warn!(%error, "cannot disable core dumps; a dump would contain keys, values and secrets");
     }

@@ -87,10 +87,10 @@ fn changes<'a>(old: &'a Resolved, new: &'a Resolved) -> Result<Vec<Changed<'a>>,
     let is_asked = |pair: &Changed<'_>| [pair.old, pair.new].iter().any(|s| s.origin != Origin::Default);
     let differs = |pair: &Changed<'_>| pair.old.value != pair.new.value && is_asked(pair);
     let changed: Vec<Changed<'_>> = pairs.filter(differs).collect();
-    let refused = changed.iter().filter_map(|Changed { new, .. }| match new.field.change {
+    let refused = changed.iter().filter_map(|Changed { new, .. }| match new.field.row.change {
         Change::Reload => None,
         Change::Restart => Some(new.problem("cannot change without a restart")),
-        Change::Founding => Some(new.problem("can only be set when the cluster is bootstrapped")),
+        Change::Bootstrap => Some(new.problem("can only be set when the cluster is bootstrapped")),
     });
     let refused: Vec<_> = refused.collect();
     if refused.is_empty() { Ok(changed) } else { Err(Problems(refused)) }
@@ -177,7 +177,7 @@ mod tests {
         let old = resolved("");
         for field in fields() {
             let changed = Changed { old: old.setting(&field.key), new: new.setting(&field.key) };
-            assert_eq!(apply(&changed, &new, &tunables), field.change == Change::Reload, "{}", field.key);
+            assert_eq!(apply(&changed, &new, &tunables), field.row.change == Change::Reload, "{}", field.key);
         }
         assert_eq!(tunables.memory_bytes(), Some(1 << 30));
         assert_eq!((tunables.max_clients(), tunables.timeout_s()), (5, 6));

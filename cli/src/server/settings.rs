@@ -1,7 +1,8 @@
 //! Converts validated settings into the [`NodeConfig`] that a node boots with.
 
 use super::{bind, container};
-use crate::config::{Clients, File, parse_client_memory_limit};
+use crate::config::{File, parse_client_memory_limit};
+use predis_cli_common::logging::Format;
 use predis_node::{
     BootstrapConfig, NodeConfig, Profile, Start,
     config::{Ack, Advertise, ClientMemoryLimit, DEFAULT_QUERY_BUFFER_BYTES, TenantPlacement},
@@ -35,6 +36,11 @@ pub(super) fn query_buffer_bytes(file: &File) -> usize {
 /// Returns the limit on the buffers of all clients together.
 pub(super) fn client_memory_limit(file: &File) -> ClientMemoryLimit {
     file.maxmemory_clients.as_deref().and_then(parse_client_memory_limit).unwrap_or_default()
+}
+
+/// Returns the format of log lines.
+pub(crate) fn log_format(file: &File) -> Format {
+    if file.log_format == "json" { Format::Json } else { Format::Text }
 }
 
 /// The node that checked settings describe.
@@ -79,17 +85,18 @@ pub(super) fn node(file: &File, bootstrap: bool) -> NodeConfig {
 
 /// The TLS of a node, if it is configured.
 pub(crate) fn tls(file: &File) -> Option<TlsConfig> {
-    let tls = &file.tls;
-    let (Some(authority), Some(certificate), Some(key)) = (&tls.authority, &tls.certificate, &tls.key) else {
+    let (Some(authority), Some(certificate), Some(key)) =
+        (&file.tls_authority, &file.tls_certificate, &file.tls_key)
+    else {
         return None;
     };
     Some(TlsConfig {
         authority: authority.clone(),
         certificate: certificate.clone(),
         key: key.clone(),
-        clients: match tls.clients {
-            Clients::Optional => ClientCertificates::Optional,
-            Clients::Required => ClientCertificates::Required,
+        clients: match file.tls_clients.as_str() {
+            "optional" => ClientCertificates::Optional,
+            _ => ClientCertificates::Required,
         },
     })
 }
@@ -137,5 +144,15 @@ mod tests {
         let node = node(&File::default(), true);
         assert_eq!(node.start, Start::Bootstrap(BootstrapConfig::default()));
         assert_eq!(node.query_buffer_bytes, DEFAULT_QUERY_BUFFER_BYTES);
+    }
+
+    #[test]
+    fn the_registry_agrees_with_the_crates_that_it_cannot_use() {
+        let file = File::default();
+        assert_eq!(file.group, predis_node::config::DEFAULT_GROUP);
+        assert_eq!(file.log, predis_cli_common::logging::DEFAULT);
+        assert_eq!(log_format(&file), Format::default());
+        let (min, max) = predis_kernels::Layout::BYTES.into_inner();
+        assert_eq!(predis_settings::DEVICE_MEMORY.kind, predis_settings::Type::Size(min, max));
     }
 }

@@ -96,7 +96,7 @@ pub(super) async fn admin_addresses(settings: &Settings) -> Result<Option<Vec<St
 fn client_tls(settings: &Settings) -> Result<Option<Tls>, Failure> {
     let files = ["tls-ca-cert-file", "tls-cert-file", "tls-key-file"].map(|name| settings.path(name));
     match files {
-        [Some(ca), Some(certificate), Some(key)] if settings.server.settings.listen.tls_port != 0 => {
+        [Some(ca), Some(certificate), Some(key)] if settings.server.settings.tls_port != 0 => {
             Tls::read(&ca, Some((&certificate, &key))).map(Some).map_err(Failure::usage)
         }
         _ => Ok(None),

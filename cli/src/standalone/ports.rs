@@ -39,7 +39,7 @@ pub(super) fn choose_hosts(resolved: &mut Resolved) -> anyhow::Result<()> {
     }
     // A node that joins or restarts checks authentication once it has the cluster metadata.
     let bootstraps = file.join.is_none() && !crate::server::has_identity(&file.data_dir);
-    let guard = Guard { tls: file.tls.is_on(), auth: bootstraps.then_some(file.require_auth) };
+    let guard = Guard { tls: file.has_tls(), auth: bootstraps.then_some(file.require_auth) };
     if let Some(rule) = guard.broken_rule().filter(|_| is_exposed(file) && !file.insecure) {
         let flags =
             [("--grpc", &file.grpc), ("--cluster-listen", &file.listen), ("--metrics", &file.metrics)];
@@ -53,7 +53,7 @@ pub(super) fn choose_hosts(resolved: &mut Resolved) -> anyhow::Result<()> {
 /// Replaces each port 0 by the port of the previous run if that is free, so that other nodes and scrapers find this node again.
 pub(super) fn reuse_previous(file: &mut File, server: &StandaloneConfig) {
     let Ok(previous) = Addresses::read(&file.data_dir) else { return };
-    let client_ports = [server.settings.listen.port, server.settings.listen.tls_port];
+    let client_ports = [server.settings.port, server.settings.tls_port];
     let pairs = [
         (&mut file.listen, previous.cluster),
         (&mut file.grpc, previous.grpc),

@@ -2,6 +2,7 @@
 
 use super::settings::Settings;
 use crate::config::Origin;
+use crate::server::log_format;
 use anyhow::{Context, anyhow};
 use predis_cli_common::{
     failure::Failure,
@@ -102,7 +103,7 @@ impl Process {
         let has_own_filter = settings.node.setting("log").origin != Origin::Default;
         let filter = if has_own_filter { &settings.node.file.log } else { filter_of(level) };
         let filter = logging::filter(filter).map_err(Failure::usage)?;
-        let refilter = logging::start_to(destination, settings.node.file.log_format, filter);
+        let refilter = logging::start_to(destination, log_format(&settings.node.file), filter);
         if let Err(error) = predis_node::system::forbid_core_dumps() {
             tracing::warn!(%error, "cannot disable core dumps; a dump would contain keys, values and secrets");
         }

@@ -3,9 +3,10 @@
 use super::ports;
 use crate::config::{Field, Flags, Name, Origin, Resolved, Sources, Variables, fields};
 use anyhow::{Context, anyhow};
-use predis_cli_common::{addresses::DATA_DIR_EXTENSION, failure::Failure, logging, token};
-use predis_node::config::{StandaloneConfig, TenantPlacement, parse_memory_size};
-use predis_redis_conf::{Arguments, Directive, Error, Parameter, RedisConf, Support};
+use predis_cli_common::{addresses::DATA_DIR_EXTENSION, failure::Failure, token};
+use predis_node::config::{StandaloneConfig, TenantPlacement};
+use predis_redis_conf::{Arguments, Directive, Error, Parameter, RedisConf};
+use predis_settings::{Setting, find_directive, parse_memory_size};
 use predis_types::{Database, Secret};
 use std::path::{Path, PathBuf};
 
@@ -15,33 +16,6 @@ pub(crate) const PROTECTED_MODE_VARIABLE: &str = "PREDIS_PROTECTED_MODE";
 
 /// The flags that take no value.
 pub(super) const SWITCHES: [&str; 2] = ["insecure", "require-auth"];
-
-/// The settings of `predis server` that are also accepted here, as flags and as environment variables. The others either have a
-/// directive in redis.conf or make no sense for one keyspace.
-const SHARED_SETTINGS: [&str; 22] = [
-    "ack",
-    "advertise",
-    "advertise_grpc",
-    "append_log_dir",
-    "copies",
-    "device",
-    "device_memory",
-    "grpc",
-    "insecure",
-    "join",
-    "log",
-    "log_format",
-    "metrics",
-    "name",
-    "region",
-    "require_auth",
-    "round_trip_ms",
-    "tls.authority",
-    "tls.certificate",
-    "tls.clients",
-    "tls.key",
-    "zone",
-];
 
 /// The flag for the setting `listen`, whose own name would be mistaken for `bind`.
 const CLUSTER_LISTEN: &str = "cluster-listen";
@@ -65,24 +39,13 @@ pub(super) struct Settings {
 
 /// Returns true if `--name` means something to `predis standalone`, even if only an error with an explanation.
 pub(super) fn is_known(name: &str) -> bool {
-    support(name) != Support::Unknown
-        || predis_redis_conf::is_process_directive(name)
-        || predis_redis_conf::is_cataloged(name)
-        || shared_setting(name).is_some()
+    find_directive(name).is_some() || shared_setting(name).is_some()
 }
 
-fn support(name: &str) -> Support {
-    if StandaloneConfig::ignores(name) {
-        Support::Inert
-    } else if StandaloneConfig::knows(name) {
-        Support::Effective
-    } else {
-        Support::Unknown
-    }
-}
-
+/// Returns the settings of `predis server` that are also accepted here, as flags and as environment variables. The others either
+/// have a directive in redis.conf or make no sense for one keyspace.
 fn shared_names() -> impl Iterator<Item = &'static Name> {
-    fields().iter().filter(|field| SHARED_SETTINGS.contains(&field.key.as_str())).flat_map(Field::names)
+    fields().iter().filter(|field| field.row.is_standalone_flag).flat_map(Field::names)
 }
 
 /// Returns the key of the node setting that a flag sets.
@@ -105,7 +68,7 @@ impl Settings {
                 Failure::usage(problems)
                     .map_message(|message| message.replace("--listen", "--cluster-listen"))
             })?;
-        let conf = RedisConf::read(&arguments, stdin, support).map_err(invalid)?;
+        let conf = RedisConf::read(&arguments, stdin).map_err(invalid)?;
         let dir = std::path::absolute(&conf.dir).context("cannot determine the working directory");
         let internal_token = token::draw().context("cannot get random bytes").map_err(Failure::failed)?;
         let mut settings = Settings {
@@ -181,7 +144,7 @@ impl Settings {
                  set requirepass"
             );
         }
-        if ports::is_exposed(file) && file.insecure && !(file.tls.is_on() && file.require_auth) {
+        if ports::is_exposed(file) && file.insecure && !(file.has_tls() && file.require_auth) {
             tracing::warn!(
                 "--insecure: the internal ports are open to the network, and requirepass does not protect them"
             );
@@ -221,7 +184,7 @@ impl Settings {
     }
 
     fn check_listeners(&self) -> anyhow::Result<()> {
-        let listen = &self.server.settings.listen;
+        let listen = &self.server.settings;
         let has_tcp = !listen.bind.is_empty() && (listen.port != 0 || listen.tls_port != 0);
         anyhow::ensure!(
             has_tcp || self.conf.unixsocket.is_some(),
@@ -253,16 +216,16 @@ impl Settings {
             file.copies = REPLICATION_FACTOR;
         }
         if is_default("log_format") && self.conf.logs_json {
-            file.log_format = logging::Format::Json;
+            file.log_format = "json".to_owned();
         }
         if is_default("name") {
-            let listen = &self.server.settings.listen;
+            let listen = &self.server.settings;
             let port = if listen.port == 0 { listen.tls_port } else { listen.port };
             file.name = Some(default_name(file.advertise.as_deref(), port, &file.data_dir));
         }
         // The process is about to change its working directory.
         for path in
-            [&mut file.tls.authority, &mut file.tls.certificate, &mut file.tls.key].into_iter().flatten()
+            [&mut file.tls_authority, &mut file.tls_certificate, &mut file.tls_key].into_iter().flatten()
         {
             *path = std::path::absolute(&path)?;
         }
@@ -283,7 +246,8 @@ impl Settings {
             ("unixsocket", shown(conf.unixsocket.as_ref())),
             ("unixsocketperm", format!("{:o}", conf.unixsocketperm.unwrap_or(0))),
         ];
-        let tuning = conf.ignored.iter().filter(|(name, _)| support(name) == Support::Unknown);
+        let is_parameter = |name: &str| find_directive(name).is_some_and(Setting::is_server_parameter);
+        let tuning = conf.ignored.iter().filter(|(name, _)| !is_parameter(name));
         self.server.read_only.extend(process.map(|(name, value)| (name.to_owned(), value)));
         self.server.read_only.extend(tuning.map(|(name, value)| (name.clone(), value.clone())));
     }
@@ -345,12 +309,11 @@ mod tests {
     }
 
     #[test]
-    fn every_shared_setting_exists_and_hides_no_directive() {
-        for key in SHARED_SETTINGS {
-            assert!(fields().iter().any(|field| field.key == key), "{key}");
-        }
+    fn no_shared_setting_hides_a_directive() {
         for name in shared_names() {
-            assert!(support(&name.flag) == Support::Unknown && !predis_redis_conf::is_cataloged(&name.flag));
+            assert!(
+                find_directive(&name.flag).is_none_or(|row| row.conf == Some(predis_settings::Conf::Process))
+            );
         }
     }
 

@@ -1,8 +1,9 @@
 //! An immutable snapshot of the users and tenants in the cluster metadata, arranged for authentication.
 
-use super::{DEFAULT_USER, Identity, REQUIRE_AUTH, TenantState};
+use super::{DEFAULT_USER, Identity, TenantState};
 use predis_meta::{ClusterState, User, UserRole};
 use predis_resp::Role;
+use predis_settings::REQUIRE_AUTH;
 use predis_types::{TenantId, TokenDigest};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -142,7 +143,7 @@ impl Directory {
 
 /// Returns true if the cluster setting `require-auth` is `yes`.
 pub fn requires_auth(state: &ClusterState) -> bool {
-    state.config().get(REQUIRE_AUTH).is_some_and(|value| value == "yes")
+    REQUIRE_AUTH.value(state) == "yes"
 }
 
 impl UserEntry {

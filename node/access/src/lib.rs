@@ -29,9 +29,6 @@ use predis_types::{Clock, TenantId, TokenDigest, lock};
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
-/// The cluster setting that says whether clients must authenticate: `yes`, or `no` (the default).
-pub const REQUIRE_AUTH: &str = "require-auth";
-
 /// The user name of unauthenticated clients, as in Redis. No real user may have this name.
 pub const DEFAULT_USER: &str = "default";
 

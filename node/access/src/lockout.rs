@@ -2,8 +2,9 @@
 //!
 //! The check compares the metadata before and after a change, so it works for any change by any caller.
 
-use super::{REQUIRE_AUTH, requires_auth};
+use super::requires_auth;
 use predis_meta::{ClusterState, UserRole};
+use predis_settings::REQUIRE_AUTH;
 use predis_types::TenantId;
 
 /// Checks the change from `before` to `after`. `forces_auth` is true if this node always requires authentication

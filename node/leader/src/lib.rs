@@ -22,6 +22,7 @@ mod tests;
 pub mod vacancies;
 pub mod vacancy;
 
+use predis_settings::LOST_AFTER;
 use std::time::Duration;
 
 /// The cluster settings that the caller parses for this crate. They must come from the metadata that is passed with them.
@@ -33,7 +34,7 @@ pub struct Settings {
     pub is_log_enabled: bool,
     /// Whether the log is on with `appendfsync always`.
     pub syncs_before_commit: bool,
-    /// The value of [`vacancy::LOST_AFTER`].
+    /// The value of [`LOST_AFTER`].
     pub lost_after: Duration,
 }
 
@@ -43,7 +44,7 @@ impl Default for Settings {
             may_save: true,
             is_log_enabled: false,
             syncs_before_commit: false,
-            lost_after: vacancy::DEFAULT_LOST_AFTER,
+            lost_after: LOST_AFTER.default_duration(),
         }
     }
 }

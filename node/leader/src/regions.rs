@@ -4,13 +4,8 @@
 //! asynchronous replicas, for which no write waits.
 
 use predis_meta::{ClusterState, Member, PartitionState, limits::MAX_CONFIG_VALUE_BYTES};
+use predis_settings::{HOME_REGION, MAX_REGION_COPIES, NO_HOME, REGION_COPIES};
 use predis_types::Replica;
-
-/// The setting that names the home region.
-pub const HOME_REGION: &str = "home-region";
-
-/// The setting for the number of replicas of each partition in each remote region.
-pub const REGION_COPIES: &str = "region-copies";
 
 /// An internal setting with the times of the latest recoveries. In a recovery, an operator restarts lost partitions from
 /// asynchronous replicas.
@@ -29,16 +24,10 @@ pub const GENERATION: &str = "generation";
 /// The maximum length of a line in [`DECISIONS`], chosen so that several lines fit into a setting.
 const MAX_DECISION_BYTES: usize = 1000;
 
-/// The value of [`HOME_REGION`] for a cluster without a home region.
-pub const NO_HOME: &str = "none";
-
-/// The maximum of [`REGION_COPIES`].
-pub const MAX_REGION_COPIES: u8 = 2;
-
 /// Returns the home region, or `None` if partitions may be placed anywhere. A region without members is ignored, because a
 /// misspelt name would otherwise leave no node to fail over to.
 pub fn home(state: &ClusterState) -> Option<&str> {
-    let home = state.config().get(HOME_REGION).map(String::as_str).filter(|home| *home != NO_HOME)?;
+    let home = Some(HOME_REGION.value(state)).filter(|home| *home != NO_HOME)?;
     state.nodes().values().any(|member| member.region == home).then_some(home)
 }
 
@@ -49,8 +38,7 @@ pub fn is_remote(home: Option<&str>, member: &Member) -> bool {
 
 /// Returns how many replicas of each partition each remote region holds.
 pub fn replicas_per_remote_region(state: &ClusterState) -> u8 {
-    let set = state.config().get(REGION_COPIES).and_then(|text| text.parse().ok());
-    set.unwrap_or(0).min(MAX_REGION_COPIES)
+    REGION_COPIES.value(state).parse::<u8>().unwrap_or(0).min(MAX_REGION_COPIES)
 }
 
 /// Returns the times of the latest recoveries in Unix milliseconds, oldest first.

@@ -6,8 +6,8 @@ mod failure_detector;
 mod vacancy;
 
 use crate::regions::{
-    DECISIONS, HOME_REGION, RECOVERIES, REGION_COPIES, async_holders, awaiting_recovery, decision,
-    is_recovery, with_decision, with_recovery,
+    DECISIONS, RECOVERIES, async_holders, awaiting_recovery, decision, is_recovery, with_decision,
+    with_recovery,
 };
 use crate::{
     damping::{Damping, quarantined_nodes},
@@ -18,6 +18,7 @@ use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, ClusterState, Expect, InSyncChange, MetaCommand, Mode, NewMember,
     NewTenant, PartitionState, PlacementChange, PlacementKind, TenantPlacement, TenantSettings, VERSION,
 };
+use predis_settings::{HOME_REGION, REGION_COPIES};
 use predis_types::{ClusterId, Incarnation, NodeId, PartitionCount, PartitionId, Replica, TenantId};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -208,11 +209,11 @@ impl Fixture {
 #[test]
 fn without_a_home_region_replicas_are_placed_anywhere() {
     let mut fixture = Fixture::new(2, &["a", "b"]);
-    fixture.set(REGION_COPIES, "1");
+    fixture.set(REGION_COPIES.name, "1");
     fixture.settle();
     let everywhere: BTreeSet<_> = [(vec!["a", "b"], vec![]), (vec!["b", "a"], vec![])].into();
     assert_eq!(fixture.layouts(), everywhere);
-    fixture.set(HOME_REGION, "nowhere");
+    fixture.set(HOME_REGION.name, "nowhere");
     fixture.settle();
     assert_eq!(fixture.layouts(), everywhere, "a home region without members is ignored");
     assert!(fixture.is_settled());
@@ -221,10 +222,10 @@ fn without_a_home_region_replicas_are_placed_anywhere() {
 #[test]
 fn only_replicas_in_the_home_region_are_in_sync() {
     let mut fixture = Fixture::new(2, &["a", "a", "b", "b", "c"]);
-    fixture.set(HOME_REGION, "a");
+    fixture.set(HOME_REGION.name, "a");
     fixture.settle();
     assert_eq!(fixture.layouts(), [(vec!["a", "a"], vec![])].into());
-    fixture.set(REGION_COPIES, "1");
+    fixture.set(REGION_COPIES.name, "1");
     fixture.settle();
     assert_eq!(fixture.layouts(), [(vec!["a", "a"], vec!["b", "c"])].into());
     assert!(fixture.is_settled());
@@ -232,10 +233,10 @@ fn only_replicas_in_the_home_region_are_in_sync() {
         let assigned = fixture.state.assigned_partitions(NodeId(node)).count();
         assert_eq!(assigned, usize::from(PARTITIONS) / 2, "evenly over the nodes of a region");
     }
-    fixture.set(REGION_COPIES, "2");
+    fixture.set(REGION_COPIES.name, "2");
     fixture.settle();
     assert_eq!(fixture.layouts(), [(vec!["a", "a"], vec!["b", "b", "c"])].into());
-    fixture.set(REGION_COPIES, "0");
+    fixture.set(REGION_COPIES.name, "0");
     fixture.settle();
     assert_eq!(fixture.layouts(), [(vec!["a", "a"], vec![])].into());
 }
@@ -243,11 +244,11 @@ fn only_replicas_in_the_home_region_are_in_sync() {
 #[test]
 fn moving_the_home_region_takes_one_switchover_and_loses_nothing() {
     let mut fixture = Fixture::new(2, &["a", "a", "b", "b"]);
-    fixture.set(HOME_REGION, "a");
-    fixture.set(REGION_COPIES, "1");
+    fixture.set(HOME_REGION.name, "a");
+    fixture.set(REGION_COPIES.name, "1");
     fixture.settle();
     let epochs: Vec<_> = fixture.state.partitions().iter().map(|partition| partition.epoch.0).collect();
-    fixture.set(HOME_REGION, "b");
+    fixture.set(HOME_REGION.name, "b");
     fixture.settle();
     assert_eq!(fixture.layouts(), [(vec!["b", "b"], vec!["a"])].into());
     for (partition, before) in fixture.state.partitions().iter().zip(epochs) {
@@ -258,8 +259,8 @@ fn moving_the_home_region_takes_one_switchover_and_loses_nothing() {
 #[test]
 fn an_asynchronous_replica_is_never_promoted_automatically() {
     let mut fixture = Fixture::new(2, &["a", "a", "b"]);
-    fixture.set(HOME_REGION, "a");
-    fixture.set(REGION_COPIES, "1");
+    fixture.set(HOME_REGION.name, "a");
+    fixture.set(REGION_COPIES.name, "1");
     fixture.settle();
     fixture.down(1);
     fixture.settle();
@@ -289,14 +290,14 @@ fn an_asynchronous_replica_is_never_promoted_automatically() {
 fn asynchronous_replicas_are_found_after_the_home_region_changes() {
     for (home, copies) in [("a", "1"), ("b", "1"), ("none", "1"), ("b", "0"), ("none", "0")] {
         let mut fixture = Fixture::new(2, &["a", "a", "b"]);
-        fixture.set(HOME_REGION, "a");
-        fixture.set(REGION_COPIES, "1");
+        fixture.set(HOME_REGION.name, "a");
+        fixture.set(REGION_COPIES.name, "1");
         fixture.settle();
         fixture.down(1);
         fixture.down(2);
         // Both settings were changed while the home region was failing.
-        fixture.set(HOME_REGION, home);
-        fixture.set(REGION_COPIES, copies);
+        fixture.set(HOME_REGION.name, home);
+        fixture.set(REGION_COPIES.name, copies);
         // With neither setting, the cluster is treated as having no asynchronous replicas.
         let may_have_async_replicas = (home, copies) != ("none", "0");
         let async_only = if may_have_async_replicas { vec![NodeId(3)] } else { vec![] };
@@ -311,8 +312,8 @@ fn asynchronous_replicas_are_found_after_the_home_region_changes() {
 #[test]
 fn a_lagging_replica_in_the_home_region_does_not_block_a_restart() {
     let mut fixture = Fixture::new(2, &["a", "a", "b"]);
-    fixture.set(HOME_REGION, "a");
-    fixture.set(REGION_COPIES, "1");
+    fixture.set(HOME_REGION.name, "a");
+    fixture.set(REGION_COPIES.name, "1");
     fixture.settle();
     let mut changes = Vec::new();
     for (id, partition) in (0..).map(PartitionId).zip(fixture.state.partitions()) {

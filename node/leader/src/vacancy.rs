@@ -17,17 +17,12 @@ use crate::{
 };
 use predis_meta::{Ack, ClusterState, Member, PartitionState, PlacementKind, Tenant, TenantPlacement};
 use predis_router::colocated_partition;
+use predis_settings::LOST_AFTER;
 use predis_types::{
     NodeId, PartitionId,
     planted::{self, Bug},
 };
 use std::{collections::BTreeSet, time::Duration};
-
-/// The setting for how long a partition with only async tenants waits for its last holders.
-pub const LOST_AFTER: &str = "lost-after";
-
-/// The default of [`LOST_AFTER`].
-pub const DEFAULT_LOST_AFTER: Duration = Duration::from_secs(10);
 
 /// The minimum wait for a node that has stopped cleanly, and so has saved its keys.
 const CLEAN_STOP_WAIT: Duration = Duration::from_secs(60);
@@ -186,7 +181,8 @@ impl Vacancy<'_> {
                 return Some(self.settings.lost_after.max(minimum));
             }
             // An out-of-date replica is not worth a long outage.
-            self.is_former_replica(member.id).then(|| self.settings.lost_after.min(DEFAULT_LOST_AFTER))
+            self.is_former_replica(member.id)
+                .then(|| self.settings.lost_after.min(LOST_AFTER.default_duration()))
         };
         let absent = self
             .state

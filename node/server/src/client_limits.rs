@@ -7,7 +7,7 @@ mod eviction;
 
 use crate::pushes::SharedMemory;
 use crate::session::Session;
-use crate::tunables::parse_memory_size;
+use predis_settings::{OUTPUT_BUFFER, parse_memory_size};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -43,13 +43,12 @@ pub(crate) struct OutputLimits {
 }
 
 impl Default for OutputLimits {
-    /// Returns the limits outside standalone mode. They are Redis's, without the soft limit for subscribers.
+    /// Returns the limits outside standalone mode.
     fn default() -> OutputLimits {
-        OutputLimits {
-            normal: OutputLimit::NONE,
-            replica: OutputLimit { hard_bytes: 256 << 20, soft_bytes: 64 << 20, soft_s: 60 },
-            pubsub: OutputLimit { hard_bytes: 32 << 20, ..OutputLimit::NONE },
-        }
+        let none = OutputLimit::NONE;
+        let mut limits = OutputLimits { normal: none, replica: none, pubsub: none };
+        limits.update(OUTPUT_BUFFER.default.unwrap_or_default().parse().expect("the default is valid"));
+        limits
     }
 }
 
@@ -75,15 +74,6 @@ pub(crate) struct OutputLimitsUpdate {
     normal: Option<OutputLimit>,
     replica: Option<OutputLimit>,
     pubsub: Option<OutputLimit>,
-}
-
-impl OutputLimitsUpdate {
-    /// Turns the default of [`OutputLimits`] into Redis's.
-    pub(crate) const REDIS_DEFAULTS: OutputLimitsUpdate = OutputLimitsUpdate {
-        normal: None,
-        replica: None,
-        pubsub: Some(OutputLimit { hard_bytes: 32 << 20, soft_bytes: 8 << 20, soft_s: 60 }),
-    };
 }
 
 impl FromStr for OutputLimitsUpdate {

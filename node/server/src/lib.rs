@@ -61,7 +61,7 @@ pub use channels::Channels;
 pub use context::NodeContext;
 pub use inheritance::{BufferCounts, InheritedCounters};
 pub use loading::reject_all_commands;
-pub use proxy::{Failovers, PROXY_DISCONNECT};
+pub use proxy::Failovers;
 pub use server::Server;
 pub use session::{ListenerKind, Session};
 pub use subscribers::Subscribers;

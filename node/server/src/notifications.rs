@@ -5,6 +5,7 @@ use crate::cluster_bus::bus_message;
 use bytes::Bytes;
 use predis_meta::ClusterState;
 use predis_proto::replica::{Note, Topic};
+use predis_settings::NOTIFY_KEYSPACE_EVENTS;
 use predis_shard::Event;
 use predis_types::{Database, TenantId};
 use std::collections::BTreeMap;
@@ -42,7 +43,7 @@ impl EventClasses {
 
 /// Returns the name of the cluster setting that stores a tenant's `notify-keyspace-events`.
 pub(crate) fn setting_name(tenant: TenantId) -> String {
-    format!("notify-keyspace-events.{tenant}")
+    format!("{NOTIFY_KEYSPACE_EVENTS}.{tenant}")
 }
 
 impl Channels {

@@ -22,10 +22,9 @@ use predis_access::{Denial, DenialReason, OverQuota};
 use predis_io::{Incoming, Listener};
 use predis_types::{TenantId, lock};
 use std::{
-    collections::BTreeMap,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -66,8 +65,6 @@ pub struct Server {
     pub(crate) scripts: Scripts,
     pub(crate) pauses: Pauses,
     pub(crate) subscriber_input: Arc<SubscriberInput>,
-    /// The values that CONFIG SET has given to Redis parameters which Predis accepts but ignores.
-    pub(crate) ignored_parameters: Mutex<BTreeMap<&'static str, i64>>,
     /// The sample of commands from which the access log is exported.
     pub collector: Collector,
     /// The number of keys that batch lookups have served from each of the [`LOOKUP_SOURCES`].
@@ -98,7 +95,6 @@ impl Server {
             stats: counters.stats,
             scripts: Scripts::default(),
             pauses: Pauses::default(),
-            ignored_parameters: Mutex::default(),
             collector: Collector::default(),
             looked_up: counters.looked_up,
             earlier_buffers: counters.buffers,

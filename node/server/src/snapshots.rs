@@ -3,10 +3,8 @@
 use crate::standalone::ShutdownMode;
 use predis_io::Pending;
 use predis_meta::ClusterState;
+use predis_settings::SAVE;
 use std::io;
-
-/// The cluster setting that says when nodes save their keys: `no`, `stop`, or a period in seconds.
-pub const SAVE: &str = "save";
 
 /// Takes snapshots of this node's keys.
 pub trait Snapshots: Send + Sync + 'static {
@@ -43,7 +41,7 @@ pub struct SnapshotStatus {
 
 /// Returns the period of automatic snapshots in seconds, if one is set.
 pub fn period_s(state: &ClusterState) -> Option<u64> {
-    state.config().get(SAVE)?.parse().ok()
+    SAVE.value(state).parse().ok()
 }
 
 /// Checks that the cluster allows snapshots.
@@ -51,9 +49,5 @@ pub fn period_s(state: &ClusterState) -> Option<u64> {
 /// # Errors
 /// The reason, if it does not.
 pub fn ensure_allowed(state: &ClusterState) -> Result<(), &'static str> {
-    if state.config().get(SAVE).is_some_and(|value| value == "no") {
-        Err("the cluster's setting save is no")
-    } else {
-        Ok(())
-    }
+    if SAVE.value(state) == "no" { Err("the cluster's setting save is no") } else { Ok(()) }
 }

@@ -8,21 +8,18 @@
 
 pub(crate) mod auth;
 mod config;
-pub(crate) mod directives;
-mod settings;
 
 pub use config::StandaloneConfig;
-pub use settings::{
-    BindAddress, ListenSettings, LogLevel, Password, SaveRule, Settings, TlsAuthClients, TlsSettings,
-};
+pub use predis_settings::{BindAddress, LogLevel, Password, SaveRule, Settings, TlsAuthClients, TlsSettings};
 
-use crate::append_log::{self, APPENDFSYNC, APPENDONLY, LOG_PARAMETERS};
+use crate::append_log;
 use crate::commands::parameters::Change;
 use crate::tunables::Tunables;
 use crate::{Server, notifications};
 use predis_io::Pending;
 use predis_meta::{Action, ClusterState, Expect, TenantSettings};
 use predis_policy::PolicyKind;
+use predis_settings::{APPENDFSYNC, APPENDONLY, cluster_parameters};
 use predis_types::{Secret, TenantId, lock};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -35,10 +32,10 @@ pub trait UserPorts: Send + Sync + 'static {
     ///
     /// # Errors
     /// If a socket cannot be opened or a TLS file cannot be used. The previous settings then stay in force.
-    fn apply<'a>(&'a self, settings: &'a ListenSettings) -> Pending<'a, Result<(), ListenError>>;
+    fn apply<'a>(&'a self, settings: &'a Settings) -> Pending<'a, Result<(), ListenError>>;
 }
 
-/// Why new [`ListenSettings`] were not applied. The node logs the details.
+/// Why new [`Settings`] were not applied. The node logs the details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenError {
     /// An address cannot be listened on.
@@ -101,7 +98,7 @@ impl Standalone {
             match change {
                 Change::Policy(policy) => standalone.policy = Some(policy),
                 Change::Notify(classes) => standalone.notifications = Some(classes),
-                Change::AppendLog(value) => {
+                Change::Cluster(value) => {
                     standalone.log_settings.insert(name, value);
                 }
                 Change::Tunable(change) => change.apply(tunables),
@@ -175,7 +172,7 @@ impl Standalone {
         }
         if self.would_weaken_sync(state) {
             tracing::warn!(
-                appendfsync = APPENDFSYNC.value(state),
+                appendfsync = APPENDFSYNC.normalized(state),
                 "keeping the cluster's appendfsync, which is stricter than this node's: CONFIG SET changes it on all"
             );
         }
@@ -190,7 +187,7 @@ impl Standalone {
         let strength = |policy: &str| ["no", "everysec", "always"].iter().position(|known| *known == policy);
         let given = self.log_settings.get(APPENDFSYNC.name);
         state.nodes().len() > 1
-            && given.is_some_and(|given| strength(given) < strength(&APPENDFSYNC.value(state)))
+            && given.is_some_and(|given| strength(given) < strength(&APPENDFSYNC.normalized(state)))
     }
 
     /// Returns true if the cluster's log stays on although this node was not started with `appendonly yes`. Turning it off
@@ -217,12 +214,12 @@ impl Standalone {
         let keeps_log = self.keeps_clusters_log(state);
         // If `appendonly no` is ignored, so are the directives beside it.
         let is_ignored = keeps_log && self.log_settings.contains_key(APPENDONLY.name);
-        for parameter in LOG_PARAMETERS.into_iter().filter(|_| !is_ignored) {
+        for parameter in cluster_parameters().into_iter().filter(|_| !is_ignored) {
             if parameter.name == APPENDFSYNC.name && self.would_weaken_sync(state) {
                 continue;
             }
             let given = self.log_settings.get(parameter.name).cloned();
-            let value = given.or_else(|| (is_alone && !keeps_log).then(|| parameter.default_value()));
+            let value = given.or_else(|| (is_alone && !keeps_log).then(|| parameter.normalized_default()));
             if let Some(action) = value.and_then(|value| parameter.action_to_set(state, &value)) {
                 return Some(action);
             }
@@ -250,7 +247,7 @@ impl Standalone {
         let mut settings = self.settings().clone();
         change(&mut settings);
         if is_listening_affected {
-            self.ports.apply(&settings.listen).await?;
+            self.ports.apply(&settings).await?;
         }
         self.settings.send_replace(settings);
         Ok(())

@@ -17,14 +17,12 @@ use arc_swap::ArcSwap;
 use broadcast::RemoteTracking;
 use bytes::Bytes;
 use predis_resp::{Protocol, Reply};
+use predis_settings::TRACKED_KEYS;
 use predis_shard::{Effect, Effects};
 use predis_types::{Database, PartitionCount, PartitionId, TenantId, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
-
-/// The default limit on the number of tracked keys, over all partitions. Keys beyond it are evicted and invalidated.
-const DEFAULT_MAX_KEYS: usize = 1_000_000;
 
 /// The limit on the total length of tracked keys, over all partitions. Keys beyond it are evicted and invalidated.
 const MAX_KEY_BYTES: usize = 64 * 1024 * 1024;
@@ -83,7 +81,7 @@ impl Tracking {
             clients: ArcSwap::default(),
             last_id: AtomicU64::new(0),
             update_lock: Mutex::default(),
-            max_keys: DEFAULT_MAX_KEYS.into(),
+            max_keys: AtomicUsize::new(TRACKED_KEYS.default_number().expect("the default is valid") as usize),
             remote: RemoteTracking::default(),
         })
     }

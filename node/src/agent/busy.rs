@@ -4,25 +4,20 @@
 //! released, this agent stops as well. The lease agent notices that, and lets the whole node fail over.
 
 use super::switchover::propose_switchovers;
-use crate::durations;
 use crate::state::NodeState;
 use predis_server::cadence::next_tick;
+use predis_settings::BUSY_TIMEOUT;
 use std::{
     collections::BTreeSet,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
-/// The setting that says how long a partition may be busy.
-pub const BUSY_TIMEOUT: &str = "busy-timeout";
-
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// How often the partitions are scanned.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 
 fn timeout_us(node: &NodeState) -> u64 {
-    durations::setting(&node.meta.published().state, BUSY_TIMEOUT, DEFAULT_TIMEOUT).as_micros() as u64
+    BUSY_TIMEOUT.duration(&node.meta.published().state).as_micros() as u64
 }
 
 /// Scans the partitions, until the task is cancelled.

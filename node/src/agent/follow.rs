@@ -9,17 +9,9 @@ use predis_policy::PolicyKind;
 use predis_raft::Published;
 use predis_replica::{Members, Ownership};
 use predis_server::{append_log, topology};
+use predis_settings::{COPY_RATE, MAX_STALENESS, MIN_IN_SYNC};
 use predis_types::{PartitionId, Replica, parse_size};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
-
-/// The cluster setting for the number of in-sync replicas that quorum writes need.
-pub const MIN_IN_SYNC: &str = "min-in-sync";
-
-/// The cluster setting for the maximum staleness of a replica that serves reads.
-pub const MAX_STALENESS: &str = "max-staleness-ms";
-
-/// The cluster setting that limits the bytes per second that a node sends in full syncs.
-pub const COPY_RATE: &str = "copy-rate";
 
 /// How often to retry retaining a replica whose partition is occupied by a long command.
 const RETAIN_RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -112,8 +104,8 @@ fn apply_since(node: &NodeState, published: &Published, previous: Option<&Publis
     node.engine.memory.set_move_eviction(eviction);
     node.engine.executor.set_max_staleness_us(max_staleness_us(&published.state));
     node.engine.executor.set_metadata_version(published.state.metadata_version());
-    let full_sync_rate = published.state.config().get(COPY_RATE);
-    node.engine.replication.set_full_sync_rate(full_sync_rate.and_then(|text| parse_size(text).ok()));
+    let full_sync_rate = parse_size(COPY_RATE.value(&published.state)).ok();
+    node.engine.replication.set_full_sync_rate(full_sync_rate);
     // Partitions are updated before the topology, so that a request that sees the new topology finds its shard.
     let state = &published.state;
     // A change of members or settings can affect every partition.
@@ -139,13 +131,13 @@ fn apply_since(node: &NodeState, published: &Published, previous: Option<&Publis
 /// Returns how many in-sync replicas quorum writes need: `min-in-sync` if it is set, or else a majority of the replication
 /// factor.
 pub fn min_in_sync(state: &ClusterState) -> usize {
-    let configured = state.config().get(MIN_IN_SYNC).and_then(|text| text.parse().ok());
+    let configured = MIN_IN_SYNC.value(state).parse().ok();
     configured.unwrap_or_else(|| state.cluster().map_or(1, |cluster| usize::from(cluster.copies / 2 + 1)))
 }
 
 /// Returns the maximum staleness of a replica that serves reads, in microseconds, or `None` if there is no limit.
 fn max_staleness_us(state: &ClusterState) -> Option<u64> {
-    let configured_ms: u64 = state.config().get(MAX_STALENESS)?.parse().ok()?;
+    let configured_ms: u64 = MAX_STALENESS.value(state).parse().ok()?;
     Some(configured_ms.saturating_mul(1000))
 }
 

@@ -3,11 +3,9 @@
 use crate::state::NodeState;
 use predis_meta::Action;
 use predis_server::cadence::next_tick;
+use predis_settings::DRIFT_THRESHOLDS;
 use predis_types::planted::{self, Bug};
 use std::{sync::Arc, time::Duration};
-
-/// The cluster setting for the thresholds at which the drift tests report a change in the traffic.
-pub const DRIFT_THRESHOLDS: &str = "drift-thresholds";
 
 const LEARN_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -23,7 +21,7 @@ pub async fn learn(node: Arc<NodeState>) -> String {
             memory.suspend_models(!node.lease.is_valid() && !planted::active(Bug::ModelOutlivesLease));
             let state = node.meta.published().state;
             memory.learn(
-                state.config().get(DRIFT_THRESHOLDS).and_then(|text| text.parse().ok()).unwrap_or_default(),
+                DRIFT_THRESHOLDS.stored(&state).and_then(|text| text.parse().ok()).unwrap_or_default(),
             );
         }
         next_tick(&*node.clock, LEARN_INTERVAL).await;

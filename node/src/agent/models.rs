@@ -3,6 +3,7 @@
 use predis_meta::{ClusterState, ModelStatus};
 use predis_model::{Document, document::short};
 use predis_policy::Model;
+use predis_settings::{ANY_SIGNER, MODEL_SIGNERS};
 use predis_types::{
     TenantId, lock,
     planted::{self, Bug},
@@ -14,13 +15,7 @@ use std::{
 
 use predis_engine::{ModelExperiment, Models, NamedModel};
 
-/// The cluster setting that lists the keys whose models are accepted.
-pub const MODEL_SIGNERS: &str = "model-signers";
-
-/// The value of that setting which accepts every key.
-pub const ANY_SIGNER: &str = "any";
-
-/// Returns true if the setting's value `signers` accepts the models that `signer` has signed.
+/// Returns true if `signers`, the value of `model-signers`, accepts the models that `signer` has signed.
 pub fn is_trusted(signers: Option<&String>, signer: &str) -> bool {
     signers.is_none_or(|keys| keys == ANY_SIGNER || keys.split(',').any(|key| key.trim() == signer))
 }
@@ -38,7 +33,7 @@ impl ModelCache {
         let find = |tenant: TenantId, status: ModelStatus| {
             let (id, model) = state.model_of(tenant, status)?;
             let (verified, signer) = self.verify(id, model.document.as_ref()?)?;
-            let is_trusted = is_trusted(state.config().get(MODEL_SIGNERS), &signer);
+            let is_trusted = is_trusted(state.config().get(MODEL_SIGNERS.name), &signer);
             is_trusted.then(|| (NamedModel { id: id.to_owned(), model: verified }, model))
         };
         let own = find(tenant, ModelStatus::Production);

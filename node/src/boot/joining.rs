@@ -6,12 +6,12 @@ use crate::{
     grpc::{is_permanent_error, join_request, join_through},
     identity::Identity,
     io::Io,
-    links::MAX_ROUND_TRIP_MS,
 };
 use predis_io::Disk;
 use predis_meta::Addresses;
 use predis_proto::node::{IdentifyRequest, node_client::NodeClient};
 use predis_raft::{CallError, Channels, Generation, is_raft_state_intact};
+use predis_settings::MAX_ROUND_TRIP_MS;
 use predis_types::{ClusterId, NodeId};
 use std::{collections::BTreeMap, time::Duration};
 

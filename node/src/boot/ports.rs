@@ -43,7 +43,7 @@ impl Ports {
             })
         };
         let user_sockets = match &config.standalone {
-            Some(standalone) => Some(UserSockets::open(&standalone.settings.listen, io).await?),
+            Some(standalone) => Some(UserSockets::open(&standalone.settings, io).await?),
             None => None,
         };
         let resp = bind("RESP", Port::Resp, &config.listen).await?;

@@ -1,22 +1,15 @@
 //! The admin API's `Config` service, which reads and changes the cluster settings.
 
-use super::{
-    change::Admin,
-    guard::Permit,
-    membership::fetch_leader_report,
-    settings::{SETTINGS, Setting},
-};
-use crate::{
-    agent::MIN_IN_SYNC,
-    links::{self, ROUND_TRIP},
-};
-use predis_leader::regions::{self, HOME_REGION, REGION_COPIES};
+use super::{change::Admin, guard::Permit, membership::fetch_leader_report};
+use crate::links;
+use predis_leader::regions;
 use predis_meta::{Action, ClusterState, Expect};
 use predis_proto::{
     admin::{self, GetConfigReply, GetConfigRequest, SetConfigReply, SetConfigRequest, config_server},
     node::HeardReply,
 };
 use predis_server::append_log;
+use predis_settings::{HOME_REGION, MIN_IN_SYNC, REGION_COPIES, ROUND_TRIP, Setting, ctl_settings, find_ctl};
 use predis_types::NodeId;
 use tonic::{Request, Response, Status};
 
@@ -50,30 +43,33 @@ fn check_round_trip(
     }
 }
 
+fn describe(setting: &Setting, state: &ClusterState) -> admin::Setting {
+    admin::Setting {
+        name: setting.name.to_owned(),
+        value: setting.value(state).to_owned(),
+        default: setting.default.unwrap_or_default().to_owned(),
+        rule: setting.ctl_rule.unwrap_or_default().to_owned(),
+        summary: setting.ctl_summary.unwrap_or(setting.summary).to_owned(),
+    }
+}
+
 #[tonic::async_trait]
 impl config_server::Config for Config {
     async fn get(&self, request: Request<GetConfigRequest>) -> Result<Response<GetConfigReply>, Status> {
         let read = self.0.read_for(&Permit::of(&request)?).await?;
-        let current = read.state.config();
-        let settings = SETTINGS.iter().map(|setting| admin::Setting {
-            name: setting.name.to_owned(),
-            value: current.get(setting.name).map_or(setting.default, String::as_str).to_owned(),
-            default: setting.default.to_owned(),
-            rule: setting.rule.to_owned(),
-            summary: setting.summary.to_owned(),
-        });
+        let settings = ctl_settings().into_iter().map(|setting| describe(setting, &read.state));
         Ok(Response::new(GetConfigReply { settings: settings.collect() }))
     }
 
     async fn set(&self, request: Request<SetConfigRequest>) -> Result<Response<SetConfigReply>, Status> {
         let permit = Permit::of(&request)?;
         let SetConfigRequest { name, value } = request.into_inner();
-        let setting = Setting::named(&name)?;
+        let setting = find_ctl(&name).map_err(Status::not_found)?;
         if let Some(value) = &value {
-            setting.check(value)?;
+            setting.check(value).map_err(Status::invalid_argument)?;
         }
         let shared = &self.0.shared;
-        let report = if name == ROUND_TRIP {
+        let report = if name == ROUND_TRIP.name {
             fetch_leader_report(shared, shared.timeout / 4).await
         } else {
             HeardReply::default()
@@ -87,13 +83,13 @@ impl config_server::Config for Config {
             append_log::ensure_supported(
                 state.metadata_version(),
                 &name,
-                value.as_deref().unwrap_or(setting.default),
+                value.as_deref().or(setting.default).unwrap_or_default(),
             )
             .map_err(|reason| Status::failed_precondition(format!("{name}: {reason}")))?;
-            if name == ROUND_TRIP {
+            if name == ROUND_TRIP.name {
                 check_round_trip(state, value.as_deref(), shared.round_trip_ms, &report)?;
             }
-            if name == MIN_IN_SYNC {
+            if name == MIN_IN_SYNC.name {
                 check_min_in_sync(state, value.as_deref())?;
             }
             let expect = current.cloned().map_or(Expect::Absent, Expect::Value);
@@ -120,7 +116,7 @@ fn check_min_in_sync(state: &ClusterState, minimum: Option<&str>) -> Result<(), 
 
 /// Rejects changes to the region settings while partitions wait for an operator to recover them from asynchronous replicas.
 fn ensure_no_pending_recovery(state: &ClusterState, name: &str) -> Result<(), Status> {
-    let waiting = if [HOME_REGION, REGION_COPIES].contains(&name) {
+    let waiting = if [HOME_REGION.name, REGION_COPIES.name].contains(&name) {
         regions::awaiting_recovery(state).count()
     } else {
         0

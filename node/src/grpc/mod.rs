@@ -22,7 +22,6 @@ mod models;
 mod recover;
 mod replica;
 mod rollouts;
-mod settings;
 mod tenants;
 mod topology;
 mod traced;

@@ -5,10 +5,7 @@ mod reports;
 mod sample;
 
 use super::{change::Admin, guard::Permit, tenants};
-use crate::{
-    agent::{MODEL_SIGNERS, is_trusted},
-    node::Running,
-};
+use crate::{agent::is_trusted, node::Running};
 use predis_meta::{
     Action, ClusterState, MODEL_SOURCE_VERSION,
     limits::{MAX_SHARE, MAX_SOURCE_CHARS},
@@ -23,6 +20,7 @@ use predis_proto::admin::{
     RollBackModelRequest, TrafficSampleReply, TrafficSampleRequest, TrainReply, TrainRequest, TryModelReply,
     TryModelRequest, models_server,
 };
+use predis_settings::MODEL_SIGNERS;
 use predis_types::{TenantId, lock};
 use reports::Reports;
 use std::sync::{Arc, Mutex};
@@ -170,7 +168,7 @@ impl models_server::Models for Models {
         let parsed =
             Document::read(&document).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let added = self.commit(&permit, token, |state, _| {
-            if !is_trusted(state.config().get(MODEL_SIGNERS), &parsed.signer) {
+            if !is_trusted(state.config().get(MODEL_SIGNERS.name), &parsed.signer) {
                 let message =
                     format!("the signer of this model is not listed in {MODEL_SIGNERS}: {}", parsed.signer);
                 return Err(Status::permission_denied(message));

@@ -11,7 +11,7 @@
 use super::{change::Admin, codes, guard::Permit};
 use crate::supervisor::query_positions;
 use predis_leader::{
-    regions::{self, DECISIONS, HOME_REGION, RECOVERIES, async_holders},
+    regions::{self, DECISIONS, RECOVERIES, async_holders},
     survey::{SurveyPosition, SurveyResult, most_advanced},
 };
 use predis_meta::{
@@ -20,6 +20,7 @@ use predis_meta::{
 };
 use predis_proto::admin::{RecoverReply, RecoverRequest};
 use predis_raft::Published;
+use predis_settings::HOME_REGION;
 use predis_types::{NodeId, PartitionId, Replica};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -211,9 +212,9 @@ async fn update_home_region(admin: &Admin, permit: &Permit, region: &str) -> Res
         if state.nodes().values().any(|member| member.is_up() && Some(member.region.as_str()) == home) {
             return Ok(None);
         }
-        let expect = state.config().get(HOME_REGION).cloned().map_or(Expect::Absent, Expect::Value);
+        let expect = state.config().get(HOME_REGION.name).cloned().map_or(Expect::Absent, Expect::Value);
         let value = Some(region.to_owned());
-        Ok(Some(Action::SetConfig { key: HOME_REGION.into(), value, expect }))
+        Ok(Some(Action::SetConfig { key: HOME_REGION.name.into(), value, expect }))
     });
     changed.await.map(|_| ())
 }

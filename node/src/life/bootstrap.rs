@@ -2,11 +2,10 @@
 
 use super::Lifecycle;
 use crate::identity::Founded;
-use crate::links;
-use predis_access::REQUIRE_AUTH;
 use predis_meta::{
     Action, ClusterInfo, NewMember, NewTenant, NewToken, NewUser, TenantSettings, UserRole, VERSION,
 };
+use predis_settings::{REQUIRE_AUTH, ROUND_TRIP};
 use predis_types::{Incarnation, TenantId};
 use std::collections::BTreeMap;
 
@@ -40,7 +39,7 @@ impl Lifecycle {
         let settings = TenantSettings::unlimited(record.ack, &record.policy);
         let (mut config, users) = record.admin.as_deref().map(initial_auth).unwrap_or_default();
         if self.identity.round_trip_ms > 0 {
-            config.insert(links::ROUND_TRIP.to_owned(), self.identity.round_trip_ms.to_string());
+            config.insert(ROUND_TRIP.name.to_owned(), self.identity.round_trip_ms.to_string());
         }
         Action::CreateCluster {
             info: ClusterInfo {
@@ -78,5 +77,5 @@ fn initial_auth(token_digest: &str) -> (BTreeMap<String, String>, Vec<NewUser>) 
     let token = NewToken { id: "bootstrap".to_owned(), hash: token_digest.to_owned(), expires_at_ms: None };
     let user =
         NewUser { name: "admin".to_owned(), tenant: TenantId(0), role: UserRole::Admin, tokens: vec![token] };
-    (BTreeMap::from([(REQUIRE_AUTH.to_owned(), "yes".to_owned())]), vec![user])
+    (BTreeMap::from([(REQUIRE_AUTH.name.to_owned(), "yes".to_owned())]), vec![user])
 }

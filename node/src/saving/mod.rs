@@ -19,7 +19,7 @@ mod write;
 pub use files::{INDEX, SET_ASIDE_PREFIX, is_segment};
 pub use flush::persist_flushes;
 pub use load::begin_loading;
-pub use predis_server::snapshots::{SAVE, ensure_allowed, period_s};
+pub use predis_server::snapshots::{ensure_allowed, period_s};
 pub use report::report;
 pub use rules::saves_at_stop;
 pub use stop::{at_stop, prepare_stop};

@@ -7,7 +7,7 @@ use crate::io::Io;
 use crate::tls::UserTls;
 use futures_util::future::select_all;
 use predis_io::{Binder, Incoming, Listener, Pending};
-use predis_server::standalone::{ListenError, ListenSettings, UserPorts};
+use predis_server::standalone::{ListenError, Settings, UserPorts};
 use predis_types::Clock;
 use rustix::io::Errno;
 use std::{error::Error, io, net::SocketAddr, sync::Arc, time::Duration};
@@ -58,7 +58,7 @@ impl UserSockets {
     ///
     /// # Errors
     /// If an address that is not optional cannot be listened on, a TLS file cannot be used, or clients could not connect at all.
-    pub(crate) async fn open(settings: &ListenSettings, io: &Io) -> Result<Arc<UserSockets>, BootError> {
+    pub(crate) async fn open(settings: &Settings, io: &Io) -> Result<Arc<UserSockets>, BootError> {
         let sockets = UserSockets {
             binder: io.binder.clone(),
             clock: io.clock.clone(),
@@ -81,8 +81,8 @@ impl UserSockets {
     }
 
     /// Opens and closes sockets to match `settings`. On failure, restores the previous sockets.
-    async fn listen(&self, settings: &ListenSettings) -> Result<(), BootError> {
-        let tls = (settings.tls_port > 0).then(|| UserTls::load(&settings.tls, self.clock.clone()));
+    async fn listen(&self, settings: &Settings) -> Result<(), BootError> {
+        let tls = (settings.tls_port > 0).then(|| UserTls::load(&settings.tls(), self.clock.clone()));
         let tls = tls.transpose()?.map(Arc::new);
         // The lock is fair, and `join!` polls in order. So this task is queued before the accepting task is woken.
         let (mut open, ()) = tokio::join!(self.open.lock(), async { self.wants_lock.notify_one() });
@@ -150,7 +150,7 @@ impl UserSockets {
 }
 
 impl UserPorts for UserSockets {
-    fn apply<'a>(&'a self, settings: &'a ListenSettings) -> Pending<'a, Result<(), ListenError>> {
+    fn apply<'a>(&'a self, settings: &'a Settings) -> Pending<'a, Result<(), ListenError>> {
         Box::pin(async move {
             self.listen(settings).await.map_err(|error| {
                 let cause = error.source().map(ToString::to_string);
@@ -162,7 +162,7 @@ impl UserPorts for UserSockets {
 }
 
 /// Returns the addresses that `settings` ask for.
-fn wanted(settings: &ListenSettings) -> Vec<Wanted> {
+fn wanted(settings: &Settings) -> Vec<Wanted> {
     let ports = [(settings.port, false), (settings.tls_port, true)].into_iter().filter(|(port, _)| *port > 0);
     let on_each_address = |(port, is_tls)| {
         settings.bind.iter().map(move |bind| Wanted {

@@ -24,7 +24,6 @@ pub use rollout::drive_rollouts;
 pub use survey::query_positions;
 
 use crate::config::Profile;
-use crate::durations;
 use crate::io::Io;
 use predis_io::Worker;
 use predis_leader::{
@@ -33,12 +32,12 @@ use predis_leader::{
     members::is_departing,
     placement::{self, PlacementProgress, Plan, Planner},
     regions,
-    vacancy::{DEFAULT_LOST_AFTER, LOST_AFTER},
 };
 use predis_meta::{
     Action, ClusterState, DEPOSE_VERSION, MetaCommand, PlacementChange, limits::CHANGES_PER_COMMAND,
 };
 use predis_raft::{Leadership, MetaRaft, Published};
+use predis_settings::LOST_AFTER;
 use predis_types::{Clock, Incarnation, NodeId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
@@ -377,7 +376,7 @@ fn leader_settings(state: &ClusterState) -> Settings {
         may_save: predis_server::snapshots::ensure_allowed(state).is_ok(),
         is_log_enabled: log.is_enabled,
         syncs_before_commit: log.syncs_before_commit(),
-        lost_after: durations::setting(state, LOST_AFTER, DEFAULT_LOST_AFTER),
+        lost_after: LOST_AFTER.duration(state),
     }
 }
 

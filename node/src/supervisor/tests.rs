@@ -42,7 +42,7 @@ fn cluster_with(config: &[(&str, &str)]) -> ClusterState {
 #[test]
 fn the_leaders_settings_come_from_the_metadata() {
     assert_eq!(leader_settings(&cluster_with(&[])), Settings::default());
-    let config = [("save", "no"), ("appendonly", "yes"), ("appendfsync", "always"), (LOST_AFTER, "2m")];
+    let config = [("save", "no"), ("appendonly", "yes"), ("appendfsync", "always"), (LOST_AFTER.name, "2m")];
     let lost_after = Duration::from_secs(120);
     let expected = Settings { may_save: false, is_log_enabled: true, syncs_before_commit: true, lost_after };
     assert_eq!(leader_settings(&cluster_with(&config)), expected);

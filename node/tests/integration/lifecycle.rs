@@ -1,8 +1,8 @@
 //! Tests of one node over real sockets: its bootstrap parameters, and the settings that outlive an incarnation.
 
-use predis_access::REQUIRE_AUTH;
 use predis_meta::{Action, MetaCommand, UserRole};
 use predis_node::{BootstrapConfig, Node, NodeConfig, Profile, Start, boot, system};
+use predis_settings::REQUIRE_AUTH;
 use predis_types::{Clock, Incarnation, NodeId, Secret, TenantId};
 use std::{path::Path, time::Duration};
 
@@ -70,7 +70,7 @@ async fn a_cluster_can_be_bootstrapped_with_authentication() {
     let bootstrap = BootstrapConfig { admin: Some(digest.to_string()), ..BootstrapConfig::default() };
     let node = bootstrap_node(directory.path(), bootstrap).await;
     let state = node.meta().published().state;
-    assert_eq!(state.config().get(REQUIRE_AUTH).map(String::as_str), Some("yes"));
+    assert_eq!(state.config().get(REQUIRE_AUTH.name).map(String::as_str), Some("yes"));
     let user = &state.users()["admin"];
     assert_eq!((user.tenant, user.role, user.enabled), (TenantId(0), UserRole::Admin, true));
     let [token] = user.tokens.as_slice() else { panic!("{user:?}") };

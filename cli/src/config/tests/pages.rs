@@ -15,8 +15,8 @@ fn page(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name)
 }
 
-/// Holds a page against what it should be, or writes it.
-fn hold(name: &str, wanted: &str) {
+/// Checks or writes a whole page.
+fn assert_current(name: &str, wanted: &str) {
     let path = page(name);
     if std::env::var_os("PREDIS_BLESS").is_some() {
         std::fs::write(&path, wanted).unwrap();
@@ -27,16 +27,31 @@ fn hold(name: &str, wanted: &str) {
 
 #[test]
 fn the_published_schema_is_current() {
-    hold("predis.schema.json", &format!("{}\n", schema_text()));
+    assert_current("predis.schema.json", &format!("{}\n", schema_text()));
+}
+
+/// Checks or writes the table between the markers of a page.
+fn assert_table_current(name: &str, table: &str) {
+    let text = std::fs::read_to_string(page(name)).unwrap();
+    let (before, rest) = text.split_once(BEGIN).expect("the first marker");
+    let (_, after) = rest.split_once(END).expect("the second marker");
+    assert_current(name, &format!("{before}{BEGIN}\n{table}\n\n{END}{after}"));
 }
 
 #[test]
 fn the_reference_is_current() {
-    let text = std::fs::read_to_string(page("reference/configuration.md")).unwrap();
-    let (before, rest) = text.split_once(BEGIN).expect("the first marker");
-    let (_, after) = rest.split_once(END).expect("the second marker");
-    let table = reference::render(fields());
-    hold("reference/configuration.md", &format!("{before}{BEGIN}\n{table}\n\n{END}{after}"));
+    assert_table_current("reference/configuration.md", &reference::render(fields()));
+}
+
+#[test]
+fn the_reference_of_cluster_settings_is_current() {
+    let mut table = "| Setting | Accepted values | Default | Meaning |\n|---|---|---|---|".to_owned();
+    for row in predis_settings::ctl_settings() {
+        let summary = row.ctl_summary.unwrap_or(row.summary);
+        table +=
+            &format!("\n| `{row}` | {} | `{}` | {summary} |", row.ctl_rule.unwrap(), row.default.unwrap());
+    }
+    assert_table_current("reference/cluster-settings.md", &table);
 }
 
 #[test]
@@ -46,7 +61,12 @@ fn the_reference_has_a_whole_row_for_every_field() {
     for (row, field) in table.lines().skip(2).zip(fields()) {
         assert_eq!(row.matches(" | ").count(), 5, "{row}");
         assert!(row.starts_with(&format!("| `{}` | `--{}` |", field.name.key, field.name.flag)), "{row}");
-        assert!(field.meaning.len() > 10 && field.meaning.ends_with('.'), "{}: {}", field.key, field.meaning);
+        assert!(
+            field.row.summary.len() > 10 && field.row.summary.ends_with('.'),
+            "{}: {}",
+            field.key,
+            field.row.summary
+        );
     }
 }
 

@@ -160,7 +160,7 @@ fn tls_takes_all_of_its_files() {
     }
     let alone = refused("tls.clients = 'required'");
     assert!(alone.starts_with("tls.clients: requires tls.ca"), "{alone}");
-    assert!(resolve(TLS).unwrap().file.tls.is_on());
+    assert!(resolve(TLS).unwrap().file.has_tls());
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn file(field: &Field, value: &Value) -> String {
 }
 
 fn typed_value(file: &Value, key: &str) -> Value {
-    key.split('.').fold(file.clone(), |value, part| value[part].clone())
+    file[key.replace('.', "_")].clone()
 }
 
 #[test]

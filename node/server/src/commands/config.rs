@@ -4,29 +4,26 @@
 //! metadata, and the reply is sent once the change is committed and applied on this node. In standalone mode the nodes
 //! stand for one server, so the other parameters are sent to all of them, except those that describe a node's sockets.
 
-use super::parameters::{
-    Change, IGNORED_PARAMETERS, IMMUTABLE, PARAMETERS, find_ignored, find_parameter, parse_ignored,
-};
+use super::parameters::{self, Change, IMMUTABLE};
 use super::{Request, is_keyword};
 use crate::Server;
-use crate::append_log::{self, LOG_PARAMETERS};
+use crate::append_log;
 use crate::cluster_bus::bus_message;
 use crate::error::{Error, quoted};
 use crate::glob;
 use crate::notifications;
-use crate::snapshots::SAVE;
-use crate::standalone::directives::{self, DIRECTIVES, Directive, REQUIREPASS, Scope};
 use crate::standalone::{ListenError, Settings, Standalone};
 use bytes::Bytes;
 use predis_meta::{Action, Expect};
 use predis_proto::replica::Topic;
 use predis_resp::{CommandId, Reply, Role};
-use predis_types::{TenantId, lock};
+use predis_settings::{
+    ALL, Access, BIND, PROTECTED_PATHS, REQUIREPASS, SAVE, Scope, Setting, cluster_parameters,
+    find_parameter, find_standalone,
+};
+use predis_types::TenantId;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
-
-/// The parameters that Redis does not let clients change, because they choose where the server writes files.
-const PROTECTED_PARAMETERS: [&str; 2] = ["dbfilename", "dir"];
 
 /// One validated `name value` pair of CONFIG SET.
 struct Assignment {
@@ -40,7 +37,7 @@ enum Target {
     /// A parameter that exists in every mode.
     Parameter(Change),
     /// A setting of standalone mode.
-    Directive(&'static Directive),
+    Directive(&'static Setting),
 }
 
 impl Assignment {
@@ -56,10 +53,10 @@ impl Assignment {
         matches!(self.change(), Some(Change::Policy(_) | Change::Notify(_)))
     }
 
-    /// Returns the normalized value, if this is a setting of the append-only log.
-    fn log_value(&self) -> Option<&str> {
+    /// Returns the normalized value, if this is one of the [`cluster_parameters`].
+    fn cluster_value(&self) -> Option<&str> {
         match self.change() {
-            Some(Change::AppendLog(value)) => Some(value.as_str()),
+            Some(Change::Cluster(value)) => Some(value.as_str()),
             _ => None,
         }
     }
@@ -94,23 +91,18 @@ fn get(request: &Request<'_>) -> Reply {
     let is_requested = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name));
     // A later entry replaces an earlier one of the same name.
     let mut values = BTreeMap::<&str, Bytes>::new();
-    for parameter in PARAMETERS.iter().filter(|parameter| is_requested(parameter.name)) {
-        values.insert(parameter.name, (parameter.get)(request).into());
-    }
-    for (name, default) in IGNORED_PARAMETERS.iter().filter(|(name, _)| is_requested(name)) {
-        let value = lock(&request.server.ignored_parameters).get(name).unwrap_or(default).to_string();
-        values.insert(name, value.into());
+    for (name, setting) in predis_settings::parameters().filter(|(name, _)| is_requested(name)) {
+        values.insert(name, parameters::current_value(request, setting).into());
     }
     if let Some(standalone) = &request.server.context.standalone {
         for (name, value) in standalone.read_only.iter().filter(|(name, _)| is_requested(name)) {
             values.insert(name, value.clone().into());
         }
         let settings = standalone.settings();
-        for directive in DIRECTIVES.iter().filter(|directive| is_requested(directive.name)) {
-            values.insert(directive.name, (directive.get)(&settings));
-        }
+        let fields = ALL.iter().filter_map(|setting| Some((setting.name, settings.get(setting)?)));
+        values.extend(fields.filter(|(name, _)| is_requested(name)));
         if !may_access_password(request) {
-            values.remove(REQUIREPASS);
+            values.remove(REQUIREPASS.name);
         }
     }
     let entry = |(name, value): (&str, Bytes)| (Reply::bulk(name.to_owned()), Reply::Bulk(value));
@@ -128,20 +120,21 @@ fn may_access_password(request: &Request<'_>) -> bool {
 async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     let server = request.server;
     let is_standalone = server.context.is_standalone();
-    let current_value =
-        |name: &str| find_parameter(name.as_bytes()).map(|parameter| (parameter.get)(request));
+    let current_value = |setting: &Setting| Some(parameters::current_value(request, setting));
     let assignments = parse_assignments(server, &request.args[2..], current_value)?;
     // A tenant's operator may choose the tenant's eviction policy and notifications. Everything else, including the
     // tenant's memory limit, affects other tenants.
     if !assignments.iter().all(Assignment::is_tenant_setting) {
         request.require_cluster_scope()?;
     }
-    if assignments.iter().any(|assignment| assignment.name == REQUIREPASS) && !may_access_password(request) {
+    if assignments.iter().any(|assignment| assignment.name == REQUIREPASS.name)
+        && !may_access_password(request)
+    {
         return Err(Error::NoPermission { user: request.session.user(), command: "config|set requirepass" });
     }
     let level = server.context.meta.published().state.metadata_version();
     for assignment in &assignments {
-        let Some(value) = assignment.log_value() else { continue };
+        let Some(value) = assignment.cluster_value() else { continue };
         let name = assignment.name;
         append_log::ensure_supported(level, name, value)
             .map_err(|reason| Error::InvalidParameter { name, reason })?;
@@ -159,7 +152,7 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     };
     let in_tenant: Vec<&Change> = changes.iter().copied().filter(is_in_tenant).collect();
     update_tenant(request, &in_tenant).await?;
-    update_append_log(request, &assignments).await?;
+    update_cluster_parameters(request, &assignments).await?;
     for change in changes {
         match change {
             Change::Notify(classes) => {
@@ -170,7 +163,7 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
             }
             // `save ""` removes the period, but keeps `no` or `stop`, which say whether a node saves at shutdown.
             Change::Save(seconds) => {
-                update_cluster_setting(request, SAVE.to_owned(), |old| {
+                update_cluster_setting(request, SAVE.name.to_owned(), |old| {
                     seconds
                         .map(|seconds| seconds.to_string())
                         .or(old.filter(|old| old.parse::<u64>().is_err()))
@@ -183,7 +176,7 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
 
     let for_nodes: Vec<Assignment> = assignments
         .into_iter()
-        .filter(|assignment| !assignment.is_tenant_setting() && assignment.log_value().is_none())
+        .filter(|assignment| !assignment.is_tenant_setting() && assignment.cluster_value().is_none())
         .collect();
     server.assign_locally(&for_nodes).await?;
     if is_standalone && !for_nodes.is_empty() {
@@ -237,20 +230,19 @@ impl Server {
     /// Applies a change of one of this node's own parameters.
     pub(crate) fn apply_locally(&self, change: &Change) {
         let context = &self.context;
+        let tuning = &context.engine.partitions.tuning;
         match *change {
             Change::Tunable(change) => change.apply(&context.tunables),
             Change::TrackedKeys(max_keys) => context.tracking.set_max_keys(max_keys),
-            Change::Number(field, value) => field(context).store(value, Relaxed),
+            Change::HllSparseBytes(bytes) => tuning.hll_sparse_max_bytes.store(bytes, Relaxed),
+            Change::StreamNodeEntries(count) => tuning.stream_node_max_entries.store(count, Relaxed),
             Change::BusyThreshold(ms) => context.engine.executor.set_busy_ms(ms),
-            Change::Ignored(name, value) => {
-                lock(&self.ignored_parameters).insert(name, value);
-            }
             // These are in the cluster metadata.
             Change::MaxMemory(_)
             | Change::Policy(_)
             | Change::Notify(_)
             | Change::Save(_)
-            | Change::AppendLog(_) => {}
+            | Change::Cluster(_) => {}
         }
     }
 
@@ -264,7 +256,7 @@ impl Server {
         let change = |settings: &mut Settings| {
             for assignment in &assignments {
                 if let Target::Directive(directive) = assignment.target {
-                    (directive.set)(settings, &assignment.value).expect("the value has been validated");
+                    settings.set(directive, &assignment.value).expect("the value has been validated");
                 }
             }
         };
@@ -272,13 +264,13 @@ impl Server {
         standalone.update_settings(affects_sockets, change).await.map_err(|error| {
             let reason = match error {
                 ListenError::Tls => "Unable to update TLS configuration. Check server logs.",
-                ListenError::Bind if first.name == "bind" => "Failed to bind to specified addresses.",
+                ListenError::Bind if first.name == BIND.name => "Failed to bind to specified addresses.",
                 ListenError::Bind => "Unable to listen on this port. Check server logs.",
             };
             Error::InvalidParameter { name: first.name, reason: reason.to_owned() }
         })?;
         self.snapshots.apply_settings();
-        if assignments.iter().any(|assignment| assignment.name == REQUIREPASS) {
+        if assignments.iter().any(|assignment| assignment.name == REQUIREPASS.name) {
             // Whether this node has a password decides which credentials it forwards with.
             self.clients.all().iter().for_each(|client| client.set_upstream(None));
         }
@@ -290,29 +282,26 @@ impl Server {
 fn parse_assignments(
     server: &Server,
     pairs: &[Bytes],
-    current_value: impl Fn(&str) -> Option<String>,
+    current_value: impl Fn(&Setting) -> Option<String>,
 ) -> Result<Vec<Assignment>, Error> {
     let standalone = server.context.standalone.as_deref();
     let mut assignments: Vec<Assignment> = Vec::new();
     for pair in pairs.chunks(2) {
         let [name, value] = pair else { return Err(Error::Syntax) };
-        let (name, target) = if let Some(directive) = standalone.and(directives::find(name)) {
+        let (name, target) = if let Some(directive) = standalone.and(find_standalone(name)) {
             (directive.name, parse_directive(directive, value))
         } else if let Some(error) = standalone.and_then(|standalone| read_only_error(standalone, name)) {
             return Err(error);
-        } else if let Some(name) = find_ignored(name) {
-            (name, parse_ignored(name, value).map(Target::Parameter))
         } else {
-            let parameter = find_parameter(name).ok_or_else(|| Error::UnknownParameter(quoted(name)))?;
-            let change = match parameter.parse {
-                Some(parse) => parse(&String::from_utf8_lossy(value)),
-                // Setting a read-only parameter to its current value succeeds.
-                None if current_value(parameter.name).is_some_and(|current| is_keyword(value, &current)) => {
-                    continue;
-                }
-                None => Err(IMMUTABLE.to_owned()),
-            };
-            (parameter.name, change.map(Target::Parameter))
+            let (name, setting) =
+                find_parameter(name).ok_or_else(|| Error::UnknownParameter(quoted(name)))?;
+            // Setting a read-only parameter to its current value succeeds.
+            if setting.config == Some(Access::ReadOnly)
+                && current_value(setting).is_some_and(|current| is_keyword(value, &current))
+            {
+                continue;
+            }
+            (name, parameters::parse(setting, value).map(Target::Parameter))
         };
         let invalid = |reason: String| Error::InvalidParameter { name, reason };
         if assignments.iter().any(|earlier| earlier.name == name) {
@@ -323,18 +312,21 @@ fn parse_assignments(
     Ok(assignments)
 }
 
-fn parse_directive(directive: &'static Directive, value: &[u8]) -> Result<Target, String> {
-    if directive.scope == Scope::Immutable {
+fn parse_directive(directive: &'static Setting, value: &[u8]) -> Result<Target, String> {
+    if directive.standalone == Some(Access::ReadOnly) {
         return Err(IMMUTABLE.to_owned());
     }
-    (directive.set)(&mut Settings::default(), value).map(|()| Target::Directive(directive))
+    Settings::default().set(directive, value).map(|()| Target::Directive(directive))
 }
 
 /// Returns the error for setting `name`, if it is one of the read-only parameters that the node was started with.
 fn read_only_error(standalone: &Standalone, name: &Bytes) -> Option<Error> {
     let name = standalone.read_only.keys().find(|known| is_keyword(name, known))?;
-    let reason =
-        if PROTECTED_PARAMETERS.contains(&name.as_str()) { "can't set protected config" } else { IMMUTABLE };
+    let reason = if PROTECTED_PATHS.names().any(|protected| protected == name.as_str()) {
+        "can't set protected config"
+    } else {
+        IMMUTABLE
+    };
     Some(Error::Raw(format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")))
 }
 
@@ -359,11 +351,11 @@ async fn update_tenant(request: &Request<'_>, changes: &[&Change]) -> Result<(),
     proposal.await.map(drop)
 }
 
-/// Commits those of `assignments` that are settings of the append-only log, in the order of [`LOG_PARAMETERS`].
-async fn update_append_log(request: &Request<'_>, assignments: &[Assignment]) -> Result<(), Error> {
-    for parameter in LOG_PARAMETERS {
+/// Commits those of `assignments` that are [`cluster_parameters`], in the registry's order.
+async fn update_cluster_parameters(request: &Request<'_>, assignments: &[Assignment]) -> Result<(), Error> {
+    for parameter in cluster_parameters() {
         let assignment = assignments.iter().find(|assignment| assignment.name == parameter.name);
-        let Some(value) = assignment.and_then(Assignment::log_value) else { continue };
+        let Some(value) = assignment.and_then(Assignment::cluster_value) else { continue };
         request.propose(|state| Ok(parameter.action_to_set(state, value))).await?;
     }
     Ok(())

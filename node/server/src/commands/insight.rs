@@ -4,6 +4,7 @@ use super::{Request, is_keyword, verbatim};
 use crate::{error::Error, process};
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_integer};
+use predis_settings::LATENCY_THRESHOLD_MS;
 use predis_types::{TraceParent, lock};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -65,7 +66,7 @@ pub(super) fn latency(request: &Request<'_>) -> Result<Reply, Error> {
         }
         CommandId::LatencyReset => Reply::Integer(0),
         CommandId::LatencyDoctor => {
-            let is_disabled = request.server.context.tunables.slow.latency_threshold_ms.load(Relaxed) == 0;
+            let is_disabled = request.server.context.tunables.number(LATENCY_THRESHOLD_MS) == 0;
             let count = slow.spikes.len();
             verbatim(if is_disabled && count == 0 {
                 "Latency monitoring is disabled. Enable it with CONFIG SET latency-monitor-threshold \

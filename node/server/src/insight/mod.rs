@@ -101,7 +101,7 @@ pub(crate) fn measure<'c, A: AsRef<[u8]> + 'c>(
     let Server { insight, context, .. } = &*connection.server;
     insight.keys.sample_commands(count, &connection.session, context, &command);
     // A slow command ends its batch, so a slow batch is attributed to its last command.
-    if took_us >= context.tunables.slow.min_threshold_us()
+    if took_us >= context.tunables.slow_threshold_us()
         && let Some(last) = (0..count).rev().find_map(&command)
     {
         lock(&insight.slow).record(

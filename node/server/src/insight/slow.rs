@@ -4,8 +4,9 @@ use crate::context::NodeContext;
 use crate::session::Session;
 use bytes::Bytes;
 use predis_resp::Reply;
+use predis_settings::{LATENCY_THRESHOLD_MS, SLOWLOG_MAX_LEN, SLOWLOG_THRESHOLD_US};
 use predis_types::TenantId;
-use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
+use std::collections::VecDeque;
 
 /// The number of latency spikes that are kept, as in Redis.
 const MAX_SPIKES: usize = 160;
@@ -33,12 +34,12 @@ impl SlowLog {
         args: Vec<Bytes>,
         took_us: u64,
     ) {
-        let settings = &context.tunables.slow;
+        let tunables = &context.tunables;
         let now_s = (context.clock.wall_ms() / 1000) as i64;
         let took_us = took_us as i64;
 
         // A negative threshold disables the slow log.
-        if (0..=took_us).contains(&settings.slowlog_threshold_us.load(Relaxed)) {
+        if (0..=took_us).contains(&tunables.number(SLOWLOG_THRESHOLD_US)) {
             let entry = vec![
                 Reply::Integer(self.next_id),
                 Reply::Integer(now_s),
@@ -48,13 +49,13 @@ impl SlowLog {
                 Reply::Bulk(session.labels().name.clone()),
             ];
             self.log.push_front((session.tenant(), Reply::Array(entry)));
-            self.log.truncate(settings.slowlog_max_len.load(Relaxed) as usize);
+            self.log.truncate(tunables.number(SLOWLOG_MAX_LEN) as usize);
             self.next_id += 1;
         }
 
         // A threshold of 0 disables the latency monitor.
         let took_ms = took_us / 1000;
-        if (1..=took_ms).contains(&settings.latency_threshold_ms.load(Relaxed)) {
+        if (1..=took_ms).contains(&tunables.number(LATENCY_THRESHOLD_MS)) {
             match self.spikes.back_mut() {
                 Some([second, worst_ms]) if *second == now_s => *worst_ms = took_ms.max(*worst_ms),
                 _ => self.spikes.push_back([now_s, took_ms]),

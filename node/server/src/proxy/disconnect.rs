@@ -6,9 +6,7 @@ use crate::{
     Server,
     session::{ListenerKind, Session},
 };
-
-/// The name of the cluster setting that turns this behaviour on. If it is not set, only standalone mode behaves so.
-pub const PROXY_DISCONNECT: &str = "proxy-disconnect";
+use predis_settings::PROXY_DISCONNECT;
 
 /// The prefixes of the errors that a failover can cause.
 const FAILOVER_ERRORS: [&str; 6] = [
@@ -23,14 +21,11 @@ const FAILOVER_ERRORS: [&str; 6] = [
 /// Kills a proxy connection that is about to get `error`, if a failover caused the error and the setting is on.
 pub(crate) fn disconnect_on_failover_error(server: &Server, session: &Session, error: &str) {
     let is_enabled = || {
-        server
-            .context
-            .meta
-            .published()
-            .state
-            .config()
-            .get(PROXY_DISCONNECT)
-            .map_or(server.context.is_standalone(), |value| value == "yes")
+        let state = server.context.meta.published().state;
+        match PROXY_DISCONNECT.stored(&state) {
+            None if server.context.is_standalone() => PROXY_DISCONNECT.default_in_standalone() == "yes",
+            _ => PROXY_DISCONNECT.value(&state) == "yes",
+        }
     };
     if session.listener != ListenerKind::Proxy
         || !FAILOVER_ERRORS.iter().any(|prefix| error.starts_with(prefix))

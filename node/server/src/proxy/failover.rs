@@ -4,11 +4,11 @@
 //! they reload their scripts and recover their unacknowledged jobs when they reconnect. A switchover loses nothing, and closes
 //! no connection.
 
-use super::PROXY_DISCONNECT;
 use crate::clients::Clients;
 use crate::session::ListenerKind;
 use predis_raft::Published;
 use predis_router::colocated_partition;
+use predis_settings::PROXY_DISCONNECT;
 use predis_types::{Epoch, Replica, TenantId, lock};
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -58,7 +58,8 @@ impl Failovers {
             return;
         }
         let has_failed_over = last.replace(current).is_some_and(|last| last.has_failed_over_to(current));
-        let is_enabled = state.config().get(PROXY_DISCONNECT).is_none_or(|value| value == "yes");
+        let is_enabled =
+            PROXY_DISCONNECT.stored(state).unwrap_or(PROXY_DISCONNECT.default_in_standalone()) == "yes";
         if let Some(clients) = self.clients.get().filter(|_| has_failed_over && is_enabled) {
             let mut clients = clients.all();
             clients.retain(|client| client.listener == ListenerKind::Proxy && client.tenant() == tenant);

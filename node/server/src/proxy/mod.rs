@@ -13,7 +13,6 @@ mod failover;
 mod forward;
 mod upstream;
 
-pub use disconnect::PROXY_DISCONNECT;
 pub(crate) use disconnect::disconnect_on_failover_error;
 pub use failover::Failovers;
 pub(crate) use forward::{execute_pipeline, forward, record_forwarded, retry_elsewhere};

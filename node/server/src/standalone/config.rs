@@ -1,8 +1,7 @@
 //! [`StandaloneConfig`]: what a node in standalone mode starts with.
 
-use super::{Settings, directives};
-use crate::client_limits::OutputLimitsUpdate;
-use crate::commands::parameters::{self, Change, TunableChange};
+use crate::commands::parameters::{self, Change};
+use predis_settings::{OUTPUT_BUFFER, Settings, find_parameter, find_standalone};
 use predis_types::Secret;
 use std::collections::BTreeMap;
 
@@ -29,26 +28,16 @@ impl StandaloneConfig {
     /// `internal_token` must be random, and new at each start. The internal RESP ports of all members accept it as the password
     /// of the default user. The user's port and the admin API do not.
     pub fn new(internal_token: Secret) -> StandaloneConfig {
-        let output_limits = Change::Tunable(TunableChange::OutputLimits(OutputLimitsUpdate::REDIS_DEFAULTS));
+        let output_limits =
+            parameters::parse(OUTPUT_BUFFER, OUTPUT_BUFFER.default_in_standalone().as_bytes())
+                .expect("the default is valid");
         StandaloneConfig {
             settings: Settings::default(),
             read_only: BTreeMap::new(),
             is_loading: false,
             internal_token,
-            parameters: Parameters(vec![("client-output-buffer-limit", output_limits)]),
+            parameters: Parameters(vec![(OUTPUT_BUFFER.name, output_limits)]),
         }
-    }
-
-    /// Returns true if [`StandaloneConfig::set`] accepts the parameter `name`.
-    pub fn knows(name: &str) -> bool {
-        directives::find(name.as_bytes()).is_some()
-            || parameters::find_parameter(name.as_bytes()).is_some_and(|parameter| parameter.parse.is_some())
-            || StandaloneConfig::ignores(name)
-    }
-
-    /// Returns true if the parameter `name` is accepted and shown, but has no effect.
-    pub fn ignores(name: &str) -> bool {
-        parameters::find_ignored(name.as_bytes()).is_some()
     }
 
     /// Sets a parameter. `value` is written as for CONFIG SET.
@@ -56,17 +45,11 @@ impl StandaloneConfig {
     /// # Errors
     /// What is wrong with the name or the value, in Redis's words. The text never contains the value.
     pub fn set(&mut self, name: &str, value: &[u8]) -> Result<(), String> {
-        if let Some(directive) = directives::find(name.as_bytes()) {
-            return (directive.set)(&mut self.settings, value);
+        if let Some(setting) = find_standalone(name.as_bytes()) {
+            return self.settings.set(setting, value);
         }
-        let parsed = if let Some(name) = parameters::find_ignored(name.as_bytes()) {
-            (name, parameters::parse_ignored(name, value)?)
-        } else {
-            let parameter = parameters::find_parameter(name.as_bytes()).ok_or("unknown parameter")?;
-            let parse = parameter.parse.ok_or(parameters::IMMUTABLE)?;
-            (parameter.name, parse(&String::from_utf8_lossy(value))?)
-        };
-        self.parameters.0.push(parsed);
+        let (name, setting) = find_parameter(name.as_bytes()).ok_or("unknown parameter")?;
+        self.parameters.0.push((name, parameters::parse(setting, value)?));
         Ok(())
     }
 }

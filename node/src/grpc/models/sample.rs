@@ -1,15 +1,12 @@
 //! Builds the reply to `Models.Sample`: the recent traffic of a tenant, which the trainer replays.
 
 use super::MODEL_SETTINGS_VERSION;
-use crate::{
-    agent::{ANY_SIGNER, MODEL_SIGNERS},
-    grpc::tenants,
-    node::Running,
-};
+use crate::{grpc::tenants, node::Running};
 use predis_meta::ClusterState;
 use predis_model::sample::{Recorder, Sample, deed_number};
 use predis_policy::Model;
 use predis_proto::admin::{ModelSettings, SampledTraffic, TrafficSampleReply, TrafficSampleRequest};
+use predis_settings::{ANY_SIGNER, MODEL_SIGNERS};
 use tonic::Status;
 
 pub(super) fn reply(
@@ -24,7 +21,7 @@ pub(super) fn reply(
     };
     let (summary, sample) =
         running.serving.engine.memory.read_traffic_sample(tenant, copy).unwrap_or_default();
-    let signers = state.config().get(MODEL_SIGNERS).filter(|signers| *signers != ANY_SIGNER);
+    let signers = state.config().get(MODEL_SIGNERS.name).filter(|signers| *signers != ANY_SIGNER);
     Ok(TrafficSampleReply {
         accesses: summary.accesses,
         total_accesses: summary.total_accesses,

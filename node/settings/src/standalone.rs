@@ -1,0 +1,347 @@
+//! The types of the fields of [`Settings`], and their text in CONFIG and `redis.conf`.
+
+use crate::{Settings, Type};
+use bytes::Bytes;
+use predis_types::TokenDigest;
+use std::{fmt, path::PathBuf};
+
+/// The most addresses that `bind` may have, as in Redis.
+const MAX_BIND_ADDRESSES: usize = 16;
+
+/// A type that a field of [`Settings`] can have.
+pub(crate) trait Value: Sized {
+    /// Parses a value for a row of type `kind`. The error says what a valid value looks like, in Redis's words.
+    fn from_text(kind: Type, text: &[u8]) -> Result<Self, String>;
+
+    /// Returns the value as CONFIG GET shows it.
+    fn to_text(&self, kind: Type) -> Bytes;
+}
+
+/// An integer type, whose range comes from the row.
+pub(crate) trait Integer: TryFrom<i64> + Into<i64> + Copy {}
+
+impl Integer for u8 {}
+impl Integer for u16 {}
+impl Integer for u32 {}
+
+impl<T: Integer> Value for T {
+    fn from_text(kind: Type, text: &[u8]) -> Result<T, String> {
+        T::try_from(kind.parse(text)?).map_err(|_| "argument is out of range".to_owned())
+    }
+
+    fn to_text(&self, kind: Type) -> Bytes {
+        kind.format((*self).into()).into()
+    }
+}
+
+impl Value for bool {
+    fn from_text(kind: Type, text: &[u8]) -> Result<bool, String> {
+        Ok(kind.parse(text)? != 0)
+    }
+
+    fn to_text(&self, kind: Type) -> Bytes {
+        kind.format(i64::from(*self)).into()
+    }
+}
+
+impl Value for Option<PathBuf> {
+    fn from_text(_: Type, text: &[u8]) -> Result<Self, String> {
+        let text = str::from_utf8(text).map_err(|_| "the path must be valid UTF-8")?;
+        Ok((!text.is_empty()).then(|| text.into()))
+    }
+
+    fn to_text(&self, _: Type) -> Bytes {
+        self.as_ref().map(|path| path.display().to_string()).unwrap_or_default().into()
+    }
+}
+
+/// One address of `bind`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BindAddress {
+    /// An IP address or a host name. `*` is every IPv4 address, and `::*` every IPv6 address.
+    pub host: String,
+    /// Whether the address is skipped if this machine does not have it. It is written with a leading `-`.
+    pub is_optional: bool,
+}
+
+impl BindAddress {
+    /// Parses one word of `bind`.
+    pub fn parse(word: &str) -> BindAddress {
+        let host = word.strip_prefix('-');
+        BindAddress { host: host.unwrap_or(word).to_owned(), is_optional: host.is_some() }
+    }
+
+    /// Returns the address as `host:port`, in the form in which a socket is bound.
+    pub fn with_port(&self, port: u16) -> String {
+        match self.host.as_str() {
+            "*" => format!("0.0.0.0:{port}"),
+            "::*" => format!("[::]:{port}"),
+            host if host.contains(':') => format!("[{host}]:{port}"),
+            host => format!("{host}:{port}"),
+        }
+    }
+}
+
+impl fmt::Display for BindAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", if self.is_optional { "-" } else { "" }, self.host)
+    }
+}
+
+impl Value for Vec<BindAddress> {
+    fn from_text(_: Type, text: &[u8]) -> Result<Self, String> {
+        let addresses: Vec<_> =
+            String::from_utf8_lossy(text).split_whitespace().map(BindAddress::parse).collect();
+        if addresses.len() > MAX_BIND_ADDRESSES {
+            return Err("Too many bind addresses specified.".to_owned());
+        }
+        Ok(addresses)
+    }
+
+    fn to_text(&self, _: Type) -> Bytes {
+        self.iter().map(BindAddress::to_string).collect::<Vec<_>>().join(" ").into()
+    }
+}
+
+/// The TLS of the user's port. It is independent of the TLS between members. All files are PEM.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TlsSettings {
+    /// `tls-cert-file`: the server's certificate, followed by any intermediate ones.
+    pub cert_file: Option<PathBuf>,
+    /// `tls-key-file`: its private key.
+    pub key_file: Option<PathBuf>,
+    /// `tls-ca-cert-file`: the CAs that issue the certificates of clients.
+    pub ca_cert_file: Option<PathBuf>,
+    /// `tls-auth-clients`.
+    pub auth_clients: TlsAuthClients,
+}
+
+impl Settings {
+    /// Returns the TLS settings of the user's port.
+    pub fn tls(&self) -> TlsSettings {
+        TlsSettings {
+            cert_file: self.tls_cert_file.clone(),
+            key_file: self.tls_key_file.clone(),
+            ca_cert_file: self.tls_ca_cert_file.clone(),
+            auth_clients: self.tls_auth_clients,
+        }
+    }
+}
+
+/// Whether clients of the TLS port need a certificate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TlsAuthClients {
+    /// They are not asked for one.
+    No,
+    /// They need one.
+    #[default]
+    Yes,
+    /// They need none, but one that they present must be valid.
+    Optional,
+}
+
+impl TlsAuthClients {
+    /// The keywords, in the order of the variants.
+    pub(crate) const NAMES: &[&str] = &["no", "yes", "optional"];
+}
+
+impl Value for TlsAuthClients {
+    fn from_text(kind: Type, text: &[u8]) -> Result<Self, String> {
+        let variants = [Self::No, Self::Yes, Self::Optional];
+        Ok(variants[kind.parse(text)? as usize])
+    }
+
+    fn to_text(&self, kind: Type) -> Bytes {
+        kind.format(*self as i64).into()
+    }
+}
+
+/// Redis's levels of logging.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogLevel {
+    /// Everything.
+    Debug,
+    /// More than an operator usually needs.
+    Verbose,
+    /// What an operator usually needs.
+    Notice,
+    /// Warnings and errors.
+    Warning,
+    /// Nothing.
+    Nothing,
+}
+
+impl LogLevel {
+    /// The keywords, in the order of the variants.
+    pub(crate) const NAMES: &[&str] = &["debug", "verbose", "notice", "warning", "nothing"];
+}
+
+impl Value for LogLevel {
+    fn from_text(kind: Type, text: &[u8]) -> Result<Self, String> {
+        let variants = [Self::Debug, Self::Verbose, Self::Notice, Self::Warning, Self::Nothing];
+        Ok(variants[kind.parse(text)? as usize])
+    }
+
+    fn to_text(&self, kind: Type) -> Bytes {
+        kind.format(*self as i64).into()
+    }
+}
+
+/// One rule of `save`: a snapshot is due if both of its thresholds are reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SaveRule {
+    /// The seconds since the last snapshot.
+    pub seconds: u64,
+    /// The number of changes since the last snapshot.
+    pub changes: u64,
+}
+
+impl Value for Vec<SaveRule> {
+    fn from_text(_: Type, text: &[u8]) -> Result<Self, String> {
+        let text = String::from_utf8_lossy(text);
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let parse_rule = |pair: &[&str]| {
+            let [seconds, changes] = pair else { return None };
+            let seconds = seconds.parse().ok().filter(|seconds| *seconds > 0)?;
+            Some(SaveRule { seconds, changes: changes.parse().ok()? })
+        };
+        words
+            .chunks(2)
+            .map(parse_rule)
+            .collect::<Option<_>>()
+            .ok_or_else(|| "Invalid save parameters".to_owned())
+    }
+
+    fn to_text(&self, _: Type) -> Bytes {
+        let rules: Vec<_> = self.iter().map(|rule| format!("{} {}", rule.seconds, rule.changes)).collect();
+        rules.join(" ").into()
+    }
+}
+
+/// The password of the default user. `Debug` does not show it.
+#[derive(Clone)]
+pub struct Password {
+    bytes: Bytes,
+    digest: TokenDigest,
+}
+
+impl Password {
+    /// Returns the password, or `None` for an empty one, which turns `requirepass` off.
+    pub fn new(bytes: &[u8]) -> Option<Password> {
+        (!bytes.is_empty())
+            .then(|| Password { bytes: Bytes::copy_from_slice(bytes), digest: TokenDigest::of(bytes) })
+    }
+
+    /// Returns its digest. Comparing digests takes the same time whatever the length and content of the password.
+    pub fn digest(&self) -> TokenDigest {
+        self.digest
+    }
+}
+
+impl Value for Option<Password> {
+    fn from_text(_: Type, text: &[u8]) -> Result<Self, String> {
+        Ok(Password::new(text))
+    }
+
+    fn to_text(&self, _: Type) -> Bytes {
+        self.as_ref().map(|password| password.bytes.clone()).unwrap_or_default()
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Password(..)")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bind_addresses_become_socket_addresses() {
+        for (word, addr, is_optional) in [
+            ("*", "0.0.0.0:1", false),
+            ("-::*", "[::]:1", true),
+            ("-::1", "[::1]:1", true),
+            ("127.0.0.1", "127.0.0.1:1", false),
+            ("localhost", "localhost:1", false),
+        ] {
+            let address = BindAddress::parse(word);
+            assert_eq!((address.with_port(1).as_str(), address.is_optional), (addr, is_optional));
+            assert_eq!(address.to_string(), word);
+        }
+    }
+
+    #[test]
+    fn debug_output_does_not_contain_the_password() {
+        let settings = Settings { password: Password::new(b"hunter2"), ..Settings::default() };
+        let shown = format!("{settings:?}");
+        assert!(shown.contains("Password(..)") && !shown.contains("hunter2"), "{shown}");
+    }
+
+    fn set_and_get(name: &str, value: &str) -> Result<Bytes, String> {
+        let directive = crate::find_standalone(name.as_bytes()).unwrap();
+        let mut settings = Settings::default();
+        settings.set(directive, value.as_bytes()).map(|()| settings.get(directive).unwrap())
+    }
+
+    #[test]
+    fn the_defaults_are_those_of_redis() {
+        let settings = Settings::default();
+        let mut directives: Vec<_> =
+            crate::ALL.iter().copied().filter(|row| settings.get(row).is_some()).collect();
+        directives.sort_by_key(|row| row.name);
+        let shown = directives.iter().map(|directive| {
+            format!("{}={}", directive.name, settings.get(directive).unwrap().escape_ascii())
+        });
+        assert_eq!(
+            shown.collect::<Vec<_>>().join(","),
+            "bind=* -::*,databases=16,loglevel=notice,port=6379,protected-mode=yes,requirepass=,\
+             save=3600 1 300 100 60 10000,stop-writes-on-bgsave-error=yes,tcp-keepalive=300,\
+             tls-auth-clients=yes,tls-ca-cert-file=,tls-cert-file=,tls-key-file=,tls-port=0"
+        );
+    }
+
+    #[test]
+    fn values_read_back_as_they_were_set() {
+        for (name, value) in [
+            ("bind", "127.0.0.1 -::1"),
+            ("bind", ""),
+            ("databases", "1"),
+            ("loglevel", "nothing"),
+            ("port", "0"),
+            ("protected-mode", "no"),
+            ("requirepass", " a b "),
+            ("save", "900 1 1 0"),
+            ("save", ""),
+            ("tcp-keepalive", "0"),
+            ("tls-auth-clients", "optional"),
+            ("tls-ca-cert-file", "my ca.pem"),
+            ("tls-cert-file", "cert.pem"),
+            ("tls-key-file", "key.pem"),
+            ("tls-port", "65535"),
+        ] {
+            assert_eq!(set_and_get(name, value), Ok(value.into()), "{name}");
+        }
+        assert_eq!(set_and_get("LogLevel", "WARNING"), Ok("warning".into()));
+    }
+
+    #[test]
+    fn invalid_values_get_the_errors_of_redis() {
+        for (name, value, reason) in [
+            ("bind", "a ".repeat(17).as_str(), "Too many bind addresses specified."),
+            ("databases", "17", "argument must be between 1 and 16 inclusive"),
+            ("port", "70000", "argument must be between 0 and 65535 inclusive"),
+            ("port", "x", "argument couldn't be parsed into an integer"),
+            ("protected-mode", "1", "argument must be 'yes' or 'no'"),
+            ("save", "1", "Invalid save parameters"),
+            ("save", "0 1", "Invalid save parameters"),
+            ("save", "1 -1", "Invalid save parameters"),
+            ("tcp-keepalive", "-1", "argument must be between 0 and 2147483647 inclusive"),
+            ("tls-auth-clients", "x", "argument(s) must be one of the following: no, yes, optional"),
+        ] {
+            assert_eq!(set_and_get(name, value), Err(reason.to_owned()), "{name} {value}");
+        }
+    }
+}
