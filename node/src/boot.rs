@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! bind sockets -> load the identity, or join -> check for a duplicate process -> persist the boot counter -> start Raft
-//!   -> start gRPC and HTTP -> life.rs: bootstrap the cluster or announce the incarnation -> serve
+//!   -> start gRPC and HTTP -> lifecycle.rs: bootstrap the cluster or announce the incarnation -> serve
 //! ```
 //! No key is served until this node has applied metadata that includes its incarnation.
 
@@ -13,26 +13,28 @@ mod ports;
 
 pub use error::BootError;
 
-use crate::append_log::LogService;
-use crate::config::{NodeConfig, Profile, Standalone, Start};
-use crate::grpc;
-use crate::http;
+use crate::config::{NodeConfig, Standalone, Start};
 use crate::identity::Identity;
 use crate::io::Io;
-use crate::life::{Lifecycle, announcer};
-use crate::links;
-use crate::node::{Node, Status};
+use crate::lifecycle::{Lifecycle, announcer};
+use crate::node::Node;
 use crate::planes::Planes;
 use crate::standalone::delay_then_reject;
-use crate::supervisor::{LeaseManager, Supervisor, drive_rollouts};
-use crate::tls::Tls;
 use ports::Ports;
 use predis_access::Access;
+use predis_cluster::{
+    Profile, links,
+    supervisor::{LeaseManager, Supervisor, drive_rollouts},
+};
 use predis_device::DeviceQueue;
 use predis_engine::steady::SteadyTime;
+use predis_grpc as grpc;
 use predis_io::{Listener, SharedListener};
+use predis_persistence::append_log::LogService;
 use predis_raft::{MetaRaft, MetadataDisk, Options, last_known_addresses};
 use predis_rollout::Labels;
+use predis_status::{Status, http};
+use predis_tls::Tls;
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet};
 
@@ -103,7 +105,8 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     };
     let mut tasks = spawn_tasks(shared, grpc, metrics, config.profile, &io, &planes, &stopped);
     let device = io.device.clone();
-    let log = Arc::new(LogService::new(io.log_directory.clone(), io.data_directory.clone(), status.clone()));
+    let log =
+        Arc::new(LogService::new(io.log_directory.clone(), io.data_directory.clone(), status.latest.clone()));
     let lifecycle = Lifecycle {
         labels: Labels {
             group: config.group.clone(),
@@ -166,7 +169,8 @@ fn spawn_tasks(
     let served = grpc::serve(shared, grpc, data.clone(), stopped.clone());
     tasks.spawn_on(async { served.await.map_err(|error| format!("gRPC: {error}")) }, control);
     tasks.spawn_on(infallible(http::serve(status, metrics, data.clone(), stopped.clone())), control);
-    let supervisor = Supervisor::new(meta.clone(), lease_manager.clone(), io, profile);
+    let supervisor =
+        Supervisor::new(meta.clone(), lease_manager.clone(), io.clock.clone(), io.worker.clone(), profile);
     tasks.spawn_on(infallible(supervisor.run()), control);
     tasks.spawn_on(infallible(lease_manager.detect_pauses()), control);
     tasks.spawn_on(infallible(links::watch(meta.clone(), round_trip_ms)), control);

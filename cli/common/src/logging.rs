@@ -25,12 +25,26 @@ const VARIABLE: &str = "PREDIS_LOG";
 /// a shutdown.
 pub const DEFAULT: &str = "info,openraft=off";
 
-/// The crates that a node consists of besides `predis_node`. A filter may also name each by the module path here, so that a level
-/// for `predis_node` applies to the whole node.
-const NODE_CRATES: [(&str, &str); 3] = [
-    ("predis_node::front", "predis_server"),
-    ("predis_node::shards", "predis_engine"),
+/// The former and the current name of each log target that has moved. A filter may use either, so a level for `predis_node`
+/// applies to all of these crates.
+const MOVED_TARGETS: &[(&str, &str)] = &[
     ("predis_node::access", "predis_access"),
+    ("predis_node::agent", "predis_cluster::agent"),
+    ("predis_node::agent::hand_over", "predis_cluster::agent::switchover"),
+    ("predis_node::append_log", "predis_persistence::append_log"),
+    ("predis_node::front", "predis_server"),
+    ("predis_node::grpc", "predis_grpc"),
+    ("predis_node::http", "predis_status"),
+    ("predis_node::life", "predis_node::lifecycle"),
+    ("predis_node::links", "predis_cluster::links"),
+    ("predis_node::replication", "predis_cluster::replication"),
+    ("predis_node::replication::sets", "predis_cluster::replication::in_sync"),
+    ("predis_node::saving", "predis_persistence::saving"),
+    ("predis_node::shards", "predis_engine"),
+    ("predis_node::supervisor", "predis_cluster::supervisor"),
+    ("predis_node::supervisor::desk", "predis_cluster::supervisor::lease_manager"),
+    ("predis_node::supervisor::steer", "predis_cluster::supervisor::rollout"),
+    ("predis_node::tls", "predis_tls"),
 ];
 
 /// The format of log lines.
@@ -72,14 +86,19 @@ pub fn filter(text: &str) -> Result<Targets, ParseError> {
     }
     let given: Targets = parts.join(",").parse()?;
     let mut filter = given.clone();
-    for (module, crate_name) in NODE_CRATES {
-        let most_specific = given
-            .iter()
-            .filter(|(target, _)| module.starts_with(target))
-            .max_by_key(|(target, _)| target.len());
-        let is_named = given.iter().any(|(target, _)| target == crate_name);
-        if let Some((_, level)) = most_specific.filter(|_| !is_named) {
-            filter = filter.with_target(crate_name, level);
+    for &(former, current) in MOVED_TARGETS {
+        // A level that is given only for the current name takes precedence.
+        if given.iter().any(|(target, _)| current.starts_with(target) && !former.starts_with(target)) {
+            continue;
+        }
+        let inherited = given.iter().filter(|(target, _)| former.starts_with(target));
+        if let Some((_, level)) = inherited.max_by_key(|(target, _)| target.len()) {
+            filter = filter.with_target(current, level);
+        }
+        for (target, level) in given.iter() {
+            if let Some(submodule) = target.strip_prefix(former).filter(|rest| rest.starts_with("::")) {
+                filter = filter.with_target(format!("{current}{submodule}"), level);
+            }
         }
     }
     Ok(filter)
@@ -172,5 +191,23 @@ mod tests {
         assert_eq!(level("predis_node=debug,predis_node::front=trace", "predis_server"), Some(Level::TRACE));
         assert_eq!(level("predis_node=debug,predis_server=off", "predis_server"), Some(Level::OFF));
         assert_eq!(level("warn,predis_raft=debug", "predis_server"), None);
+    }
+
+    #[test]
+    fn a_filter_may_use_the_former_name_of_a_module() {
+        for (text, target, is_enabled) in [
+            ("predis_node=debug", "predis_grpc::guard", true),
+            ("predis_node::saving::load=debug", "predis_persistence::saving::load", true),
+            ("predis_node::saving::load=debug", "predis_persistence::saving::write", false),
+            ("debug,predis_node::supervisor::desk=off", "predis_cluster::supervisor::lease_manager", false),
+            ("predis_node=off,predis_node::life::holders=debug", "predis_node::lifecycle::holders", true),
+            ("predis_node=debug,predis_cluster=off", "predis_cluster::agent", false),
+        ] {
+            assert_eq!(
+                filter(text).unwrap().would_enable(target, &Level::DEBUG.into_level().unwrap()),
+                is_enabled,
+                "{text}"
+            );
+        }
     }
 }

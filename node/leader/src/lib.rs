@@ -6,7 +6,7 @@
 //! retained replicas -> vacancies (vacancy, retained) ----+-> placement -> changes to commit, and switchovers
 //! cluster metadata -> damping, regions ------------------+
 //! ```
-//! The supervisor in `node/src/supervisor` collects the inputs, executes the decisions and logs them.
+//! The supervisor in `node/cluster/src/supervisor` collects the inputs, executes the decisions and logs them.
 
 pub mod clocks;
 pub mod damping;

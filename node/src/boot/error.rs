@@ -1,7 +1,7 @@
 //! The errors that prevent a node from starting.
 
-use crate::tls::TlsError;
 use predis_raft::StartError;
+use predis_tls::TlsError;
 use predis_types::{ClusterId, NodeId};
 use std::{io as stdio, time::Duration};
 

@@ -3,10 +3,10 @@
 use super::{BootError, duplicate};
 use crate::{
     config::{NodeConfig, Start},
-    grpc::{is_permanent_error, join_request, join_through},
     identity::Identity,
     io::Io,
 };
+use predis_grpc::{is_permanent_error, join_request, join_through};
 use predis_io::Disk;
 use predis_meta::Addresses;
 use predis_proto::node::{IdentifyRequest, node_client::NodeClient};

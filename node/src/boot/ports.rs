@@ -1,15 +1,10 @@
 //! The sockets that a node listens on.
 
 use super::BootError;
-use crate::{
-    config::NodeConfig,
-    io::Io,
-    planes::Planes,
-    standalone::UserSockets,
-    tls::{Port, Tls},
-};
+use crate::{config::NodeConfig, io::Io, planes::Planes, standalone::UserSockets};
 use predis_io::{Listener, SharedListener};
 use predis_meta::Addresses;
+use predis_tls::{Port, Tls};
 use std::{io as stdio, sync::Arc};
 
 /// The listener of each port, wrapped in TLS if that is enabled.

@@ -4,10 +4,10 @@
 
 use crate::boot::BootError;
 use crate::io::Io;
-use crate::tls::UserTls;
 use futures_util::future::select_all;
 use predis_io::{Binder, Incoming, Listener, Pending};
 use predis_server::standalone::{ListenError, Settings, UserPorts};
+use predis_tls::UserTls;
 use predis_types::Clock;
 use rustix::io::Errno;
 use std::{error::Error, io, net::SocketAddr, sync::Arc, time::Duration};

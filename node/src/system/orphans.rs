@@ -3,12 +3,10 @@
 //! Such a directory would pass for empty, and the new node would overwrite the keys.
 
 use super::{DataDirError, SystemClock, open_disk};
-use crate::{
-    identity::{self, Identity},
-    saving,
-};
+use crate::identity::{self, Identity};
 use predis_io::Disk;
 use predis_log::{DEFAULT_DIRECTORY, LOCATION_FILE};
+use predis_persistence::saving;
 use predis_raft::{SNAPSHOT_FILE, last_known_state};
 use predis_types::Clock;
 use std::{

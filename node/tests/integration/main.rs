@@ -6,5 +6,7 @@ mod changes;
 mod counters;
 mod endpoints;
 mod lifecycle;
+mod metrics;
 mod proxy;
+mod resp;
 mod tls;

@@ -1,7 +1,7 @@
 //! Tests of three nodes with mutual TLS over real sockets: they serve, reject invalid certificates, and survive a CA rotation.
 
 #[allow(dead_code, reason = "shared with the tests beside the code")]
-#[path = "../../src/tls/tests/authority.rs"]
+#[path = "../../tls/src/tests/authority.rs"]
 mod authority;
 
 use authority::{ALWAYS, Authority, Issued, Kind};

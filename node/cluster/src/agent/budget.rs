@@ -1,0 +1,46 @@
+//! Keeps the engine's memory limit in line with the node's settings, and leaves space for replicas on nodes that have less.
+
+use crate::NodeState;
+use predis_server::cadence::next_tick;
+use std::{sync::Arc, time::Duration};
+
+/// How often the replicas' memory use is checked: rarely enough for their reports to show the last change.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How often a limit that depends on the contents of the GPU is recomputed.
+const DEVICE_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Returns the limit for the keys of both tiers. `host_memory` allows its own size, and in addition what is on the GPU now. So
+/// keys that cannot be stored on the GPU never use its share of the limit.
+fn limit_bytes(node: &NodeState, memory_bytes: Option<u64>) -> Option<u64> {
+    let offloaded_bytes =
+        || node.engine.partitions.device().map_or(0, |device| device.counts().offloaded_bytes);
+    let by_host = node.tunables.host_memory_bytes().map(|bytes| bytes.saturating_add(offloaded_bytes()));
+    memory_bytes.into_iter().chain(by_host).min()
+}
+
+/// Applies the memory limit and every change to it,, until the task is cancelled.
+pub async fn budget(node: Arc<NodeState>) -> String {
+    let mut memory_setting = node.tunables.watch_memory_bytes();
+    let follows_device =
+        node.tunables.host_memory_bytes().is_some() && node.engine.partitions.device().is_some();
+    let mut check = Box::pin(next_tick(&*node.clock, CHECK_INTERVAL));
+    loop {
+        let bytes = limit_bytes(&node, *memory_setting.borrow_and_update());
+        if node.engine.memory.limit_bytes() != bytes {
+            node.engine.memory.set_limit_bytes(bytes);
+        }
+        tokio::select! {
+            biased;
+            changed = memory_setting.changed() => if changed.is_err() {
+                return "the node's runtime settings were dropped".to_owned();
+            },
+            () = &mut check => {
+                node.engine.memory.adjust_primary_caps();
+                node.engine.replication.trim_backlogs(node.tunables.host_limit_bytes());
+                check.set(next_tick(&*node.clock, CHECK_INTERVAL));
+            }
+            () = next_tick(&*node.clock, DEVICE_INTERVAL), if follows_device => {}
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Fails over partitions that stay busy for longer than `busy-timeout`.
+//!
+//! A long command releases its partition's lock, so that partition alone can be given to a replica. If a lock itself is never
+//! released, this agent stops as well. The lease agent notices that, and lets the whole node fail over.
+
+use super::switchover::propose_switchovers;
+use crate::NodeState;
+use predis_server::cadence::next_tick;
+use predis_settings::BUSY_TIMEOUT;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+/// How often the partitions are scanned.
+const SCAN_INTERVAL: Duration = Duration::from_millis(500);
+
+fn timeout_us(node: &NodeState) -> u64 {
+    BUSY_TIMEOUT.duration(&node.meta.published().state).as_micros() as u64
+}
+
+/// Scans the partitions, until the task is cancelled.
+pub async fn watch_busy(node: Arc<NodeState>) -> String {
+    let mut logged = BTreeSet::new();
+    loop {
+        let mut overdue = node.engine.partitions.busy();
+        let now_us = node.clock.mono_us();
+        let timeout_us = timeout_us(&node);
+        node.scanned_us.store(now_us, Relaxed);
+        overdue.retain(|(_, since_us)| now_us.saturating_sub(*since_us) >= timeout_us);
+        for (id, _) in overdue.iter().filter(|busy| !logged.contains(*busy)) {
+            tracing::warn!(
+                partition = id.0,
+                "a command has exceeded busy-timeout: its partition fails over if it has a replica in sync"
+            );
+        }
+        propose_switchovers(
+            &node,
+            overdue.iter().flat_map(|(id, _)| node.engine.replicas.fail_over_busy(*id)).collect(),
+        )
+        .await;
+        logged = overdue.into_iter().collect();
+        next_tick(&*node.clock, SCAN_INTERVAL).await;
+    }
+}
+
+/// Returns true if no scan has acquired every partition's lock within `busy-timeout`, which means that the data plane is stuck.
+pub(super) fn is_stuck(node: &NodeState) -> bool {
+    // The gap between two scans also includes the scan interval, and possibly a failover proposal.
+    let allowed_us = timeout_us(node) + (SCAN_INTERVAL + node.propose_limit).as_micros() as u64;
+    node.clock.mono_us().saturating_sub(node.scanned_us.load(Relaxed)) > allowed_us
+}

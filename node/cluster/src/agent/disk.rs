@@ -1,0 +1,86 @@
+//! Tells the cluster when this node's disk fails and when it works again, so that the supervisor can move its partitions.
+
+use crate::NodeState;
+use predis_engine::ReadOnlyReason;
+use predis_meta::{Action, DISK_HEALTH_VERSION, node_actor};
+use predis_server::cadence::next_tick;
+use predis_types::{
+    Replica,
+    planted::{self, Bug},
+};
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a disk must have been failing before the node reports it, and thereby gives up its partitions.
+const FAILING_AFTER: Duration = Duration::from_millis(500);
+
+/// How long the disk must have worked before the node takes partitions again. Moving partitions away can itself free the space,
+/// so the delay doubles whenever the disk fails again within the longest delay.
+const SHORTEST_RETURN_DELAY: Duration = Duration::from_secs(2);
+const LONGEST_RETURN_DELAY: Duration = Duration::from_secs(300);
+
+/// Describes why this node cannot persist what it has to, if it cannot.
+pub fn disk_problem(node: &NodeState) -> Option<String> {
+    match node.engine.partitions.write_gate().reason()? {
+        ReadOnlyReason::Log => {
+            Some(format!("the append-only log cannot be written: {}", node.engine.log.status().write_error?))
+        }
+        ReadOnlyReason::Snapshot => Some(format!("snapshots fail: {}", node.saves.disk_error()?)),
+        ReadOnlyReason::Metadata => {
+            Some(format!("the cluster metadata cannot be stored: {}", node.meta.disk().error()?))
+        }
+        ReadOnlyReason::Stopping => None,
+    }
+}
+
+/// Rejects writes while the metadata is only in memory, because the next start would take the saved keys for complete. A
+/// standalone node accepts them until a snapshot fails, as Redis does.
+pub fn check_metadata_disk(node: &NodeState) {
+    let must_reject = node.standalone.is_none() && node.meta.disk().error().is_some();
+    node.engine.partitions.write_gate().set(ReadOnlyReason::Metadata, must_reject);
+}
+
+/// Watches the disk, until the task is cancelled.
+pub async fn watch_disk(node: Arc<NodeState>) -> String {
+    let Replica { node: id, incarnation } = node.identity;
+    let mut last_matched_at = Instant::now();
+    let mut return_delay = SHORTEST_RETURN_DELAY;
+    let mut returned_at: Option<Instant> = None;
+    loop {
+        next_tick(&*node.clock, CHECK_INTERVAL).await;
+        // The disk keeps its error until this succeeds.
+        let _ = node.meta.disk().flush().await;
+        check_metadata_disk(&node);
+
+        let state = node.meta.published().state;
+        let can_move_partitions = state.nodes().len() > 1
+            && state.metadata_version() >= DISK_HEALTH_VERSION
+            && !planted::active(Bug::BadDiskKeepsPartitions);
+        let problem = disk_problem(&node).filter(|_| can_move_partitions);
+        let failing = problem.is_some();
+        if state.node(id).is_none_or(|member| member.disk_failing == failing) {
+            last_matched_at = Instant::now();
+        }
+        if last_matched_at.elapsed() < if failing { FAILING_AFTER } else { return_delay } {
+            continue;
+        }
+        match node.propose(&node_actor(id), Action::SetDiskFailing { node: id, incarnation, failing }).await {
+            Ok(_) if failing => {
+                tracing::warn!(problem, "handing this node's partitions to nodes with healthy disks");
+                let is_relapse = returned_at.is_some_and(|at| at.elapsed() < LONGEST_RETURN_DELAY);
+                return_delay = if is_relapse {
+                    LONGEST_RETURN_DELAY.min(2 * return_delay)
+                } else {
+                    SHORTEST_RETURN_DELAY
+                };
+            }
+            Ok(_) => {
+                tracing::info!("the disk works again: this node takes partitions again");
+                returned_at = Some(Instant::now());
+            }
+            Err(error) => tracing::debug!(%error, "cannot report the state of the disk, will retry"),
+        }
+    }
+}

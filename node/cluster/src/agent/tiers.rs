@@ -1,0 +1,15 @@
+//! Keeps the hottest strings on the GPU.
+
+use crate::NodeState;
+use std::{sync::Arc, time::Duration};
+
+/// The intervals between sweeps: short while there is free GPU memory to fill, and longer otherwise.
+const BUSY_INTERVAL: Duration = Duration::from_millis(2);
+const IDLE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Moves strings between host and GPU memory, until the task is cancelled.
+pub async fn sweep(node: Arc<NodeState>) -> String {
+    loop {
+        tokio::time::sleep(if node.engine.tiers.sweep().await { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
+    }
+}

@@ -1,0 +1,62 @@
+//! The state of one incarnation of a node: the context that it shares with the RESP server, and what only its background tasks
+//! use.
+
+use crate::agent::ModelCache;
+use predis_leader::damping::Damping;
+use predis_persistence::{NodeStorage, saving::Saves};
+use predis_server::{InheritedCounters, NodeContext, Server};
+use std::{
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64},
+    },
+};
+
+/// One incarnation of a node. It dereferences to its [`NodeStorage`], and through that to its [`NodeContext`].
+pub struct NodeState {
+    /// The keys, and the context that the RESP server shares.
+    pub storage: Arc<NodeStorage>,
+    /// The lengths of quarantines.
+    pub damping: Damping,
+    /// The eviction models that have been verified.
+    pub model_cache: ModelCache,
+    /// Whether the node is about to stop, so that it should not be given any more partitions.
+    pub stopping: AtomicBool,
+    /// When the data plane last finished a scan that locks every partition, in microseconds of the monotonic clock.
+    pub scanned_us: AtomicU64,
+}
+
+impl NodeState {
+    /// Creates the state of an incarnation that has just started.
+    pub fn new(context: NodeContext, saves: Arc<Saves>, damping: Damping) -> NodeState {
+        NodeState {
+            scanned_us: AtomicU64::new(context.booted_us),
+            storage: Arc::new(NodeStorage { context: Arc::new(context), saves }),
+            damping,
+            model_cache: ModelCache::default(),
+            stopping: AtomicBool::new(false),
+        }
+    }
+
+    /// Creates a RESP server for this incarnation.
+    pub fn new_server(&self, counters: InheritedCounters) -> Arc<Server> {
+        Server::new(self.context.clone(), self.storage.clone(), counters)
+    }
+}
+
+impl Deref for NodeState {
+    type Target = NodeStorage;
+
+    fn deref(&self) -> &NodeStorage {
+        &self.storage
+    }
+}
+
+/// The incarnation that is serving requests.
+pub struct Running {
+    /// The state that request handlers and background tasks share.
+    pub serving: Arc<NodeState>,
+    /// The RESP server.
+    pub server: Arc<Server>,
+}

@@ -1,0 +1,316 @@
+//! Grants leases and detects their expiry while this member is the Raft leader.
+//!
+//! This module feeds the [`FailureDetector`] with renewals, ReadIndex rounds and the cluster metadata, and does not depend on the
+//! transport. The rule numbers refer to the proof in `node/replica/src/lease/mod.rs`.
+
+use super::read_index::ReadIndexBatcher;
+use crate::Profile;
+use crate::links;
+use predis_leader::{
+    clocks::{ClockMonitor, SendTime},
+    failure_detector::{FailureDetector, denial_to_send},
+    members::members_up,
+    placement::Move,
+};
+use predis_meta::ClusterState;
+use predis_proto::node::Wait;
+use predis_raft::MetaRaft;
+use predis_replica::{LeaseDenial, Renewal, RenewalOutcome};
+use predis_types::{Clock, Incarnation, NodeId, Replica, lock};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+
+/// The interval between checks for a pause of this process.
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The maximum number of switchover requests that are sent with one lease.
+const MOVES_PER_GRANT: usize = 64;
+
+/// The reply to a lease renewal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RenewalResult {
+    /// The lease is granted.
+    Granted {
+        /// The lease duration in microseconds, counted from when the renewal was sent.
+        lease_us: u64,
+        /// The switchovers that the node should start.
+        moves: Vec<Move>,
+    },
+    /// The lease is denied.
+    Denied(LeaseDenial),
+    /// The lease is denied because the node's wall clock differs too much from those of the other members.
+    WrongClock {
+        /// The clock is at least this many microseconds ahead of the members' median, or behind it if negative.
+        offset_us: i64,
+    },
+    /// This member is not the leader, or could not confirm that it is. Contains the leader, if another one is known.
+    NotLeader(Option<NodeId>),
+}
+
+/// The measurements that a node sends with each renewal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RenewalReport {
+    /// The timestamps for the clock check.
+    pub sent: SendTime,
+    /// The value of `round-trip-ms` on which the node bases its timeouts, if it reports one.
+    pub round_trip_ms: Option<u32>,
+    /// The member with the longest round trip from the node, and that round trip in microseconds.
+    pub furthest: Option<(NodeId, u64)>,
+}
+
+/// The leader's side of the lease protocol. Every member has one.
+pub struct LeaseManager {
+    meta: MetaRaft,
+    clock: Arc<dyn Clock>,
+    profile: Profile,
+    read_index: ReadIndexBatcher,
+    inner: Mutex<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    detector: FailureDetector,
+    should_step_down: bool,
+    reports: BTreeMap<NodeId, RenewalReport>,
+    moves: BTreeMap<NodeId, Vec<Move>>,
+    waits: Vec<Wait>,
+}
+
+impl LeaseManager {
+    /// Creates a lease manager that grants nothing until this member becomes the leader.
+    pub fn new(meta: MetaRaft, clock: Arc<dyn Clock>, profile: Profile) -> LeaseManager {
+        let timeout = Duration::from_micros(profile.lease.lease_us / 2);
+        let read_index = ReadIndexBatcher::start(meta.clone(), timeout);
+        let inner = Inner { detector: FailureDetector::new(profile.lease), ..Inner::default() };
+        LeaseManager { meta, clock, profile, read_index, inner: Mutex::new(inner) }
+    }
+
+    /// Locks the state, and checks for a pause first, so that no caller mistakes one for the failure of other nodes.
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        let mut inner = lock(&self.inner);
+        if let Some(pause_us) = inner.detector.record_awake(self.clock.mono_us()) {
+            tracing::warn!(
+                still_ms = pause_us / 1000,
+                "the Raft leader was paused: failure detection is suspended for one lease period"
+            );
+        }
+        inner
+    }
+
+    /// Runs forever, and checks regularly whether this process or its machine was paused.
+    pub async fn detect_pauses(self: Arc<Self>) {
+        loop {
+            predis_server::cadence::next_tick(&*self.clock, PAUSE_CHECK_INTERVAL).await;
+            drop(self.lock());
+        }
+    }
+
+    /// Grants or denies a renewal. A grant requires a ReadIndex round that begins after the renewal has arrived (R3).
+    pub async fn renew(&self, renewal: Renewal, report: RenewalReport) -> RenewalResult {
+        let arrived = {
+            let inner = &mut *self.lock();
+            if inner.detector.grantor.is_none() {
+                return self.not_leader();
+            }
+            let state = self.meta.published().state;
+            let now = self.clock.mono_us();
+            self.observe(&mut inner.detector, &state, now);
+            if state.node(renewal.node).is_some_and(|member| member.incarnation < renewal.incarnation) {
+                inner.detector.record_starting(renewal.node, now);
+                return RenewalResult::Denied(LeaseDenial::Unknown);
+            }
+            if state.node(renewal.node).is_some() {
+                inner.reports.insert(renewal.node, report);
+            }
+            // The clock check comes first. A node that learned that it was declared dead would start a new incarnation, and be
+            // declared dead again for the same clock.
+            if let Some(offset_us) =
+                check_clock(&mut inner.detector.clocks, &state, renewal.node, report.sent, now)
+            {
+                return RenewalResult::WrongClock { offset_us };
+            }
+            inner.detector.grantor.as_ref().map(|grantor| grantor.renewal_arrived(renewal, now))
+        };
+        let ticket = match arrived {
+            Some(Ok(ticket)) => ticket,
+            Some(Err(LeaseDenial::NotLeader)) | None => return self.not_leader(),
+            Some(Err(denial)) => {
+                return RenewalResult::Denied(denial_to_send(denial, renewal, &self.meta.published().state));
+            }
+        };
+        if !self.confirm().await {
+            return self.not_leader();
+        }
+        let mut inner = self.lock();
+        let now = self.clock.mono_us();
+        // The round has applied the log up to its read index, and the grantor must see that metadata before it decides.
+        let published = self.meta.published();
+        self.observe(&mut inner.detector, &published.state, now);
+        let outcome = inner.detector.grantor.as_mut().map(|grantor| grantor.majority_confirmed(ticket));
+        match outcome {
+            Some(RenewalOutcome::Granted(grant)) => {
+                // Successive renewals rotate through the switchovers, so that slow ones at the front do not starve the rest.
+                let moves = inner.moves.get(&renewal.node).map(Vec::as_slice).unwrap_or_default();
+                let windows = moves.len().div_ceil(MOVES_PER_GRANT).max(1);
+                let window = (renewal.seq % windows as u64) as usize;
+                let moves =
+                    moves.iter().copied().skip(window * MOVES_PER_GRANT).take(MOVES_PER_GRANT).collect();
+                RenewalResult::Granted { lease_us: grant.lease_us, moves }
+            }
+            Some(RenewalOutcome::Denied(LeaseDenial::NotLeader)) | None => self.not_leader(),
+            Some(RenewalOutcome::Denied(denial)) => {
+                RenewalResult::Denied(denial_to_send(denial, renewal, &published.state))
+            }
+        }
+    }
+
+    /// Runs a ReadIndex round, and returns true if a majority confirmed this leader.
+    async fn confirm(&self) -> bool {
+        let began = self.clock.mono_us();
+        if !self.read_index.confirm().await {
+            return false;
+        }
+        let mut inner = self.lock();
+        if let Some(gap_us) = inner.detector.record_confirmation(began, self.clock.mono_us()) {
+            tracing::warn!(
+                silent_ms = gap_us / 1000,
+                "the Raft leader lost contact with the majority: failure detection is suspended for one \
+                 lease period"
+            );
+        }
+        true
+    }
+
+    /// Passes the members, and the longest lease duration that was ever committed, to the failure detector.
+    fn observe(&self, detector: &mut FailureDetector, state: &ClusterState, now: u64) {
+        let round_trip = Duration::from_millis(links::configured_ms(state).into());
+        detector.observe(state, self.profile.longest_lease_us(round_trip), now);
+    }
+
+    fn not_leader(&self) -> RenewalResult {
+        let leadership = self.meta.leadership();
+        RenewalResult::NotLeader(leadership.leader.filter(|_| !leadership.is_me))
+    }
+
+    /// Starts granting leases in `term` with a new grantor (R5), or stops granting them if it is `None`.
+    pub(super) fn set_term(&self, term: Option<u64>) {
+        let now = self.clock.mono_us();
+        let mut inner = self.lock();
+        inner.detector.set_term(term, now);
+        inner.should_step_down = false;
+        inner.reports.clear();
+        inner.moves.clear();
+        inner.waits.clear();
+    }
+
+    /// Returns the term of the current grantor, if there is one.
+    pub(super) fn term(&self) -> Option<u64> {
+        Some(lock(&self.inner).detector.grantor.as_ref()?.term())
+    }
+
+    /// Records that another member is the leader, which resets the limit on attempts to step down.
+    pub(super) fn record_other_leader(&self) {
+        self.lock().detector.record_other_leader();
+    }
+
+    /// Returns true if the leader's waiting period is over, so that it can declare nodes dead.
+    pub(super) fn is_detecting(&self) -> bool {
+        let now = self.clock.mono_us();
+        self.lock().detector.is_detecting(now)
+    }
+
+    /// Declares dead the incarnations whose leases have expired (R4), and returns them. Declares none dead if no majority
+    /// confirms this leader, or if it should step down instead.
+    pub(super) async fn declare_dead(&self) -> Vec<(NodeId, Incarnation)> {
+        let now = self.clock.mono_us();
+        let needs_confirmation = self.lock().detector.needs_confirmation(now);
+        if needs_confirmation && !self.confirm().await {
+            return Vec::new();
+        }
+        let suspects = {
+            let mut inner = self.lock();
+            self.observe(&mut inner.detector, &self.meta.published().state, self.clock.mono_us());
+            inner.detector.suspects(self.clock.mono_us())
+        };
+        if suspects.is_empty() || !self.confirm().await {
+            return Vec::new();
+        }
+        let state = self.meta.published().state;
+        let mut inner = self.lock();
+        let now = self.clock.mono_us();
+        let (voters, _) = self.meta.members();
+        if inner.detector.decide_step_down(&state, self.meta.node(), &voters, suspects, now) {
+            inner.should_step_down = true;
+            return Vec::new();
+        }
+        self.observe(&mut inner.detector, &state, now);
+        inner.detector.declare_dead(now)
+    }
+
+    /// Returns the report from each member's last renewal. Only the leader has any.
+    pub fn reports(&self) -> BTreeMap<NodeId, RenewalReport> {
+        self.lock().reports.clone()
+    }
+
+    /// Estimates how far each member's wall clock is ahead of the median, in microseconds. Only the leader has estimates.
+    pub fn clock_offsets(&self) -> BTreeMap<NodeId, i64> {
+        let up = members_up(&self.meta.published().state);
+        let now = self.clock.mono_us();
+        self.lock().detector.clocks.offsets(&up, now)
+    }
+
+    /// Returns true if this leader should step down, because its followers cannot reach it.
+    pub(super) fn should_step_down(&self) -> bool {
+        self.lock().should_step_down
+    }
+
+    /// Returns the incarnations that renewed their leases within the last half lease period. Only the leader knows any.
+    pub fn alive(&self) -> BTreeSet<Replica> {
+        let now = self.clock.mono_us();
+        let inner = self.lock();
+        inner.reports.keys().filter_map(|node| inner.detector.alive(*node, now)).collect()
+    }
+
+    /// Returns what the vacant partitions wait for. The list is empty unless this member is the leader.
+    pub fn waits(&self) -> Vec<Wait> {
+        self.lock().waits.clone()
+    }
+
+    pub(super) fn set_waits(&self, waits: Vec<Wait>) {
+        self.lock().waits = waits;
+    }
+
+    /// Replaces the switchover requests that are sent to each node with its leases.
+    pub(super) fn set_moves(&self, moves: BTreeMap<NodeId, Vec<Move>>) {
+        self.lock().moves = moves;
+    }
+}
+
+/// Checks the clock of a renewing member, and logs when the result changes. Returns its offset if its lease must be denied.
+fn check_clock(
+    clocks: &mut ClockMonitor,
+    state: &ClusterState,
+    node: NodeId,
+    sent: SendTime,
+    now: u64,
+) -> Option<i64> {
+    state.node(node)?;
+    clocks.record(node, sent, now);
+    let was_denied = clocks.is_denied(node);
+    let offset_us = clocks.check(node, &members_up(state), now);
+    match offset_us {
+        Some(offset_us) if !was_denied => {
+            tracing::warn!(
+                %node,
+                off_ms = offset_us / 1000,
+                "a node's clock differs too much from the other members' clocks: denying its lease"
+            );
+        }
+        None if was_denied => tracing::info!(%node, "the node's clock is correct again"),
+        _ => {}
+    }
+    offset_us
+}

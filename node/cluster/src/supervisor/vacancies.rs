@@ -1,0 +1,85 @@
+//! Collects the members' reports for the [`VacancyTracker`], and logs what vacant partitions wait for.
+
+use super::leader_settings;
+use predis_leader::{
+    vacancies::VacancyTracker,
+    vacancy::{Reason, Resumption, Wait},
+};
+use predis_persistence::ReplicaReports;
+use predis_proto::node as wire;
+use predis_raft::{MetaRaft, Published};
+use predis_shard::Kind;
+use predis_types::{NodeId, PartitionId};
+use std::{collections::BTreeMap, time::Duration};
+
+/// The vacant partitions during one term of this leader.
+#[derive(Default)]
+pub(super) struct Vacancies {
+    tracker: VacancyTracker,
+    /// The waits that were logged last.
+    logged: Vec<(Reason, Vec<NodeId>)>,
+}
+
+impl Vacancies {
+    /// Queries the members if any partition is vacant, and returns the decisions. Partitions that restart empty are omitted.
+    pub(super) async fn decide(
+        &mut self,
+        meta: &MetaRaft,
+        published: &Published,
+        now_us: u64,
+        timeout: Duration,
+    ) -> BTreeMap<PartitionId, Resumption> {
+        let state = &published.state;
+        // Members below this metadata version cannot report saved replicas.
+        if !self.tracker.observe(state, now_us) || state.metadata_version() < Kind::METADATA_VERSION {
+            return BTreeMap::new();
+        }
+        let reports = ReplicaReports::query(meta, published, self.tracker.loads(), timeout).await;
+        self.tracker.decide(state, leader_settings(state), reports.0, now_us)
+    }
+
+    /// Groups the waiting partitions by reason and awaited nodes for the admin API, and logs the groups that are new.
+    pub(super) fn report(&mut self, decided: &BTreeMap<PartitionId, Resumption>) -> Vec<wire::Wait> {
+        let mut groups: BTreeMap<(Reason, Vec<NodeId>), wire::Wait> = BTreeMap::new();
+        for (id, resumption) in decided {
+            let Wait { reason, nodes, remaining } = match resumption {
+                Resumption::Wait(wait) => wait.clone(),
+                Resumption::Load(node) => {
+                    Wait { reason: Reason::Loading, nodes: vec![*node], remaining: None }
+                }
+                Resumption::At(..) => continue,
+            };
+            let remaining_ms = remaining.map(|remaining| remaining.as_millis() as u64);
+            let first = wire::Wait {
+                partitions: Vec::new(),
+                reason: reason.name().to_owned(),
+                nodes: nodes.iter().map(|node| node.0).collect(),
+                remaining_ms,
+            };
+            let group = groups.entry((reason, nodes)).or_insert(first);
+            group.partitions.push(id.0.into());
+            group.remaining_ms = group.remaining_ms.zip(remaining_ms).map(|(one, other)| one.max(other));
+        }
+        for ((reason, _), wait) in groups.iter().filter(|(key, _)| !self.logged.contains(key)) {
+            let (partitions, nodes) = (wait.partitions.len(), &wait.nodes);
+            match reason {
+                Reason::Loading => {
+                    tracing::info!(partitions, ?nodes, "partitions wait for nodes to load keys from disk")
+                }
+                Reason::Holder => tracing::warn!(
+                    partitions,
+                    ?nodes,
+                    wait.remaining_ms,
+                    "partitions wait for nodes that may still have their data"
+                ),
+                Reason::Operator => tracing::warn!(
+                    partitions,
+                    ?nodes,
+                    "partitions have only out-of-date replicas: predis ctl cluster accept-loss resumes from them"
+                ),
+            }
+        }
+        self.logged = groups.keys().cloned().collect();
+        groups.into_values().collect()
+    }
+}

@@ -1,0 +1,384 @@
+//! The admin API's `Backup` service: streams partitions for a backup, and writes keys for a restore.
+//!
+//! - `Begin` takes a cluster-wide lock, and returns the fencing token that `Read` and `Write` require on any member.
+//! - `Read` streams a partition's keys, the writes that happened during the scan, and the position at which they end.
+//! - `Write` passes keys to the executor, like any other write.
+//!
+//! The caller reads and writes the backup files.
+
+use super::{change::Admin, guard::Permit};
+use futures_util::stream::{self, BoxStream};
+use predis_cluster::NodeState;
+use predis_engine::{BackupChunk, KeyspaceCommand, KeyspaceReply, PartitionReader, ReadError, Rejection};
+use predis_meta::{Action, ClusterState, Outcome};
+use predis_proto::admin::{
+    BackupKey, BackupPart, BeginBackupReply, BeginBackupRequest, CountBackupReply, CountBackupRequest, Cut,
+    EndBackupReply, EndBackupRequest, KeyCount, ReadBackupRequest, ReadLibrariesReply, ReadLibrariesRequest,
+    WriteBackupReply, WriteBackupRequest, WriteLibraryReply, WriteLibraryRequest, backup_server,
+};
+use predis_script::Library;
+use predis_shard::{PageEntry, PieceError, Value};
+use predis_types::{PartitionId, TenantId, key_slot, limits::MAX_BULK_BYTES};
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tonic::{Request, Response, Status};
+
+/// How long the lease for a backup or restore lasts unless it is renewed.
+const LEASE_MS: u64 = 30_000;
+
+/// The maximum number of partitions that a node streams at once. It bounds memory, since each reader buffers concurrent writes.
+const MAX_READERS: usize = 4;
+
+/// The maximum number of keys in one `Write` call.
+const MAX_KEYS: usize = 1024;
+
+/// The `Backup` service. Clones share the limit on readers.
+#[derive(Clone)]
+pub(super) struct Backup {
+    admin: Admin,
+    stop: watch::Receiver<bool>,
+    readers: Arc<Semaphore>,
+}
+
+impl Backup {
+    /// Creates the service. Its streams end when `stop` becomes true.
+    pub(super) fn new(admin: Admin, stop: watch::Receiver<bool>) -> Backup {
+        Backup { admin, stop, readers: Arc::new(Semaphore::new(MAX_READERS)) }
+    }
+
+    fn running(&self) -> Result<Arc<predis_cluster::Running>, Status> {
+        self.admin.shared.status.running().ok_or_else(|| Status::unavailable("this node is not serving"))
+    }
+
+    fn serving(&self) -> Result<Arc<NodeState>, Status> {
+        Ok(self.running()?.serving.clone())
+    }
+
+    /// Checks the fencing token against this node's local metadata, which may be stale.
+    fn check_token(&self, restore: bool, token: u64) -> Result<(), Status> {
+        if holds_lease(&self.admin.shared.meta.published().state, restore, token) {
+            return Ok(());
+        }
+        let role = role(restore);
+        let node = self.admin.shared.node;
+        Err(Status::aborted(format!(
+            "token {token} does not match the {role} in progress, according to node {node}"
+        )))
+    }
+
+    /// Converts a read error to a gRPC status. If the partition has moved, the message names its primary.
+    fn read_error(&self, id: u32, error: ReadError) -> Status {
+        let message = match error {
+            ReadError::Moved(node) => {
+                let addr = self.admin.shared.meta.address(node).unwrap_or_default();
+                let me = self.admin.shared.node;
+                format!("partition {id}: node {node} at {addr} is its primary, not node {me}")
+            }
+            error => format!("partition {id}: {error}"),
+        };
+        match error {
+            ReadError::NoPartition(_) => Status::invalid_argument(message),
+            ReadError::BufferOverflow => Status::resource_exhausted(message),
+            ReadError::Unavailable | ReadError::Uncommitted => Status::unavailable(message),
+            ReadError::Moved(_)
+            | ReadError::Moving
+            | ReadError::AlreadyReading
+            | ReadError::PrimaryChanged => Status::aborted(message),
+        }
+    }
+}
+
+fn role(restore: bool) -> &'static str {
+    if restore { "restore" } else { "backup" }
+}
+
+/// Returns true if `token` matches the role's lease and the other role has no newer lease. Both roles draw tokens from one
+/// counter, so a backup fences an expired restore and vice versa.
+fn holds_lease(state: &ClusterState, restore: bool, token: u64) -> bool {
+    let token_of = |restore| state.roles().get(role(restore)).map(|lease| lease.token);
+    token_of(restore) == Some(token) && token_of(!restore).is_none_or(|other| other < token)
+}
+
+/// Fails if an unexpired backup or restore lease has a token other than `token`.
+fn ensure_no_other_lease(state: &ClusterState, at_ms: u64, token: u64) -> Result<(), Status> {
+    let leases = ["backup", "restore"].into_iter().filter_map(|role| Some((role, state.roles().get(role)?)));
+    match leases.into_iter().find(|(_, lease)| lease.until_ms > at_ms && lease.token != token) {
+        Some((role, lease)) => {
+            let holder = lease.holder;
+            let remaining_s = (lease.until_ms - at_ms).div_ceil(1000);
+            Err(Status::failed_precondition(format!(
+                "a {role} is in progress through node {}, and only one backup or restore can run at a time; \
+                 if it has died, its lease expires in {remaining_s} s",
+                holder.node
+            )))
+        }
+        None => Ok(()),
+    }
+}
+
+#[tonic::async_trait]
+impl backup_server::Backup for Backup {
+    type ReadStream = BoxStream<'static, Result<BackupPart, Status>>;
+
+    async fn begin(
+        &self,
+        request: Request<BeginBackupRequest>,
+    ) -> Result<Response<BeginBackupReply>, Status> {
+        let permit = Permit::of(&request)?;
+        let BeginBackupRequest { restore, token } = request.into_inner();
+        let acquired = self.admin.change(&permit, |state, at_ms| {
+            let role = role(restore).to_owned();
+            let holder = self.admin.holder(state)?;
+            ensure_no_other_lease(state, at_ms, token)?;
+            let token = match token {
+                0 => state.next_fencing_token(),
+                token if holds_lease(state, restore, token) => token,
+                token => {
+                    let message = format!("token {token} does not match a {role} in progress");
+                    return Err(Status::failed_precondition(message));
+                }
+            };
+            let until_ms = at_ms.saturating_add(LEASE_MS);
+            Ok(Some(Action::AcquireRole { role, holder, token, until_ms }))
+        });
+        match acquired.await? {
+            Outcome::RoleHeld { token } => Ok(Response::new(BeginBackupReply { token })),
+            other => Err(Status::internal(format!("unexpected outcome {other:?}"))),
+        }
+    }
+
+    async fn end(&self, request: Request<EndBackupRequest>) -> Result<Response<EndBackupReply>, Status> {
+        let permit = Permit::of(&request)?;
+        let EndBackupRequest { restore, token } = request.into_inner();
+        let released = self.admin.change(&permit, |state, _| {
+            let role = role(restore).to_owned();
+            let holder = self.admin.holder(state)?;
+            Ok(Some(Action::ReleaseRole { role, holder, token }))
+        });
+        released.await?;
+        Ok(Response::new(EndBackupReply {}))
+    }
+
+    async fn read(&self, request: Request<ReadBackupRequest>) -> Result<Response<Self::ReadStream>, Status> {
+        let permit = Permit::of(&request)?;
+        let ReadBackupRequest { partition, token, interleave_changes } = request.into_inner();
+        self.check_token(false, token)?;
+        let _stream_permit = self.readers.clone().try_acquire_owned().map_err(|_| {
+            Status::resource_exhausted(format!(
+                "this node is already streaming {MAX_READERS} partitions, which is the limit"
+            ))
+        })?;
+        let serving = self.serving()?;
+        let id = partition_id(partition)?;
+        let backup = &serving.engine.backup;
+        let chunks = if interleave_changes { backup.stream_partition(id) } else { backup.read_partition(id) };
+        let chunks = chunks.map_err(|error| self.read_error(partition, error))?;
+        let reader = PartitionStream { backup: self.clone(), permit, partition, chunks, _stream_permit };
+        Ok(Response::new(Box::pin(stream::unfold(Some(reader), |reader| async {
+            let mut reader = reader?;
+            match reader.next().await? {
+                Ok(part) => Some((Ok(part), Some(reader))),
+                Err(status) => Some((Err(status), None)),
+            }
+        }))))
+    }
+
+    async fn write(
+        &self,
+        request: Request<WriteBackupRequest>,
+    ) -> Result<Response<WriteBackupReply>, Status> {
+        let WriteBackupRequest { partition, token, tenant, keys, fields_before } = request.into_inner();
+        self.check_token(true, token)?;
+        if keys.len() > MAX_KEYS {
+            let got = keys.len();
+            return Err(Status::invalid_argument(format!("keys: must be at most {MAX_KEYS}, got {got}")));
+        }
+        let serving = self.serving()?;
+        let id = partition_id(partition)?;
+        let tenant_state = self.admin.shared.access.tenant(TenantId(tenant)).ok_or_else(|| {
+            Status::aborted(format!("there is no tenant {tenant} in this node's cluster metadata"))
+        })?;
+        let count = serving.engine.partitions.count();
+        let partition_of =
+            |key: &[u8]| tenant_state.colocated.unwrap_or_else(|| count.partition_of(key_slot(key)));
+        if let Some(misplaced) = keys.iter().find(|key| partition_of(&key.key) != id) {
+            let rule = format!(
+                "must belong to partition {partition}, but one belongs to partition {}",
+                partition_of(&misplaced.key)
+            );
+            return Err(Status::invalid_argument(format!("keys: {rule}")));
+        }
+        let metadata_version = serving.meta.published().state.metadata_version();
+        let entries = keys.into_iter().map(|key| entry(key, metadata_version)).collect::<Result<_, _>>()?;
+        let command = write_command(entries, fields_before)?;
+        match serving
+            .engine
+            .executor
+            .execute_on_keyspace(
+                predis_engine::Caller::new(TenantId(tenant), predis_resp::Protocol::Resp2),
+                id,
+                command,
+            )
+            .await
+        {
+            Ok(KeyspaceReply::Count(set)) => Ok(Response::new(WriteBackupReply { set })),
+            Ok(KeyspaceReply::Appended(Ok(()))) => Ok(Response::new(WriteBackupReply { set: 1 })),
+            Ok(KeyspaceReply::Appended(Err(PieceError::NoKey))) => {
+                Ok(Response::new(WriteBackupReply { set: 0 }))
+            }
+            Ok(KeyspaceReply::Appended(Err(error))) => Err(Status::failed_precondition(format!(
+                "partition {partition}: cannot restore a large collection of tenant {}: {error}",
+                tenant_state.name
+            ))),
+            other => Err(self.write_error(partition, &tenant_state.name, other.err())),
+        }
+    }
+
+    async fn read_libraries(
+        &self,
+        request: Request<ReadLibrariesRequest>,
+    ) -> Result<Response<ReadLibrariesReply>, Status> {
+        let ReadLibrariesRequest { token, tenant } = request.into_inner();
+        self.check_token(false, token)?;
+        let state = self.admin.shared.meta.published().state;
+        let texts =
+            state.libraries(TenantId(tenant)).into_iter().flat_map(|libraries| libraries.texts.values());
+        Ok(Response::new(ReadLibrariesReply { texts: texts.cloned().collect() }))
+    }
+
+    async fn write_library(
+        &self,
+        request: Request<WriteLibraryRequest>,
+    ) -> Result<Response<WriteLibraryReply>, Status> {
+        let permit = Permit::of(&request)?;
+        let WriteLibraryRequest { token, tenant, text, replace } = request.into_inner();
+        self.check_token(true, token)?;
+        let server = &self.running()?.server;
+        let tenant = TenantId(tenant);
+        let new = server.parse_libraries(tenant, &[text]).map_err(Status::invalid_argument)?;
+        let is_replaced =
+            |old: &Library| old.script.sha == new[0].script.sha || replace && old.name == new[0].name;
+        let change = |state: &ClusterState, _| {
+            server.plan_library_change(tenant, state, &new, is_replaced).map_err(Status::already_exists)
+        };
+        self.admin.change(&permit, change).await.map(|_| Response::new(WriteLibraryReply {}))
+    }
+
+    async fn count(&self, _: Request<CountBackupRequest>) -> Result<Response<CountBackupReply>, Status> {
+        let (partitions, counts) = self.serving()?.engine.backup.key_counts();
+        let count = |count: predis_engine::KeyCount| KeyCount {
+            partition: u32::from(count.partition.0),
+            tenant: count.tenant.0,
+            keys: count.keys,
+        };
+        Ok(Response::new(CountBackupReply {
+            partitions: partitions.iter().map(|id| u32::from(id.0)).collect(),
+            counts: counts.into_iter().map(count).collect(),
+        }))
+    }
+}
+
+impl Backup {
+    /// Converts the rejection of a restore's write to a gRPC status. After `Suppressed`, the keys may still have been written.
+    fn write_error(&self, partition: u32, tenant: &str, rejection: Option<Rejection>) -> Status {
+        let node = self.admin.shared.node;
+        let with_partition = |message: &str| format!("partition {partition}: {message}");
+        match rejection {
+            Some(Rejection::Moved(node)) => self.read_error(partition, ReadError::Moved(node)),
+            Some(Rejection::OutOfMemory) => Status::failed_precondition(with_partition(&format!(
+                "a key is larger than the memory budget of tenant {tenant} on node {node}"
+            ))),
+            Some(Rejection::ReadOnly(reason)) => Status::failed_precondition(with_partition(&format!(
+                "node {node} rejects writes: {}",
+                reason.error_text()
+            ))),
+            Some(Rejection::NoReplicas) => {
+                Status::unavailable(with_partition("too few replicas are in sync to accept writes"))
+            }
+            Some(Rejection::ClusterDown) => {
+                Status::unavailable(with_partition("the partition is currently unavailable"))
+            }
+            Some(Rejection::Suppressed) => Status::aborted(with_partition(
+                "its primary changed, or too few replicas are in sync: the keys may or may not have been \
+                 written",
+            )),
+            _ => Status::aborted(with_partition("the partition is moving to another primary")),
+        }
+    }
+}
+
+fn partition_id(partition: u32) -> Result<PartitionId, Status> {
+    let id = u16::try_from(partition).map(PartitionId);
+    id.map_err(|_| Status::invalid_argument(format!("partition: there is no partition {partition}")))
+}
+
+/// Returns the command that sets whole keys, or that adds one piece to a collection if `fields_before` is not 0.
+fn write_command(entries: Vec<PageEntry>, fields_before: u64) -> Result<KeyspaceCommand, Status> {
+    if fields_before == 0 {
+        return Ok(KeyspaceCommand::Put(entries));
+    }
+    match <[PageEntry; 1]>::try_from(entries) {
+        Ok([piece @ PageEntry { value: Value::Collection(..), .. }]) => {
+            Ok(KeyspaceCommand::Append { piece, fields_before })
+        }
+        _ => Err(Status::invalid_argument("keys: must be exactly one collection if fields_before is not 0")),
+    }
+}
+
+fn entry(
+    BackupKey { key, value, expire_at_ms, kind }: BackupKey,
+    metadata_version: u32,
+) -> Result<PageEntry, Status> {
+    let size = key.len().max(value.len());
+    if size > MAX_BULK_BYTES {
+        return Err(Status::invalid_argument(format!(
+            "keys: must be at most {MAX_BULK_BYTES} bytes, but one has {size}"
+        )));
+    }
+    let value = Value::new(kind.into(), value).filter(Value::is_sound);
+    let value = value.ok_or_else(|| {
+        Status::invalid_argument(format!("keys: a value is not a valid value of kind {kind} for this node"))
+    })?;
+    if let Value::Collection(kind, _) = value {
+        kind.ensure_known(metadata_version).map_err(Status::failed_precondition)?;
+    }
+    Ok(PageEntry { key, value, expire_at_ms })
+}
+
+/// The state of one `Read` stream.
+struct PartitionStream {
+    backup: Backup,
+    permit: Permit,
+    partition: u32,
+    chunks: PartitionReader,
+    /// Counts this stream toward `MAX_READERS` until it is dropped.
+    _stream_permit: OwnedSemaphorePermit,
+}
+
+impl PartitionStream {
+    async fn next(&mut self) -> Option<Result<BackupPart, Status>> {
+        let chunk = tokio::select! {
+            biased;
+            _ = self.backup.stop.wait_for(|stop| *stop) => return Some(Err(Status::unavailable(
+                "this node is stopping"
+            ))),
+            chunk = self.chunks.next() => chunk?,
+        };
+        // The caller may have lost its permission since the stream began.
+        if let Err(status) = self.permit.revalidate(&self.backup.admin.shared.access) {
+            return Some(Err(status));
+        }
+        Some(chunk.map(part).map_err(|error| self.backup.read_error(self.partition, error)))
+    }
+}
+
+fn part(chunk: BackupChunk) -> BackupPart {
+    match chunk {
+        BackupChunk::Page(page) => BackupPart { page, ..BackupPart::default() },
+        BackupChunk::Changes(changes) => BackupPart { changes, ..BackupPart::default() },
+        BackupChunk::Cut(cut) => {
+            let cut = Cut { epoch: cut.epoch.0, sequence: cut.sequence.0 };
+            BackupPart { cut: Some(cut), ..BackupPart::default() }
+        }
+    }
+}

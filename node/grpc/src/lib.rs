@@ -1,0 +1,238 @@
+//! The gRPC server. One port serves Raft, membership and leases, replication, the admin API, health checks and reflection.
+//!
+//! Each service converts between its protobuf messages and the domain types. `guard.rs` authorizes every admin call.
+
+mod accept_loss;
+mod audit;
+mod backup;
+mod change;
+mod cluster;
+mod codes;
+mod config;
+mod data_plane;
+mod events;
+mod full_syncs;
+mod gate;
+mod gather;
+mod guard;
+mod majority;
+mod members_only;
+mod membership;
+mod models;
+mod recover;
+mod replica;
+mod rollouts;
+mod tenants;
+mod topology;
+mod traced;
+mod users;
+mod view;
+
+#[cfg(test)]
+mod tests;
+
+pub use codes::is_permanent_error;
+pub use membership::{join_request, join_through};
+
+use guard::Guarded;
+use predis_access::Access;
+use predis_cluster::supervisor::LeaseManager;
+use predis_engine::steady::SteadyTime;
+use predis_io::{Incoming, Listener, Peer};
+use predis_leader::damping::Damping;
+use predis_proto::{
+    DESCRIPTORS,
+    admin::{
+        audit_server::AuditServer, backup_server::BackupServer, cluster_server::ClusterServer,
+        config_server::ConfigServer, models_server::ModelsServer, rollouts_server::RolloutsServer,
+        tenants_server::TenantsServer, topology_server::TopologyServer, users_server::UsersServer,
+    },
+    node::node_server::NodeServer,
+    replica::replica_server::ReplicaServer,
+};
+use predis_raft::{Accepted, MetaRaft};
+use predis_status::{Status, http::Pages};
+use predis_types::{Clock, NodeId, limits::MAX_MESSAGE_BYTES};
+use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
+use tokio::sync::watch;
+use tonic_health::{ServingStatus, server::HealthReporter};
+
+/// The name of the Raft service, whose type is defined in `predis-raft`.
+const RAFT_SERVICE: &str = "predis.raft.v1.Raft";
+
+/// The name of the service that handles joins and lease renewals.
+const NODE_SERVICE: &str = predis_proto::node::node_server::SERVICE_NAME;
+
+/// The name of the replication service.
+const REPLICA_SERVICE: &str = predis_proto::replica::replica_server::SERVICE_NAME;
+
+/// The maximum size of an admin API request. The `Backup` service has a higher limit.
+const MAX_REQUEST_BYTES: usize = 4 << 20;
+
+/// The maximum number of concurrent calls on one connection.
+const MAX_CONCURRENT_CALLS: u32 = 256;
+
+/// The interval and timeout of HTTP/2 pings. Closing an unresponsive connection releases its resources, such as a backup's
+/// partition reader.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+
+/// How often the node's readiness is reported to the health service.
+const HEALTH_REPORT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The remote end of a connection. It is stored in the extensions of every request.
+#[derive(Clone, Copy, Debug)]
+pub struct Caller {
+    /// The remote address.
+    pub addr: SocketAddr,
+    /// The kind of peer, according to its TLS certificate.
+    pub peer: Peer,
+}
+
+/// The state that all services share.
+#[derive(Clone)]
+pub struct Shared {
+    /// This node's id.
+    pub node: NodeId,
+    /// The actor name under which this process announces its incarnations. It is unique to the process.
+    pub announcer: String,
+    /// The handle to Raft and the cluster metadata.
+    pub meta: MetaRaft,
+    /// Authenticates users and records denied requests.
+    pub access: Arc<Access>,
+    /// Grants leases while this member is the Raft leader.
+    pub lease_manager: Arc<LeaseManager>,
+    /// The node's status, including its running incarnation if there is one.
+    pub status: Arc<Status>,
+    /// The source of wall-clock and monotonic time.
+    pub clock: Arc<dyn Clock>,
+    /// The time source for key expiry.
+    pub time: Arc<SteadyTime>,
+    /// The timeout for one attempt to propose a command or to read the metadata.
+    pub timeout: Duration,
+    /// How long every surviving member must have been without a leader before a majority recovery is allowed.
+    pub quiet_period: Duration,
+    /// The longest expected round trip between members, to which this node's timeouts are scaled.
+    pub round_trip_ms: u32,
+    /// The quarantine periods for members that fail repeatedly.
+    pub damping: Damping,
+    /// Whether the node-to-node services require a member certificate.
+    pub members_only: bool,
+}
+
+/// Serves gRPC until `stop` becomes true. Most calls run on `data_runtime`, if the data plane has its own runtime.
+pub async fn serve(
+    shared: Shared,
+    listener: Box<dyn Listener>,
+    data_runtime: Option<tokio::runtime::Handle>,
+    stop: watch::Receiver<bool>,
+) -> Result<(), tonic::transport::Error> {
+    let (reporter, health) = tonic_health::server::health_reporter();
+    register_services(&reporter).await;
+    let reflection = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(DESCRIPTORS)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+    let generated = "the descriptors were generated with the services";
+    let incoming = futures_util::stream::unfold(listener, |mut listener| async {
+        let accepted = accept(listener.as_mut()).await;
+        Some((Ok::<_, io::Error>(accepted), listener))
+    });
+    let access = shared.access.clone();
+    let clock = shared.clock.clone();
+    let admin = change::Admin::new(shared.clone());
+    let cluster = ClusterServer::new(cluster::Cluster::new(admin.clone(), stop.clone()));
+    let topology = topology::Topology::new(shared.meta.clone(), access.clone(), stop.clone());
+    let topology = TopologyServer::new(topology);
+    let tenants = TenantsServer::new(tenants::Tenants(admin.clone()));
+    let users = UsersServer::new(users::Users(admin.clone()));
+    let config = ConfigServer::new(config::Config(admin.clone()));
+    let models = ModelsServer::new(models::Models::new(admin.clone()));
+    let rollouts = RolloutsServer::new(rollouts::Rollouts(admin.clone()));
+    let backup = BackupServer::new(backup::Backup::new(admin, stop.clone()));
+    let audit = AuditServer::new(audit::Audit(shared.clone()));
+    let replica = ReplicaServer::new(replica::Replication { shared: shared.clone(), stop: stop.clone() })
+        .max_decoding_message_size(MAX_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_MESSAGE_BYTES);
+    let status = shared.status.clone();
+    let server = tonic::transport::Server::builder()
+        .layer(tower::layer::layer_fn(|service| data_plane::OnDataPlane {
+            service,
+            data_runtime: data_runtime.clone(),
+        }))
+        .layer(tower::layer::layer_fn(|service| traced::Traced(service, status.clone())))
+        .max_concurrent_streams(MAX_CONCURRENT_CALLS)
+        .http2_keepalive_interval(Some(KEEP_ALIVE))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE))
+        .add_service(shared.for_members(RAFT_SERVICE, shared.meta.service()))
+        .add_service(
+            shared.for_members(NODE_SERVICE, NodeServer::new(membership::Membership(shared.clone()))),
+        )
+        .add_service(shared.for_members(REPLICA_SERVICE, replica))
+        .add_service(Guarded::new(&access, cluster.max_decoding_message_size(MAX_REQUEST_BYTES)))
+        .add_service(Guarded::new(&access, topology.max_decoding_message_size(MAX_REQUEST_BYTES)))
+        .add_service(Guarded::new(&access, tenants.max_decoding_message_size(MAX_REQUEST_BYTES)))
+        .add_service(Guarded::new(&access, users.max_decoding_message_size(MAX_REQUEST_BYTES)))
+        .add_service(Guarded::new(&access, config.max_decoding_message_size(MAX_REQUEST_BYTES)))
+        .add_service(Guarded::new(&access, models.max_decoding_message_size(MAX_REQUEST_BYTES)))
+        .add_service(Guarded::new(&access, rollouts.max_decoding_message_size(MAX_REQUEST_BYTES)))
+        .add_service(Guarded::new(&access, audit.max_decoding_message_size(MAX_REQUEST_BYTES)))
+        // Restored values can be large. The higher limit is safe because the caller is authorized before the body is read.
+        .add_service(Guarded::new(&access, backup.max_decoding_message_size(MAX_MESSAGE_BYTES)))
+        .add_service(health)
+        .add_service(reflection().build_v1().expect(generated))
+        .add_service(reflection().build_v1alpha().expect(generated))
+        .serve_with_incoming_shutdown(Box::pin(incoming), async move {
+            let mut stop = stop;
+            // If the sender was dropped, the node has stopped too.
+            let _ = stop.wait_for(|stop| *stop).await;
+        });
+    tokio::select! {
+        served = server => served,
+        never = report_readiness(&status, &*clock, &reporter) => match never {},
+    }
+}
+
+/// Registers every service with the health service. The node as a whole, which has the empty name, starts as not serving.
+async fn register_services(reporter: &HealthReporter) {
+    reporter.set_service_status("", ServingStatus::NotServing).await;
+    reporter.set_serving::<NodeServer<membership::Membership>>().await;
+    reporter.set_service_status(RAFT_SERVICE, ServingStatus::Serving).await;
+    reporter.set_serving::<ReplicaServer<replica::Replication>>().await;
+    reporter.set_serving::<ClusterServer<cluster::Cluster>>().await;
+    reporter.set_serving::<TopologyServer<topology::Topology>>().await;
+    reporter.set_serving::<TenantsServer<tenants::Tenants>>().await;
+    reporter.set_serving::<UsersServer<users::Users>>().await;
+    reporter.set_serving::<ConfigServer<config::Config>>().await;
+    reporter.set_serving::<AuditServer<audit::Audit>>().await;
+    reporter.set_serving::<ModelsServer<models::Models>>().await;
+    reporter.set_serving::<RolloutsServer<rollouts::Rollouts>>().await;
+    reporter.set_serving::<BackupServer<backup::Backup>>().await;
+}
+
+/// Keeps the node's overall gRPC health status consistent with `/readyz`.
+async fn report_readiness(status: &Status, clock: &dyn Clock, reporter: &HealthReporter) -> Infallible {
+    loop {
+        let health = match status.ready() {
+            Ok(()) => ServingStatus::Serving,
+            Err(_) => ServingStatus::NotServing,
+        };
+        reporter.set_service_status("", health).await;
+        predis_server::cadence::next_tick(clock, HEALTH_REPORT_INTERVAL).await;
+    }
+}
+
+/// Accepts the next connection. An error is either transient or a lack of file descriptors, so it is retried after a pause.
+async fn accept(listener: &mut dyn Listener) -> Accepted<Caller> {
+    loop {
+        match listener.accept().await {
+            Ok(Incoming { stream, addr, peer, .. }) => {
+                return Accepted { stream, info: Caller { addr, peer } };
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a gRPC connection");
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        }
+    }
+}

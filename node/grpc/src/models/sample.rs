@@ -1,0 +1,57 @@
+//! Builds the reply to `Models.Sample`: the recent traffic of a tenant, which the trainer replays.
+
+use super::MODEL_SETTINGS_VERSION;
+use crate::tenants;
+use predis_cluster::Running;
+use predis_meta::ClusterState;
+use predis_model::sample::{Recorder, Sample, deed_number};
+use predis_policy::Model;
+use predis_proto::admin::{ModelSettings, SampledTraffic, TrafficSampleReply, TrafficSampleRequest};
+use predis_settings::{ANY_SIGNER, MODEL_SIGNERS};
+use tonic::Status;
+
+pub(super) fn reply(
+    running: &Running,
+    state: &ClusterState,
+    request: &TrafficSampleRequest,
+) -> Result<TrafficSampleReply, Status> {
+    let tenant = tenants::find(state, &request.tenant)?.id;
+    // Only copy the sample while the shadow caches are locked. It is encoded after the lock is released.
+    let copy = |recorder: &Recorder| {
+        (recorder.summary(), if request.summary_only { None } else { recorder.to_sample() })
+    };
+    let (summary, sample) =
+        running.serving.engine.memory.read_traffic_sample(tenant, copy).unwrap_or_default();
+    let signers = state.config().get(MODEL_SIGNERS.name).filter(|signers| *signers != ANY_SIGNER);
+    Ok(TrafficSampleReply {
+        accesses: summary.accesses,
+        total_accesses: summary.total_accesses,
+        accesses_since_drift: summary.accesses_since_drift,
+        entries: summary.entries,
+        accepts_settings: state.metadata_version() >= MODEL_SETTINGS_VERSION,
+        trusted_signers: signers
+            .iter()
+            .flat_map(|list| list.split(','))
+            .map(|key| key.trim().to_owned())
+            .collect(),
+        traffic: sample.as_ref().map(encode),
+    })
+}
+
+fn encode(sample: &Sample) -> SampledTraffic {
+    let accesses = || sample.accesses.iter();
+    SampledTraffic {
+        budget_bytes: sample.budget,
+        table: sample.snapshot.as_ref().map(Model::to_bytes).unwrap_or_default().into(),
+        settings: sample.snapshot.as_ref().map(Model::settings).map(|settings| ModelSettings {
+            weight: settings.weight,
+            fade_percent: settings.fade_percent.into(),
+            is_frozen: settings.is_frozen,
+        }),
+        key_hashes: accesses().map(|access| access.hash).collect(),
+        kinds: accesses().map(|access| deed_number(access.deed)).collect(),
+        sizes_bytes: accesses().map(|access| access.cost).collect(),
+        times_s: accesses().map(|access| access.at_s).collect(),
+        ttls_s: accesses().map(|access| access.ttl_s.into()).collect(),
+    }
+}

@@ -1,0 +1,115 @@
+//! The node-to-node `Replica` service, which forwards replication calls to the running incarnation.
+
+use super::Shared;
+use futures_util::{Stream, StreamExt, stream};
+use predis_cluster::{NodeState, replication};
+use predis_proto::replica::{
+    CopiesReply, CopiesRequest, RelayReply, RelayRequest, ReplicateReply, ReplicateRequest, SavedReply,
+    SavedRequest, SurveyReply, SurveyRequest, replica_server::Replica,
+};
+use std::{pin::Pin, sync::Arc};
+use tokio::sync::watch;
+use tonic::{Request, Response, Status, Streaming};
+
+#[derive(Clone)]
+pub(super) struct Replication {
+    pub(super) shared: Shared,
+    /// Becomes true when the node stops, which ends the service's streams.
+    pub(super) stop: watch::Receiver<bool>,
+}
+
+impl Replication {
+    fn serving(&self) -> Result<Arc<NodeState>, Status> {
+        let running = self.shared.status.running();
+        running
+            .map(|running| running.serving.clone())
+            .ok_or_else(|| Status::unavailable("this node is not serving"))
+    }
+
+    fn running_in(&self, cluster: &str) -> Result<Arc<predis_cluster::Running>, Status> {
+        let running = self
+            .shared
+            .status
+            .running()
+            .filter(|running| running.serving.topology.load().cluster.to_string() == cluster);
+        running.ok_or_else(|| Status::unavailable("this node is not serving in that cluster"))
+    }
+
+    async fn receive(
+        &self,
+        caller: &Request<()>,
+        message: ReplicateRequest,
+    ) -> Result<ReplicateReply, Status> {
+        self.shared.meta.check_generation(caller)?;
+        replication::receive(&*self.serving()?, message).await
+    }
+}
+
+/// Splits a request into its headers and extensions, which identify the caller, and its message.
+fn split<T>(request: Request<T>) -> (Request<()>, T) {
+    let (metadata, extensions, message) = request.into_parts();
+    (Request::from_parts(metadata, extensions, ()), message)
+}
+
+#[tonic::async_trait]
+impl Replica for Replication {
+    async fn replicate(
+        &self,
+        request: Request<ReplicateRequest>,
+    ) -> Result<Response<ReplicateReply>, Status> {
+        let (caller, message) = split(request);
+        self.receive(&caller, message).await.map(Response::new)
+    }
+
+    type ConverseStream = Pin<Box<dyn Stream<Item = Result<ReplicateReply, Status>> + Send>>;
+
+    async fn converse(
+        &self,
+        request: Request<Streaming<ReplicateRequest>>,
+    ) -> Result<Response<Self::ConverseStream>, Status> {
+        let (caller, messages) = split(request);
+        // Check each message like a separate call, since this node's incarnation or generation may change during the stream.
+        let next_reply = async |(service, caller, mut messages): (Replication, Request<()>, Streaming<_>)| {
+            let mut fragments = replication::PieceAssembler::default();
+            let message = loop {
+                let Some(next) = messages.message().await? else { return Ok(None) };
+                match fragments.add(next)? {
+                    Some(complete) => break complete,
+                    None => tokio::task::yield_now().await,
+                }
+            };
+            let reply = service.receive(&caller, message).await?;
+            Ok(Some((reply, (service, caller, messages))))
+        };
+        let replies = stream::try_unfold((self.clone(), caller, messages), next_reply);
+        let mut stop = self.stop.clone();
+        let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
+        Ok(Response::new(Box::pin(replies.take_until(Box::pin(stopped)))))
+    }
+
+    async fn survey(&self, request: Request<SurveyRequest>) -> Result<Response<SurveyReply>, Status> {
+        self.shared.meta.check_generation(&request)?;
+        replication::survey(&*self.serving()?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayReply>, Status> {
+        self.shared.meta.check_generation(&request)?;
+        let running = self.running_in(&request.get_ref().cluster)?;
+        let mut replies = Vec::new();
+        for message in request.into_inner().notes {
+            replies.push(running.server.handle_bus_message(&message).await);
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(Response::new(RelayReply { answers: replies }))
+    }
+
+    async fn saved(&self, request: Request<SavedRequest>) -> Result<Response<SavedReply>, Status> {
+        self.shared.meta.check_generation(&request)?;
+        let running = self.running_in(&request.get_ref().cluster)?;
+        Ok(Response::new(predis_persistence::saving::report(&running.serving, request.get_ref()).await))
+    }
+
+    async fn copies(&self, request: Request<CopiesRequest>) -> Result<Response<CopiesReply>, Status> {
+        replication::full_sync_progress(&*self.serving()?, request.get_ref()).map(Response::new)
+    }
+}

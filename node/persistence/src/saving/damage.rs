@@ -1,0 +1,124 @@
+//! Decides what happens when saved keys cannot be read.
+//!
+//! A cluster node sets the files aside and continues, because its other partitions must not suffer. A standalone node does that
+//! only if the keys exist elsewhere, and otherwise refuses to run. No save replaces the files before they are set aside.
+
+use super::{Saves, files};
+use crate::{NodeStorage, ReplicaReports};
+use predis_types::{
+    PartitionId, lock,
+    planted::{self, Bug},
+};
+use std::{io, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// How long a standalone node waits for nodes that may have its keys.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How often they are asked, and how long a reply may take besides round trips.
+const ASK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Damage whose files have not been set aside yet.
+#[derive(Clone)]
+pub(super) struct Damage {
+    /// The first error, which names its file.
+    error: String,
+    /// Whether the node may continue without the damaged keys.
+    is_accepted: bool,
+}
+
+impl Saves {
+    /// Records that a file cannot be read. Unless that `is_accepted`, vacant partitions wait until it has been resolved.
+    pub(super) fn record_damage(&self, error: &io::Error, is_accepted: bool) {
+        tracing::error!(%error, "saved keys cannot be read");
+        if !planted::active(Bug::DamagedSaveIgnored) {
+            lock(&self.damage).get_or_insert(Damage { error: error.to_string(), is_accepted });
+        }
+    }
+
+    /// Returns true while it is undecided whether the node may continue without damaged keys.
+    pub(super) fn has_unresolved_damage(&self) -> bool {
+        lock(&self.damage).as_ref().is_some_and(|damage| !damage.is_accepted)
+    }
+}
+
+/// Sets damaged files aside as soon as that is allowed.
+///
+/// # Errors
+/// The reason why the node must stop.
+pub(super) async fn resolve(serving: &NodeStorage) -> Result<(), String> {
+    let saves = &serving.saves;
+    let Some(Damage { error, is_accepted }) = lock(&saves.damage).clone() else { return Ok(()) };
+    if !is_accepted {
+        if !wait_for_other_copies(serving).await {
+            return Err(format!(
+                "saved keys cannot be loaded, and no replica has them: {error}. Restore the file or correct its \
+                 permissions. To start without the keys, move the files {} away",
+                saves.directory.path_of("keys*")
+            ));
+        }
+        *lock(&saves.damage) = Some(Damage { error, is_accepted: true });
+    }
+    // After a failure this is repeated, and saves report the error.
+    let index = saves.files.lock().await;
+    if unblock_writes(serving).await.is_ok() {
+        let _ = index.install(&*saves.directory).await;
+    }
+    Ok(())
+}
+
+/// Does what must precede any change to the files. The caller holds their lock.
+pub(super) async fn unblock_writes(serving: &NodeStorage) -> io::Result<()> {
+    let saves = &serving.saves;
+    serving.meta.disk().flush().await?;
+    let Some(Damage { error, is_accepted }) = lock(&saves.damage).clone() else { return Ok(()) };
+    if !is_accepted {
+        return Err(io::Error::other(error));
+    }
+    let folder = files::set_aside(&*saves.directory, serving.clock.wall_ms() / 1000).await?;
+    tracing::warn!(
+        folder,
+        "set the damaged save aside: its partitions continue from other replicas if there are any"
+    );
+    *lock(&saves.damage) = None;
+    Ok(())
+}
+
+/// Returns true once every partition is served or has a replica in some node's memory.
+async fn wait_for_other_copies(serving: &NodeStorage) -> bool {
+    let mut deadline = Instant::now() + REPLICA_TIMEOUT;
+    let mut loads = Vec::new();
+    loop {
+        let is_log_loading = serving.engine.log.is_loading();
+        let published = serving.meta.published();
+        let state = &published.state;
+        let replies =
+            ReplicaReports::query(&serving.meta, &published, &loads, ASK_INTERVAL + 4 * serving.round_trip)
+                .await;
+        loads.clear();
+        let mut is_covered = true;
+        for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
+            if partition.in_sync.iter().any(|replica| replies.0.contains_key(&replica.node)) {
+                continue;
+            }
+            // An out-of-date log of this node may be much older than the damaged save.
+            let mut candidates = replies.candidates(id, partition).into_iter();
+            let best = candidates.find(|one| {
+                one.holder.node != serving.node() || one.is_loaded && (one.is_complete || one.is_holders_log)
+            });
+            // Another node's files count only once they are loaded, because they may be damaged too.
+            loads.extend(best.filter(|best| !best.is_loaded).map(|best| (best.holder.node, id)));
+            is_covered &= best.is_some_and(|best| best.is_loaded);
+        }
+        let has_answered =
+            |node| replies.0.get(node).is_some_and(|reply| !reply.is_loading || *node == serving.node());
+        if is_covered {
+            return true;
+        } else if is_log_loading || !loads.is_empty() {
+            deadline = Instant::now() + REPLICA_TIMEOUT;
+        } else if state.nodes().keys().all(has_answered) || Instant::now() >= deadline {
+            return false;
+        }
+        sleep(ASK_INTERVAL).await;
+    }
+}

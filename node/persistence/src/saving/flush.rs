@@ -1,0 +1,107 @@
+//! Keeps a crash from undoing FLUSHALL: syncs the append-only log, and replaces saved keys that were flushed.
+//!
+//! The proxy and the smart client flush each partition separately, and replicas receive them so. One snapshot serves them all.
+
+use super::{
+    ensure_allowed, rules,
+    write::{self, Purpose},
+};
+use crate::NodeStorage;
+use predis_engine::Flush;
+use predis_types::{PartitionId, TenantId};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    sync::mpsc::UnboundedReceiver,
+    time::{Instant, timeout_at},
+};
+
+/// How long the flush of one partition waits for those of the others.
+const GATHER_TIME: Duration = Duration::from_millis(200);
+
+/// Returns the task that persists all flushes from now on. It never ends.
+pub fn persist_flushes(serving: Arc<NodeStorage>) -> impl Future<Output = String> {
+    let mut receiver = serving.engine.partitions.flushes.subscribe();
+    async move {
+        let mut remaining = Remaining::new();
+        while let Some(first) = receiver.recv().await {
+            persist(&serving, &gather(&serving, first, &mut receiver, &mut remaining).await).await;
+        }
+        "the engine has stopped".to_owned()
+    }
+}
+
+/// For each tenant whose client has flushed some of this node's primaries, those that it has not flushed yet.
+type Remaining = BTreeMap<TenantId, BTreeSet<PartitionId>>;
+
+/// Collects flushes until one covers the whole node, or until the time is up. Only such a flush keeps its client waiting.
+async fn gather(
+    serving: &NodeStorage,
+    first: Flush,
+    receiver: &mut UnboundedReceiver<Flush>,
+    remaining: &mut Remaining,
+) -> Vec<Flush> {
+    let mut deadline = Instant::now() + GATHER_TIME;
+    let mut flushes = Vec::new();
+    let mut next = Some(first);
+    while let Some(mut flush) = next {
+        if let Some(id) = flush.partition.filter(|_| flush.reply.is_some()) {
+            let topology = serving.topology.load();
+            let is_local =
+                |id: &PartitionId| topology.owners[usize::from(id.0)].primary == Some(serving.node());
+            let unflushed = remaining.entry(flush.tenant).or_default();
+            // A partition that is not expected begins another FLUSHALL.
+            if !unflushed.contains(&id) {
+                unflushed.extend(serving.engine.partitions.count().iter());
+            }
+            unflushed.retain(|other| *other != id && is_local(other));
+            if unflushed.is_empty() {
+                flush.partition = None;
+            } else {
+                flush.reply = None;
+            }
+        }
+        if flush.partition.is_none() {
+            remaining.remove(&flush.tenant);
+            deadline = Instant::now();
+        }
+        flushes.push(flush);
+        next = if Instant::now() < deadline {
+            timeout_at(deadline, receiver.recv()).await.ok().flatten()
+        } else {
+            None
+        };
+    }
+    flushes
+}
+
+async fn persist(serving: &NodeStorage, flushes: &[Flush]) {
+    let engine = &serving.engine;
+    let positions =
+        engine.partitions.count().iter().filter_map(|id| Some((id, engine.replicas.position(id)?.last)));
+    write::sync_log(&engine.log, positions.collect()).await;
+
+    // The lock comes first, because a snapshot in progress may have read the keys.
+    let index = &mut *serving.saves.files.lock().await;
+    let is_saved = |flush: &Flush| {
+        let mut copies = index.copies.iter().filter(|(id, _)| flush.partition.is_none_or(|only| only == *id));
+        copies.any(|(_, saved)| saved.tenants.as_ref().is_none_or(|tenants| tenants.contains(&flush.tenant)))
+    };
+    let requested: Vec<_> =
+        flushes.iter().filter(|flush| flush.partition.is_none()).map(|flush| flush.tenant).collect();
+    // Under rules, a replica's snapshot may have the keys although this node's does not.
+    let must_outrank_replicas = !requested.is_empty() && rules::has_rules(serving);
+    if !must_outrank_replicas && !flushes.iter().any(is_saved) {
+        return;
+    }
+    let result = match ensure_allowed(&serving.meta.published().state) {
+        Ok(()) => write::take_snapshot(serving, index, Purpose::Flush(&requested)).await,
+        Err(_) => write::erase(serving, index).await.map_err(Into::into),
+    };
+    if let Err(error) = result {
+        tracing::error!(%error, "flushed keys cannot be removed from the disk");
+    }
+}

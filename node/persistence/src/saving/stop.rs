@@ -1,0 +1,148 @@
+//! Saves the keys when a node stops.
+//!
+//! The replicas are final only when the node serves nothing any more, and then it is too late to keep serving. So a standalone
+//! node first takes a snapshot, and stays up if that fails.
+
+use super::{
+    damage::unblock_writes,
+    ensure_allowed,
+    files::{Index, Writer},
+    load::load,
+    write::{Purpose, SnapshotError, carry_over, erase, not_replaced, take_snapshot},
+};
+use crate::NodeStorage;
+use predis_engine::{ReadOnlyReason, SavedReplica};
+use predis_meta::PartitionState;
+use predis_replica::Cursor;
+use predis_server::{snapshots::Snapshots, standalone::ShutdownMode};
+use predis_types::{
+    PartitionId, TenantId,
+    planted::{self, Bug},
+};
+use std::io;
+
+/// Takes the snapshot without which a standalone node must not stop. If no other node can take over, the snapshot is final:
+/// writes wait for it, and are rejected afterwards.
+pub async fn prepare_stop(serving: &NodeStorage, mode: ShutdownMode) -> io::Result<()> {
+    let engine = &serving.engine;
+    let state = serving.meta.published().state;
+    let Some(standalone) = &serving.standalone else { return Ok(()) };
+    let is_logged = engine.log.is_active() && !engine.log.is_failing() && mode == ShutdownMode::Default;
+    let is_starting = standalone.is_importing() || serving.status().is_loading;
+    if !standalone.saves_in(mode) || ensure_allowed(&state).is_err() || is_logged || is_starting {
+        return Ok(());
+    }
+    // A script that has not written need not hold up the snapshot.
+    engine.executor.kill_scripts(TenantId::default(), None);
+    let index = &mut *serving.saves.files.lock().await;
+    let gate = engine.partitions.write_gate();
+    let pause = engine.replicas.has_last_replicas().then(|| gate.pause());
+    tracing::info!("taking a snapshot before stopping");
+    match take_snapshot(serving, index, Purpose::Stop).await {
+        Ok(()) if pause.is_some() => _ = gate.set(ReadOnlyReason::Stopping, true),
+        // If only the partition's role has changed, the save at the stop takes over.
+        Ok(()) | Err(SnapshotError::Unreadable(_)) => {}
+        Err(SnapshotError::Directory(error)) => {
+            tracing::error!(%error, "keys cannot be saved before stopping: fix the disk and try again, or use SHUTDOWN NOSAVE");
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+/// Writes the replicas that may be the last of their partitions. The node must have retained them, and serve nothing any more.
+/// If `is_log_closed`, those that the append-only log has are left out.
+pub async fn at_stop(serving: &NodeStorage, is_log_closed: bool) -> io::Result<()> {
+    let has_final_snapshot = serving.engine.partitions.write_gate().has(ReadOnlyReason::Stopping);
+    match save_retained(serving, is_log_closed, has_final_snapshot).await {
+        Err(error) if has_final_snapshot => {
+            tracing::warn!(%error, "cannot record the clean stop, but the snapshot has all writes");
+            Ok(())
+        }
+        result => result,
+    }
+}
+
+async fn save_retained(
+    serving: &NodeStorage,
+    is_log_closed: bool,
+    has_final_snapshot: bool,
+) -> io::Result<()> {
+    let (saves, state) = (&serving.saves, serving.meta.published().state);
+    if ensure_allowed(&state).is_err() {
+        return erase(serving, &mut *saves.files.lock().await).await;
+    }
+    load(serving).await;
+    if saves.has_unresolved_damage() {
+        return Ok(());
+    }
+    let index = &mut *saves.files.lock().await;
+    unblock_writes(serving).await?;
+    let may_be_last = |partition: &PartitionState| {
+        partition.primary.is_none() || partition.in_sync.contains(&serving.identity)
+    };
+    let mut last = serving.engine.replicas.retained();
+    last.retain(|(id, _)| {
+        state.partition(*id).is_some_and(may_be_last) && !planted::active(Bug::StopWithoutSave)
+    });
+    // For a leader of an older release: an earlier crash may have taken the last replica of a partition that is still vacant.
+    let is_open = |id| {
+        state.partition(id).is_some_and(PartitionState::is_vacant)
+            && last.iter().all(|(known, saved)| *known != id || saved.may_be_outdated)
+    };
+    let has_stopped = saves.start.has_stopped || !state.assigned_partitions(serving.node()).any(is_open);
+    last.retain(|(id, _)| !(is_log_closed && serving.engine.replicas.is_retained_in_log(*id)));
+    let is_intact = |saved: &SavedReplica| {
+        saved.tenants.as_ref().is_some_and(|all| all.iter().all(|id| state.tenants().contains_key(id)))
+    };
+    if last.is_empty() && index.copies.iter().all(|(_, saved)| is_intact(saved)) {
+        index.has_stopped = has_stopped;
+        return index.write(&*saves.directory).await;
+    }
+    if has_final_snapshot && let Some(mut reused) = reuse_snapshot(index, &last, state.nodes().len() == 1) {
+        reused.has_stopped = has_stopped;
+        return reused.write(&*saves.directory).await;
+    }
+
+    tracing::info!(partitions = last.len(), "saving keys");
+    let mut writer = Writer::after(index, &*saves.directory).await?;
+    writer.index.has_stopped = has_stopped;
+    let written = async {
+        for (id, _) in last {
+            write_retained(serving, &mut writer, id).await?;
+        }
+        carry_over(serving, index, not_replaced(index, &writer), &[], &mut writer).await
+    };
+    let written = written.await;
+    writer.finish(written, index).await
+}
+
+async fn write_retained(serving: &NodeStorage, writer: &mut Writer<'_>, id: PartitionId) -> io::Result<()> {
+    let copies = &serving.engine.replicas;
+    let Some(saved) = copies.begin_saving(id) else { return Ok(()) };
+    let (mut from, mut unread) = (Some(Cursor::default()), Vec::new());
+    while let Some(cursor) = from {
+        let (change, next) = copies
+            .saved_page(id, cursor, &mut unread)
+            .map_err(|_| io::Error::other("the device has failed"))?;
+        writer.add(id, &change).await?;
+        from = next;
+    }
+    writer.index.copies.push((id, saved));
+    Ok(())
+}
+
+/// Returns an index that declares the final snapshot to be the `retained` replicas, or `None` if it lacks one of them.
+fn reuse_snapshot(index: &Index, retained: &[(PartitionId, SavedReplica)], is_alone: bool) -> Option<Index> {
+    let mut index = index.clone();
+    for (id, replica) in retained {
+        let (_, saved) = index.copies.iter_mut().find(|(saved_id, _)| saved_id == id)?;
+        // Keys may have expired or been evicted since the snapshot, which matters only if other replicas are to catch up.
+        let has_same_keys = saved.last == replica.last || is_alone && saved.epoch == replica.epoch;
+        if saved.lost != replica.lost || !has_same_keys {
+            return None;
+        }
+        *saved = SavedReplica { tenants: saved.tenants.take(), ..replica.clone() };
+    }
+    Some(index)
+}

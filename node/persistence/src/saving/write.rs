@@ -1,0 +1,252 @@
+//! Writes a snapshot while the node serves.
+//!
+//! Like every save, it takes over the partitions that only the previous save has, because they may be on no other disk.
+
+use super::{
+    damage::unblock_writes,
+    files::{Index, Writer},
+    rules,
+};
+use crate::NodeStorage;
+use crate::ReplicaReports;
+use predis_engine::{AppendLog, BackupChunk, PartitionReader, ReadError, SavedReplica};
+use predis_leader::retained::rank_of;
+use predis_types::{PartitionId, Sequence, TenantId, lock};
+use std::{
+    collections::BTreeSet,
+    io,
+    sync::atomic::Ordering::{Relaxed, Release},
+    time::Duration,
+};
+
+/// How long other nodes may take to say what is on their disks, besides round trips.
+const ASK: Duration = Duration::from_millis(250);
+
+/// How long a snapshot waits for the append-only log to be synced.
+const LOG_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why a snapshot has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum SnapshotError {
+    /// The files cannot be written.
+    #[error(transparent)]
+    Directory(#[from] io::Error),
+    /// The keys cannot be read at the moment, for example during a failover.
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+/// What a snapshot is taken for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose<'a> {
+    Regular,
+    /// These tenants were flushed, so their keys are not taken over from the previous save.
+    Flush(&'a [TenantId]),
+    /// The node is about to stop. Other nodes may be gone already, so the snapshot does not depend on them.
+    Stop,
+}
+
+/// Writes this node's primaries and complete replicas, each as of a moment of its own.
+pub async fn snapshot(serving: &NodeStorage) -> Result<(), SnapshotError> {
+    take_snapshot(serving, &mut *serving.saves.files.lock().await, Purpose::Regular).await
+}
+
+/// Replaces the save `index` by a snapshot, and records the outcome.
+pub(super) async fn take_snapshot(
+    serving: &NodeStorage,
+    index: &mut Index,
+    purpose: Purpose<'_>,
+) -> Result<(), SnapshotError> {
+    let saves = &serving.saves;
+    let asked = saves.asked.fetch_add(1, Relaxed) + 1;
+    let effects = serving.engine.replication.total_effects();
+    let full_syncs = rules::received_full_syncs(serving);
+    saves.is_incomplete.store(false, Relaxed);
+    let result = write_snapshot(serving, index, purpose).await;
+    match &result {
+        Ok(()) => {
+            saves.last_s.store(serving.clock.wall_ms() / 1000, Relaxed);
+            saves.effects.store(effects, Relaxed);
+            saves.full_syncs.store(full_syncs, Relaxed);
+            *lock(&saves.disk_error) = None;
+        }
+        Err(SnapshotError::Directory(error)) => *lock(&saves.disk_error) = Some(error.to_string()),
+        Err(SnapshotError::Unreadable(_)) => {}
+    }
+    rules::update_write_gate(serving);
+    saves.note_index(index);
+    saves.has_failed.store(result.is_err(), Relaxed);
+    saves.answered.store(asked, Release);
+    result
+}
+
+async fn write_snapshot(
+    serving: &NodeStorage,
+    index: &mut Index,
+    purpose: Purpose<'_>,
+) -> Result<(), SnapshotError> {
+    if purpose != Purpose::Stop && !serving.lease.is_valid() {
+        return Err(SnapshotError::Unreadable("the node has no lease, so it serves no partition".to_owned()));
+    }
+    unblock_writes(serving).await?;
+    let mut writer = Writer::after(index, &*serving.saves.directory).await?;
+    let written = async {
+        write_partitions(serving, &mut writer, purpose).await?;
+        let mut older = not_replaced(index, &writer);
+        if !older.is_empty() && purpose != Purpose::Stop {
+            let published = serving.meta.published();
+            let replies =
+                ReplicaReports::query(&serving.meta, &published, &[], ASK + 4 * serving.round_trip).await;
+            // A replica keeps its old keys until its full sync is complete.
+            let is_assigned = |id| {
+                published.state.partition(id).is_some_and(|partition| partition.is_assigned(serving.node()))
+            };
+            older.retain(|(id, saved)| {
+                is_assigned(*id) || replies.on_disk(*id).all(|other| rank_of(other) <= saved.rank())
+            });
+        }
+        let flushed = if let Purpose::Flush(tenants) = purpose { tenants } else { &[] };
+        Ok(carry_over(serving, index, older, flushed, &mut writer).await?)
+    };
+    let written = written.await;
+    // The log is the better source after a crash, so it should not be behind the snapshot.
+    sync_log(&serving.engine.log, writer.index.copies.iter().map(|(id, saved)| (*id, saved.last)).collect())
+        .await;
+    writer.finish(written, index).await
+}
+
+/// Removes all saved keys.
+pub(super) async fn erase(serving: &NodeStorage, index: &mut Index) -> io::Result<()> {
+    unblock_writes(serving).await?;
+    let result = Writer::after(index, &*serving.saves.directory).await?.finish(Ok(()), index).await;
+    serving.saves.note_index(index);
+    result
+}
+
+/// Waits until the append-only log is durable up to these positions, if it is on and works.
+pub(super) async fn sync_log(log: &AppendLog, positions: Vec<(PartitionId, Sequence)>) {
+    let is_over = || log.is_failing() || !positions.iter().any(|(id, last)| log.awaits_sync(*id, *last));
+    if !is_over() {
+        log.request_sync();
+        let _ = tokio::time::timeout(LOG_SYNC_TIMEOUT, log.wait_until(is_over)).await;
+    }
+}
+
+async fn write_partitions(
+    serving: &NodeStorage,
+    writer: &mut Writer<'_>,
+    purpose: Purpose<'_>,
+) -> Result<(), SnapshotError> {
+    let backup = &serving.engine.backup;
+    for (id, partition) in (0..).map(PartitionId).zip(serving.meta.published().state.partitions()) {
+        let is_primary = partition.primary == Some(serving.identity);
+        let started = if is_primary && purpose != Purpose::Stop {
+            backup.snapshot_partition(id).map(|reader| (reader, partition.lost))
+        } else {
+            backup.snapshot_local(id)
+        };
+        let written = match started {
+            Ok((reader, lost)) => write_replica(writer, id, reader, lost).await,
+            Err(error) if is_primary => Err(unreadable(id, error)),
+            Err(_) => continue,
+        };
+        match written {
+            // A replica cannot slow its primary down. If it falls behind or changes its role, the rest is still worth saving.
+            Err(SnapshotError::Unreadable(error)) if !is_primary => {
+                tracing::warn!(
+                    error,
+                    "a replica is left out of this snapshot, and is saved with the next one"
+                );
+                writer.abandon(id).await?;
+                serving.saves.is_incomplete.store(true, Relaxed);
+            }
+            result => result?,
+        }
+    }
+    Ok(())
+}
+
+fn unreadable(id: PartitionId, error: ReadError) -> SnapshotError {
+    SnapshotError::Unreadable(format!("partition {id}: {error}"))
+}
+
+async fn write_replica(
+    writer: &mut Writer<'_>,
+    id: PartitionId,
+    mut reading: PartitionReader,
+    lost: u64,
+) -> Result<(), SnapshotError> {
+    let mut tenants = BTreeSet::new();
+    while let Some(piece) = reading.next().await {
+        let changes = match piece.map_err(|error| unreadable(id, error))? {
+            BackupChunk::Page(change) => vec![change],
+            BackupChunk::Changes(changes) => changes,
+            BackupChunk::Cut(cut) => {
+                let saved = SavedReplica {
+                    epoch: cut.epoch,
+                    last: cut.sequence,
+                    lost,
+                    may_be_outdated: true,
+                    tenants: Some(tenants.iter().copied().collect()),
+                    ..SavedReplica::default()
+                };
+                writer.index.copies.push((id, saved));
+                continue;
+            }
+        };
+        for change in changes.into_iter().filter(|change| !change.is_empty()) {
+            let read = predis_changes::read(&change, 0).map_err(io::Error::other)?;
+            tenants.extend((!read.effects.is_empty()).then_some(read.tenant));
+            writer.add(id, &change).await?;
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
+/// The replicas of the previous save that the new one does not have.
+pub(super) fn not_replaced(previous: &Index, writer: &Writer<'_>) -> Vec<(PartitionId, SavedReplica)> {
+    let replaced: BTreeSet<PartitionId> = writer.index.copies.iter().map(|(id, _)| *id).collect();
+    previous.copies.iter().filter(|(id, _)| !replaced.contains(id)).cloned().collect()
+}
+
+/// Copies replicas from the previous save, without the keys of tenants that were removed or `flushed`.
+pub(super) async fn carry_over(
+    serving: &NodeStorage,
+    previous: &Index,
+    mut replicas: Vec<(PartitionId, SavedReplica)>,
+    flushed: &[TenantId],
+    writer: &mut Writer<'_>,
+) -> io::Result<()> {
+    let saves = &serving.saves;
+    let state = serving.meta.published().state;
+    let segments: BTreeSet<usize> = replicas.iter().flat_map(|(id, _)| previous.segments_of(*id)).collect();
+    replicas.iter_mut().for_each(|(_, saved)| saved.tenants = Some(Vec::new()));
+    for segment in segments {
+        let changes = previous.changes(&*saves.directory, segment).await.unwrap_or_else(|error| {
+            let is_served = |(id, _): &(PartitionId, _)| {
+                state.partition(*id).is_some_and(|partition| !partition.is_vacant())
+            };
+            saves.record_damage(&error, serving.standalone.is_none() || replicas.iter().all(is_served));
+            replicas.retain(|(id, _)| !previous.segments_of(*id).contains(&segment));
+            Vec::new()
+        });
+        for (id, change) in changes {
+            let Ok(at) = replicas.binary_search_by_key(&id, |(id, _)| *id) else { continue };
+            let tenant = predis_changes::read(&change, 0).map_err(io::Error::other)?.tenant;
+            if flushed.contains(&tenant)
+                && state.partition(id).is_some_and(|partition| partition.primary.is_some())
+            {
+                // The rest is not the replica that any incarnation had.
+                replicas[at].1.incarnations.clear();
+            } else if state.tenants().contains_key(&tenant) {
+                let tenants = replicas[at].1.tenants.get_or_insert_default();
+                tenants.extend((!tenants.contains(&tenant)).then_some(tenant));
+                writer.add(id, &change).await?;
+            }
+        }
+        tokio::task::yield_now().await;
+    }
+    writer.index.copies.extend(replicas);
+    unblock_writes(serving).await
+}

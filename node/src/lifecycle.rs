@@ -1,0 +1,414 @@
+//! Runs a node's incarnations, one after another, until the node stops.
+//!
+//! An incarnation ends when the cluster has declared it dead. The node then retains its replicas, advances its boot counter
+//! and announces the next incarnation, which inherits them. Raft and the sockets stay.
+
+mod announce;
+mod bootstrap;
+mod holders;
+mod interim;
+
+pub use announce::announcer;
+
+use crate::config::NodeConfig;
+use crate::identity::Identity;
+use crate::io::Io;
+use crate::planes::Planes;
+use bytes::Bytes;
+use predis_access::{self as access, Access};
+use predis_cluster::{
+    NodeState, Running,
+    agent::{self, LeaseAgent},
+    links, replication,
+    supervisor::LeaseManager,
+};
+use predis_engine::Lease;
+use predis_engine::steady::SteadyTime;
+use predis_engine::{Engine, EngineConfig};
+use predis_io::SharedListener;
+use predis_meta::{Action, Addresses, MetaCommand};
+use predis_persistence::{
+    append_log::LogService,
+    saving::{self, Saves},
+};
+use predis_raft::{Generation, MetaRaft, ProposeError, Published};
+use predis_server::standalone::Standalone;
+use predis_server::topology;
+use predis_server::{Channels, InheritedCounters, ListenerKind, NodeContext, Subscribers, Tracking};
+use predis_status::Status;
+use predis_types::{
+    Incarnation, NodeId, Replica, Rng, SplitMix64, TenantId,
+    planted::{self, Bug},
+};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
+
+/// The error with which a node stops if other machines can reach it and the cluster does not require authentication.
+const AUTH_REQUIRED: &str = "a port listens on a non-loopback address, but the cluster does not require \
+                             authentication: create an admin and run `predis ctl config set require-auth yes`, listen \
+                             on loopback, or pass --insecure if the network is trusted";
+
+/// How long to wait for a change of leadership before a proposal is tried again.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The state that all incarnations of a node's process share.
+pub struct Lifecycle {
+    /// The node's configuration.
+    pub config: NodeConfig,
+    /// The node's persistent identity.
+    pub identity: Identity,
+    /// The actor name under which this process proposes its incarnations. No other process has the same one.
+    pub announcer: String,
+    /// The node's advertised addresses.
+    pub addrs: Addresses,
+    /// The other attributes that the node records in the metadata, such as its rollout group.
+    pub labels: predis_rollout::Labels,
+    /// The Raft member that replicates the cluster metadata.
+    pub meta: MetaRaft,
+    /// Authentication and authorization of users.
+    pub access: Arc<Access>,
+    /// Grants leases while this node is the Raft leader.
+    pub lease_manager: Arc<LeaseManager>,
+    /// The clock by which keys expire.
+    pub time: Arc<SteadyTime>,
+    /// The network, clocks, disk and randomness.
+    pub io: Io,
+    /// The listener of the cluster port.
+    pub resp: SharedListener,
+    /// The listener of the proxy endpoint, if there is one.
+    pub proxy: Option<SharedListener>,
+    /// The status that health checks and metrics read.
+    pub status: Arc<Status>,
+    /// Turns true when the node stops.
+    pub stop: watch::Receiver<bool>,
+    /// The runtimes of the control plane and the data plane.
+    pub planes: Planes,
+    /// The append-only log.
+    pub(crate) log: Arc<LogService>,
+    /// The scripts of SCRIPT LOAD that the last incarnation left for the next one.
+    pub loaded_scripts: BTreeMap<TenantId, Vec<Bytes>>,
+    /// The counters that the last incarnation left for the next one.
+    pub counters: InheritedCounters,
+}
+
+/// The reason why a node starts no further incarnation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LifecycleEnd {
+    /// The node was asked to stop.
+    Stopped,
+    /// The node is no longer a member.
+    Left,
+}
+
+impl Lifecycle {
+    /// Runs incarnations until the node stops or has left the cluster. Any error is fatal to the node.
+    pub async fn run(mut self, mut incarnation: Incarnation) -> Result<LifecycleEnd, String> {
+        let first = incarnation;
+        let mut stop = self.stop.clone();
+        loop {
+            let node = tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => return Ok(LifecycleEnd::Stopped),
+                // A node that a majority recovery excluded stops by itself only here, before it serves keys. Once it serves
+                // them, stopping it is the operator's decision.
+                generation = self.meta.wait_until_excluded() => return Err(exclusion_error(self.identity.node, generation)),
+                started = self.start_incarnation(incarnation) => started?,
+                never = self.serve_interim(incarnation) => match never {},
+            };
+            let Some(node) = node else {
+                self.leave().await?;
+                if incarnation > first {
+                    return Ok(LifecycleEnd::Left);
+                }
+                let node = self.identity.node;
+                return Err(format!(
+                    "node {node} is no longer a member: it left the cluster or was forgotten"
+                ));
+            };
+            if self.run_incarnation(node).await? {
+                return Ok(LifecycleEnd::Stopped);
+            }
+            if incarnation_of(&self.meta.published(), self.identity.node).is_none() {
+                self.leave().await?;
+                return Ok(LifecycleEnd::Left);
+            }
+            if self.status.is_retiring() {
+                return Ok(LifecycleEnd::Stopped);
+            }
+            let boot = self.identity.boot(self.meta.disk()).await;
+            let next = boot.map_err(|error| format!("data directory: {error}"))?;
+            debug_assert!(
+                next > incarnation || planted::active(Bug::IncarnationReused),
+                "an incarnation that has ended must never be reused"
+            );
+            incarnation = next;
+            tracing::warn!(
+                %incarnation,
+                "the cluster declared this node dead: rejoining with the replicas that it still has"
+            );
+        }
+    }
+
+    /// Records on disk that the node has left the cluster, so that the next start fails at once instead of trying to rejoin.
+    async fn leave(&mut self) -> Result<(), String> {
+        self.status.set_phase("the node has left the cluster");
+        self.status.latest.store(None);
+        let left = self.identity.leave(self.meta.disk()).await;
+        left.map_err(|error| format!("data directory: {error}"))
+    }
+
+    /// Commits the incarnation, and builds its state from metadata that includes it. Returns `None` if the node is no longer a
+    /// member.
+    async fn start_incarnation(&self, incarnation: Incarnation) -> Result<Option<Arc<NodeState>>, String> {
+        if let Some(record) = self.identity.founded.clone() {
+            self.status.set_phase("bootstrapping the cluster");
+            self.bootstrap(&record, incarnation).await?;
+        }
+        self.status.set_phase("registering with the cluster");
+        let Some(mut published) = self.announce(incarnation).await? else { return Ok(None) };
+        debug_assert_eq!(
+            incarnation_of(&published, self.identity.node),
+            Some(incarnation),
+            "an incarnation must be applied locally before it requests a lease"
+        );
+        let previous = self.status.latest.load_full();
+        if let Some(standalone) = self.status.standalone().filter(|_| previous.is_none()) {
+            self.status.set_phase("applying the configuration");
+            published = self.apply_startup_settings(standalone).await?;
+        }
+        self.access.update(&published);
+        if self.config.exposed && !access::requires_auth(&published.state) {
+            return Err(AUTH_REQUIRED.to_owned());
+        }
+        let identity = Replica { node: self.identity.node, incarnation };
+        let saves = match &previous {
+            Some(previous) => previous.saves.clone(),
+            None => {
+                let saves = Saves::new(self.io.data_directory.clone(), self.io.clock.wall_ms());
+                let opened =
+                    saves.open(self.meta.disk(), incarnation, self.config.standalone.is_some()).await;
+                Arc::new(opened.map_err(|error| format!("data directory: {error}"))?)
+            }
+        };
+        let node =
+            self.new_state(identity, &published, saves, previous.as_ref().map(|previous| &*previous.engine))?;
+        if previous.is_none() && self.log.exists().await? {
+            // Saved keys are loaded afterwards, for the partitions that the log does not have.
+            node.engine.log.begin_loading(self.io.clock.wall_ms() / 1000);
+        } else if previous.is_none() {
+            saving::begin_loading(&node);
+        }
+        self.status.latest.store(Some(node.storage.clone()));
+        agent::check_metadata_disk(&node);
+        agent::apply(&node, &published);
+        self.log.attach(&node);
+        Ok(Some(node))
+    }
+
+    /// Commits those settings of standalone mode that are part of the cluster metadata, and returns metadata that has them.
+    async fn apply_startup_settings(&self, standalone: &Standalone) -> Result<Published, String> {
+        standalone.check_log_settings(&self.meta.published().state)?;
+        loop {
+            let published = self.meta.published();
+            let Some(action) = standalone.next_startup_action(&published.state) else { return Ok(published) };
+            match self.propose(&self.announcer, action).await {
+                Ok(()) => {}
+                Err(ProposeError::Rejected(rejected)) if !rejected.may_retry() => {
+                    return Err(format!("the cluster rejected this node's configuration: {rejected}"));
+                }
+                Err(_) => self.wait_before_retry().await,
+            }
+        }
+    }
+
+    /// Serves until the incarnation ends. Returns true if it ended because the node was asked to stop.
+    async fn run_incarnation(&mut self, node: Arc<NodeState>) -> Result<bool, String> {
+        let incarnation = node.identity.incarnation;
+        let server = node.new_server(std::mem::take(&mut self.counters));
+        server.restore_loaded_scripts(std::mem::take(&mut self.loaded_scripts));
+        let mut agents = self.spawn_agents(&node);
+        let (stop_listeners, stopped) = watch::channel(false);
+        let mut accepting = JoinSet::new();
+        accepting.spawn(server.clone().serve(
+            ListenerKind::Cluster,
+            Box::new(self.resp.clone()),
+            stopped.clone(),
+        ));
+        for proxy in self.proxy.iter().chain(&self.io.unixsocket) {
+            accepting.spawn(server.clone().serve(
+                ListenerKind::Proxy,
+                Box::new(proxy.clone()),
+                stopped.clone(),
+            ));
+        }
+        self.status.set_running(Some(Arc::new(Running { serving: node.clone(), server: server.clone() })));
+        tracing::info!(%incarnation, "serving");
+
+        let mut stop = self.stop.clone();
+        let ended = loop {
+            let round_trip_ms = tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => break None,
+                reason = agents.join_next() => break Some(reason),
+                round_trip_ms = links::wait_for_increase(&self.meta, self.identity.round_trip_ms) => round_trip_ms,
+            };
+            let saved = self.identity.raise_round_trip(round_trip_ms, self.meta.disk()).await;
+            saved.map_err(|error| format!("data directory: {error}"))?;
+            tracing::info!(
+                round_trip_ms,
+                "round-trip-ms was raised: the new value takes effect when this node restarts"
+            );
+        };
+        if ended.is_some() {
+            // No write may be acknowledged from now on. The agents stop first, so that no renewal can restore the lease.
+            agents.shutdown().await;
+            debug_assert!(agents.is_empty(), "no agent may renew the lease of an incarnation that has ended");
+            node.lease.set(0);
+        }
+        self.status.set_phase("stopping");
+        self.status.set_running(None);
+        // Clients receive the replies that are in flight, and are then disconnected.
+        stop_listeners.send_replace(true);
+        while accepting.join_next().await.is_some() {}
+        self.loaded_scripts = server.loaded_scripts();
+        agents.shutdown().await;
+        self.counters = server.counters_to_inherit();
+        predis_persistence::retain_replicas(&node).await;
+        if let Some(reason) = node.saves.fatal_error() {
+            return Err(reason.clone());
+        }
+        match ended {
+            None => Ok(true),
+            Some(Some(Err(error))) => Err(format!("a task of the node failed: {error}")),
+            Some(reason) => {
+                let reason = reason.and_then(Result::ok).unwrap_or_default();
+                if !self.status.is_retiring() {
+                    tracing::warn!(%incarnation, reason, "this incarnation has ended");
+                }
+                Ok(false)
+            }
+        }
+    }
+
+    /// Spawns the background tasks of an incarnation. A task returns only to end the incarnation, and gives the reason.
+    fn spawn_agents(&self, node: &Arc<NodeState>) -> JoinSet<String> {
+        let (moves, requested_moves) = mpsc::unbounded_channel();
+        let mut agents = JoinSet::new();
+        let lease = LeaseAgent {
+            node: node.clone(),
+            lease_manager: self.lease_manager.clone(),
+            config: self.config.profile.lease,
+            moves,
+            probe: self.io.probe.clone(),
+        };
+        let data_plane = self.planes.data.as_ref().filter(|_| planted::active(Bug::LeaseWaitsForData));
+        let plane = data_plane.unwrap_or(&self.planes.control);
+        agents.spawn_on(async move { agent::hold_lease(lease).await.to_string() }, plane);
+        agents.spawn(agent::follow(node.clone()));
+        agents.spawn(agent::run_switchovers(node.clone(), requested_moves));
+        agents.spawn(replication::send(node.clone()));
+        agents.spawn(replication::keep_in_sync(node.clone(), self.lease_manager.clone()));
+        agents.spawn(predis_server::cluster_bus::run(node.context.clone()));
+        agents.spawn(saving::keep(node.storage.clone()));
+        agents.spawn(saving::persist_flushes(node.storage.clone()));
+        agents.spawn(agent::watch_disk(node.clone()));
+        agents.spawn(agent::expire(node.clone()));
+        agents.spawn(agent::budget(node.clone()));
+        agents.spawn(agent::track_full_caches(node.clone()));
+        agents.spawn(agent::watch_busy(node.clone()));
+        agents.spawn(agent::learn(node.clone()));
+        agents.spawn(agent::end_experiments(node.clone()));
+        if self.io.device.is_some() {
+            agents.spawn(agent::sweep(node.clone()));
+        }
+        agents
+    }
+
+    fn new_state(
+        &self,
+        identity: Replica,
+        published: &Published,
+        saves: Arc<Saves>,
+        previous: Option<&Engine>,
+    ) -> Result<Arc<NodeState>, String> {
+        let cluster = published.state.cluster().ok_or("the cluster metadata is not available")?;
+        let clock = self.io.clock.clone();
+        let lease = Arc::new(Lease::new(clock.clone()));
+        let tracking = Tracking::new(cluster.partitions);
+        let channels = Arc::<Channels>::default();
+        let config = EngineConfig {
+            identity,
+            partitions: cluster.partitions,
+            hash_key: cluster.hash_key,
+            memory_bytes: self.status.tunables().memory_bytes(),
+            time: self.time.clone(),
+            probe: self.io.probe.clone(),
+            switchover: self.config.profile.switchover,
+            stream: self.config.profile.stream,
+            device: self.io.device.clone(),
+            sink: Some(Box::new(Subscribers::new(tracking.clone(), channels.clone()))),
+        };
+        let engine = Arc::new(Engine::after(previous, config, clock.clone(), lease.clone(), self.rng()));
+        let topology = topology::from_metadata(published).ok_or("the cluster metadata is not available")?;
+        Ok(Arc::new(NodeState::new(
+            NodeContext {
+                identity,
+                name: self.config.name.clone(),
+                booted_us: clock.mono_us(),
+                clock,
+                time: self.time.clone(),
+                lease,
+                config_epoch: topology.epochs().into(),
+                topology: Arc::new(topology).into(),
+                engine,
+                rings: self.io.rings.clone(),
+                tracking,
+                channels,
+                connector: self.io.connector.clone(),
+                meta: self.meta.clone(),
+                access: self.access.clone(),
+                tunables: self.status.tunables().clone(),
+                standalone: self.status.standalone().cloned(),
+                failovers: Arc::default(),
+                propose_limit: self.config.profile.propose,
+                round_trip: self.config.profile.round_trip,
+                resp_addr: self.addrs.resp.clone(),
+                rng: self.rng().into(),
+            },
+            saves,
+            self.config.profile.damping,
+        )))
+    }
+
+    fn rng(&self) -> Box<dyn Rng> {
+        Box::new(SplitMix64::new(self.io.random()))
+    }
+
+    async fn propose(&self, actor: &str, action: Action) -> Result<(), ProposeError> {
+        let at_ms = self.io.clock.wall_ms();
+        let command = MetaCommand { at_ms, actor: actor.to_owned(), action };
+        self.meta.propose(&command, self.config.profile.propose).await.map(|_| ())
+    }
+
+    /// Waits until the Raft leadership changes, or for [`RETRY_DELAY`].
+    async fn wait_before_retry(&self) {
+        let changed = self.meta.leadership_changed(self.meta.leadership());
+        let _ = tokio::time::timeout(RETRY_DELAY, changed).await;
+    }
+}
+
+/// Returns the error for a node that a majority recovery has excluded.
+fn exclusion_error(node: NodeId, generation: Generation) -> String {
+    format!(
+        "a majority recovery excluded node {node} from the cluster (generation {generation}): to rejoin as \
+         a new node, use --join with an empty directory"
+    )
+}
+
+/// Returns a node's incarnation according to the metadata, or `None` if it is not a member.
+fn incarnation_of(published: &Published, node: NodeId) -> Option<Incarnation> {
+    published.state.node(node).map(|member| member.incarnation)
+}

@@ -1,0 +1,151 @@
+//! What other policies would have scored, whether the traffic has changed, and which models decide.
+
+use super::{ContinuedCounters, catalog, page::Page};
+use predis_cluster::Running;
+use predis_engine::ShadowReport;
+use predis_meta::ClusterState;
+use predis_model::{document::short, drift::Scores, shadows::Score};
+
+/// Writes it, of tenants that have shadows or models.
+pub(super) fn write(page: &mut Page, running: &Running, continued: &mut ContinuedCounters) {
+    let memory = &running.serving.engine.memory;
+    let state = running.serving.meta.published().state;
+    models(page, running, &state);
+    continued.retain_tenants(|name| state.tenants().values().any(|tenant| tenant.name == name));
+    resets(page, running, &state, continued);
+    let judged =
+        state.tenants().values().filter_map(|tenant| Some((&*tenant.name, memory.shadow_report(tenant.id)?)));
+    let judged: Vec<(&str, ShadowReport)> = judged.collect();
+    if judged.is_empty() {
+        return;
+    }
+    scores(page, &judged);
+    counters(page, &judged, continued);
+    drift(page, &judged);
+    let by_tenant = |value: fn(&ShadowReport) -> u64| -> Vec<([(&str, &str); 1], u64)> {
+        judged.iter().map(|(name, of)| ([("tenant", *name)], value(of))).collect()
+    };
+    page.family(&catalog::POLICY_STANDS_IN, &by_tenant(|of| u64::from(of.fallback.is_some())));
+    page.family(&catalog::SHADOW_ENTRIES, &by_tenant(|of| of.entries as u64));
+    let lru_memory = judged
+        .iter()
+        .filter_map(|(tenant, report)| Some(([("tenant", *tenant)], report.baselines.recent_lru_memory?)));
+    page.family(&catalog::SHADOW_LRU_MEMORY_RATIO, &lru_memory.collect::<Vec<_>>());
+}
+
+fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut ContinuedCounters) {
+    let (mut drifts, mut dropped, mut requests, mut baselines) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut hits = Vec::new();
+    let mut extra_hits = Vec::new();
+    for (tenant, report) in reports {
+        let label = ("tenant", *tenant);
+        drifts.push(([label], continued.next(&catalog::DRIFTS_TOTAL, tenant, &[], report.drift.1 as f64)));
+        dropped.push((
+            [label],
+            continued.next(&catalog::SHADOW_DROPPED_TOTAL, tenant, &[], report.dropped as f64),
+        ));
+        for (score, _) in &report.scores {
+            let policy = score.who.name();
+            let total =
+                continued.next(&catalog::SHADOW_REQUESTS_TOTAL, tenant, &[policy], score.requests as f64);
+            requests.push(([label, ("policy", policy)], total));
+            let total = continued.next(&catalog::SHADOW_HITS_TOTAL, tenant, &[policy], score.hits as f64);
+            hits.push(([label, ("policy", policy)], total));
+            // The difference of two continued counters does not jump when the shadow caches restart.
+            let gained =
+                continued.next(&catalog::SHADOW_EXTRA_HITS, tenant, &[policy, "gained"], score.gained_hits);
+            let lost =
+                continued.next(&catalog::SHADOW_EXTRA_HITS, tenant, &[policy, "lost"], score.lost_hits);
+            extra_hits.push(([label, ("policy", policy)], gained - lost));
+        }
+        for row in report.baselines.hits.rows() {
+            let metric = &catalog::SHADOW_BASELINE_HITS_TOTAL;
+            let total = continued.next(metric, tenant, &[row.policy, row.memory], row.hits);
+            baselines.push(([label, ("policy", row.policy), ("memory", row.memory)], total));
+        }
+    }
+    page.family(&catalog::DRIFTS_TOTAL, &drifts);
+    page.family(&catalog::SHADOW_DROPPED_TOTAL, &dropped);
+    page.family(&catalog::SHADOW_REQUESTS_TOTAL, &requests);
+    page.family(&catalog::SHADOW_HITS_TOTAL, &hits);
+    page.family(&catalog::SHADOW_EXTRA_HITS, &extra_hits);
+    page.family(&catalog::SHADOW_BASELINE_HITS_TOTAL, &baselines);
+}
+
+fn resets(page: &mut Page, running: &Running, state: &ClusterState, continued: &mut ContinuedCounters) {
+    let memory = &running.serving.engine.memory;
+    let learning = state.tenants().values().filter(|tenant| memory.active_models(tenant.id).is_some());
+    let samples = learning.map(|tenant| {
+        let resets = memory.policy_resets(tenant.id) as f64;
+        (
+            [("tenant", &*tenant.name)],
+            continued.next(&catalog::POLICY_RESETS_TOTAL, &tenant.name, &[], resets),
+        )
+    });
+    page.family(&catalog::POLICY_RESETS_TOTAL, &samples.collect::<Vec<_>>());
+}
+
+fn models(page: &mut Page, running: &Running, state: &ClusterState) {
+    let memory = &running.serving.engine.memory;
+    let in_force =
+        state.tenants().values().filter_map(|tenant| Some((&*tenant.name, memory.active_models(tenant.id)?)));
+    let in_force: Vec<_> = in_force.collect();
+    let policies = in_force
+        .iter()
+        .map(|(tenant, active)| ([("tenant", *tenant), ("policy", active.policy.name())], 1u64));
+    if !in_force.is_empty() {
+        page.family(&catalog::ACTIVE_POLICY, &policies.collect::<Vec<_>>());
+    }
+    let samples = in_force.iter().flat_map(|(tenant, active)| {
+        let models = &active.models;
+        let share = models.experiment.as_ref().map_or(0.0, |tried| f64::from(tried.share) / 10_000.0);
+        let tried = models.experiment.as_ref().map(|tried| &tried.treatment);
+        let all = [
+            ("production", models.production.as_ref(), 1.0 - share),
+            ("trial", tried, share),
+            ("candidate", models.candidate.as_ref(), 0.0),
+        ];
+        all.into_iter().filter_map(|(status, known, share)| {
+            Some(([("tenant", *tenant), ("model", short(&known?.id)), ("status", status)], share))
+        })
+    });
+    let samples: Vec<_> = samples.collect();
+    if !samples.is_empty() {
+        page.family(&catalog::MODEL_KEYS_RATIO, &samples);
+    }
+}
+
+fn scores(page: &mut Page, judged: &[(&str, ShadowReport)]) {
+    let by_policy = |value: fn(&(Score, f64)) -> f64| -> Vec<([(&str, &str); 2], f64)> {
+        let scores =
+            judged.iter().flat_map(|(tenant, of)| of.scores.iter().map(move |score| (*tenant, score)));
+        scores
+            .map(|(tenant, score)| ([("tenant", tenant), ("policy", score.0.who.name())], value(score)))
+            .collect()
+    };
+    page.family(&catalog::SHADOW_HIT_RATIO, &by_policy(|(_, ratio)| *ratio));
+    page.family(&catalog::SHADOW_GAIN_RATIO, &by_policy(|(score, _)| score.recent_gain));
+}
+
+fn drift(page: &mut Page, judged: &[(&str, ShadowReport)]) {
+    let by_test = |scores_of: fn(&ShadowReport) -> Option<Scores>| -> Vec<([(&str, &str); 2], f64)> {
+        let tenants = judged.iter().filter_map(|(tenant, report)| Some((*tenant, scores_of(report)?)));
+        let samples = tenants.flat_map(|(tenant, scores)| {
+            let tests = [
+                ("ages", scores.ages),
+                ("sizes", scores.sizes),
+                ("stability", scores.stability),
+                ("predictions", scores.predictions),
+                ("loss", scores.loss),
+            ];
+            tests.map(|(test, score)| ([("tenant", tenant), ("test", test)], score))
+        });
+        samples.collect()
+    };
+    page.family(&catalog::DRIFT_SCORE, &by_test(|report| Some(report.drift.0)));
+    let detected = by_test(|report| report.detected_scores);
+    if !detected.is_empty() {
+        page.family(&catalog::DRIFT_DETECTED_SCORE, &detected);
+    }
+}

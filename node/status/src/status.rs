@@ -1,0 +1,206 @@
+//! The state of a node that outlives its incarnations, and the health checks that are derived from it.
+
+use crate::{http::Pages, metrics, readiness};
+use arc_swap::ArcSwapOption;
+use predis_cluster::{Running, agent, supervisor::LeaseManager};
+use predis_persistence::LatestIncarnation;
+use predis_raft::MetaRaft;
+use predis_rollout::GateLog;
+use predis_server::snapshots::Snapshots;
+use predis_server::standalone::{ShutdownMode, Standalone};
+use predis_server::tunables::Tunables;
+use predis_tls::Tls;
+use predis_types::{NodeId, lock};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicBool, Ordering},
+};
+
+/// A node's status across incarnations, from which health checks and metrics are derived.
+pub struct Status {
+    node: NodeId,
+    meta: MetaRaft,
+    lease_manager: Arc<LeaseManager>,
+    tls: Option<Arc<Tls>>,
+    tunables: Arc<Tunables>,
+    standalone: Option<Arc<Standalone>>,
+    running: ArcSwapOption<Running>,
+    /// The latest incarnation, even if it has ended.
+    pub latest: LatestIncarnation,
+    /// What the health gate has measured in the last rollout that this node drove as the Raft leader.
+    pub gate_log: Arc<Mutex<GateLog>>,
+    /// The exported counters whose sources can restart.
+    pub(crate) continued_counters: Mutex<metrics::ContinuedCounters>,
+    phase: Mutex<&'static str>,
+    retiring: AtomicBool,
+    startup: Mutex<readiness::Startup>,
+    /// The wait of `/servingz`, which can end before that of `/readyz`.
+    serving_startup: Mutex<readiness::Startup>,
+}
+
+impl Status {
+    /// Creates the status of a node that is starting.
+    pub fn new(
+        meta: MetaRaft,
+        lease_manager: Arc<LeaseManager>,
+        tls: Option<Arc<Tls>>,
+        tunables: Tunables,
+    ) -> Status {
+        Status {
+            node: meta.node(),
+            meta,
+            lease_manager,
+            tls,
+            tunables: Arc::new(tunables),
+            standalone: None,
+            running: ArcSwapOption::empty(),
+            latest: Arc::default(),
+            gate_log: Arc::default(),
+            continued_counters: Mutex::default(),
+            startup: Mutex::default(),
+            serving_startup: Mutex::default(),
+            phase: Mutex::new("starting"),
+            retiring: AtomicBool::new(false),
+        }
+    }
+
+    /// Sets the state of standalone mode.
+    pub fn with_standalone(self, standalone: Option<Arc<Standalone>>) -> Status {
+        Status { standalone, ..self }
+    }
+
+    /// Returns the state of standalone mode, if the node runs in it.
+    pub fn standalone(&self) -> Option<&Arc<Standalone>> {
+        self.standalone.as_ref()
+    }
+
+    /// Sets the phase that health checks report while no incarnation is running.
+    pub fn set_phase(&self, phase: &'static str) {
+        *lock(&self.phase) = phase;
+    }
+
+    /// Sets the running incarnation, or clears it with `None`.
+    pub fn set_running(&self, running: Option<Arc<Running>>) {
+        self.running.store(running);
+    }
+
+    /// Records that the node is about to stop.
+    pub fn set_retiring(&self) {
+        self.retiring.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true if the node is about to stop, and so starts no further incarnation.
+    pub fn is_retiring(&self) -> bool {
+        self.retiring.load(Ordering::Relaxed)
+    }
+
+    /// Returns the node's id.
+    pub fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// Returns the memory that the keys of all tenants use on this node, including replicas.
+    pub fn used_bytes(&self) -> u64 {
+        let Some(running) = self.running() else { return 0 };
+        let memory = &running.serving.engine.memory;
+        memory
+            .tenants()
+            .into_iter()
+            .filter_map(|tenant| memory.budget(tenant))
+            .map(|budget| budget.used_bytes + budget.replica_bytes)
+            .sum()
+    }
+
+    /// Returns the Raft member that replicates the cluster metadata.
+    pub fn meta(&self) -> &MetaRaft {
+        &self.meta
+    }
+
+    /// Returns the lease manager, which grants leases while this node is the Raft leader.
+    pub(crate) fn lease_manager(&self) -> &LeaseManager {
+        &self.lease_manager
+    }
+
+    /// Returns the node's TLS state, if TLS is enabled.
+    pub fn tls(&self) -> Option<&Tls> {
+        self.tls.as_deref()
+    }
+
+    /// Returns the settings that can change at run time. They persist across incarnations.
+    pub fn tunables(&self) -> &Arc<Tunables> {
+        &self.tunables
+    }
+
+    /// Returns the incarnation that is serving, if there is one.
+    pub fn running(&self) -> Option<Arc<Running>> {
+        self.running.load_full()
+    }
+
+    /// Like [`Pages::ready`], but also succeeds if a failing disk has made the node read-only.
+    ///
+    /// # Errors
+    /// Describes what the node is waiting for.
+    pub fn started(&self) -> Result<(), String> {
+        let running = self.available()?;
+        let state = self.meta.published().state;
+        readiness::unwritable_reason(&state).map_or(Ok(()), Err)?;
+        let now_us = running.serving.clock.mono_us();
+        lock(&self.startup).waits_for(&readiness::unreplicated(&state), now_us).map_or(Ok(()), Err)
+    }
+
+    /// Takes the snapshot without which a standalone node must not stop.
+    ///
+    /// # Errors
+    /// Fails if the keys cannot be saved. The node then keeps serving.
+    pub async fn prepare_stop(&self) -> std::io::Result<()> {
+        let Some(running) = self.running() else { return Ok(()) };
+        running.serving.prepare_stop(ShutdownMode::Default).await
+    }
+
+    /// Returns the current incarnation if it can execute commands, or else the reason why it cannot.
+    fn available(&self) -> Result<Arc<Running>, String> {
+        let Some(running) = self.running() else {
+            return Err((*lock(&self.phase)).to_owned());
+        };
+        if self.is_retiring() {
+            return Err("the node is about to stop".to_owned());
+        }
+        let lease = &running.serving.lease;
+        if !lease.is_valid() {
+            return Err(lease.not_ready_reason());
+        }
+        if running.serving.engine.log.is_loading() {
+            return Err("loading the append-only log".to_owned());
+        }
+        Ok(running)
+    }
+}
+
+impl Pages for Status {
+    fn metrics(&self) -> String {
+        metrics::render(self)
+    }
+
+    fn serving(&self) -> Result<(), String> {
+        let node = &self.available()?.serving;
+        let mut startup = lock(&self.serving_startup);
+        // Later loads are for single partitions, and the node keeps serving the others.
+        if startup.is_over() {
+            return Ok(());
+        }
+        if node.storage.status().is_loading
+            || self.standalone().is_some_and(|standalone| standalone.is_importing())
+        {
+            return Err("loading saved keys".to_owned());
+        }
+        let recovering = readiness::recovering(&self.meta.published().state, self.node);
+        startup.waits_for(&recovering, node.clock.mono_us()).map_or(Ok(()), Err)
+    }
+
+    fn ready(&self) -> Result<(), String> {
+        if let Some(problem) = self.running().and_then(|running| agent::disk_problem(&running.serving)) {
+            return Err(problem);
+        }
+        self.started()
+    }
+}
