@@ -1,4 +1,4 @@
-//! Starts a node: its sockets, its identity, Raft, and then its incarnations.
+//! Starts a node: its sockets, its identity, Raft, and then its first *incarnation*, a numbered run of the node in the cluster.
 //!
 //! ```text
 //! bind sockets -> load the identity, or join -> check for a duplicate process -> persist the boot counter -> start Raft
@@ -153,7 +153,7 @@ async fn reject_clients(
     tokio::join!(predis_server::reject_all_commands(vec![resp.clone()]), reject_at_proxy).0
 }
 
-/// Spawns the tasks that outlive incarnations.
+/// Spawns the tasks that keep running even when the node is declared dead and rejoins.
 fn spawn_tasks(
     shared: grpc::Shared,
     grpc: Box<dyn Listener>,
@@ -206,8 +206,8 @@ async fn start_raft(
     MetaRaft::start(options).await.map_err(|error| BootError::Raft(Box::new(error)))
 }
 
-/// Announces this node's address while it has no leader, and logs a warning if a majority recovery has excluded it. The node
-/// keeps running, because it may have the only copy of its data if the recovery was a mistake. Never returns.
+/// Announces this node's address while it has no leader, and warns if `recover-majority` has excluded it from the cluster. The
+/// node keeps running, because it may have the only copy of its data if the recovery was a mistake. Never returns.
 async fn warn_if_excluded(meta: MetaRaft, timeout: Duration) {
     let warn = async {
         let generation = meta.wait_until_excluded().await;

@@ -112,7 +112,7 @@ pub struct NodeConfig {
     pub metrics: String,
     /// The advertised addresses, where they differ from the listen addresses.
     pub advertise: Advertise,
-    /// The node's rollout group. Only a rollout moves partitions from the serving group to another.
+    /// The node's group, such as `blue` or `green`. One group holds the partitions, and only a rollout moves them to another.
     pub group: String,
     /// The failure zone, or empty.
     pub zone: String,
@@ -122,7 +122,7 @@ pub struct NodeConfig {
     pub weight: u32,
     /// The memory limit for keys, or `None` for no limit.
     pub memory_bytes: Option<u64>,
-    /// The part of the keys' memory that may be host memory, on a node with a device. `None` means no separate limit.
+    /// How much host memory the keys may use on a node with a GPU. `None` means no separate limit.
     pub host_memory_bytes: Option<u64>,
     /// The node's certificates. `None` disables TLS.
     pub tls: Option<TlsConfig>,
@@ -138,8 +138,8 @@ pub struct NodeConfig {
     pub client_memory_limit: ClientMemoryLimit,
     /// Whether the node insists on authentication, because other machines can reach it and `--insecure` was not given.
     pub exposed: bool,
-    /// The configuration of standalone mode, if the node runs in it. The user's port then takes the place of `proxy_listen`,
-    /// and `listen` is the internal port through which members forward commands.
+    /// The configuration of standalone mode, if the node runs in it. Its client port then takes the place of `proxy_listen`, and
+    /// `listen` is the internal port through which members forward commands.
     pub standalone: Option<StandaloneConfig>,
     /// The timeouts of elections, leases and replication.
     pub profile: Profile,

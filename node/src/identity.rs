@@ -1,7 +1,7 @@
 //! A node's persistent identity: the file `node.json` in its data directory.
 //!
-//! The file is synced before the node acts under that identity. Its boot counter is the node's incarnation number, and is on
-//! disk before it is proposed, so two boots never share one.
+//! The file is synced before the node acts under that identity. Its boot counter numbers the node's runs, or *incarnations*. Each
+//! number is on disk before it is proposed to Raft, so two runs never share one.
 
 use crate::config::{Ack, BootstrapConfig, TenantPlacement};
 use predis_io::Disk;
@@ -26,7 +26,7 @@ pub struct Identity {
     pub cluster: ClusterId,
     /// The node's id in that cluster.
     pub node: NodeId,
-    /// The boot counter, which is the number of the latest incarnation.
+    /// How many times the node has started or rejoined, which is the number of its latest incarnation.
     pub boots: u64,
     /// The bootstrap parameters, if this node created the cluster.
     pub founded: Option<Founded>,
@@ -53,10 +53,11 @@ pub struct Founded {
     /// The default tenant's acknowledgement mode.
     #[serde(default = "asynchronous", skip_serializing_if = "is_asynchronous")]
     pub ack: Ack,
-    /// Whether the default tenant is spread or colocated. It is omitted if spread, so that older releases can read the file.
+    /// Whether the default tenant's keys are spread over all partitions or colocated in one. It is omitted if spread, so that
+    /// older releases can read the file.
     #[serde(default = "spread", skip_serializing_if = "is_spread")]
     pub placement: TenantPlacement,
-    /// The key of the hash that orders keys.
+    /// The secret seed of the hash that orders the keys within a partition. It is the same on all nodes.
     pub hash_key: [u64; 2],
     /// The token digest of the user `admin`, if the cluster was bootstrapped with authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]

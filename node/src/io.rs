@@ -4,8 +4,8 @@
 //! boot(config, io):  io = system()      production and `predis up`
 //!                    io = turmoil's     the simulator
 //! ```
-//! All of a node's I/O goes through [`Io`]. Its tasks run on the Tokio runtime that called `boot`, except those of the control
-//! plane.
+//! All of a node's I/O goes through [`Io`]. Its tasks run on the Tokio runtime that called `boot`, except for Raft, leases and
+//! health checks, which run on [`Io::control`].
 
 use predis_device::{DeviceQueue, Rings};
 use predis_io::{Binder, Connector, Directory, Disk, SharedListener, Worker};
@@ -30,7 +30,7 @@ pub struct Io {
     pub log_directory: Arc<dyn Directory>,
     /// Runs long computations.
     pub worker: Arc<dyn Worker>,
-    /// The runtime of Raft, leases and health checks. With `None`, they share the runtime of the data plane.
+    /// The runtime of Raft, leases and health checks. With `None`, they share the runtime that serves clients.
     pub control: Option<crate::ControlRuntime>,
     /// The GPU that stores string values. With `None`, all values are in host memory.
     pub device: Option<Arc<DeviceQueue>>,

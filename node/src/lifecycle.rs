@@ -1,7 +1,7 @@
-//! Runs a node's incarnations, one after another, until the node stops.
+//! Runs a node's *incarnations*, its numbered runs in the cluster, one after another until the node stops.
 //!
-//! An incarnation ends when the cluster has declared it dead. The node then retains its replicas, advances its boot counter
-//! and announces the next incarnation, which inherits them. Raft and the sockets stay.
+//! An incarnation ends when the cluster has declared it dead. The node then keeps its replicas in memory, advances its boot
+//! counter and rejoins as the next incarnation, which inherits them. Raft keeps running, and the sockets stay open.
 
 mod announce;
 mod bootstrap;
@@ -54,13 +54,13 @@ const AUTH_REQUIRED: &str = "a port listens on a non-loopback address, but the c
 /// How long to wait for a change of leadership before a proposal is tried again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The state that all incarnations of a node's process share.
+/// The state that lasts for the whole process, even when the node is declared dead and rejoins.
 pub struct Lifecycle {
     /// The node's configuration.
     pub config: NodeConfig,
     /// The node's persistent identity.
     pub identity: Identity,
-    /// The actor name under which this process proposes its incarnations. No other process has the same one.
+    /// The name under which the audit log records this process's `Boot` commands. No other process has the same one.
     pub announcer: String,
     /// The node's advertised addresses.
     pub addrs: Addresses,
@@ -76,9 +76,9 @@ pub struct Lifecycle {
     pub time: Arc<SteadyTime>,
     /// The network, clocks, disk and randomness.
     pub io: Io,
-    /// The listener of the cluster port.
+    /// The listener of the RESP port for Redis Cluster clients.
     pub resp: SharedListener,
-    /// The listener of the proxy endpoint, if there is one.
+    /// The listener of the RESP port for clients without cluster support, if there is one.
     pub proxy: Option<SharedListener>,
     /// The status that health checks and metrics read.
     pub status: Arc<Status>,
@@ -88,13 +88,13 @@ pub struct Lifecycle {
     pub planes: Planes,
     /// The append-only log.
     pub(crate) log: Arc<LogService>,
-    /// The scripts of SCRIPT LOAD that the last incarnation left for the next one.
+    /// The scripts of SCRIPT LOAD, which are kept here while the node rejoins.
     pub loaded_scripts: BTreeMap<TenantId, Vec<Bytes>>,
-    /// The counters that the last incarnation left for the next one.
+    /// The server's statistics, which are kept here while the node rejoins, so that no counter falls.
     pub counters: InheritedCounters,
 }
 
-/// The reason why a node starts no further incarnation.
+/// The reason why a node ends instead of rejoining the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LifecycleEnd {
     /// The node was asked to stop.
@@ -112,8 +112,8 @@ impl Lifecycle {
             let node = tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => return Ok(LifecycleEnd::Stopped),
-                // A node that a majority recovery excluded stops by itself only here, before it serves keys. Once it serves
-                // them, stopping it is the operator's decision.
+                // A node that `recover-majority` has excluded stops by itself only here, before it serves keys. Once it serves
+                // them, it may have their only copy, so stopping it is the operator's decision.
                 generation = self.meta.wait_until_excluded() => return Err(exclusion_error(self.identity.node, generation)),
                 started = self.start_incarnation(incarnation) => started?,
                 never = self.serve_interim(incarnation) => match never {},
@@ -160,8 +160,8 @@ impl Lifecycle {
         left.map_err(|error| format!("data directory: {error}"))
     }
 
-    /// Commits the incarnation, and builds its state from metadata that includes it. Returns `None` if the node is no longer a
-    /// member.
+    /// Registers this run of the node through Raft, and builds its state from metadata that includes it. Returns `None` if the
+    /// node is no longer a member.
     async fn start_incarnation(&self, incarnation: Incarnation) -> Result<Option<Arc<NodeState>>, String> {
         if let Some(record) = self.identity.founded.clone() {
             self.status.set_phase("bootstrapping the cluster");
@@ -224,7 +224,7 @@ impl Lifecycle {
         }
     }
 
-    /// Serves until the incarnation ends. Returns true if it ended because the node was asked to stop.
+    /// Serves until the node is asked to stop (returns true), or a background task ends this incarnation (returns false).
     async fn run_incarnation(&mut self, node: Arc<NodeState>) -> Result<bool, String> {
         let incarnation = node.identity.incarnation;
         let server = node.new_server(std::mem::take(&mut self.counters));
@@ -263,7 +263,7 @@ impl Lifecycle {
             );
         };
         if ended.is_some() {
-            // No write may be acknowledged from now on. The agents stop first, so that no renewal can restore the lease.
+            // No write may be acknowledged from now on. The background tasks stop first, so that no renewal restores the lease.
             agents.shutdown().await;
             debug_assert!(agents.is_empty(), "no agent may renew the lease of an incarnation that has ended");
             node.lease.set(0);
@@ -293,7 +293,7 @@ impl Lifecycle {
         }
     }
 
-    /// Spawns the background tasks of an incarnation. A task returns only to end the incarnation, and gives the reason.
+    /// Spawns the node's background tasks. A task returns only if the node must rejoin or stop, and gives the reason.
     fn spawn_agents(&self, node: &Arc<NodeState>) -> JoinSet<String> {
         let (moves, requested_moves) = mpsc::unbounded_channel();
         let mut agents = JoinSet::new();

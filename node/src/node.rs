@@ -80,7 +80,7 @@ impl Node {
         self.status.standalone()
     }
 
-    /// Lets the user's port serve keys, if the node was started in standalone mode as loading.
+    /// Lets clients access keys, if the node was started in standalone mode and told to reply LOADING until this call.
     pub fn finish_loading(&self) {
         if let Some(standalone) = self.standalone() {
             standalone.finish_loading();

@@ -2,8 +2,8 @@
 //!
 //! A panic in the middle of an operation leaves a shard with changes that its replicas and the append-only log lack. Tokio
 //! would end only the task, and unwinding would release the partition to other clients. A panic hook runs before
-//! unwinding, while the partition is still locked or checked out. Aborting there means that nothing can serve, save or log
-//! the half-changed data, and it costs requests nothing. To the cluster, the panic is a crash.
+//! unwinding, while the thread still has the partition to itself. Aborting there means that nothing can serve, save or log the
+//! half-changed data, and it costs requests nothing. To the cluster, the panic is a crash.
 
 use predis_types::planted::{self, Bug};
 use std::{
@@ -15,8 +15,8 @@ use std::{
 /// How long reporting a panic may take. The log may be a pipe that nobody reads, or a file on a disk that hangs.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The name prefixes of the threads of the console's store, which shares a process with nodes in `predis up`. Its
-/// database panics on damaged files, and the store recovers from that. These threads never access a partition.
+/// The name prefixes of the web console's storage threads, which share a process with nodes in `predis up`. The console's
+/// database panics on damaged files, and the console recovers from that. These threads never access a partition.
 const CONSOLE_STORE_THREADS: [&str; 3] = ["ops-store", "sled-io-", "log flusher"];
 
 /// Tokio panics with this text if a task polls a timer while a stopping node drops its runtimes. That happens at an
@@ -38,7 +38,7 @@ pub fn abort_on_panic() {
         if !is_fatal(info) {
             return print(info);
         }
-        // If no thread can be started, the report is still worth the risk that it blocks.
+        // This thread aborts the process if reporting blocks. If it cannot be started, the report is still worth that risk.
         let _ = thread::Builder::new().spawn(|| {
             thread::sleep(REPORT_TIMEOUT);
             process::abort();

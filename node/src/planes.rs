@@ -9,10 +9,10 @@
 use std::{future::poll_fn, io, pin::pin};
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// The control plane also moves the bytes of gRPC connections. With two threads, one large message cannot delay a lease.
+/// The control plane also does the I/O of all gRPC connections. With two threads, one large message cannot delay a lease renewal.
 const CONTROL_THREADS: usize = 2;
 
-/// The runtime of the control plane.
+/// The runtime of the control plane: Raft, leases, failure detection and health checks.
 pub struct ControlRuntime {
     handle: Handle,
     /// Dropping it cancels its tasks. `None` if the runtime belongs to the caller.
@@ -50,12 +50,12 @@ impl Drop for ControlRuntime {
 #[derive(Clone)]
 pub(crate) struct Planes {
     pub(crate) control: Handle,
-    /// `None` if both planes share a runtime.
+    /// The runtime that serves clients, or `None` if it is the same as `control`.
     pub(crate) data: Option<Handle>,
 }
 
 impl Planes {
-    /// The current runtime is the data plane.
+    /// Uses the current runtime for the data plane, and for the control plane too if `control` is `None`.
     pub(crate) fn new(control: Option<&ControlRuntime>) -> Planes {
         match control {
             Some(control) => Planes { control: control.handle.clone(), data: Some(Handle::current()) },
@@ -63,7 +63,7 @@ impl Planes {
         }
     }
 
-    /// Runs `setup` here, so that the sockets that it opens and the tasks that it spawns belong to the control plane.
+    /// Polls `setup` on the current task but in the control runtime's context, so that its sockets and tasks belong there.
     pub(crate) async fn for_control<T>(&self, setup: impl Future<Output = T>) -> T {
         let mut setup = pin!(setup);
         poll_fn(|cx| {

@@ -1,4 +1,4 @@
-//! The node's part of standalone mode: the sockets of the user's port, and what happens before a client is served on them.
+//! The node's part of standalone mode: the sockets of the client port, and what happens before a client is served on them.
 //!
 //! The settings and their effect on clients are in [`predis_server::standalone`].
 
@@ -11,7 +11,7 @@ use predis_meta::{ClusterState, TenantPlacement};
 use predis_types::TenantId;
 use std::{convert::Infallible, time::Duration};
 
-/// How long new connections to the user's port wait to be accepted while the node does not serve. A start usually takes less.
+/// How long new client connections wait to be accepted while the node does not serve. A start usually takes less.
 const ACCEPT_DELAY: Duration = Duration::from_secs(3);
 
 /// Leaves new connections waiting for a while, and then rejects their commands with LOADING.

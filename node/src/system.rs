@@ -30,7 +30,7 @@ use std::{
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// The file in the data directory that holds the first user's token, if the cluster requires authentication. The program that
-/// bootstraps the cluster writes it. The node only needs to know that it is not a foreign file.
+/// bootstraps the cluster writes it. The node needs the name only so that it does not take the file for another program's.
 pub const ADMIN_TOKEN_FILE: &str = "admin.token";
 
 /// Why a data directory cannot be used.
@@ -152,7 +152,7 @@ fn ensure_not_foreign(path: &Path) -> Result<(), DataDirError> {
             identity::FILE | "raft" => return Ok(()),
             // The token is written before the bootstrap, so it does not prove that the directory belongs to a node.
             ADMIN_TOKEN_FILE | "lost+found" => {}
-            // The log's own disk may be mounted here before the first start.
+            // A separate disk for the append-only log may be mounted here before the first start.
             DEFAULT_DIRECTORY => {}
             _ => foreign = foreign.or(Some(name)),
         }
@@ -166,7 +166,7 @@ fn ensure_not_foreign(path: &Path) -> Result<(), DataDirError> {
 /// Returns a generator that is seeded by the operating system.
 fn os_rng() -> Box<dyn Rng> {
     let mut seed = [0; 8];
-    // The flag-less call blocks until the pool is ready and then always fills a buffer this small.
+    // Without flags, `getrandom` blocks until the entropy pool is ready, and then always fills a buffer this small.
     let filled = rustix::rand::getrandom(&mut seed, rustix::rand::GetRandomFlags::empty());
     if filled != Ok(seed.len()) {
         tracing::warn!("cannot get random bytes from the operating system: seeding from the clock");

@@ -9,7 +9,7 @@ use predis_settings::{MAX_ROUND_TRIP_MS, ROUND_TRIP};
 use predis_types::NodeId;
 use std::{collections::BTreeMap, time::Duration};
 
-/// The margin by which a link may exceed the setting, because the timeouts tolerate that much.
+/// The margin by which a measured round trip may exceed `round-trip-ms`, because the timeouts tolerate that much.
 const SLACK: Duration = Duration::from_millis(20);
 
 /// How often the measured round trips are checked.

@@ -39,8 +39,8 @@ pub fn move_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now_
     }
 }
 
-/// Returns the default policy. A drain never evicts, because an operator can cancel it or add memory first. Full syncs that
-/// replace lost replicas may evict even during a drain.
+/// Returns which full syncs may evict keys by default. Those that drain a node never do, because an operator can cancel the drain
+/// or add memory first. Those that replace lost replicas may evict even during a drain.
 fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now_ms: u64) -> MoveEviction {
     let members = || state.nodes().values();
     let is_draining = members().any(|member| {
@@ -56,7 +56,7 @@ fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now
     let is_remote = state.node(node).is_some_and(|member| regions::is_remote(regions::home(state), member));
     let needs_all = !is_draining && (is_rollout_target || is_remote || is_regaining_its_share(state, node));
     let is_short = is_under_replicated(state);
-    // Finding quarantines reads the whole audit log, and matters only for a full cache.
+    // Finding quarantined nodes reads the whole audit log, so it is skipped unless a tenant is full enough to evict keys.
     let awaits_quarantined = state.tenants().values().any(|tenant| tenant.full_cache)
         && quarantined_nodes(state, damping, now_ms)
             .keys()
@@ -77,8 +77,8 @@ fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now
     }
 }
 
-/// Returns true if `node` has restarted, and has fewer replicas in sync than the average of its group. The replicas that it
-/// gets back may be slightly larger than those that it had, and the cluster could otherwise never settle.
+/// Returns true if `node` has restarted, and has fewer replicas in sync than the average of its group. Such a node may evict: the
+/// replicas that it gets back may be slightly larger than those that it had, and might otherwise never fit.
 fn is_regaining_its_share(state: &ClusterState, node: NodeId) -> bool {
     let home = regions::home(state);
     let mut group = members_of(state, &Labels::of(state, node).group);

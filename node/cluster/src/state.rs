@@ -1,5 +1,5 @@
-//! The state of one incarnation of a node: the context that it shares with the RESP server, and what only its background tasks
-//! use.
+//! The state of one incarnation (run) of a node: the context that it shares with the RESP server, and what only its background
+//! tasks use.
 
 use crate::agent::ModelCache;
 use predis_leader::damping::Damping;
@@ -13,22 +13,22 @@ use std::{
     },
 };
 
-/// One incarnation of a node. It dereferences to its [`NodeStorage`], and through that to its [`NodeContext`].
+/// A node's state, rebuilt whenever it starts or rejoins. It dereferences to [`NodeStorage`], and from there to [`NodeContext`].
 pub struct NodeState {
     /// The keys, and the context that the RESP server shares.
     pub storage: Arc<NodeStorage>,
-    /// The lengths of quarantines.
+    /// How long nodes that fail repeatedly get no partitions.
     pub damping: Damping,
     /// The eviction models that have been verified.
     pub model_cache: ModelCache,
     /// Whether the node is about to stop, so that it should not be given any more partitions.
     pub stopping: AtomicBool,
-    /// When the data plane last finished a scan that locks every partition, in microseconds of the monotonic clock.
+    /// When `watch_busy` last got through every partition's lock, in monotonic microseconds. An old value means a stuck node.
     pub scanned_us: AtomicU64,
 }
 
 impl NodeState {
-    /// Creates the state of an incarnation that has just started.
+    /// Creates the state of a node that has just started or rejoined.
     pub fn new(context: NodeContext, saves: Arc<Saves>, damping: Damping) -> NodeState {
         NodeState {
             scanned_us: AtomicU64::new(context.booted_us),
@@ -39,7 +39,7 @@ impl NodeState {
         }
     }
 
-    /// Creates a RESP server for this incarnation.
+    /// Creates a RESP server on this state, whose statistics continue from `counters`.
     pub fn new_server(&self, counters: InheritedCounters) -> Arc<Server> {
         Server::new(self.context.clone(), self.storage.clone(), counters)
     }
@@ -53,7 +53,7 @@ impl Deref for NodeState {
     }
 }
 
-/// The incarnation that is serving requests.
+/// The state and the RESP server of a node that is serving requests.
 pub struct Running {
     /// The state that request handlers and background tasks share.
     pub serving: Arc<NodeState>,

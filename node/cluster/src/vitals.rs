@@ -1,4 +1,4 @@
-//! Collects and fetches the counters that a rollout's health gate compares: calls, errors, latency and misses.
+//! Collects and fetches the counters by which a rollout compares new nodes with old ones: calls, errors, latency and misses.
 
 use crate::Running;
 use predis_proto::node::{Reads, VitalsReply, VitalsRequest, node_client::NodeClient};
@@ -36,7 +36,7 @@ pub fn collect(Running { server, serving }: &Running) -> VitalsReply {
     }
 }
 
-/// Fetches a node's counters. Returns `None` if the call fails or times out.
+/// Fetches a node's counters, or only pings it if `is_probe` is set. Returns `None` if the call fails or times out.
 pub async fn fetch(meta: &MetaRaft, node: NodeId, is_probe: bool, timeout: Duration) -> Option<Vitals> {
     let call = |channel| async move { NodeClient::new(channel).vitals(VitalsRequest { is_probe }).await };
     let VitalsReply { calls, errors, latency, reads } =

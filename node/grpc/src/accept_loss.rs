@@ -47,7 +47,7 @@ pub(super) async fn accept(
     }
 }
 
-/// Surveys the members and picks each partition's best replica. Also returns whether a member is still loading from disk.
+/// Queries the members and picks each partition's best replica. Also returns whether a member is still loading from disk.
 async fn choose(
     admin: &Admin,
     read: &Published,
@@ -92,7 +92,7 @@ async fn resume(
     choices: &Choices,
 ) -> Result<AcceptLossReply, Status> {
     let active = state.nodes().values().filter(|member| member.is_up() && member.mode == Mode::Active);
-    // Any node will do for an empty partition, since the supervisor can then move it without copying data.
+    // Any node will do for an empty partition, since the Raft leader can then move it without copying data.
     let mut round_robin =
         active.map(|member| Replica { node: member.id, incarnation: member.incarnation }).cycle();
     let mut primaries = Vec::new();
@@ -115,7 +115,7 @@ async fn resume(
         decision,
         "an operator accepted data loss: partitions no longer wait for their last holders"
     );
-    // Record the decision last, because that also makes the supervisor stop waiting and resume the partitions itself.
+    // Record the decision last. Once it is recorded, the Raft leader stops waiting and would resume the partitions itself.
     recover::assign_primaries(admin, permit, state, primaries).await?;
     recover::record_decision(admin, permit, &decision).await?;
     Ok(reply)

@@ -92,8 +92,8 @@ fn role(restore: bool) -> &'static str {
     if restore { "restore" } else { "backup" }
 }
 
-/// Returns true if `token` matches the role's lease and the other role has no newer lease. Both roles draw tokens from one
-/// counter, so a backup fences an expired restore and vice versa.
+/// Returns true if `token` is that of the backup lease (or the restore lease, with `restore`), and the other lease is not newer.
+/// Both draw tokens from one counter, so starting a backup invalidates an expired restore's token, and vice versa.
 fn holds_lease(state: &ClusterState, restore: bool, token: u64) -> bool {
     let token_of = |restore| state.roles().get(role(restore)).map(|lease| lease.token);
     token_of(restore) == Some(token) && token_of(!restore).is_none_or(|other| other < token)
@@ -312,7 +312,7 @@ fn partition_id(partition: u32) -> Result<PartitionId, Status> {
     id.map_err(|_| Status::invalid_argument(format!("partition: there is no partition {partition}")))
 }
 
-/// Returns the command that sets whole keys, or that adds one piece to a collection if `fields_before` is not 0.
+/// Returns the command that sets whole keys or, if `fields_before` is not 0, appends fields to a partly restored collection.
 fn write_command(entries: Vec<PageEntry>, fields_before: u64) -> Result<KeyspaceCommand, Status> {
     if fields_before == 0 {
         return Ok(KeyspaceCommand::Put(entries));

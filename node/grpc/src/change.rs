@@ -31,7 +31,7 @@ impl Admin {
         Admin { shared, change_lock: Arc::default() }
     }
 
-    /// Returns this node's current incarnation, which holds role leases on behalf of callers. Fails if the node is down.
+    /// Returns this node and its incarnation, in whose name callers hold leases such as a backup's. Fails if the node is down.
     pub(super) fn holder(&self, state: &ClusterState) -> Result<Replica, Status> {
         let node = self.shared.node;
         let member = state.node(node).filter(|member| member.is_up());
@@ -58,8 +58,8 @@ impl Admin {
     /// Commits the action that `decide` builds from the current metadata and the wall-clock time in milliseconds. `decide`
     /// returns `None` if nothing needs to change.
     ///
-    /// Changes are serialized only on this node, so another member may commit one between the read and the proposal. Only actions
-    /// with an expected value detect that. Updates of users have none.
+    /// Changes are serialized only on this node, so another member may commit one between the read and the proposal. Only
+    /// compare-and-set actions detect that, and updates of users are not among them.
     pub(super) async fn change(
         &self,
         permit: &Permit,
@@ -94,7 +94,7 @@ impl Admin {
     }
 }
 
-/// The duration of the lease on an exclusive role, such as the trainer's.
+/// The duration of the lease on a role that only one process may have at a time, such as that of `predis trainer`.
 const LEASE_MS: u64 = 30_000;
 
 impl Admin {

@@ -1,6 +1,6 @@
 //! The admin API's `Cluster` service: status, membership changes and recovery.
 //!
-//! For a drain or a leave, it only records the member's mode. The supervisor moves the partitions and removes the member.
+//! For a drain or a leave, it only records the member's mode. The Raft leader moves the partitions and removes the member.
 
 use super::{
     accept_loss,

@@ -1,5 +1,5 @@
-//! Moves calls from the control plane, which owns the gRPC connections, to the data plane. Only Raft, health, lease and
-//! membership calls stay, and none of them takes a partition's lock.
+//! Moves calls from the control plane's runtime, which owns the gRPC connections, to the data plane's, so that slow calls cannot
+//! delay Raft or leases. Only Raft, health, lease and membership calls stay, and none of them takes a partition's lock.
 
 use futures_util::{
     future::{BoxFuture, Either},
@@ -24,11 +24,11 @@ const CONTROL_PLANE_PATHS: [&str; 6] = [
     "/predis.node.v1.Node/Join",
 ];
 
-/// A service whose calls run on the data plane.
+/// A service wrapper that runs all calls except those in [`CONTROL_PLANE_PATHS`] on the runtime that serves clients.
 #[derive(Clone)]
 pub(super) struct OnDataPlane<S> {
     pub(super) service: S,
-    /// `None` if both planes share a runtime.
+    /// The runtime that serves clients, or `None` if Raft and gRPC run on it too.
     pub(super) data_runtime: Option<Handle>,
 }
 

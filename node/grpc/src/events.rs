@@ -14,7 +14,8 @@ use std::collections::VecDeque;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tonic::Status;
 
-/// Converts an audit entry to an event. For a recovery or a rollout step, the subject is the recorded decision.
+/// Converts an audit entry to an event. Recoveries and rollout steps are stored as setting changes, so their subject is replaced
+/// with the description of what was decided.
 pub(super) fn event(state: &ClusterState, entry: &AuditEntry) -> Event {
     let recorded = match entry.subject.strip_prefix("config ") {
         Some(DECISIONS) => decision(state, entry.at_ms).map(str::to_owned),

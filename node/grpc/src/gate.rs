@@ -1,4 +1,4 @@
-//! Reports the evaluations of a rollout's health gate, which only the Raft leader has.
+//! Reports the results of a rollout's health gate, which compares the new nodes with the old. Only the Raft leader has them.
 
 use super::Shared;
 use predis_proto::{

@@ -1,4 +1,5 @@
-//! Collects metrics and insights from all live nodes concurrently. Nodes that do not reply in time are omitted.
+//! Collects metrics and insights (hot keys, big keys and trace spans) from all live nodes concurrently. Nodes that do not reply
+//! in time are omitted.
 
 use super::Shared;
 use futures_util::future::join_all;

@@ -143,7 +143,7 @@ impl Permit {
         self.identity.actor()
     }
 
-    /// Returns true if the tenant is within the caller's scope.
+    /// Returns true if the caller may access `tenant`: its own, or any if the caller belongs to the default tenant.
     pub(super) fn covers(&self, tenant: TenantId) -> bool {
         self.identity.has_cluster_scope() || self.identity.tenant == tenant
     }

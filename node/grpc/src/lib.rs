@@ -93,7 +93,7 @@ pub struct Caller {
 pub struct Shared {
     /// This node's id.
     pub node: NodeId,
-    /// The actor name under which this process announces its incarnations. It is unique to the process.
+    /// The unique name of this process in the audit log. It tells apart two processes that run with the same node id.
     pub announcer: String,
     /// The handle to Raft and the cluster metadata.
     pub meta: MetaRaft,
@@ -101,7 +101,7 @@ pub struct Shared {
     pub access: Arc<Access>,
     /// Grants leases while this member is the Raft leader.
     pub lease_manager: Arc<LeaseManager>,
-    /// The node's status, including its running incarnation if there is one.
+    /// The node's health and metrics, and its state and RESP server while it is serving.
     pub status: Arc<Status>,
     /// The source of wall-clock and monotonic time.
     pub clock: Arc<dyn Clock>,
@@ -109,17 +109,17 @@ pub struct Shared {
     pub time: Arc<SteadyTime>,
     /// The timeout for one attempt to propose a command or to read the metadata.
     pub timeout: Duration,
-    /// How long every surviving member must have been without a leader before a majority recovery is allowed.
+    /// How long every surviving member must have been without a leader before `recover-majority` is allowed.
     pub quiet_period: Duration,
     /// The longest expected round trip between members, to which this node's timeouts are scaled.
     pub round_trip_ms: u32,
-    /// The quarantine periods for members that fail repeatedly.
+    /// How long members that fail repeatedly get no partitions.
     pub damping: Damping,
     /// Whether the node-to-node services require a member certificate.
     pub members_only: bool,
 }
 
-/// Serves gRPC until `stop` becomes true. Most calls run on `data_runtime`, if the data plane has its own runtime.
+/// Serves gRPC until `stop` becomes true. With a `data_runtime`, most calls run there, so that they cannot delay Raft or leases.
 pub async fn serve(
     shared: Shared,
     listener: Box<dyn Listener>,

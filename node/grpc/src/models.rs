@@ -26,10 +26,10 @@ use reports::Reports;
 use std::sync::{Arc, Mutex};
 use tonic::{Request, Response, Status};
 
-/// The name of the trainer lease.
+/// The name of the lease that lets only one `predis trainer` act at a time.
 const TRAINER: &str = "trainer";
 
-/// The default share of an experiment, out of 10,000 keys, and its default maximum duration.
+/// The defaults for an A/B test of a model: how many of every 10,000 keys use the model, and the maximum duration.
 const DEFAULT_SHARE: u32 = 1_000;
 const DEFAULT_MAX_DURATION_MS: u64 = 24 * 60 * 60 * 1000;
 
@@ -78,7 +78,7 @@ fn ensure_trainer(state: &ClusterState, token: u64) -> Result<(), Status> {
     Ok(())
 }
 
-/// Rejects an experiment or a promotion if the tenant's policy does not use models.
+/// Rejects an A/B test or a promotion of model `id` if its tenant's eviction policy does not use models.
 fn ensure_control(state: &ClusterState, id: &str) -> Result<(), Status> {
     let tenant = state.models().get(id).and_then(|model| state.tenants().get(&model.tenant));
     match tenant.filter(|tenant| tenant.settings.policy != PolicyKind::Learned.name()) {
@@ -198,7 +198,7 @@ impl models_server::Models for Models {
             )));
         }
         let longest_ms = if longest_ms == 0 { DEFAULT_MAX_DURATION_MS } else { longest_ms };
-        // Each model gets its own treatment keys, which do not depend on the node that is called.
+        // The salt selects the keys that test the model. It comes from the id, so it differs by model but not by node.
         let salt = id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or_default();
         let started = self.commit(&permit, token, |state, at_ms| {
             ensure_control(state, &id)?;

@@ -1,7 +1,7 @@
 //! `Cluster.Recover`: promotes asynchronous replicas in another region when no in-sync replica is left, accepting data loss.
 //!
 //! 1. The operator names the members of the home region that are down.
-//! 2. The replicas in the target region are surveyed, and the decision is recorded for the audit log.
+//! 2. The replicas in the target region report their positions, and the decision is recorded for the audit log.
 //! 3. Each partition's most advanced replica becomes its primary, through the Raft command `Restart`.
 //! 4. The target becomes the home region if no member of the old one is up. Otherwise rebalancing returns the partitions there.
 //!
@@ -97,7 +97,7 @@ fn validate_request(state: &ClusterState, request: &RecoverRequest) -> Result<St
     }
     let region: String = request.region.chars().take(80).collect();
     let is_in_region = |node: NodeId| state.node(node).is_some_and(|member| member.region == region);
-    // The target may have become the home region while the old primaries were failing. Its replicas are then the only ones.
+    // Recovering into the home region is allowed if it became the home during the failure, and so has asynchronous replicas.
     let has_replicas = || {
         regions::awaiting_recovery(state)
             .any(|p| async_holders(state, p).any(|holder| is_in_region(holder.node)))
@@ -174,7 +174,7 @@ async fn commit_recovery_timestamp(admin: &Admin, permit: &Permit, at_ms: u64) -
     changed.await.map(|_| ())
 }
 
-/// Gives vacant partitions new primaries, which keep every key that they have.
+/// Assigns new primaries to partitions that have no in-sync replica. Each new primary keeps every key that it has.
 pub(super) async fn assign_primaries(
     admin: &Admin,
     permit: &Permit,

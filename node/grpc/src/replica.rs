@@ -1,4 +1,4 @@
-//! The node-to-node `Replica` service, which forwards replication calls to the running incarnation.
+//! The node-to-node `Replica` service, which passes replication calls to [`predis_cluster::replication`] while the node serves.
 
 use super::Shared;
 use futures_util::{Stream, StreamExt, stream};
@@ -68,7 +68,7 @@ impl Replica for Replication {
         request: Request<Streaming<ReplicateRequest>>,
     ) -> Result<Response<Self::ConverseStream>, Status> {
         let (caller, messages) = split(request);
-        // Check each message like a separate call, since this node's incarnation or generation may change during the stream.
+        // Check each message like a separate call: this node may rejoin, or take part in `recover-majority`, during the stream.
         let next_reply = async |(service, caller, mut messages): (Replication, Request<()>, Streaming<_>)| {
             let mut fragments = replication::PieceAssembler::default();
             let message = loop {

@@ -1,9 +1,9 @@
 //! The admin API's `Topology` service, which streams the routing table to smart clients.
 //!
-//! A subscriber gets a new view whenever the routing data in the cluster metadata changes, and a heartbeat after each second
-//! without a change. Views are not queued, so a slow subscriber skips to the newest one.
+//! A subscriber gets a new view (a full routing table) whenever the routing data in the cluster metadata changes, and a heartbeat
+//! after each second without a change. Views are not queued, so a slow subscriber skips to the newest one.
 //!
-//! A view does not reflect leases. Each node checks its own lease before it serves a request.
+//! A view may name a primary whose lease has expired. That is safe, because each node checks its lease before it serves.
 
 use super::guard::Permit;
 use futures_util::stream::{self, Stream};
@@ -136,7 +136,7 @@ impl Subscriber {
         Ok(())
     }
 
-    /// Returns the current view for the subscriber's tenant, or `None` before bootstrap.
+    /// Returns the current routing table for the subscriber's tenant, or `None` before bootstrap.
     fn view(&mut self) -> Result<Option<TopologyView>, Status> {
         let current = self.published.borrow_and_update().clone();
         self.access.update(&current);

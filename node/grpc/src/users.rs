@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 pub(super) struct Users(pub(super) Admin);
 
 impl Users {
-    /// Looks up a user by name, within the caller's scope.
+    /// Looks up a user by name. Callers outside the default tenant find only their own tenant's users.
     fn find<'a>(&self, permit: &Permit, state: &'a ClusterState, name: &str) -> Result<&'a User, Status> {
         let user = state.users().get(name);
         let shown: String = name.chars().take(80).collect();
@@ -30,7 +30,7 @@ impl Users {
         })
     }
 
-    /// Resolves a tenant name within the caller's scope. An empty name means the caller's own tenant.
+    /// Resolves a tenant name. An empty name means the caller's own tenant, and only the default tenant's users may name another.
     fn tenant(
         &self,
         permit: &Permit,

@@ -107,8 +107,8 @@ fn node(
     }
 }
 
-/// Returns the member's latest incarnation that stopped cleanly, or 0. The flag `stopping` is cleared by the next start, but
-/// the audit log still shows that the node declared itself down, whereas after a crash the supervisor does that.
+/// Returns the number of the member's latest incarnation (run) that stopped cleanly, or 0. The next start clears `stopping`, but
+/// the audit log still shows who proposed `NodeDown`: the node itself in a clean stop, and the Raft leader after a crash.
 fn last_clean_stop(state: &ClusterState, member: &Member) -> u64 {
     if member.stopping {
         return member.incarnation.0;

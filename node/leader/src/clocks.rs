@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The most by which a member's wall clock may differ from the median, in microseconds.
 const MAX_OFFSET_US: i64 = 500_000;
 
-/// A node that was denied its lease must come this close to the median, so that a clock near the limit does not flap.
+/// To regain its lease, a node's clock must come this close to the median, so that a clock near the limit does not flap.
 const RECOVERY_OFFSET_US: i64 = MAX_OFFSET_US / 2;
 
 /// The timestamps from which the leader derives when a renewal was sent.

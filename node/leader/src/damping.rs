@@ -1,6 +1,6 @@
 //! Flap damping: a node that fails repeatedly is quarantined, which means that it gets no partitions for a while.
 //!
-//! A quarantine starts when two incarnations of a node end within minutes, and doubles with each further failure. The history
+//! A quarantine starts when a node goes down or restarts twice within minutes, and doubles with each further failure. The history
 //! comes from the audit log in the cluster metadata, so all members agree on it, including a new leader. An operator clears a
 //! node's history by setting its mode to `active`, even if that is its mode already.
 
@@ -30,9 +30,9 @@ impl Default for Damping {
 /// One member's failure history.
 #[derive(Clone, Copy, Debug, Default)]
 struct History {
-    /// Whether the member was up, or `None` if the entries read so far do not show that.
+    /// Whether the member was up, or `None` if the audit entries read so far do not show that.
     up: Option<bool>,
-    /// The time at which the member's last incarnation ended.
+    /// When the member last went down or restarted.
     ended_ms: Option<u64>,
     quarantine_ms: u64,
 }
@@ -67,7 +67,7 @@ pub fn quarantined_nodes(state: &ClusterState, damping: &Damping, now_ms: u64) -
     });
     let home = regions::home(state);
     let remote_region = |member: &Member| regions::is_remote(home, member).then(|| member.region.clone());
-    // Each remote region is placed separately, so active and flapping members are counted per region. `None` is the home.
+    // Each region gets its own replicas, so active and flapping members are counted per region. `None` is the home region.
     let mut groups: BTreeMap<Option<String>, (usize, usize)> = BTreeMap::new();
     for member in state.nodes().values().filter(|member| member.is_up() && member.mode == Mode::Active) {
         let (active, flapping) = groups.entry(remote_region(member)).or_default();
@@ -87,8 +87,8 @@ pub fn quarantined_nodes(state: &ClusterState, damping: &Damping, now_ms: u64) -
     histories.into_iter().map(|(node, history)| (node, history.until_ms())).collect()
 }
 
-/// Returns true if an incarnation of `node` has ended since an operator last activated it, so that its next failure may count
-/// as repeated.
+/// Returns true if `node` has gone down or restarted since an operator last activated it, so that its next failure may count as
+/// repeated.
 pub fn has_failure_history(state: &ClusterState, damping: &Damping, node: NodeId) -> bool {
     histories(state, damping).get(&node).is_some_and(|history| history.ended_ms.is_some())
 }

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One member's failure detector. It is idle unless the member is the leader.
 #[derive(Debug, Default)]
 pub struct FailureDetector {
-    /// The grantor of the current term, while this member is the leader.
+    /// Tracks the leases granted in the current Raft term. It is `None` unless this member is the leader.
     pub grantor: Option<Grantor>,
     /// The estimates of the members' wall clocks.
     pub clocks: ClockMonitor,
@@ -37,7 +37,7 @@ impl FailureDetector {
         FailureDetector { config, ..FailureDetector::default() }
     }
 
-    /// Starts over with a new grantor for `term`, or becomes idle if it is `None`.
+    /// Resets the lease and clock records to lead in `term`, or becomes idle if it is `None`.
     pub fn set_term(&mut self, term: Option<u64>, now: u64) {
         self.confirmed_us = now;
         self.clocks = ClockMonitor::new(self.config.wait_us());
@@ -72,12 +72,13 @@ impl FailureDetector {
         Some(gap_us)
     }
 
-    /// Returns true if a ReadIndex round is due. Rounds must run even without renewals, so that a gap means lost contact.
+    /// Returns true if a ReadIndex round is due. Rounds run even without lease renewals, so that a long gap between two
+    /// successful ones always means lost contact with the majority.
     pub fn needs_confirmation(&self, now: u64) -> bool {
         now.saturating_sub(self.confirmed_us) > self.config.lease_us / 8
     }
 
-    /// Records that `node` requested a lease for an incarnation that is not in the metadata yet.
+    /// Records that `node` is starting: it requested a lease before its new incarnation was committed.
     pub fn record_starting(&mut self, node: NodeId, now: u64) {
         self.starting_us.insert(node, now);
     }
@@ -92,7 +93,8 @@ impl FailureDetector {
         }
     }
 
-    /// Returns true if this member is the leader, and is not in the waiting period after its election or a suspension.
+    /// Returns true if this member leads and may declare nodes dead. After an election, a pause or lost contact with the
+    /// majority, it first waits for about one lease period.
     pub fn is_detecting(&self, now: u64) -> bool {
         self.grantor.as_ref().is_some_and(|grantor| now >= grantor.detection_starts_at())
     }
@@ -102,7 +104,7 @@ impl FailureDetector {
         let Some(grantor) = &self.grantor else { return BTreeSet::new() };
         // Declaring a node dead is irreversible, so this uses a clone.
         let expired = grantor.clone().declare_dead(now);
-        // By this time, the lease of any member that cannot reach this leader would have expired.
+        // By now, any member that cannot reach this leader would have an expired lease. None has, so the leader is reachable.
         if expired.is_empty() && now >= grantor.detection_starts_at() + self.config.wait_us() {
             self.step_downs.reset();
         }
@@ -127,8 +129,8 @@ impl FailureDetector {
         is_unreachable(leader, voters, &members_up(state), &suspects) && self.step_downs.try_again()
     }
 
-    /// Declares dead the incarnations whose leases have expired, and returns them. A majority must just have confirmed the
-    /// leader, or one that is cut off would needlessly deny all further leases, including its own.
+    /// Declares dead the nodes whose leases have expired, and returns them. Call it only right after a majority has confirmed the
+    /// leader. A leader that is cut off would otherwise declare every node dead, itself included, and deny them all leases.
     pub fn declare_dead(&mut self, now: u64) -> Vec<(NodeId, Incarnation)> {
         self.grantor.as_mut().map(|grantor| grantor.declare_dead(now)).unwrap_or_default()
     }
@@ -142,8 +144,8 @@ impl FailureDetector {
     }
 }
 
-/// Returns the denial to send to a node. A final denial ends the incarnation, so it is sent only once the metadata agrees. Until
-/// then, the node keeps its replicas and retries, because another leader may still grant it a lease.
+/// Returns the lease denial to send to a node. A final denial makes the node rejoin, so it is sent only once the metadata shows
+/// that incarnation as ended. Until then, the node keeps its replicas and retries, since another leader may grant it a lease.
 pub fn denial_to_send(denial: LeaseDenial, renewal: Renewal, state: &ClusterState) -> LeaseDenial {
     let is_live = state.is_live(Replica { node: renewal.node, incarnation: renewal.incarnation });
     if denial.is_final() && is_live { LeaseDenial::Unknown } else { denial }

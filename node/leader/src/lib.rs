@@ -34,7 +34,7 @@ pub struct Settings {
     pub is_log_enabled: bool,
     /// Whether the log is on with `appendfsync always`.
     pub syncs_before_commit: bool,
-    /// The value of [`LOST_AFTER`].
+    /// The value of [`LOST_AFTER`]: how long a partition with no in-sync replica waits for nodes that may still have its data.
     pub lost_after: Duration,
 }
 

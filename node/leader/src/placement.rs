@@ -8,8 +8,8 @@
 //!
 //! If a partition has no primary, an in-sync replica is promoted. If there is none, [`crate::vacancy`] decides.
 //!
-//! With a home region, all of this applies to that region's members. Each remote region is placed separately. Its replicas may
-//! lack acknowledged writes, so a partition that survives only there waits for an operator.
+//! If `home-region` is set, all of this applies to that region's members. Every other region gets its own asynchronous replicas.
+//! Those may lack acknowledged writes, so a partition that survives only there waits for an operator.
 
 use crate::{Settings, regions, survey::Survey, vacancy::Resumption};
 use predis_meta::{
@@ -43,13 +43,13 @@ pub struct Plan {
 pub struct Planner {
     /// The target nodes of partitions that are still moving, so that the next plan continues those moves.
     goals: BTreeMap<PartitionId, Vec<NodeId>>,
-    /// Where partitions were before one of their nodes went down. That node retains its replicas, so it gets the same back.
+    /// Each partition's nodes before one of them went down. That node keeps its data, so it gets the same partitions on return.
     displaced: BTreeMap<PartitionId, Vec<NodeId>>,
-    /// The incarnations that have renewed their leases recently. With `None`, all count as alive.
+    /// The nodes that have renewed their leases recently. With `None`, all count as alive.
     pub alive: Option<BTreeSet<Replica>>,
-    /// The latest survey of the partitions without a primary.
+    /// What the leader last learned by querying the replicas of partitions without a primary.
     pub survey: Survey,
-    /// The [quarantined](crate::damping) nodes, each with the end of its quarantine.
+    /// The nodes that get no partitions [because they keep failing](crate::damping), each with the end of its quarantine.
     pub quarantined: BTreeMap<NodeId, u64>,
     /// The cluster settings.
     pub settings: Settings,
@@ -89,8 +89,8 @@ impl Planner {
         }
     }
 
-    /// Returns false if the replica's node is about to stop or be declared dead. As the primary, it would become the
-    /// partition's only last holder.
+    /// Returns false if the replica's node is about to stop or be declared dead. If it were promoted and then went down, it would
+    /// be the only node known to have every committed write, and the partition would have to wait for it.
     fn may_promote(&self, state: &ClusterState, replica: &Replica) -> bool {
         let saves = state.node(replica.node).is_some_and(|member| member.stopping) && self.settings.may_save;
         !saves && self.alive.as_ref().is_none_or(|alive| alive.contains(replica))
@@ -143,7 +143,7 @@ fn next_primary(
     if !has_failing_disk(state, primary) {
         return target.home.first().copied().filter(can_take_over);
     }
-    // The primary rejects writes, so it does not wait for the full sync of the preferred node.
+    // A primary with a failing disk rejects writes, so any healthy in-sync replica will do, even if it is not the preferred one.
     target
         .home
         .iter()
@@ -205,10 +205,10 @@ fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> V
         .map(|last| (group(&last.terms.to), last.on_trial(state)))
         .filter(|(_, count)| *count > 0);
     if home.iter().all(Vec::is_empty) {
-        // If the serving group has no eligible node left, use the nodes of any group.
+        // If the group of nodes that should hold the partitions (such as `blue`) has no eligible node left, use any group.
         home = placed(&|member| !regions::is_remote(region, member), replication_factor, all);
     } else if let Some((new, count)) = rollout.filter(|(new, _)| *new != serving) {
-        // During a rollout, the old group keeps its replicas, so that a rollback needs no full sync.
+        // While a rollout moves partitions to new nodes, the old ones keep their replicas, so that a rollback needs no full sync.
         for (old, new) in
             home.iter_mut().zip(placed(&|member| at_home(&new, member), replication_factor, count))
         {
@@ -285,8 +285,8 @@ fn is_in_sync(partition: &PartitionState, node: NodeId) -> bool {
     partition.in_sync.iter().any(|replica| replica.node == node)
 }
 
-/// Returns the nodes to assign, in order: `primary`, the target's home nodes, the old in-sync replicas, and the target's extra
-/// nodes. The old replicas are dropped once all home nodes are in sync and one of them is the primary.
+/// Returns the nodes to assign, in order: `primary`, `target.home`, the old in-sync replicas, and `target.extra`. The old
+/// replicas are dropped once all nodes of `target.home` are in sync and one of them is the primary.
 fn assignment(partition: &PartitionState, primary: NodeId, target: &Target) -> Vec<NodeId> {
     let Target { home, extra } = target;
     let settled = home.contains(&primary) && home.iter().all(|node| is_in_sync(partition, *node));

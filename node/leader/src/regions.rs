@@ -1,4 +1,4 @@
-//! Interprets the region settings, and the records of operators' recoveries.
+//! Interprets the region settings, and the records of the disaster recoveries that operators have ordered.
 //!
 //! If a home region is set, it holds all primaries and in-sync replicas. Members of the other, *remote* regions hold
 //! asynchronous replicas, for which no write waits.
@@ -18,14 +18,14 @@ const MAX_RECOVERIES: usize = 16;
 /// description for the change of this setting.
 pub const DECISIONS: &str = "recovery-decisions";
 
-/// The internal setting that a majority recovery changes. It must equal `predis_raft::GENERATION`.
+/// The internal setting that `cluster recover-majority` changes. Its name must equal `predis_raft::GENERATION`.
 pub const GENERATION: &str = "generation";
 
 /// The maximum length of a line in [`DECISIONS`], chosen so that several lines fit into a setting.
 const MAX_DECISION_BYTES: usize = 1000;
 
-/// Returns the home region, or `None` if partitions may be placed anywhere. A region without members is ignored, because a
-/// misspelt name would otherwise leave no node to fail over to.
+/// Returns the region that holds all primaries, or `None` if they may be placed anywhere. A `home-region` without members is
+/// ignored, because a misspelt name would otherwise leave no node to fail over to.
 pub fn home(state: &ClusterState) -> Option<&str> {
     let home = Some(HOME_REGION.value(state)).filter(|home| *home != NO_HOME)?;
     state.nodes().values().any(|member| member.region == home).then_some(home)
@@ -90,7 +90,8 @@ pub fn is_abandoned(state: &ClusterState, member: &Member) -> bool {
     !member.is_up() && decision.is_some_and(|decision| decision.at_ms >= member.changed_at_ms)
 }
 
-/// Returns true if asynchronous replicas may exist. Either setting is enough, because the other may just have been changed.
+/// Returns true if asynchronous replicas may exist. Either `home-region` or `region-copies` is enough, because the other may just
+/// have been unset.
 fn may_have_async_replicas(state: &ClusterState) -> bool {
     home(state).is_some() || replicas_per_remote_region(state) > 0
 }
@@ -100,8 +101,8 @@ pub fn last_region<'a>(state: &'a ClusterState, partition: &PartitionState) -> O
     partition.replicas.first().and_then(|node| state.node(*node)).map(|member| member.region.as_str())
 }
 
-/// Returns the live nodes that may have an asynchronous replica of a vacant partition: those assigned to it outside the home
-/// region or outside its last primary's region. The two differ if the home was changed while the primary was failing.
+/// Returns the live nodes that may have an asynchronous replica of a partition with none in sync: its assigned nodes outside the
+/// home region or its last primary's region. The two differ if `home-region` changed while the primary was failing.
 pub fn async_holders<'a>(
     state: &'a ClusterState,
     partition: &'a PartitionState,
@@ -116,7 +117,7 @@ pub fn async_holders<'a>(
     holders.into_iter().flatten().map(|member| Replica { node: member.id, incarnation: member.incarnation })
 }
 
-/// Returns the vacant partitions that may have an asynchronous replica. They wait for an operator's decision.
+/// Returns the partitions that have no in-sync replica, but may have an asynchronous one. They wait for an operator's decision.
 pub fn awaiting_recovery(state: &ClusterState) -> impl Iterator<Item = &PartitionState> {
     state.partitions().iter().filter(|partition| async_holders(state, partition).next().is_some())
 }

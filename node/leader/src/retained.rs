@@ -1,4 +1,5 @@
-//! Ranks the replicas that members have retained in memory or saved to disk, from which a vacant partition can resume.
+//! Ranks the replicas from which a partition with no primary and no in-sync replica can resume: those that members kept in memory
+//! after they were declared dead, and those on disk.
 
 use predis_meta::PartitionState;
 use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica, Sequence};
@@ -7,10 +8,10 @@ use std::{cmp::Reverse, collections::BTreeMap};
 /// The reports of the members that replied.
 pub type Reports = BTreeMap<NodeId, Report>;
 
-/// One member's list of its retained and saved replicas.
+/// One member's list of the replicas that it has kept from earlier runs, in memory or on disk.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// The incarnation that replied.
+    /// The incarnation (run number) of the node when it replied.
     pub incarnation: u64,
     /// Whether the node is still loading from disk, so that its lists are not final.
     pub is_loading: bool,
@@ -27,17 +28,17 @@ pub struct Report {
 pub struct ReportedReplica {
     /// The partition's id.
     pub partition: u32,
-    /// How many times the partition had been lost and restarted.
+    /// How many times the partition had lost data and restarted, as of this replica. Each restart begins a new history.
     pub lost: u64,
     /// The epoch of the replica's last change.
     pub last_epoch: u64,
     /// The sequence number of the replica's last change.
     pub last: u64,
-    /// The incarnations that had exactly this replica when they ended.
+    /// The earlier incarnations (runs) of the node that ended with exactly this data.
     pub incarnations: Vec<u64>,
     /// Whether later writes may be missing, because the node has run since it saved the replica, or was not in sync.
     pub is_snapshot: bool,
-    /// Whether the replica has keys of quorum tenants that an operator could choose to resume from.
+    /// Whether the replica has keys of tenants with quorum acks. If it is out of date, only an operator may resume from it.
     pub has_quorum_keys: bool,
     /// Whether the replica was loaded from an undamaged append-only log.
     pub is_from_log: bool,
@@ -48,15 +49,16 @@ pub struct ReportedReplica {
 /// A replica that a partition could resume from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// The incarnation that holds the replica now.
+    /// The node that has the replica, and that node's current incarnation.
     pub holder: Replica,
     /// Whether it has every committed write.
     pub is_complete: bool,
-    /// Whether it comes from the append-only log of a last holder, so that it lacks no more than `appendfsync` allows.
+    /// Whether it comes from the append-only log of a node that was in sync when the primary failed. It then lacks no more writes
+    /// than `appendfsync` allows.
     pub is_holders_log: bool,
     /// Whether it is in memory, rather than on disk only.
     pub is_loaded: bool,
-    /// Whether an operator could get keys of quorum tenants back from it.
+    /// Whether it has keys of tenants with quorum acks. If it is out of date, only an operator may resume from it.
     pub has_quorum_keys: bool,
     rank: (u64, Epoch, Sequence),
 }
@@ -76,7 +78,7 @@ pub fn on_disk(reports: &Reports, id: PartitionId) -> impl Iterator<Item = &Repo
     reports.values().filter_map(move |report| find(&report.on_disk, id))
 }
 
-/// Returns the replicas from which a vacant partition could resume, best first.
+/// Returns the replicas from which a partition with no primary and no in-sync replica could resume, best first.
 pub fn candidates(reports: &Reports, id: PartitionId, partition: &PartitionState) -> Vec<Candidate> {
     let last_primary = partition.replicas.first();
     let mut candidates = Vec::new();
@@ -87,9 +89,9 @@ pub fn candidates(reports: &Reports, id: PartitionId, partition: &PartitionState
                     .last_holders
                     .contains(&Replica { node: *node, incarnation: Incarnation(*incarnation) })
             };
-            // Metadata version 6 records no last holders, but the last primary is always one.
+            // The last primary had every committed write. It is checked separately, as metadata version 6 has no `last_holders`.
             let is_primarys = last_primary == Some(node) && !replica.is_snapshot;
-            // A log that is behind its own node's saved keys lacks more than its tail.
+            // If the node's saved keys are ahead of its append-only log, the log lacks more than its last unsynced writes.
             let is_latest = find(&report.on_disk, id).is_none_or(|saved| rank_of(saved) <= rank_of(replica));
             let is_holders_log = replica.is_from_log && is_latest && partition.is_last_holder(*node);
             Candidate {

@@ -17,16 +17,16 @@ use std::{
 pub struct Survey {
     /// For each partition with several in-sync replicas, the most advanced one that replied.
     pub most_advanced: BTreeMap<PartitionId, NodeId>,
-    /// The vacant partitions that have, or may have, data on an asynchronous replica.
+    /// The partitions with no in-sync replica that have, or may have, data on an asynchronous replica in another region.
     pub async_only: BTreeSet<PartitionId>,
-    /// The decisions for the vacant partitions that do not restart empty now.
+    /// Whether each partition with no in-sync replica waits or resumes. Those that restart empty now are omitted.
     pub resumptions: BTreeMap<PartitionId, Resumption>,
     /// Whether any partition lacks a primary, so that the survey must be repeated soon.
     pub needs_retry: bool,
 }
 
 impl Survey {
-    /// Combines the results of querying the [`targets`] with the decisions for vacant partitions.
+    /// Combines the positions that the [`targets`] reported with `resumptions`, the decisions of [`crate::vacancy`].
     pub fn new(
         state: &ClusterState,
         results: Vec<SurveyResult>,
@@ -51,7 +51,7 @@ pub fn targets(state: &ClusterState) -> BTreeMap<Replica, Vec<PartitionId>> {
     targets
 }
 
-/// Finds the most advanced replicas, and the vacant partitions that may have asynchronous ones.
+/// Finds each partition's most advanced in-sync replica, and the partitions that may survive only on asynchronous replicas.
 fn evaluate(results: Vec<SurveyResult>, is_vacant: impl Fn(PartitionId) -> bool) -> Survey {
     let mut survey = Survey::default();
     let mut survivors: BTreeMap<PartitionId, Vec<(Replica, SurveyPosition)>> = BTreeMap::new();
@@ -87,7 +87,7 @@ pub fn most_advanced(replicas: &[(Replica, SurveyPosition)]) -> Option<(Replica,
 
 /// The result of querying one node about one partition.
 pub struct SurveyResult {
-    /// The incarnation that was queried.
+    /// The node that was queried, and its incarnation.
     pub holder: Replica,
     /// The partition that the query was about.
     pub partition: PartitionId,

@@ -1,4 +1,4 @@
-//! Tracks how long each vacant partition has waited, and applies the rules of [`crate::vacancy`] to all of them.
+//! Tracks how long each partition has been *vacant* (no primary, no in-sync replica), and applies [`crate::vacancy`] to each.
 
 use crate::{
     Settings,
@@ -12,10 +12,10 @@ use std::{collections::BTreeMap, time::Duration};
 /// How long a member counts as loading after it last reported that, in microseconds.
 const STILL_LOADING_US: u64 = 5_000_000;
 
-/// One leader's record of the vacant partitions. A new leader restarts every wait, which is safe because it only prolongs it.
+/// One leader's timers for partitions with no in-sync replica. A new leader restarts them, which is safe: waits only get longer.
 #[derive(Default)]
 pub struct VacancyTracker {
-    /// When each partition was first seen vacant in its current epoch, in microseconds.
+    /// When each partition was first seen with no in-sync replica in its current epoch, in microseconds.
     since_us: BTreeMap<(PartitionId, Epoch), u64>,
     /// The partitions that nodes must load from disk.
     loads: Vec<(NodeId, PartitionId)>,
@@ -24,7 +24,7 @@ pub struct VacancyTracker {
 }
 
 impl VacancyTracker {
-    /// Records which partitions are vacant, except those that never had a primary. Returns true if there are any.
+    /// Records which partitions have lost their primary and all in-sync replicas. Returns true if there are any.
     pub fn observe(&mut self, state: &ClusterState, now_us: u64) -> bool {
         let partitions = (0..).map(PartitionId).zip(state.partitions());
         let vacant = partitions.filter(|(_, partition)| partition.is_vacant() && partition.epoch > Epoch(0));
@@ -41,7 +41,7 @@ impl VacancyTracker {
         &self.loads
     }
 
-    /// Returns the decisions for the partitions that [`Self::observe`] found vacant. Those that restart empty are omitted.
+    /// Decides whether each partition that [`Self::observe`] recorded waits or resumes. Those that restart empty are omitted.
     pub fn decide(
         &mut self,
         state: &ClusterState,

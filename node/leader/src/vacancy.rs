@@ -24,16 +24,16 @@ use predis_types::{
 };
 use std::{collections::BTreeSet, time::Duration};
 
-/// The minimum wait for a node that has stopped cleanly, and so has saved its keys.
+/// How long a partition waits at least for a node that has stopped cleanly, and so has saved its keys.
 const CLEAN_STOP_WAIT: Duration = Duration::from_secs(60);
 
 /// How long to wait for a member that is up but does not reply, because it may still be starting.
 const STARTUP_WAIT: Duration = Duration::from_secs(3);
 
-/// The decision for a vacant partition that does not restart empty now.
+/// The next step for a partition with no primary and no in-sync replica, unless it restarts empty now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resumption {
-    /// The partition stays vacant.
+    /// The partition stays without a primary.
     Wait(Wait),
     /// The given node must first load the partition from disk.
     Load(NodeId),
@@ -41,7 +41,7 @@ pub enum Resumption {
     At(NodeId, PlacementKind),
 }
 
-/// Why a partition stays vacant.
+/// Why a partition stays without a primary.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Wait {
     /// What the partition waits for.
@@ -52,7 +52,7 @@ pub struct Wait {
     pub remaining: Option<Duration>,
 }
 
-/// What a vacant partition waits for.
+/// What a partition with no primary and no in-sync replica waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     /// Nodes that may still have its data.
@@ -74,14 +74,14 @@ impl Reason {
     }
 }
 
-/// One vacant partition, and what is known about it.
+/// One partition with no primary and no in-sync replica, and what is known about it.
 pub(crate) struct Vacancy<'a> {
     pub(crate) state: &'a ClusterState,
     pub(crate) id: PartitionId,
     pub(crate) partition: &'a PartitionState,
     pub(crate) reports: &'a Reports,
     pub(crate) settings: Settings,
-    /// The time since this leader first saw the partition vacant.
+    /// The time since this leader first saw the partition without any in-sync replica.
     pub(crate) age: Duration,
 }
 
@@ -112,12 +112,12 @@ impl Vacancy<'_> {
         decision.map(Resumption::Wait).or_else(|| best.map(resumption))
     }
 
-    /// Under async, the last primary may have acknowledged writes that no other holder has. It is worth waiting for while it is
-    /// starting, and after a clean stop, which must lose nothing.
+    /// Decides whether to wait for the last primary. With async acks, it may have acknowledged writes that no replica has. It is
+    /// worth waiting for while it is starting, and after a clean stop, which must lose nothing.
     fn wait_for_primary(&self) -> Option<Wait> {
         let primary =
             self.state.node(*self.partition.replicas.first()?).filter(|_| self.has_tenant(Ack::Async))?;
-        // Under `always`, every holder has every acknowledged write.
+        // Under `appendfsync always`, every replica that was in sync has every acknowledged write.
         let may_have_more = !self.settings.syncs_before_commit;
         match self.reports.get(&primary.id) {
             Some(report) if report.is_loading => wait(Reason::Loading, vec![primary.id], None),
@@ -133,7 +133,7 @@ impl Vacancy<'_> {
         }
     }
 
-    /// Waits for the other last holders, which may have synced more of their logs, or still have their replicas in memory.
+    /// Waits for the other nodes that were last in sync. They may have fsynced more of their logs, or have the data in memory.
     fn wait_for_other_holders(&self) -> Option<Wait> {
         let holders = || self.state.nodes().values().filter(|member| self.is_holder(member.id));
         let loading =
@@ -206,8 +206,8 @@ impl Vacancy<'_> {
         )
     }
 
-    /// Returns true if `node` is a last holder, or the last primary, which is still the first assigned replica. Metadata
-    /// version 6 records no last holders, so there every assigned node counts.
+    /// Returns true if `node` was in sync when the primary failed, or was that primary, which is still first in `replicas`.
+    /// Metadata version 6 does not record `last_holders`, so there every assigned node counts.
     fn is_holder(&self, node: NodeId) -> bool {
         let PartitionState { replicas, last_holders, .. } = self.partition;
         let assigned =

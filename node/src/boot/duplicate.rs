@@ -53,7 +53,7 @@ pub(crate) struct LocalProcess<'a> {
     pub(crate) node: NodeId,
     /// The process's own gRPC address, which is skipped.
     pub(crate) grpc_addr: &'a str,
-    /// The process's actor name, by which it recognizes itself if another address leads to it too.
+    /// The process's unique name, by which it recognizes its own reply if another address leads to it too.
     pub(crate) process: &'a str,
 }
 

@@ -125,8 +125,8 @@ fn join<'a>(
                         let peers: BTreeMap<u64, String> =
                             reply.members.into_iter().map(|peer| (peer.node_id, peer.grpc_addr)).collect();
                         let node = NodeId(reply.node_id);
-                        // The generation is saved before the identity, so that a crash cannot leave a member with an older
-                        // generation.
+                        // The generation identifies the cluster's last `recover-majority`. It is saved before the identity, so
+                        // that a crash cannot leave a member with an older one, which its peers would reject.
                         Generation(reply.generation).save(disk).await?;
                         return Ok(Identity::joined(cluster, node, peers, reply.round_trip_ms));
                     }

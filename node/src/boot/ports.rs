@@ -10,7 +10,7 @@ use std::{io as stdio, sync::Arc};
 /// The listener of each port, wrapped in TLS if that is enabled.
 pub(super) struct Ports {
     pub(super) resp: SharedListener,
-    /// The proxy endpoint, which in standalone mode is the user's port.
+    /// The port for clients without cluster support. In standalone mode, it is the `port` and `tls-port` of `redis.conf`.
     pub(super) proxy: Option<SharedListener>,
     /// The sockets behind `proxy` in standalone mode.
     pub(super) user_sockets: Option<Arc<UserSockets>>,

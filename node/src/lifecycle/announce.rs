@@ -1,4 +1,4 @@
-//! Commits a new incarnation to the cluster metadata, and verifies that it belongs to this process.
+//! Commits a new incarnation (run) of this node to the cluster metadata, and verifies that it belongs to this process.
 //!
 //! A copied data directory has the same boot counter as its original, so two processes could propose the same incarnation. Each
 //! process therefore proposes under a unique actor name, and stops if its incarnation was committed under another.
@@ -16,14 +16,14 @@ use predis_types::{
     planted::{self, Bug},
 };
 
-/// Returns the actor name of one process: the node's actor name with a random suffix.
+/// Returns the name under which the audit log records one process: that of its node, with a random suffix.
 pub fn announcer(node: NodeId, random: u64) -> String {
     format!("{}#{:08x}", predis_meta::node_actor(node), random >> 32)
 }
 
 impl Lifecycle {
-    /// Commits this incarnation, and returns the locally applied metadata that includes it (rule R7 in
-    /// `node/replica/src/lease/mod.rs`). Returns `None` if the node is no longer a member.
+    /// Commits this incarnation, and returns the locally applied metadata that includes it, so that a new lease is never used
+    /// with older metadata (rule R7 in `node/replica/src/lease/mod.rs`). Returns `None` if the node is no longer a member.
     pub(super) async fn announce(&self, incarnation: Incarnation) -> Result<Option<Published>, String> {
         let me = self.identity.node;
         let boot = Action::Boot {
@@ -46,8 +46,8 @@ impl Lifecycle {
             if !is_booted {
                 self.ensure_no_duplicate(&published).await?;
             }
-            // Labels are committed before `Boot`, because the leader assigns partitions by rollout group as soon as the node is
-            // up.
+            // The labels name the node's rollout group. They are committed before `Boot`, because the leader assigns partitions
+            // by group as soon as the node is up.
             if let Some(action) = self
                 .labels
                 .announce(state, me)

@@ -1,6 +1,6 @@
-//! Keeps a node that restarts with a log among the last holders of its partitions.
+//! Delays a restarted node's `Boot` command, so that its partitions can still resume from its append-only log.
 //!
-//! A boot takes the previous incarnation out of all in-sync sets. If the metadata still names a primary at that moment, that
+//! `Boot` takes the node's previous run out of all in-sync sets. If the metadata still names a primary at that moment, that
 //! primary may commit writes without this replica, so its log no longer counts as complete. After a crash of all nodes, the
 //! primary is dead too. So the boot waits until every primary is known to be alive or has lost its role.
 
@@ -13,8 +13,8 @@ use predis_types::{Incarnation, Replica};
 use std::time::Duration;
 
 impl Lifecycle {
-    /// Returns true when `next` may be announced, and false if the caller should try again. The wait ends at the latest when the
-    /// leader declares the previous incarnation dead.
+    /// Waits until the primaries that this node replicated are known to be alive or have lost their roles, or until the leader
+    /// declares its previous run dead. Returns true if incarnation `next` may be committed, and false if the caller should retry.
     pub(super) async fn wait_for_primaries(&self, next: Incarnation) -> bool {
         let node = self.identity.node;
         let state = self.meta.published().state;
@@ -23,7 +23,7 @@ impl Lifecycle {
             return true;
         }
         let previous = Replica { node, incarnation: member.incarnation };
-        // Other nodes may be waiting for this one in the same way. The proposal also brings the metadata up to date.
+        // Give up this node's old primary roles, for which other restarting nodes may be waiting. This also updates the metadata.
         match self.propose(&self.announcer, Action::Depose { node, incarnation: previous.incarnation }).await
         {
             Ok(()) => {}
@@ -51,8 +51,8 @@ impl Lifecycle {
         }
     }
 
-    /// Requests a lease, which is denied before the boot. A leader that gets no renewals from a majority concludes that it is
-    /// unreachable, and would step down instead of declaring the absent primaries dead.
+    /// Requests a lease, although it is denied before `Boot`, to show the leader that it is reachable. A leader that gets no
+    /// renewals from a majority would step down instead of declaring the absent primaries dead.
     async fn contact_leader(&self, next: Incarnation) {
         let leader = self.meta.leadership().leader.filter(|leader| *leader != self.identity.node);
         let Some(addr) = leader.and_then(|leader| self.meta.address(leader)) else { return };

@@ -1,4 +1,4 @@
-//! Serves clients before and between incarnations. They can authenticate and read the topology, but cannot access keys here.
+//! Serves clients while the node starts or rejoins. They can authenticate and read the topology, but cannot access keys here.
 
 use super::Lifecycle;
 use crate::standalone::delay_then_reject;

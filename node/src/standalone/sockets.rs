@@ -1,4 +1,4 @@
-//! The TCP sockets of the user's port: one for each `bind` address and each of `port` and `tls-port`.
+//! The TCP sockets for clients in standalone mode: one for each `bind` address and each of `port` and `tls-port`.
 //!
 //! Together they act as one listener, whose sockets CONFIG SET can replace while the node serves.
 
@@ -13,16 +13,16 @@ use rustix::io::Errno;
 use std::{error::Error, io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, Notify};
 
-/// The name of the user's port in errors.
+/// The name of the client port in errors.
 const PORT_NAME: &str = "RESP";
 
-/// The sockets of the user's port.
+/// The sockets on which a standalone node accepts clients.
 pub(crate) struct UserSockets {
     binder: Arc<dyn Binder>,
     clock: Arc<dyn Clock>,
     /// The task that waits for a connection holds this lock.
     open: Mutex<Open>,
-    /// Asks that task to release the lock.
+    /// Asks the task that waits for a connection to release `open`, so that the sockets can be changed.
     wants_lock: Notify,
 }
 

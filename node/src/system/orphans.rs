@@ -17,7 +17,7 @@ use std::{
     sync::Arc,
 };
 
-/// A data directory without an identity. It stays locked while this value lives.
+/// A data directory that has a node's state but no `node.json`. It stays locked while this value lives.
 pub struct Orphaned {
     data_dir: PathBuf,
     disk: Arc<dyn Disk>,
@@ -88,7 +88,7 @@ impl Orphaned {
         move_into(&self.data_dir, &folder, |name| {
             saving::is_segment(name) || ["raft", SNAPSHOT_FILE, saving::INDEX, LOCATION_FILE].contains(&name)
         })?;
-        // This marks the directory as Predis's despite the files that remain.
+        // This recreates `raft/`, so that the remaining files do not get the directory rejected as another program's.
         open_disk(&self.data_dir)?;
         tracing::warn!(
             folder = self.data_dir.join(&folder).display().to_string(),

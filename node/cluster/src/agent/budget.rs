@@ -4,14 +4,14 @@ use crate::NodeState;
 use predis_server::cadence::next_tick;
 use std::{sync::Arc, time::Duration};
 
-/// How often the replicas' memory use is checked: rarely enough for their reports to show the last change.
+/// How often the primaries' memory cap is adjusted: rarely enough that the replicas' usage reports reflect the last adjustment.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How often a limit that depends on the contents of the GPU is recomputed.
 const DEVICE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Returns the limit for the keys of both tiers. `host_memory` allows its own size, and in addition what is on the GPU now. So
-/// keys that cannot be stored on the GPU never use its share of the limit.
+/// Returns the limit for keys in host and GPU memory together. It is at most the host memory limit plus the bytes that are on the
+/// GPU now, so that keys which cannot be stored on the GPU never use the GPU's share.
 fn limit_bytes(node: &NodeState, memory_bytes: Option<u64>) -> Option<u64> {
     let offloaded_bytes =
         || node.engine.partitions.device().map_or(0, |device| device.counts().offloaded_bytes);
@@ -19,7 +19,7 @@ fn limit_bytes(node: &NodeState, memory_bytes: Option<u64>) -> Option<u64> {
     memory_bytes.into_iter().chain(by_host).min()
 }
 
-/// Applies the memory limit and every change to it,, until the task is cancelled.
+/// Applies the memory limit and every change to it, until the task is cancelled.
 pub async fn budget(node: Arc<NodeState>) -> String {
     let mut memory_setting = node.tunables.watch_memory_bytes();
     let follows_device =

@@ -1,7 +1,7 @@
 //! Fails over partitions that stay busy for longer than `busy-timeout`.
 //!
 //! A long command releases its partition's lock, so that partition alone can be given to a replica. If a lock itself is never
-//! released, this agent stops as well. The lease agent notices that, and lets the whole node fail over.
+//! released, this task blocks on it too. `hold_lease` then stops renewing the lease, so that the whole node fails over.
 
 use super::switchover::propose_switchovers;
 use crate::NodeState;
@@ -20,7 +20,7 @@ fn timeout_us(node: &NodeState) -> u64 {
     BUSY_TIMEOUT.duration(&node.meta.published().state).as_micros() as u64
 }
 
-/// Scans the partitions, until the task is cancelled.
+/// Looks for partitions that have exceeded `busy-timeout` and fails them over, until the task is cancelled.
 pub async fn watch_busy(node: Arc<NodeState>) -> String {
     let mut logged = BTreeSet::new();
     loop {

@@ -21,7 +21,7 @@ const FAILING_AFTER: Duration = Duration::from_millis(500);
 const SHORTEST_RETURN_DELAY: Duration = Duration::from_secs(2);
 const LONGEST_RETURN_DELAY: Duration = Duration::from_secs(300);
 
-/// Describes why this node cannot persist what it has to, if it cannot.
+/// Returns why the append-only log, snapshots or the cluster metadata cannot be written, if that makes this node reject writes.
 pub fn disk_problem(node: &NodeState) -> Option<String> {
     match node.engine.partitions.write_gate().reason()? {
         ReadOnlyReason::Log => {
@@ -35,14 +35,14 @@ pub fn disk_problem(node: &NodeState) -> Option<String> {
     }
 }
 
-/// Rejects writes while the metadata is only in memory, because the next start would take the saved keys for complete. A
-/// standalone node accepts them until a snapshot fails, as Redis does.
+/// Rejects writes while the metadata cannot be written to disk, because the next start would then assume that the saved keys
+/// include every write. A standalone node accepts writes until a snapshot fails, as Redis does.
 pub fn check_metadata_disk(node: &NodeState) {
     let must_reject = node.standalone.is_none() && node.meta.disk().error().is_some();
     node.engine.partitions.write_gate().set(ReadOnlyReason::Metadata, must_reject);
 }
 
-/// Watches the disk, until the task is cancelled.
+/// Records in the cluster metadata whether this node's disk is failing, until the task is cancelled.
 pub async fn watch_disk(node: Arc<NodeState>) -> String {
     let Replica { node: id, incarnation } = node.identity;
     let mut last_matched_at = Instant::now();
@@ -50,7 +50,7 @@ pub async fn watch_disk(node: Arc<NodeState>) -> String {
     let mut returned_at: Option<Instant> = None;
     loop {
         next_tick(&*node.clock, CHECK_INTERVAL).await;
-        // The disk keeps its error until this succeeds.
+        // Retry the deferred metadata writes. The result is ignored, because `error()` reports a failure until this succeeds.
         let _ = node.meta.disk().flush().await;
         check_metadata_disk(&node);
 

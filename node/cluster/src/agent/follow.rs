@@ -16,7 +16,7 @@ use std::{collections::BTreeSet, sync::Arc};
 /// The eviction policy for a tenant whose configured policy is unknown to this release.
 const FALLBACK_POLICY: PolicyKind = PolicyKind::S3fifo;
 
-/// Applies each new version of the metadata, until one shows that this incarnation has ended. Returns the reason.
+/// Applies each new version of the metadata, until one shows this node as dead, removed or restarted. Returns the reason.
 pub async fn follow(node: Arc<NodeState>) -> String {
     let mut published = node.meta.watch();
     let mut previous = None;
@@ -37,7 +37,7 @@ pub async fn follow(node: Arc<NodeState>) -> String {
     }
 }
 
-/// Returns the reason why this incarnation has ended according to the metadata, or `None` if it continues.
+/// Returns the reason why this incarnation (run) of the node has ended according to the metadata, or `None` if it continues.
 fn end_reason(node: &NodeState, published: &Published) -> Option<String> {
     let me = node.identity;
     let Some(member) = published.state.node(me.node) else {
@@ -46,7 +46,7 @@ fn end_reason(node: &NodeState, published: &Published) -> Option<String> {
     if member.incarnation != me.incarnation {
         return Some(format!("the cluster metadata has incarnation {} of this node", member.incarnation));
     }
-    // While the clock is skewed, a new incarnation would be declared dead too. The lease agent notices when the skew is gone.
+    // While its clock is skewed, the node does not rejoin, as it would be declared dead again. `hold_lease` sees the skew end.
     (!member.is_up() && !node.lease.is_clock_wrong())
         .then(|| "the cluster declared this node dead".to_owned())
 }
@@ -80,7 +80,7 @@ fn apply_since(node: &NodeState, published: &Published, previous: Option<&Publis
     for tenant in node.engine.memory.tenants() {
         if !published.state.tenants().contains_key(&tenant) {
             node.engine.memory.remove_tenant(tenant);
-            // This removes the tenant's keys from the disk too.
+            // Compacting the append-only log removes the tenant's keys from the disk too.
             node.engine.log.schedule_compaction();
         }
     }

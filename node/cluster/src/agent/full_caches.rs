@@ -1,10 +1,11 @@
-//! Records in the cluster metadata which tenants are full caches.
+//! Records in the cluster metadata which tenants are *full caches*: those that have filled their memory budget and evict keys. A
+//! full sync may evict such a tenant's keys to make space.
 //!
 //! Any node sets the flag when a tenant's writes cause evictions. Only the Raft leader clears it, once the tenant is well
 //! below its budget on every node: one node alone may be empty just because it is new.
 //!
-//! Members below [`FULL_CACHE_VERSION`] cannot record the flag. While there are any, each newer node infers it from the
-//! members' metrics and keeps it in memory, so that an idle cache can be upgraded from them.
+//! Members below [`FULL_CACHE_VERSION`] cannot record the flag. While there are any, each newer node infers it from the members'
+//! metrics and keeps it in memory, so that a full cache is recognized during an upgrade even if it gets no writes.
 
 use crate::{NodeState, redundancy};
 use futures_util::future::join_all;
@@ -24,18 +25,18 @@ use std::{
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A tenant below this utilization, in thousandths, is no longer a full cache. A cache of three nodes that has shrunk to
-/// fit on two is at two thirds once the third is back, and must still be able to heal after the next failure.
+/// A tenant that uses less than this many thousandths of its memory no longer counts as full. Data that was evicted to fit on two
+/// of three nodes is at two thirds once the third is back. That must count as full, so that the next repair may evict.
 const LOW_PERMILLE: u32 = 600;
 
-/// The utilization at which a tenant that has evicted keys on an older member is taken for a full cache.
+/// The memory use, in thousandths, at which a tenant that has evicted keys counts as full while members run an older release.
 const HIGH_PERMILLE: u32 = 900;
 
 /// Metrics are costly to render, so they are fetched only this often, in microseconds, and from a few members.
 const INFERENCE_INTERVAL_US: u64 = 5_000_000;
 const INFERENCE_MEMBERS: usize = 8;
 
-/// Keeps the flags and the engine up to date, until the task is cancelled.
+/// Keeps each tenant's `full_cache` flag up to date in the metadata and in the engine, until the task is cancelled.
 pub async fn track_full_caches(node: Arc<NodeState>) -> String {
     let mut tracker = Tracker {
         node: &node,
@@ -49,7 +50,7 @@ pub async fn track_full_caches(node: Arc<NodeState>) -> String {
     }
 }
 
-/// Returns the utilization of every tenant on this node.
+/// Returns each tenant's memory use on this node, in thousandths of its limit.
 pub fn utilization(node: &NodeState) -> UtilizationReply {
     let of =
         |tenant: TenantId| TenantUtilization { tenant: tenant.0, permille: local_permille(node, tenant) };
@@ -60,7 +61,7 @@ struct Tracker<'a> {
     node: &'a NodeState,
     /// The result of [`last_evictions_us`] at the previous check.
     last_evictions_us: BTreeMap<TenantId, u64>,
-    /// The full caches that the metadata does not show yet.
+    /// The tenants that this node has found to be full, but whose `full_cache` flag is not committed yet.
     unrecorded: BTreeSet<TenantId>,
     next_inference_us: u64,
 }
@@ -97,7 +98,7 @@ impl Tracker<'_> {
         }
     }
 
-    /// Clears the flag of those `tenants` that are well below their budgets on every node that is up.
+    /// Clears `full_cache` for those `tenants` that are well below their memory budgets on every node that is up.
     async fn clear_flags(&self, state: &ClusterState, mut tenants: BTreeSet<TenantId>) {
         tenants.retain(|tenant| local_permille(self.node, *tenant) < LOW_PERMILLE);
         if tenants.is_empty() || !has_all_replicas(state) {
@@ -169,14 +170,14 @@ fn last_evictions_us(node: &NodeState) -> BTreeMap<TenantId, u64> {
     memory.tenants().into_iter().map(|tenant| (tenant, memory.last_eviction_us(tenant))).collect()
 }
 
-/// While replicas are missing, as after a restart, the memory in use understates what a tenant needs.
+/// Returns true if every partition is fully replicated. Otherwise, as after a restart, memory use understates a tenant's needs.
 fn has_all_replicas(state: &ClusterState) -> bool {
     let is_short = redundancy::is_under_replicated(state);
     state.partitions().iter().all(|partition| partition.primary.is_some() && !is_short(partition))
 }
 
-/// Returns a tenant's utilization in thousandths. It is relative to the primaries' current limit and not to the budget,
-/// because a node whose replicas are on smaller nodes cannot use all of its budget.
+/// Returns a tenant's memory use in thousandths. It is relative to the current limit on this node's primaries rather than to the
+/// configured budget, because a node that replicates to smaller nodes cannot use all of its budget.
 fn permille(primary_bytes: u64, primary_limit_bytes: u64, replica_bytes: u64) -> u32 {
     let used = u128::from(primary_bytes) + u128::from(replica_bytes);
     let limit = u128::from(primary_limit_bytes) + u128::from(replica_bytes);

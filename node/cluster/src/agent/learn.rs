@@ -1,4 +1,5 @@
-//! Background learning: updates the eviction policies, feeds the shadow caches, and ends experiments that have expired.
+//! Background learning: updates the eviction policies, feeds the shadow caches that simulate other policies, and ends the
+//! experiments (A/B tests of eviction models) that have expired.
 
 use crate::NodeState;
 use predis_meta::Action;
@@ -17,7 +18,7 @@ pub async fn learn(node: Arc<NodeState>) -> String {
     let memory = &node.engine.memory;
     loop {
         if !memory.is_learning_manual() {
-            // A node without a lease might miss a rollback, so it stops using its models.
+            // A node without a lease may be cut off and miss the rollback of a harmful eviction model, so it uses no models.
             memory.suspend_models(!node.lease.is_valid() && !planted::active(Bug::ModelOutlivesLease));
             let state = node.meta.published().state;
             memory.learn(
@@ -28,7 +29,7 @@ pub async fn learn(node: Arc<NodeState>) -> String {
     }
 }
 
-/// Ends expired experiments while this node is the Raft leader, so that they end even if no trainer is running.
+/// Ends expired A/B tests of eviction models while this node is the Raft leader, so that they end without `predis trainer` too.
 pub async fn end_experiments(node: Arc<NodeState>) -> String {
     loop {
         next_tick(&*node.clock, EXPERIMENT_CHECK_INTERVAL).await;

@@ -1,6 +1,6 @@
 //! Renews the node's lease with the Raft leader, with one request in flight at a time.
 //!
-//! This is the holder's side of the protocol that `node/replica/src/lease/mod.rs` proves safe.
+//! This is the requesting side of the lease protocol that `node/replica/src/lease/mod.rs` proves safe.
 
 use crate::NodeState;
 use crate::links;
@@ -65,7 +65,7 @@ pub async fn hold_lease(agent: LeaseAgent) -> LeaseDenial {
                 let incarnation = identity.incarnation;
                 agent.probe.event(Event::Leased { incarnation, until_us: holder.expires_at() });
                 if !moves.is_empty() {
-                    // Sending fails only if the incarnation is ending.
+                    // Sending fails only if the switchover task has ended, because the node is about to stop or rejoin.
                     let _ = agent.moves.send(moves);
                 }
             }
@@ -167,8 +167,8 @@ impl LeaseAgent {
         }
     }
 
-    /// Waits, for at most one renewal interval, until a leader that has just started knows the cluster's expiry clock. The
-    /// other members report it in their renewals, which they send immediately after a change of leader.
+    /// Waits, for at most one renewal interval, until a leader that has just started knows the shared time by which keys expire.
+    /// The other members report it in their renewals, which they send immediately after a change of leader.
     async fn wait_for_time_sync(&self) {
         const POLLS: u32 = 10;
         let is_sole_member = self.node.meta.published().state.nodes().len() < 2;

@@ -1,4 +1,5 @@
-//! The background tasks of one incarnation, and the steps of a clean stop. If a task returns, the incarnation ends.
+//! The background tasks (*agents*) of a node, and the steps of a clean stop. If a task returns, the node's current incarnation
+//! (run) ends, and the node rejoins or stops.
 //!
 //! ```text
 //! follow       applies the cluster metadata; returns when that shows the incarnation as down or replaced
@@ -6,7 +7,7 @@
 //! switchover   transfers the primary roles that the leader asks for in its lease grants
 //! expiry       removes expired keys, a bounded number at a time
 //! budget       applies the node's memory limit whenever it changes
-//! full_caches  records in the metadata which tenants are full caches
+//! full_caches  records in the metadata which tenants have filled their memory and evict keys
 //! busy         fails over partitions that a command occupies for too long
 //! disk         reports a failing disk, so that partitions move away until it works again
 //! learn        updates eviction policies, feeds shadow caches, and ends expired experiments

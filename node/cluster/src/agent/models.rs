@@ -37,7 +37,7 @@ impl ModelCache {
             is_trusted.then(|| (NamedModel { id: id.to_owned(), model: verified }, model))
         };
         let own = find(tenant, ModelStatus::Production);
-        // A frozen table was chosen for the default tenant's traffic, and is no basis for another tenant's statistics.
+        // A tenant without a model uses the default tenant's, unless that is frozen and so cannot adapt to other traffic.
         let shared = find(TenantId::default(), ModelStatus::Production)
             .filter(|(named, _)| !named.model.settings().is_frozen);
         Models {

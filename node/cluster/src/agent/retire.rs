@@ -29,12 +29,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The timeout for a proposal or an election, on a local network.
 const STEP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The timeout for all switchovers, on a local network. A partition may fail to drain in time if its replica cannot keep up
-/// with the writes. It then fails over as soon as `NodeDown` is committed.
+/// The timeout for all switchovers, on a local network. A switchover may not finish in time if the replica cannot keep up with
+/// the writes. Its partition then fails over as soon as `NodeDown` is committed.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Transfers this incarnation's roles to other nodes, as far as they can take them. The caller must set a timeout. The future
-/// may be dropped at any point, and the remaining partitions then fail over.
+/// Transfers this node's primary roles and Raft leadership to other nodes, as far as they can take them. The caller must set a
+/// timeout. The future may be dropped at any point, and the remaining partitions then fail over.
 pub async fn retire(node: &NodeState) {
     node.stopping.store(true, Ordering::Relaxed);
     let switch_over = async {
@@ -50,8 +50,8 @@ pub async fn retire(node: &NodeState) {
     {
         return;
     }
-    // No lease is granted during an election. It is quickest now, before the node's departure sets off a burst of placement
-    // changes and full syncs. Partitions that still have to fail over come first, because a new leader waits one lease period.
+    // No lease is granted during an election, so hold it now, before this node's departure slows it with placement changes and
+    // full syncs. But if partitions still have to fail over, do that first, since a new leader would wait one lease period.
     let is_primary = |partition: &PartitionState| partition.primary == Some(node.identity);
     let has_other_voters = node.meta.members().0.len() > 1;
     if has_other_voters && !node.meta.published().state.partitions().iter().any(is_primary) {
@@ -117,7 +117,7 @@ async fn unresponsive_peers(node: &NodeState) -> BTreeSet<NodeId> {
     peers
 }
 
-/// Records that this incarnation ends by a clean stop, so that its partitions wait longer for it. One attempt is enough.
+/// Commits that this node is stopping cleanly, so that its partitions wait longer for its return. A failure is not retried.
 async fn announce_stop(node: &NodeState) {
     let state = node.meta.published().state;
     let me = node.identity;
@@ -191,8 +191,8 @@ fn choose_targets(
     candidates.iter().filter_map(choose).collect()
 }
 
-/// Commits `NodeDown` for this incarnation, unless no other member is up. Its remaining partitions then fail over without a
-/// waiting period, so the lease must be released first (see `node/replica/src/lease/mod.rs`).
+/// Commits `NodeDown` for this node, unless no other member is up. Its remaining partitions then fail over without waiting for
+/// its lease to expire, so the lease must be released first (see `node/replica/src/lease/mod.rs`).
 ///
 /// Returns false if it gave up because the cluster has lost its majority, as it does when all nodes stop.
 async fn commit_node_down(node: &NodeState) -> bool {
@@ -209,7 +209,7 @@ async fn commit_node_down(node: &NodeState) -> bool {
             Ok(_) | Err(ProposeError::Rejected(_)) => break,
             Err(error) => {
                 tracing::info!(%error, "cannot yet commit that this node has stopped");
-                // Early failures are normal during a change of leader, and a query would only delay the next attempt.
+                // Early failures are normal during a change of leader, so checking for a majority would only delay the retry.
                 if started.elapsed() >= timeout && !reaches_majority(node, timeout).await {
                     return false;
                 }

@@ -38,7 +38,7 @@ pub async fn run_switchovers(
     }
 }
 
-/// Proposes the promotions in batches, and then any that their outcomes cause, until none is left.
+/// Proposes the promotions in batches, and then any that the engine requests on learning the outcomes, until none is left.
 pub async fn propose_switchovers(node: &NodeState, mut actions: Vec<SwitchoverAction>) {
     while !actions.is_empty() {
         let rest = actions.split_off(actions.len().min(CHANGES_PER_COMMAND));
@@ -97,13 +97,13 @@ fn change(node: &NodeState, promotion: &Promotion) -> Option<PlacementChange> {
     let partition = published.state.partition(promotion.partition).filter(|_| is_current(node, promotion))?;
     let member = published.state.node(promotion.primary).filter(|member| member.is_up())?;
     let to = Replica { node: member.id, incarnation: member.incarnation };
-    // Promoting the primary to itself fences an earlier proposal whose outcome is unknown.
+    // `to` may be this primary itself. That raises the epoch, so that an earlier proposal of unknown outcome can no longer apply.
     let kind = PlacementKind::Promote { to };
     if !partition.in_sync.contains(&to) {
         return None;
     }
-    // The in-sync set may have shrunk since the step-down began, and leaving must not take it below `min-in-sync`. A busy
-    // partition is the exception: too few replicas are better than a primary that is stuck.
+    // A primary that steps down also leaves the in-sync set, which may have shrunk meanwhile and must not fall below
+    // `min-in-sync`. A partition that a long command blocks is the exception: too few replicas are better than a stuck primary.
     let is_stuck = || node.engine.replicas.is_busy(promotion.partition);
     if promotion.steps_down && partition.in_sync.len() <= min_in_sync(&published.state) && !is_stuck() {
         return None;

@@ -17,7 +17,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// The lowest throughput that the timeout allows for, in bytes per millisecond.
 const BYTES_PER_MS: u64 = 10_000;
 
-/// A connection to one incarnation of another node.
+/// A connection to another node. It is replaced when that node restarts or rejoins.
 pub(super) struct ReplicaConnection {
     channels: Arc<Channels>,
     round_trip: Duration,
@@ -30,7 +30,7 @@ pub(super) struct ReplicaConnection {
 /// A stream on which every request so far has had its reply.
 struct OpenStream {
     addr: String,
-    /// This member's recovery generation when it opened the stream. The receiver checks the stream against that value.
+    /// Identifies the last `recover-majority` as of the stream's opening. The receiver rejects messages if its own value differs.
     generation: Generation,
     messages: mpsc::Sender<ReplicateRequest>,
     replies: Streaming<ReplicateReply>,
@@ -43,8 +43,8 @@ impl ReplicaConnection {
         ReplicaConnection { channels, round_trip, open: None, is_unary_only: false }
     }
 
-    /// Sends a message to `addr`, and waits for the reply. `generation` is this member's recovery generation. Unless it is
-    /// empty, `long_part` holds the buffers of one more part, which is sent in pieces if the stream supports that.
+    /// Sends a message to `addr`, and waits for the reply. The stream is reopened if `addr` or `generation` has changed. Unless
+    /// it is empty, `long_part` holds one more partition's encoded update, which is sent in pieces if the stream supports that.
     pub(super) async fn send(
         &mut self,
         addr: &str,

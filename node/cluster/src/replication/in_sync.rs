@@ -29,7 +29,7 @@ pub async fn keep_in_sync(node: Arc<NodeState>, lease_manager: Arc<LeaseManager>
             match action {
                 InSyncAction::Propose(change) => changes.push((id, change)),
                 InSyncAction::CheckLiveness => isolated.push(id),
-                // The engine requests a step-down only when it is given the live members.
+                // This cannot occur here: the engine asks a primary to step down only if it is passed the live members.
                 InSyncAction::StepAside(_) => {}
             }
         }

@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, time::Duration};
 /// The timeout for the leader's reply, on a local network.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Returns the incarnations that the leader has heard from recently. The set is empty if no leader replies.
+/// Returns the nodes that have recently renewed their leases with the leader. The set is empty if no leader replies.
 pub async fn live_members(
     meta: &MetaRaft,
     lease_manager: &LeaseManager,

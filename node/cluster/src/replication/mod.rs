@@ -3,7 +3,7 @@
 //! ```text
 //! sender     one task per replica: build_message -> Replica.Converse -> handle_replies or handle_send_failure
 //! in_sync    check_in_sync_sets -> Raft -> new metadata, or in_sync_change_failed
-//! receiver   grpc/replica.rs -> receive -> the engine applies the changes
+//! receiver   node/grpc/src/replica.rs -> receive -> the engine applies the changes
 //! ```
 //! Only one message is in flight to each replica, so the changes that arrive in the meantime are batched into the next. A
 //! message has one *part* for each partition that it covers. Changes are opaque here, and `predis_replica` decides when they
@@ -25,7 +25,7 @@ pub use pieces::PieceAssembler;
 pub use receiver::{full_sync_progress, receive, survey};
 pub use sender::send;
 
-/// The initial size limit of a message to a replica in the same region. It is approximate, and counts changes and pages.
+/// The initial size limit of a message to a replica in the same region. It is approximate, and counts changes and full sync data.
 const NEARBY_MESSAGE_BYTES: usize = 256 << 10;
 
 /// The size limit of a message to another region. The limit within a region can also grow to this size.

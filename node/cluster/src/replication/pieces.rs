@@ -1,5 +1,5 @@
-//! Transfers a part that contains a large value in pieces, ahead of its message. The sender copies only one piece at a time,
-//! and the receiver assembles them in the buffer that will store the value.
+//! Transfers a *part* (one partition's update) that contains a large value in pieces, ahead of the rest of its message. The
+//! sender copies only one piece at a time, and the receiver assembles them in the buffer that will store the value.
 
 use bytes::Bytes;
 use predis_proto::replica::ReplicateRequest;
@@ -8,14 +8,14 @@ use tonic::Status;
 
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Splits an encoded part, given as consecutive buffers, into requests that carry one piece each.
+/// Splits one partition's encoded update, given as consecutive buffers, into requests that carry one piece each.
 pub(super) fn split(part: &[Bytes]) -> Vec<ReplicateRequest> {
     let long_part_bytes = part.iter().map(Bytes::len).sum::<usize>() as u64;
     let pieces = part.iter().flat_map(|bytes| bytes.chunks(PIECE_BYTES).map(|piece| bytes.slice_ref(piece)));
     pieces.map(|piece| ReplicateRequest { piece, long_part_bytes, ..Default::default() }).collect()
 }
 
-/// Collects the pieces that have arrived since the last complete message.
+/// Reassembles a large partition update from the pieces that precede its message on a replication stream.
 #[derive(Default)]
 pub struct PieceAssembler(Vec<u8>);
 

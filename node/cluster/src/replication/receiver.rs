@@ -15,7 +15,7 @@ use tonic::Status;
 /// How long a request waits for this node to apply the metadata that the caller already has, on a local network.
 const METADATA_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Applies a primary's message, and returns an acknowledgement for each of its parts.
+/// Applies a primary's message, and returns an acknowledgement for each partition in it.
 pub async fn receive(node: &NodeState, request: ReplicateRequest) -> Result<ReplicateReply, Status> {
     let from = request.from.as_ref().map(wire::decode_replica);
     let from = from.ok_or_else(|| Status::invalid_argument("from: is required"))?;
@@ -81,7 +81,7 @@ fn check_cluster(node: &NodeState, cluster: &str) -> Result<(), Status> {
     Err(Status::failed_precondition("this node belongs to a different cluster"))
 }
 
-/// Checks that a request is addressed to this cluster and incarnation, and waits until `metadata_index` is applied here.
+/// Checks that a request is for this cluster and this run of the node, and waits until `metadata_index` is applied here.
 async fn check_recipient(
     node: &NodeState,
     cluster: &str,

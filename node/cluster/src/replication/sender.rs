@@ -15,7 +15,7 @@ use predis_types::{Epoch, PartitionId, Replica, Sequence, TenantId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::task::{AbortHandle, JoinSet};
 
-/// How often every partition is sent to its replicas even if it has no changes. Replicas derive their staleness from this.
+/// How often replicas get a heartbeat for each partition, even one without changes. They use it to bound how stale they are.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The assumed throughput for a large message, in bytes per millisecond.
@@ -27,7 +27,7 @@ const LARGE_MESSAGE_GRACE: Duration = Duration::from_millis(500);
 /// The delay before the next message after a failed send.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Keeps a sender running for every replica,, until the task is cancelled.
+/// Keeps a sender running for every replica, until the task is cancelled.
 pub async fn send(node: Arc<NodeState>) -> String {
     // Replication has its own connections, so that a full sync cannot delay Raft or lease renewals.
     let channels = Arc::new(node.meta.channels().separate_pool());
@@ -77,7 +77,7 @@ struct Sender {
     last_reply_us: u64,
     /// Whether the last message got a reply.
     got_reply: bool,
-    /// How many requests to sync the append-only log have been passed on.
+    /// This node's count of requests for replicas to fsync their append-only logs, as of the last message.
     sync_requests: u64,
     /// The size limit that follows from recent successes and failures.
     window: SendWindow,
@@ -116,8 +116,8 @@ impl Sender {
             let result = self.send(outgoing).await;
             let engine = &self.node.engine;
             self.nearby_limit.record(change_bytes, started.elapsed());
-            // Latency throttles full syncs only within a region, because across regions it reflects the link and not the nodes'
-            // load. Nor would pausing the pages speed up a message that consists mostly of changes.
+            // Slow replies throttle full syncs, but only within a region: across regions, latency reflects the link and not the
+            // nodes' load. Messages that are mostly live writes are ignored too, since throttling would not speed them up.
             if page_bytes > change_bytes && self.is_in_same_region() {
                 engine
                     .replication
@@ -190,7 +190,7 @@ impl Sender {
                 LARGE_MESSAGE_GRACE + Duration::from_millis(size_bytes as u64 / LARGE_BYTES_PER_MS),
             );
         }
-        // A large value fills its message, so it is in the last part.
+        // A large value fills its message, so only the last partition's update can contain one.
         let long_part = outgoing
             .pop_if(|last| last.part.entries.payloads().largest_bytes() > 0)
             .map(wire::encode_long_part);

@@ -3,7 +3,7 @@
 use super::{MIN_MESSAGE_BYTES, NEARBY_MESSAGE_BYTES, REMOTE_MESSAGE_BYTES};
 use std::time::Duration;
 
-/// Messages to a nearby replica grow only while their replies come within this time, far below the replica's timeout.
+/// Messages to a replica in the same region grow only while replies come within this time, far below the replica's timeout.
 const QUICK_REPLY: Duration = Duration::from_millis(100);
 
 /// A size limit that works like a congestion window. It halves after a failed send, and doubles after a successful one that
@@ -52,7 +52,7 @@ impl NearbyLimit {
         self.0
     }
 
-    /// Adjusts the limit after a message with `change_bytes` of changes, not counting pages, took `elapsed`.
+    /// Adjusts the limit after a message with `change_bytes` of changes, not counting full sync data, took `elapsed`.
     pub(super) fn record(&mut self, change_bytes: usize, elapsed: Duration) {
         if elapsed >= QUICK_REPLY || change_bytes < self.0 / 8 {
             self.0 = (self.0 / 2).max(NEARBY_MESSAGE_BYTES);

@@ -75,8 +75,8 @@ fn split_update(update: PartitionUpdate) -> (wire::Part, Changes) {
     (head, part.entries.into_payloads())
 }
 
-/// Decodes a part. Returns `None` if it is malformed, its partition id is out of range, or its epoch runs do not match its
-/// entries.
+/// Decodes one partition's update. Returns `None` if it is malformed, its partition id is out of range, or its run-length encoded
+/// epochs do not match its entries.
 pub(super) fn decode_part(part: &Bytes) -> Option<PartitionUpdate> {
     let (changes, rest) = Changes::extract(part)?;
     let part = wire::Part::decode(rest).ok()?;

@@ -1,7 +1,7 @@
 //! Grants leases and detects their expiry while this member is the Raft leader.
 //!
 //! This module feeds the [`FailureDetector`] with renewals, ReadIndex rounds and the cluster metadata, and does not depend on the
-//! transport. The rule numbers refer to the proof in `node/replica/src/lease/mod.rs`.
+//! transport. Rule numbers such as R3 refer to the lease proof in `node/replica/src/lease/mod.rs`.
 
 use super::read_index::ReadIndexBatcher;
 use crate::Profile;
@@ -88,7 +88,7 @@ impl LeaseManager {
         LeaseManager { meta, clock, profile, read_index, inner: Mutex::new(inner) }
     }
 
-    /// Locks the state, and checks for a pause first, so that no caller mistakes one for the failure of other nodes.
+    /// Locks the state, and checks whether this process was paused, so that no caller mistakes that for other nodes' failure.
     fn lock(&self) -> MutexGuard<'_, Inner> {
         let mut inner = lock(&self.inner);
         if let Some(pause_us) = inner.detector.record_awake(self.clock.mono_us()) {
@@ -108,7 +108,8 @@ impl LeaseManager {
         }
     }
 
-    /// Grants or denies a renewal. A grant requires a ReadIndex round that begins after the renewal has arrived (R3).
+    /// Grants or denies a renewal. A grant requires a ReadIndex round that begins after the renewal has arrived, so that a
+    /// deposed leader grants nothing (rule R3 of the lease proof).
     pub async fn renew(&self, renewal: Renewal, report: RenewalReport) -> RenewalResult {
         let arrived = {
             let inner = &mut *self.lock();
@@ -125,8 +126,8 @@ impl LeaseManager {
             if state.node(renewal.node).is_some() {
                 inner.reports.insert(renewal.node, report);
             }
-            // The clock check comes first. A node that learned that it was declared dead would start a new incarnation, and be
-            // declared dead again for the same clock.
+            // The clock check comes first. Otherwise a node with a wrong clock would learn that it was declared dead, rejoin, and
+            // be declared dead again for the same reason.
             if let Some(offset_us) =
                 check_clock(&mut inner.detector.clocks, &state, renewal.node, report.sent, now)
             {
@@ -146,7 +147,7 @@ impl LeaseManager {
         }
         let mut inner = self.lock();
         let now = self.clock.mono_us();
-        // The round has applied the log up to its read index, and the grantor must see that metadata before it decides.
+        // The ReadIndex round may have applied newer metadata, such as a `NodeDown`, which the decision must take into account.
         let published = self.meta.published();
         self.observe(&mut inner.detector, &published.state, now);
         let outcome = inner.detector.grantor.as_mut().map(|grantor| grantor.majority_confirmed(ticket));
@@ -195,7 +196,7 @@ impl LeaseManager {
         RenewalResult::NotLeader(leadership.leader.filter(|_| !leadership.is_me))
     }
 
-    /// Starts granting leases in `term` with a new grantor (R5), or stops granting them if it is `None`.
+    /// Starts granting leases in `term` with empty lease records (rule R5 of the lease proof), or stops if it is `None`.
     pub(super) fn set_term(&self, term: Option<u64>) {
         let now = self.clock.mono_us();
         let mut inner = self.lock();
@@ -206,7 +207,7 @@ impl LeaseManager {
         inner.waits.clear();
     }
 
-    /// Returns the term of the current grantor, if there is one.
+    /// Returns the Raft term in which this member grants leases, if it does.
     pub(super) fn term(&self) -> Option<u64> {
         Some(lock(&self.inner).detector.grantor.as_ref()?.term())
     }
@@ -216,14 +217,14 @@ impl LeaseManager {
         self.lock().detector.record_other_leader();
     }
 
-    /// Returns true if the leader's waiting period is over, so that it can declare nodes dead.
+    /// Returns true if this leader may declare nodes dead, which it may not just after an election, a pause or lost contact.
     pub(super) fn is_detecting(&self) -> bool {
         let now = self.clock.mono_us();
         self.lock().detector.is_detecting(now)
     }
 
-    /// Declares dead the incarnations whose leases have expired (R4), and returns them. Declares none dead if no majority
-    /// confirms this leader, or if it should step down instead.
+    /// Declares dead the nodes whose leases have expired (rule R4 of the lease proof), and returns them. Declares none dead if no
+    /// majority confirms this leader, or if it should step down instead.
     pub(super) async fn declare_dead(&self) -> Vec<(NodeId, Incarnation)> {
         let now = self.clock.mono_us();
         let needs_confirmation = self.lock().detector.needs_confirmation(now);
@@ -267,14 +268,14 @@ impl LeaseManager {
         self.lock().should_step_down
     }
 
-    /// Returns the incarnations that renewed their leases within the last half lease period. Only the leader knows any.
+    /// Returns the nodes that renewed their leases within the last half lease period. The set is empty except on the leader.
     pub fn alive(&self) -> BTreeSet<Replica> {
         let now = self.clock.mono_us();
         let inner = self.lock();
         inner.reports.keys().filter_map(|node| inner.detector.alive(*node, now)).collect()
     }
 
-    /// Returns what the vacant partitions wait for. The list is empty unless this member is the leader.
+    /// Returns what the partitions with no in-sync replica wait for. The list is empty unless this member is the leader.
     pub fn waits(&self) -> Vec<Wait> {
         self.lock().waits.clone()
     }

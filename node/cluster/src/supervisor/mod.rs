@@ -43,19 +43,19 @@ use tokio::sync::oneshot;
 /// which voters reject other candidates, plus an election.
 const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The interval between surveys while a partition has no primary.
+/// How often the leader queries the replicas of a partition that has no primary.
 const SURVEY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long one tick waits for a plan before it returns to failure detection.
+/// How long one tick waits for a placement plan to be computed before it returns to failure detection.
 const PLAN_WAIT: Duration = Duration::from_millis(100);
 
-/// How long replicas may take to reply to a survey, on a local network.
+/// How long replicas may take to report their positions before a failover, on a local network.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The actor that the audit log shows for the supervisor's commands.
 const ACTOR: &str = "supervisor";
 
-/// The supervisor of one member.
+/// The task that detects failures, places partitions and changes Raft's membership while this member is the leader.
 pub struct Supervisor {
     meta: MetaRaft,
     leases: Arc<LeaseManager>,
@@ -110,8 +110,8 @@ impl Supervisor {
         }
     }
 
-    /// Runs until the node stops. Every change of leadership resets the supervisor, and a new leader gets a new grantor (rule
-    /// R5 of the proof in `node/replica/src/lease/mod.rs`).
+    /// Runs until the node stops. Every change of leadership resets the supervisor and its lease records, so that a new leader
+    /// first waits for its predecessors' leases to expire (rule R5 of the proof in `node/replica/src/lease/mod.rs`).
     pub async fn run(mut self) {
         let mut leadership = Leadership::default();
         loop {
@@ -168,7 +168,7 @@ impl Supervisor {
         }
     }
 
-    /// Steps down, so that a reachable member can be elected. If none is, this leader continues with a new grantor.
+    /// Steps down, so that a reachable member can be elected. If none is, this leader grants leases again as if newly elected.
     async fn step_down(&self) {
         tracing::warn!("members receive this Raft leader's heartbeats but cannot reach it: stepping down");
         self.leases.set_term(None);
@@ -177,8 +177,8 @@ impl Supervisor {
         }
     }
 
-    /// Takes the primary roles from nodes that have died together, before any of them leaves an in-sync set as a replica. All
-    /// of them then become last holders, so any one's log can resume a partition. Returns false if a proposal fails.
+    /// Takes the primary roles from nodes that died together, before `NodeDown` removes any of them from an in-sync set. All then
+    /// count as in sync to the end, so any one's append-only log can resume a partition. Returns false if a proposal fails.
     async fn depose(&self, dead: &[(NodeId, Incarnation)]) -> bool {
         let state = self.meta.published().state;
         if dead.len() < 2
@@ -356,7 +356,8 @@ impl Supervisor {
     async fn propose(&self, action: Action) -> Result<usize, predis_raft::ProposeError> {
         debug_assert_eq!(self.leases.term(), Some(self.term), "a proposal must use its grantor's term");
         let published = self.meta.published();
-        // Recoveries are identified by their timestamps. Avoid those, so that an empty restart is not mistaken for one.
+        // A command with the timestamp of an operator's recovery counts as part of it, so that restarted partitions keep their
+        // data. Skip those timestamps, so that an empty restart is not mistaken for a recovery.
         let at_ms = (self.clock.wall_ms()..).find(|at_ms| !regions::is_recovery(&published.state, *at_ms));
         let command = MetaCommand { at_ms: at_ms.unwrap_or_default(), actor: ACTOR.to_owned(), action };
         let committed = self.meta.propose_in_term(&command, self.term, self.profile.propose).await?;

@@ -1,6 +1,7 @@
 //! Batches ReadIndex rounds: all callers that arrive during one round share the next.
 //!
-//! A caller never gets the result of a round that began before its call, as rule R3 of the lease proof requires.
+//! A caller never gets the result of a round that began before its call, or a deposed leader could grant a lease (rule R3 in
+//! `node/replica/src/lease/mod.rs`).
 
 use predis_raft::MetaRaft;
 use std::time::Duration;

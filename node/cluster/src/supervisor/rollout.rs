@@ -1,4 +1,5 @@
-//! Drives a rollout on the leader: measures the health of both groups, and proposes what `predis_rollout` decides.
+//! Drives a rollout, which moves the partitions from an old group of nodes to a new one in steps. The leader measures the health
+//! of both groups, and proposes what `predis_rollout` decides.
 
 use super::ACTOR;
 use crate::{Profile, vitals};
@@ -17,13 +18,13 @@ use tokio::time::{Instant, sleep};
 /// The maximum length of a measurement window, in milliseconds. A window otherwise lasts half a rollout step.
 const MAX_WINDOW_MS: u64 = 2_000;
 
-/// The number of requests to each node in a window. The last one fetches its vitals, and the others measure latency.
+/// The number of requests to each node in a measurement window. The last fetches its health counters; the others measure latency.
 const PROBES: u32 = 20;
 
 /// The timeout of a probe, on a local network.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Drives rollouts whenever this member is the leader, and records the health gate's evaluations in `log`.
+/// Drives rollouts whenever this member is the leader, and records each health comparison of old and new nodes in `log`.
 pub async fn drive_rollouts(
     meta: MetaRaft,
     clock: Arc<dyn Clock>,
@@ -82,7 +83,7 @@ fn log_last_event(rollout: Option<Rollout>) {
     }
 }
 
-/// Measures one window for the health gate. Probes do not wait for earlier replies, so a slow node is sampled just as often.
+/// Samples the nodes' health for one time window. Probes do not wait for earlier replies, so a slow node is sampled as often.
 async fn measure_window(meta: &MetaRaft, rollout: &Rollout, steering: &mut Steering, timeout: Duration) {
     let window = Duration::from_millis(MAX_WINDOW_MS.min(rollout.terms.every_ms / 2));
     let nodes = Steering::watched(&meta.published().state, rollout);

@@ -8,7 +8,7 @@ use predis_types::{PartitionId, Replica};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::task::JoinSet;
 
-/// Surveys all partitions that have no primary, and waits up to `timeout` for the replies.
+/// Asks the members what data they have for each partition without a primary, and waits up to `timeout` for the replies.
 pub(super) async fn survey(
     meta: &MetaRaft,
     published: &Published,

@@ -1,4 +1,4 @@
-//! Collects the members' reports for the [`VacancyTracker`], and logs what vacant partitions wait for.
+//! Collects the members' replica lists for the [`VacancyTracker`], and logs what partitions with no in-sync replica wait for.
 
 use super::leader_settings;
 use predis_leader::{
@@ -12,7 +12,7 @@ use predis_shard::Kind;
 use predis_types::{NodeId, PartitionId};
 use std::{collections::BTreeMap, time::Duration};
 
-/// The vacant partitions during one term of this leader.
+/// The partitions with no primary and no in-sync replica, as tracked during one term of this leader.
 #[derive(Default)]
 pub(super) struct Vacancies {
     tracker: VacancyTracker,
@@ -21,7 +21,7 @@ pub(super) struct Vacancies {
 }
 
 impl Vacancies {
-    /// Queries the members if any partition is vacant, and returns the decisions. Partitions that restart empty are omitted.
+    /// Decides how partitions with no in-sync replica continue, after querying the members. Those that restart empty are omitted.
     pub(super) async fn decide(
         &mut self,
         meta: &MetaRaft,

@@ -1,4 +1,4 @@
-//! Builds a node's reply to the trainer's poll: its active models, its shadow cache results, and its latency and errors.
+//! Builds the reply to `Models.Judge`: a node's active eviction models, the hit ratios that it simulates, its latency and errors.
 
 use predis_cluster::Running;
 use predis_engine::{ActiveModels, NamedModel, ShadowReport};

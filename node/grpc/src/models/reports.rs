@@ -1,4 +1,4 @@
-//! The trainer's reports on experiments, which every node holds in memory so that any node can return them.
+//! The reports of `predis trainer` on A/B tests of eviction models. Every node holds them in memory, so that any can return them.
 //!
 //! The trainer sends a node whatever it lacks, so a node that restarts has them again within seconds (ADR 47).
 

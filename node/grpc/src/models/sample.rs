@@ -16,7 +16,7 @@ pub(super) fn reply(
     request: &TrafficSampleRequest,
 ) -> Result<TrafficSampleReply, Status> {
     let tenant = tenants::find(state, &request.tenant)?.id;
-    // Only copy the sample while the shadow caches are locked. It is encoded after the lock is released.
+    // This closure runs under the lock of the simulated (shadow) caches, so it only copies the sample. Encoding comes later.
     let copy = |recorder: &Recorder| {
         (recorder.summary(), if request.summary_only { None } else { recorder.to_sample() })
     };
