@@ -1,4 +1,4 @@
-//! Keeps a node's keys on disk, and finds them again after a restart or a failure.
+//! Stores a node's keys on disk, and recovers them after a restart or a failure.
 //!
 //! | module | job |
 //! |---|---|
@@ -7,6 +7,9 @@
 //! | [`ReplicaReports`] | asks all members which replicas they still have in memory or on disk |
 //!
 //! Both kinds of files are accessed through [`predis_io::Directory`].
+//!
+//! An *incarnation* is one run of a node. A process starts a new one when it rejoins after being declared dead. A *retained*
+//! replica is data that was kept from the previous incarnation or loaded from disk, and that clients cannot read yet.
 
 pub mod append_log;
 mod replica_reports;
@@ -19,7 +22,7 @@ use predis_server::NodeContext;
 use saving::Saves;
 use std::{ops::Deref, sync::Arc, time::Duration};
 
-/// How often to retry retaining a replica whose partition is occupied by a long command.
+/// How often [`retain_replicas`] retries while a script or a long command occupies a partition.
 const RETAIN_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The keys of a running node, in memory and on disk. It dereferences to its [`NodeContext`].
@@ -38,12 +41,12 @@ impl Deref for NodeStorage {
     }
 }
 
-/// The storage of a process's latest incarnation, even if that has ended. It has the replicas that the next incarnation inherits,
-/// or that a stop saves.
+/// The storage of the node's latest incarnation (run), even if that has ended. It has the replicas that the next incarnation
+/// inherits, or that are saved at shutdown.
 pub type LatestIncarnation = Arc<ArcSwapOption<NodeStorage>>;
 
-/// Retains the replicas of an incarnation that has stopped serving, so that the next one can inherit them or a stop can save
-/// them.
+/// Keeps the replicas in memory after the node has stopped serving, so that it can reuse them when it rejoins, or save them at
+/// shutdown.
 pub async fn retain_replicas(node: &NodeContext) {
     while !node.engine.replicas.retain_all() {
         tokio::time::sleep(RETAIN_RETRY_INTERVAL).await;

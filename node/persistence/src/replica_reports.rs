@@ -1,4 +1,4 @@
-//! Queries the members for their [retained or saved](crate::saving) replicas, which [`predis_leader::retained`] ranks.
+//! Queries the members for their unused replicas in memory and [on disk](crate::saving), which [`predis_leader::retained`] ranks.
 
 use futures_util::future::join_all;
 use predis_leader::retained::{self, Candidate, Report, ReportedReplica, Reports};
@@ -20,7 +20,7 @@ impl ReplicaReports {
         load: &[(NodeId, PartitionId)],
         timeout: Duration,
     ) -> ReplicaReports {
-        let ask = async |member: &Member| {
+        let query_member = async |member: &Member| {
             let request = SavedRequest {
                 cluster: published.state.cluster()?.id.to_string(),
                 metadata_index: published.index,
@@ -33,7 +33,7 @@ impl ReplicaReports {
                 .then(|| (member.id, decode_report(reply)))
         };
         let up = published.state.nodes().values().filter(|member| member.is_up());
-        ReplicaReports(join_all(up.map(&ask)).await.into_iter().flatten().collect())
+        ReplicaReports(join_all(up.map(&query_member)).await.into_iter().flatten().collect())
     }
 
     /// Returns the replicas of a partition that members have on disk.
@@ -41,7 +41,7 @@ impl ReplicaReports {
         retained::on_disk(&self.0, id)
     }
 
-    /// Returns the replicas from which a vacant partition could resume, best first.
+    /// Returns the replicas from which a partition that has no in-sync replica could resume, best first.
     pub fn candidates(&self, id: PartitionId, partition: &PartitionState) -> Vec<Candidate> {
         retained::candidates(&self.0, id, partition)
     }

@@ -29,11 +29,11 @@ const MAX_CONNECTIONS: usize = 64;
 /// The maximum lifetime of a connection. Scrapers and probes reconnect.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Serves until `stop` turns true. Metrics need the partitions' locks, so they are rendered on `data` if there is one.
+/// Serves HTTP until `stop` turns true. Metrics need the partitions' locks, so they are rendered on `data_runtime`, if any.
 pub async fn serve(
     pages: Arc<dyn Pages>,
     mut listener: Box<dyn Listener>,
-    data: Option<Handle>,
+    data_runtime: Option<Handle>,
     mut stop: watch::Receiver<bool>,
 ) {
     let mut connections = JoinSet::new();
@@ -45,7 +45,7 @@ pub async fn serve(
         };
         match accepted {
             Ok(incoming) => {
-                connections.spawn(connection(pages.clone(), data.clone(), incoming.stream));
+                connections.spawn(connection(pages.clone(), data_runtime.clone(), incoming.stream));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept an HTTP connection");
@@ -55,12 +55,18 @@ pub async fn serve(
     }
 }
 
-async fn connection(pages: Arc<dyn Pages>, data: Option<Handle>, stream: predis_io::BoxedStream) {
+async fn connection(pages: Arc<dyn Pages>, data_runtime: Option<Handle>, stream: predis_io::BoxedStream) {
     let service = service_fn(move |request: Request<Incoming>| {
         let pages = pages.clone();
-        let data = data.clone().filter(|_| request.uri().path() == "/metrics");
+        let data_runtime = data_runtime.clone().filter(|_| request.uri().path() == "/metrics");
         let response = async move { respond(pages.as_ref(), &request) };
-        async move { if let Some(data) = data { data.spawn(response).await } else { Ok(response.await) } }
+        async move {
+            if let Some(data_runtime) = data_runtime {
+                data_runtime.spawn(response).await
+            } else {
+                Ok(response.await)
+            }
+        }
     });
     let serving = hyper::server::conn::http1::Builder::new()
         .max_buf_size(64 * 1024)
@@ -83,11 +89,11 @@ fn respond(pages: &dyn Pages, request: &Request<Incoming>) -> Response<Full<Byte
         "/healthz" => page(StatusCode::OK, TEXT, "ok\n".to_owned()),
         "/servingz" => match pages.serving() {
             Ok(()) => page(StatusCode::OK, TEXT, "serving\n".to_owned()),
-            Err(missing) => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not serving: {missing}\n")),
+            Err(reason) => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not serving: {reason}\n")),
         },
         "/readyz" => match pages.ready() {
             Ok(()) => page(StatusCode::OK, TEXT, "ready\n".to_owned()),
-            Err(missing) => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not ready: {missing}\n")),
+            Err(reason) => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not ready: {reason}\n")),
         },
         _ => page(
             StatusCode::NOT_FOUND,

@@ -29,14 +29,14 @@ fn needed_in_sync(state: &ClusterState) -> usize {
 
 /// A node that has started stops waiting for replicas when none has come into sync for this long, in microseconds. They may not
 /// fit into memory. Stopping the next node is safe all the same, because it saves the replicas that only it has.
-const STALLED_US: u64 = 30_000_000;
+const STALL_TIMEOUT_US: u64 = 30_000_000;
 
 /// Keeps a node that has just started unready while replicas are syncing, so that a rolling restart waits for them.
 #[derive(Default)]
 pub struct Startup {
     /// Whether the wait has ended. A replica that another node loses later must not make this node unready.
     is_over: bool,
-    /// The fewest partitions that have lacked a replica, and since when, in microseconds.
+    /// The lowest number of partitions that have lacked a replica so far, and when it was reached, in microseconds.
     fewest: Option<(usize, u64)>,
 }
 
@@ -50,7 +50,7 @@ impl Startup {
     pub fn waits_for(&mut self, unreplicated: &[u16], now_us: u64) -> Option<String> {
         let unchanged = self.fewest.filter(|(fewest, _)| *fewest <= unreplicated.len());
         let (_, since_us) = *self.fewest.insert(unchanged.unwrap_or((unreplicated.len(), now_us)));
-        self.is_over |= unreplicated.is_empty() || now_us >= since_us + STALLED_US;
+        self.is_over |= unreplicated.is_empty() || now_us >= since_us + STALL_TIMEOUT_US;
         unreplicated
             .first()
             .filter(|_| !self.is_over)
@@ -80,7 +80,7 @@ pub fn recovering(state: &ClusterState, node: NodeId) -> Vec<u16> {
     let needed = needed_in_sync(state).max(2);
     let is_down = |node: &NodeId| state.node(*node).is_some_and(|member| !member.is_up());
     let is_recovering = |partition: &PartitionState| {
-        // This holds even before the leader has assigned the node its replicas again.
+        // A partition that this node dropped out of counts even before the Raft leader has assigned it to the node again.
         if partition.primary.is_some() && partition.former_replicas.contains(&node) {
             return partition.in_sync.len() < needed;
         }
@@ -102,8 +102,8 @@ mod tests {
     fn a_start_waits_for_replicas_as_long_as_they_arrive() {
         let mut stalled = Startup::default();
         assert!(stalled.waits_for(&[1, 2], 0).is_some());
-        assert!(stalled.waits_for(&[2], STALLED_US).is_some());
-        assert_eq!(stalled.waits_for(&[2], 2 * STALLED_US), None);
+        assert!(stalled.waits_for(&[2], STALL_TIMEOUT_US).is_some());
+        assert_eq!(stalled.waits_for(&[2], 2 * STALL_TIMEOUT_US), None);
         let mut done = Startup::default();
         assert_eq!((done.waits_for(&[], 0), done.waits_for(&[1], 1)), (None, None));
     }

@@ -1,4 +1,4 @@
-//! The state of a node that outlives its incarnations, and the health checks that are derived from it.
+//! A node's status and health checks. The status outlives incarnations: the runs of a node between one (re)join and the next.
 
 use crate::{http::Pages, metrics, readiness};
 use arc_swap::ArcSwapOption;
@@ -16,7 +16,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-/// A node's status across incarnations, from which health checks and metrics are derived.
+/// A node's status for the lifetime of its process, from which health checks and metrics are derived.
 pub struct Status {
     node: NodeId,
     meta: MetaRaft,
@@ -25,16 +25,16 @@ pub struct Status {
     tunables: Arc<Tunables>,
     standalone: Option<Arc<Standalone>>,
     running: ArcSwapOption<Running>,
-    /// The latest incarnation, even if it has ended.
+    /// The storage of the node's latest incarnation (run), even if that has ended.
     pub latest: LatestIncarnation,
-    /// What the health gate has measured in the last rollout that this node drove as the Raft leader.
+    /// The health measurements of the last rollout that this node drove as the Raft leader.
     pub gate_log: Arc<Mutex<GateLog>>,
-    /// The exported counters whose sources can restart.
+    /// Keeps exported counters from falling when their sources are reset.
     pub(crate) continued_counters: Mutex<metrics::ContinuedCounters>,
     phase: Mutex<&'static str>,
     retiring: AtomicBool,
     startup: Mutex<readiness::Startup>,
-    /// The wait of `/servingz`, which can end before that of `/readyz`.
+    /// Tracks how long `/servingz` waits for replicas after a start. It can finish before `startup`, which is for `/readyz`.
     serving_startup: Mutex<readiness::Startup>,
 }
 
@@ -74,12 +74,12 @@ impl Status {
         self.standalone.as_ref()
     }
 
-    /// Sets the phase that health checks report while no incarnation is running.
+    /// Sets the phase, such as "starting", that health checks report while the node is not serving.
     pub fn set_phase(&self, phase: &'static str) {
         *lock(&self.phase) = phase;
     }
 
-    /// Sets the running incarnation, or clears it with `None`.
+    /// Sets the components of the node when it starts to serve. `None` clears them.
     pub fn set_running(&self, running: Option<Arc<Running>>) {
         self.running.store(running);
     }
@@ -89,7 +89,7 @@ impl Status {
         self.retiring.store(true, Ordering::Relaxed);
     }
 
-    /// Returns true if the node is about to stop, and so starts no further incarnation.
+    /// Returns true if the node is about to stop, and so will not rejoin the cluster.
     pub fn is_retiring(&self) -> bool {
         self.retiring.load(Ordering::Relaxed)
     }
@@ -126,12 +126,12 @@ impl Status {
         self.tls.as_deref()
     }
 
-    /// Returns the settings that can change at run time. They persist across incarnations.
+    /// Returns the settings that can change at run time. They keep their values when the node rejoins the cluster.
     pub fn tunables(&self) -> &Arc<Tunables> {
         &self.tunables
     }
 
-    /// Returns the incarnation that is serving, if there is one.
+    /// Returns the node's running components, or `None` while it is not serving.
     pub fn running(&self) -> Option<Arc<Running>> {
         self.running.load_full()
     }
@@ -148,7 +148,7 @@ impl Status {
         lock(&self.startup).waits_for(&readiness::unreplicated(&state), now_us).map_or(Ok(()), Err)
     }
 
-    /// Takes the snapshot without which a standalone node must not stop.
+    /// Takes the snapshot that must succeed before a standalone node may stop.
     ///
     /// # Errors
     /// Fails if the keys cannot be saved. The node then keeps serving.
@@ -157,7 +157,7 @@ impl Status {
         running.serving.prepare_stop(ShutdownMode::Default).await
     }
 
-    /// Returns the current incarnation if it can execute commands, or else the reason why it cannot.
+    /// Returns the node's running components if it can execute commands, or else the reason why it cannot.
     fn available(&self) -> Result<Arc<Running>, String> {
         let Some(running) = self.running() else {
             return Err((*lock(&self.phase)).to_owned());
@@ -184,7 +184,7 @@ impl Pages for Status {
     fn serving(&self) -> Result<(), String> {
         let node = &self.available()?.serving;
         let mut startup = lock(&self.serving_startup);
-        // Later loads are for single partitions, and the node keeps serving the others.
+        // After startup, only single partitions are loaded from disk, and the node keeps serving the others.
         if startup.is_over() {
             return Ok(());
         }

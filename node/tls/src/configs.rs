@@ -1,14 +1,14 @@
-//! What rustls is told, for each port and for connections to members, once the files have proved to be of use.
+//! Builds the rustls configurations for each port and for outgoing connections to other members.
 //!
-//! The certificate is verified here as other members will: one that they would refuse is refused at once. Sessions
-//! are not resumed, so that every connection proves what it is by a certificate that is valid now.
+//! The node verifies its own certificate as other members will, so a bad one is rejected when it is loaded. Session resumption is
+//! disabled, so that every connection is authenticated by a certificate that is still valid.
 
 use super::{
     ClientCertificates, Port, TlsConfig, TlsError,
-    files::{self, AUTHORITY, CERTIFICATE, KEY, Material, unusable},
+    files::{self, CA, CERTIFICATE, KEY, PemFiles, unusable},
     peer::member_name,
+    reasons,
     time::NodeTime,
-    words,
 };
 use predis_types::Clock;
 use rustls::{
@@ -20,41 +20,41 @@ use rustls::{
 use std::sync::Arc;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// All configurations made from one reading of the files.
+/// The rustls configurations that were built from one load of the certificate and key files.
 pub(super) struct Configs {
     resp: Arc<ServerConfig>,
     grpc: Arc<ServerConfig>,
     metrics: Arc<ServerConfig>,
-    /// For connections to members.
+    /// The configuration for outgoing connections to other members.
     pub(super) member: Arc<ClientConfig>,
     /// When the node's certificate expires, in seconds since the Unix epoch.
     pub(super) expires_at_s: i64,
 }
 
-/// Who verifies whoever connects, and whomever is connected to.
+/// The certificate verifiers for incoming connections (`clients`) and outgoing connections (`members`).
 struct Verifiers {
     clients: Arc<dyn ClientCertVerifier>,
     members: Arc<WebPkiServerVerifier>,
 }
 
 impl Configs {
-    /// Reads the files and checks what they hold.
+    /// Reads and validates the certificate and key files, and builds the configurations.
     pub(super) fn read(config: &TlsConfig, clock: Arc<dyn Clock>) -> Result<Configs, TlsError> {
-        let material = files::read(config)?;
+        let pem = files::read(config)?;
         let provider = Arc::new(ring::default_provider());
         let time = Arc::new(NodeTime(clock));
-        let verifiers = Verifiers::new(config, &material, &provider)?;
+        let verifiers = Verifiers::new(config, &pem, &provider)?;
         verifiers
-            .check(&material, &time)
+            .check(&pem, &time)
             .map_err(|problem| unusable(CERTIFICATE, &config.certificate, problem))?;
         let build = || {
-            let server = |alpn: &[&[u8]]| server(&material, &verifiers, &provider, &time, alpn);
+            let server = |alpn: &[&[u8]]| server(&pem, &verifiers, &provider, &time, alpn);
             Ok(Configs {
                 resp: server(&[])?,
                 grpc: server(&[b"h2"])?,
                 metrics: server(&[b"http/1.1"])?,
-                member: member(&material, &verifiers, &provider, &time)?,
-                expires_at_s: expires_at_s(&material),
+                member: member(&pem, &verifiers, &provider, &time)?,
+                expires_at_s: expires_at_s(&pem),
             })
         };
         build().map_err(|error: rustls::Error| {
@@ -62,12 +62,12 @@ impl Configs {
             unusable(
                 KEY,
                 &config.key,
-                format!("must be the private key of {certificate}: {}", words::plain(&error)),
+                format!("must be the private key of {certificate}: {}", reasons::describe(&error)),
             )
         })
     }
 
-    /// For connections to one of the node's ports.
+    /// Returns the configuration for incoming connections on `port`.
     pub(super) fn server(&self, port: Port) -> Arc<ServerConfig> {
         match port {
             Port::Resp | Port::Proxy => self.resp.clone(),
@@ -80,35 +80,37 @@ impl Configs {
 impl Verifiers {
     fn new(
         config: &TlsConfig,
-        material: &Material,
+        pem: &PemFiles,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Verifiers, TlsError> {
-        let of_no_use = |error| unusable(AUTHORITY, &config.authority, format!("{error}"));
-        let clients = WebPkiClientVerifier::builder_with_provider(material.roots.clone(), provider.clone());
+        let ca_error = |error| unusable(CA, &config.authority, format!("{error}"));
+        let clients = WebPkiClientVerifier::builder_with_provider(pem.roots.clone(), provider.clone());
         let clients = match config.clients {
             ClientCertificates::Optional => clients.allow_unauthenticated(),
             ClientCertificates::Required => clients,
         };
-        let members = WebPkiServerVerifier::builder_with_provider(material.roots.clone(), provider.clone());
+        let members = WebPkiServerVerifier::builder_with_provider(pem.roots.clone(), provider.clone());
         Ok(Verifiers {
-            clients: clients.build().map_err(of_no_use)?,
-            members: members.build().map_err(of_no_use)?,
+            clients: clients.build().map_err(ca_error)?,
+            members: members.build().map_err(ca_error)?,
         })
     }
 
-    /// Whether other members will take the node's own certificate for a member's, in both directions.
-    fn check(&self, material: &Material, time: &NodeTime) -> Result<(), String> {
-        let Some((first, rest)) = material.chain.split_first() else { return Err("is empty".to_owned()) };
+    /// Checks that other members will accept this node's certificate, both as a server and as a client certificate.
+    fn check(&self, pem: &PemFiles, time: &NodeTime) -> Result<(), String> {
+        let Some((leaf, intermediates)) = pem.chain.split_first() else { return Err("is empty".to_owned()) };
         let now = time.now();
-        let as_server = self.members.verify_server_cert(first, rest, &member_name(), &[], now);
-        as_server.map_err(|error| words::own(&error))?;
-        self.clients.verify_client_cert(first, rest, now).map_err(|error| words::own(&error))?;
+        let as_server = self.members.verify_server_cert(leaf, intermediates, &member_name(), &[], now);
+        as_server.map_err(|error| reasons::describe_own_certificate(&error))?;
+        self.clients
+            .verify_client_cert(leaf, intermediates, now)
+            .map_err(|error| reasons::describe_own_certificate(&error))?;
         Ok(())
     }
 }
 
 fn server(
-    material: &Material,
+    pem: &PemFiles,
     verifiers: &Verifiers,
     provider: &Arc<CryptoProvider>,
     time: &Arc<NodeTime>,
@@ -117,7 +119,7 @@ fn server(
     let mut config = ServerConfig::builder_with_details(provider.clone(), time.clone())
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifiers.clients.clone())
-        .with_single_cert(material.chain.clone(), material.key.clone_key())?;
+        .with_single_cert(pem.chain.clone(), pem.key.clone_key())?;
     config.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -125,7 +127,7 @@ fn server(
 }
 
 fn member(
-    material: &Material,
+    pem: &PemFiles,
     verifiers: &Verifiers,
     provider: &Arc<CryptoProvider>,
     time: &Arc<NodeTime>,
@@ -133,14 +135,14 @@ fn member(
     let mut config = ClientConfig::builder_with_details(provider.clone(), time.clone())
         .with_safe_default_protocol_versions()?
         .with_webpki_verifier(verifiers.members.clone())
-        .with_client_auth_cert(material.chain.clone(), material.key.clone_key())?;
+        .with_client_auth_cert(pem.chain.clone(), pem.key.clone_key())?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }
 
-/// 0 for a certificate that cannot be parsed, which has been refused before.
-fn expires_at_s(material: &Material) -> i64 {
-    let parsed = material.chain.first().and_then(|first| X509Certificate::from_der(first).ok());
+/// Returns the expiry time of the node's certificate, or 0 if it cannot be parsed, which verification has already ruled out.
+fn expires_at_s(pem: &PemFiles) -> i64 {
+    let parsed = pem.chain.first().and_then(|leaf| X509Certificate::from_der(leaf).ok());
     parsed.map_or(0, |(_, certificate)| certificate.validity().not_after.timestamp())
 }

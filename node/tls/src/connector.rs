@@ -1,6 +1,6 @@
-//! Connections to other members: both sides prove that they are members of this cluster.
+//! Outgoing connections to other members. They use mutual TLS, so both sides prove that they belong to this cluster.
 
-use super::{Tls, heard::Watched, peer, words};
+use super::{Tls, member_stream::MemberStream, peer, reasons};
 use predis_io::{BoxedStream, Connector, Pending};
 use predis_types::lock;
 use std::{
@@ -10,50 +10,52 @@ use std::{
 };
 use tokio_rustls::TlsConnector;
 
-/// Connects to members.
+/// Opens mutual TLS connections to other members.
 pub(super) struct MemberConnector {
     tls: Arc<Tls>,
     inner: Arc<dyn Connector>,
-    complaints: Arc<Complaints>,
+    error_log: Arc<ErrorLog>,
 }
 
-/// What was last wrong with each address: members call often, and each reason is logged once.
+/// The last TLS error for each address. Members reconnect often, so an error is logged only if it differs from the last one.
 #[derive(Default)]
-pub(super) struct Complaints(Mutex<BTreeMap<String, String>>);
+pub(super) struct ErrorLog(Mutex<BTreeMap<String, String>>);
 
-impl Complaints {
+impl ErrorLog {
     pub(super) fn log(&self, addr: &str, reason: &str) {
-        let mut known = lock(&self.0);
-        if known.get(addr).is_none_or(|known| known != reason) {
+        let mut last_errors = lock(&self.0);
+        if last_errors.get(addr).is_none_or(|last| last != reason) {
             tracing::warn!(addr, reason, "cannot open a TLS connection to a member");
-            known.insert(addr.to_owned(), reason.to_owned());
+            last_errors.insert(addr.to_owned(), reason.to_owned());
         }
     }
 
-    pub(super) fn forget(&self, addr: &str) {
+    pub(super) fn clear(&self, addr: &str) {
         lock(&self.0).remove(addr);
     }
 }
 
 impl MemberConnector {
     pub(super) fn new(tls: Arc<Tls>, inner: Arc<dyn Connector>) -> MemberConnector {
-        MemberConnector { tls, inner, complaints: Arc::default() }
+        MemberConnector { tls, inner, error_log: Arc::default() }
     }
 }
 
 impl Connector for MemberConnector {
     fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>> {
-        let (tls, complaints, addr) = (self.tls.clone(), self.complaints.clone(), addr.to_owned());
+        let tls = self.tls.clone();
+        let error_log = self.error_log.clone();
+        let addr = addr.to_owned();
         let connecting = self.inner.connect(&addr);
         Box::pin(async move {
             let stream = connecting.await?;
             let config = tls.current.load().member.clone();
             match TlsConnector::from(config).connect(peer::member_name(), stream).await {
-                Ok(stream) => Ok(Box::new(Watched::new(stream, tls, complaints, addr)) as BoxedStream),
+                Ok(stream) => Ok(Box::new(MemberStream::new(stream, tls, error_log, addr)) as BoxedStream),
                 Err(error) => {
-                    let (outcome, reason) = words::explain(&error);
-                    tls.handshakes.count(None, outcome);
-                    complaints.log(&addr, &reason);
+                    let (outcome, reason) = reasons::classify(&error);
+                    tls.handshakes.record(None, outcome);
+                    error_log.log(&addr, &reason);
                     Err(io::Error::new(error.kind(), format!("TLS: {reason}")))
                 }
             }

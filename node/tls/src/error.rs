@@ -1,4 +1,4 @@
-//! Why certificates cannot be used: the field, the file, the rule. Nothing of a key's content ever stands here.
+//! Errors in certificate and key files. Each names the setting, the file and the problem, and never quotes a private key.
 
 use std::{io, path::PathBuf};
 
@@ -8,35 +8,35 @@ pub enum TlsError {
     /// A file cannot be read.
     #[error("{field} {}: cannot be read", path.display())]
     Unreadable {
-        /// Which setting names it.
+        /// The setting that names the file.
         field: &'static str,
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// Others than its owner may read or write a key.
+    /// Users other than its owner can access a private key file.
     #[error(
         "{field} {}: its mode is {mode:03o}, but a private key must be accessible only to its owner: run \
          chmod 600 on it",
         path.display()
     )]
     Exposed {
-        /// Which setting names it.
+        /// The setting that names the file.
         field: &'static str,
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// Its permission bits.
+        /// The file's permission bits.
         mode: u32,
     },
-    /// A file does not hold what it should, or what it holds is of no use here.
+    /// A file's contents are malformed, or are not valid for this setting.
     #[error("{field} {}: {problem}", path.display())]
     Unusable {
-        /// Which setting names it.
+        /// The setting that names the file.
         field: &'static str,
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// What the rule is, and what was found.
+        /// A description of what is required and what was found.
         problem: String,
     },
 }

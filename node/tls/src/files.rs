@@ -1,4 +1,4 @@
-//! PEM files: read, and refused where they hold nothing of use, or others may read a key.
+//! Reads certificates and private keys from PEM files, and checks the permissions of key files.
 
 use super::{TlsConfig, TlsError};
 use rustls::{
@@ -14,30 +14,30 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// The names of the settings, as people write them.
-pub(super) const AUTHORITY: &str = "tls.authority";
+/// The names of the settings, as error messages show them.
+pub(super) const CA: &str = "tls.authority";
 pub(super) const CERTIFICATE: &str = "tls.certificate";
 pub(super) const KEY: &str = "tls.key";
 
-/// The largest file that is read; a bundle of a hundred authorities takes a quarter of that.
+/// The size limit for a PEM file. A bundle of a hundred CA certificates takes a quarter of it.
 const MAX_BYTES: u64 = 1 << 20;
 
-/// What the files hold.
-pub(super) struct Material {
-    /// The authorities.
+/// The parsed contents of the CA, certificate and key files.
+pub(super) struct PemFiles {
+    /// The trusted CAs.
     pub(super) roots: Arc<RootCertStore>,
-    /// The node's certificate and those behind it; at least one.
+    /// The node's certificate, followed by any intermediate certificates. It is never empty.
     pub(super) chain: Vec<CertificateDer<'static>>,
-    /// Its key.
+    /// The node's private key.
     pub(super) key: PrivateKeyDer<'static>,
 }
 
-/// Reads all files.
-pub(super) fn read(config: &TlsConfig) -> Result<Material, TlsError> {
-    Ok(Material {
-        roots: roots(AUTHORITY, &config.authority)?,
+/// Reads the CA, certificate and key files.
+pub(super) fn read(config: &TlsConfig) -> Result<PemFiles, TlsError> {
+    Ok(PemFiles {
+        roots: roots(CA, &config.authority)?,
         chain: certificates(CERTIFICATE, &config.certificate)?,
-        key: key(KEY, &config.key, SharedKey::Reject)?,
+        key: key(KEY, &config.key, OnExposedKey::Reject)?,
     })
 }
 
@@ -52,28 +52,28 @@ pub(super) fn roots(field: &'static str, path: &Path) -> Result<Arc<RootCertStor
     Ok(Arc::new(roots))
 }
 
-/// An error about what one file holds.
+/// Returns an error about the contents of the file that the setting `field` names.
 pub(super) fn unusable(field: &'static str, path: &Path, problem: impl Into<String>) -> TlsError {
     TlsError::Unusable { field, path: path.to_owned(), problem: problem.into() }
 }
 
-/// Reads at least one certificate.
+/// Reads the certificates in a PEM file. Fails if there are none.
 pub(super) fn certificates(
     field: &'static str,
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let bytes = content(field, path, |_| Ok(()))?;
+    let bytes = read_file(field, path, |_| Ok(()))?;
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    let found = parsed.map_err(|error| unusable(field, path, format!("must be PEM: {error}")))?;
-    if found.is_empty() {
+    let certificates = parsed.map_err(|error| unusable(field, path, format!("must be PEM: {error}")))?;
+    if certificates.is_empty() {
         return Err(unusable(field, path, "must contain a certificate in PEM format"));
     }
-    Ok(found)
+    Ok(certificates)
 }
 
 /// What happens if users other than its owner can access a private key.
 #[derive(Clone, Copy)]
-pub(super) enum SharedKey {
+pub(super) enum OnExposedKey {
     Reject,
     Warn,
 }
@@ -82,48 +82,49 @@ pub(super) enum SharedKey {
 pub(super) fn key(
     field: &'static str,
     path: &Path,
-    if_shared: SharedKey,
+    on_exposed: OnExposedKey,
 ) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let bytes = content(field, path, |file| {
-        let (mode, owner) = file.metadata().map(|there| (there.mode() & 0o777, there.uid()))?;
-        // Root lends a key to a node by its group, as Kubernetes does with a secret.
-        let is_lent = owner == 0 && !rustix::process::geteuid().is_root();
-        let is_shared = mode & if is_lent { 0o037 } else { 0o077 } != 0;
-        match if_shared {
-            SharedKey::Reject if is_shared => return Err(Refused::Exposed(mode)),
-            SharedKey::Warn if is_shared => {
+    let bytes = read_file(field, path, |file| {
+        let metadata = file.metadata()?;
+        let mode = metadata.mode() & 0o777;
+        // A key that root owns may be group-readable, because that is how Kubernetes gives a secret to a non-root process.
+        let allows_group_read = metadata.uid() == 0 && !rustix::process::geteuid().is_root();
+        let is_exposed = mode & if allows_group_read { 0o037 } else { 0o077 } != 0;
+        match on_exposed {
+            OnExposedKey::Reject if is_exposed => return Err(ReadError::Exposed(mode)),
+            OnExposedKey::Warn if is_exposed => {
                 tracing::warn!(file = %path.display(), "other users can access this private key: run chmod 600 on it");
             }
             _ => {}
         }
         Ok(())
     })?;
-    // What the parser says may quote the file, so it is not repeated.
+    // The parser's error is dropped, because it may quote the private key.
     let rule = "must contain one unencrypted private key in PEM format";
     PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| unusable(field, path, rule))
 }
 
-/// Why a file that was opened is not read.
-enum Refused {
+/// Why a file was not read: an I/O error, or permission bits that expose a private key.
+enum ReadError {
     Io(io::Error),
     Exposed(u32),
 }
 
-impl From<io::Error> for Refused {
-    fn from(error: io::Error) -> Refused {
-        Refused::Io(error)
+impl From<io::Error> for ReadError {
+    fn from(error: io::Error) -> ReadError {
+        ReadError::Io(error)
     }
 }
 
-/// What a file holds, after a look at the file that was opened, and no other.
-fn content(
+/// Reads a file if `check` accepts it. The check gets the open handle, so the file cannot be swapped before it is read.
+fn read_file(
     field: &'static str,
     path: &Path,
-    look: impl FnOnce(&File) -> Result<(), Refused>,
+    check: impl FnOnce(&File) -> Result<(), ReadError>,
 ) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     let read = || {
         let file = File::open(path)?;
-        look(&file)?;
+        check(&file)?;
         let mut bytes = Zeroizing::new(Vec::new());
         file.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
         Ok(bytes)
@@ -133,7 +134,7 @@ fn content(
             Err(unusable(field, path, format!("larger than {MAX_BYTES} bytes, the limit for a PEM file")))
         }
         Ok(bytes) => Ok(bytes),
-        Err(Refused::Io(source)) => Err(TlsError::Unreadable { field, path: path.to_owned(), source }),
-        Err(Refused::Exposed(mode)) => Err(TlsError::Exposed { field, path: path.to_owned(), mode }),
+        Err(ReadError::Io(source)) => Err(TlsError::Unreadable { field, path: path.to_owned(), source }),
+        Err(ReadError::Exposed(mode)) => Err(TlsError::Exposed { field, path: path.to_owned(), mode }),
     }
 }

@@ -1,4 +1,4 @@
-//! How handshakes ended, counted by port, and told to those who want to know.
+//! Counts TLS handshakes by port and outcome, and logs those that fail.
 
 use super::Tls;
 use predis_access::{Denial, DenialReason};
@@ -10,18 +10,18 @@ use std::{
 /// A port that clients or members connect to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Port {
-    /// RESP.
+    /// The RESP port for cluster-aware clients.
     Resp,
-    /// RESP, for clients that know nothing of clusters.
+    /// The RESP port for clients that are not cluster-aware.
     Proxy,
-    /// gRPC.
+    /// The gRPC port.
     Grpc,
-    /// Metrics and health.
+    /// The HTTP port for metrics and health checks.
     Metrics,
 }
 
 impl Port {
-    /// Its name in logs, metrics and refusals.
+    /// Returns the port's name in logs, metrics and records of denied access.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Port::Resp => "resp",
@@ -32,23 +32,23 @@ impl Port {
     }
 }
 
-/// The label of connections that this node opens to members.
+/// The value of the `port` metric label for outgoing connections to other members.
 const MEMBERS: &str = "members";
 
 /// How a handshake ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The connection is up.
+    /// The handshake succeeded.
     Completed,
-    /// The certificate of the other side was missing or not accepted.
+    /// The peer's certificate was missing or invalid.
     Refused,
-    /// The other side ended it with an alert, for instance because it does not trust this node's certificate.
+    /// The peer aborted the handshake with an alert, for example because it does not trust this node's certificate.
     Rejected,
-    /// What was said is not TLS, or no version or cipher suite is common.
+    /// The peer sent data that is not TLS, or has no version or cipher suite in common with this node.
     Protocol,
     /// The connection broke or was closed.
     Closed,
-    /// It took too long.
+    /// The handshake did not finish in time.
     TimedOut,
 }
 
@@ -74,7 +74,7 @@ impl Outcome {
     }
 }
 
-/// Counts by port; those of the connections to members come last.
+/// Handshake counters by port and outcome. The last row is for outgoing connections to other members.
 #[derive(Default)]
 pub struct Handshakes([[AtomicU64; Outcome::ALL.len()]; 5]);
 
@@ -83,27 +83,27 @@ impl Handshakes {
         port.map_or(4, |port| port as usize)
     }
 
-    /// Counts one; without a port it is one that this node began with a member.
-    pub(super) fn count(&self, port: Option<Port>, outcome: Outcome) {
+    /// Counts a handshake. `port` is `None` for an outgoing connection to another member.
+    pub(super) fn record(&self, port: Option<Port>, outcome: Outcome) {
         self.0[Self::row(port)][outcome as usize].fetch_add(1, Relaxed);
     }
 
-    /// Port, outcome and count of each that there was.
+    /// Returns the port name, the outcome and the value of each counter that is not zero.
     pub fn counts(&self) -> Vec<(&'static str, &'static str, u64)> {
         let ports = [Some(Port::Resp), Some(Port::Proxy), Some(Port::Grpc), Some(Port::Metrics), None];
-        let of = |port: Option<Port>| {
+        let port_counts = |port: Option<Port>| {
             let name = port.map_or(MEMBERS, Port::name);
             let row = &self.0[Self::row(port)];
             Outcome::ALL.iter().zip(row).map(move |(outcome, n)| (name, outcome.name(), n.load(Relaxed)))
         };
-        ports.into_iter().flat_map(of).filter(|(_, _, count)| *count > 0).collect()
+        ports.into_iter().flat_map(port_counts).filter(|(_, _, count)| *count > 0).collect()
     }
 }
 
 impl Tls {
-    /// Counts, logs and reports a handshake that failed.
-    pub(super) fn failed(&self, port: Port, client: SocketAddr, outcome: Outcome, reason: &str) {
-        self.handshakes.count(Some(port), outcome);
+    /// Counts and logs a failed handshake. A missing or invalid certificate is also recorded as denied access.
+    pub(super) fn record_failure(&self, port: Port, client: SocketAddr, outcome: Outcome, reason: &str) {
+        self.handshakes.record(Some(port), outcome);
         tracing::info!(port = port.name(), %client, reason, "a TLS handshake failed");
         if outcome == Outcome::Refused {
             self.access.record_denial(Denial {

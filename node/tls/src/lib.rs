@@ -5,9 +5,8 @@
 //!                          |-- listener: handshakes in the background --> Incoming { peer }
 //!                          '-- connector: verifies MEMBER_NAME, presents the node's own certificate
 //! ```
-//! Whoever connects is verified against the cluster's authority; what it proved travels on as [`Peer`]. Connections
-//! that are open when certificates are read anew go on as they are. Knows no protocol above TLS, and not who may do
-//! what.
+//! Peer certificates are verified against the cluster's CA, and the result is passed on as a [`Peer`]. Reloading the certificates
+//! does not affect open connections. Application protocols and authorization are left to other crates.
 //!
 //! [`Peer`]: predis_io::Peer
 
@@ -16,12 +15,12 @@ mod connector;
 mod error;
 mod files;
 mod handshakes;
-mod heard;
 mod listener;
+mod member_stream;
 mod peer;
+mod reasons;
 mod time;
 mod user_port;
-mod words;
 
 pub use error::TlsError;
 pub use handshakes::{Handshakes, Port};
@@ -35,25 +34,25 @@ use predis_io::{Connector, Listener};
 use predis_types::Clock;
 use std::{path::PathBuf, sync::Arc};
 
-/// The DNS name among a certificate's that makes it a member's. Nobody resolves it: members verify this name, and
-/// never a host's, because their addresses change.
+/// The DNS name that marks a certificate as belonging to a cluster member. It is never resolved. Members verify this name instead
+/// of a host name, because their addresses change.
 pub const MEMBER_NAME: &str = "member.predis.internal";
 
-/// Where a node's certificates are; all files are PEM.
+/// The paths of a node's certificates and private key. All files are in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// The certificate of the cluster's authority, or of several while one replaces the other.
+    /// The certificate of the cluster's CA. During a CA rotation, the file contains several.
     pub authority: PathBuf,
-    /// The node's certificate, followed by those between it and the authority, if there are any.
+    /// The node's certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
-    /// Its private key, which only the file's owner may read.
+    /// The node's private key, which only the file's owner may read.
     pub key: PathBuf,
     /// Whether clients need a certificate.
     pub clients: ClientCertificates,
 }
 
 impl TlsConfig {
-    /// Reads the files as a node would at its start.
+    /// Validates the certificate and key files in the same way as a starting node.
     ///
     /// # Errors
     /// See [`TlsError`].
@@ -62,17 +61,17 @@ impl TlsConfig {
     }
 }
 
-/// Whether whoever connects needs a certificate. One that is presented is verified in any case.
+/// Whether clients must present a certificate. A certificate that is presented is always verified.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientCertificates {
-    /// Members do, clients need none.
+    /// Only cluster members need a certificate.
     #[default]
     Optional,
-    /// Everybody does, on every port.
+    /// Every connection needs a certificate, on every port.
     Required,
 }
 
-/// The TLS of one node.
+/// A node's TLS state: its current certificates and its handshake counters.
 pub struct Tls {
     config: TlsConfig,
     clock: Arc<dyn Clock>,
@@ -82,7 +81,7 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Reads the files.
+    /// Reads and validates the certificate and key files.
     ///
     /// # Errors
     /// See [`TlsError`].
@@ -91,33 +90,33 @@ impl Tls {
         Ok(Arc::new(Tls { config, clock, access, current, handshakes: Handshakes::default() }))
     }
 
-    /// Reads the files anew, for the connections that come.
+    /// Reloads the certificate and key files. Only new connections are affected.
     ///
     /// # Errors
-    /// As [`Tls::load`]; then everything stays as it is.
+    /// Fails like [`Tls::load`]. The previous certificates then stay in use.
     pub fn reload(&self) -> Result<(), TlsError> {
         let configs = Configs::read(&self.config, self.clock.clone())?;
         self.current.store(Arc::new(configs));
         Ok(())
     }
 
-    /// A listener whose connections have made their handshakes.
+    /// Wraps `inner` in a listener that returns connections once they have completed the TLS handshake.
     pub fn listener(self: &Arc<Self>, port: Port, inner: Box<dyn Listener>) -> Box<dyn Listener> {
         let acceptor = Arc::new(listener::ClusterAcceptor { tls: self.clone(), port });
         Box::new(listener::TlsListener::new(acceptor, inner))
     }
 
-    /// A connector to other members.
+    /// Wraps `inner` in a connector that opens mutual TLS connections to other members.
     pub fn connector(self: &Arc<Self>, inner: Arc<dyn Connector>) -> Arc<dyn Connector> {
         Arc::new(connector::MemberConnector::new(self.clone(), inner))
     }
 
-    /// How handshakes ended so far.
+    /// Returns the handshake counters.
     pub fn handshakes(&self) -> &Handshakes {
         &self.handshakes
     }
 
-    /// When the certificate expires that new connections get, in seconds since the Unix epoch.
+    /// Returns the expiry time of the certificate that new connections get, in seconds since the Unix epoch.
     pub fn expires_at_s(&self) -> i64 {
         self.current.load().expires_at_s
     }

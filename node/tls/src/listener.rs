@@ -1,11 +1,11 @@
-//! A listener that makes handshakes in the background, so that a slow or silent client delays nobody.
+//! A listener that runs handshakes in the background, so that a slow or silent client does not delay other clients.
 //!
 //! ```text
-//! inner.accept() --> up to MOST handshakes at a time, LIMIT each --> accept(): those that are done, in that order
+//! inner.accept() --> up to MAX_HANDSHAKES at a time, HANDSHAKE_TIMEOUT each --> accept(), in order of completion
 //! ```
-//! Handshakes belong to the listener: dropping a future of `accept` loses none, dropping the listener ends them.
+//! The listener owns the handshake tasks, so `accept` is cancel-safe. Dropping the listener aborts them.
 
-use super::{Outcome, Port, Tls, peer, words};
+use super::{Outcome, Port, Tls, peer, reasons};
 use predis_io::{BoxedStream, Incoming, Listener, Pending};
 use rustls::ServerConfig;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
@@ -15,14 +15,14 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-/// The most handshakes at a time; further connections wait to be accepted.
-pub(super) const MOST: usize = 512;
+/// The maximum number of concurrent handshakes. Further connections wait to be accepted.
+pub(super) const MAX_HANDSHAKES: usize = 512;
 
 /// How long a handshake may take.
-pub(super) const LIMIT: Duration = Duration::from_secs(5);
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a client is given to read why it was refused, and how much it may have sent meanwhile.
-const LINGER: Duration = Duration::from_millis(500);
+/// How long a rejected client has to read the TLS alert, and how many of its bytes are discarded meanwhile.
+const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
 const LINGER_BYTES: u64 = 64 * 1024;
 
 /// The server side of one port's handshakes.
@@ -49,24 +49,24 @@ impl Acceptor for ClusterAcceptor {
     }
 
     fn completed(&self) {
-        self.tls.handshakes.count(Some(self.port), Outcome::Completed);
+        self.tls.handshakes.record(Some(self.port), Outcome::Completed);
     }
 
     fn failed(&self, client: SocketAddr, outcome: Outcome, reason: &str) {
-        self.tls.failed(self.port, client, outcome, reason);
+        self.tls.record_failure(self.port, client, outcome, reason);
     }
 }
 
-/// The listener.
+/// Wraps a listener, and returns its connections once they have completed the TLS handshake.
 pub(super) struct TlsListener {
     acceptor: Arc<dyn Acceptor>,
     inner: Box<dyn Listener>,
-    under_way: JoinSet<Option<Incoming>>,
+    in_progress: JoinSet<Option<Incoming>>,
 }
 
 impl TlsListener {
     pub(super) fn new(acceptor: Arc<dyn Acceptor>, inner: Box<dyn Listener>) -> TlsListener {
-        TlsListener { acceptor, inner, under_way: JoinSet::new() }
+        TlsListener { acceptor, inner, in_progress: JoinSet::new() }
     }
 }
 
@@ -80,13 +80,13 @@ impl Listener for TlsListener {
             loop {
                 tokio::select! {
                     biased;
-                    Some(ended) = self.under_way.join_next() => match ended {
+                    Some(result) = self.in_progress.join_next() => match result {
                         Ok(Some(incoming)) => return Ok(incoming),
                         Ok(None) => {}
                         Err(error) => tracing::error!(%error, "a TLS handshake task failed"),
                     },
-                    accepted = self.inner.accept(), if self.under_way.len() < MOST => {
-                        self.under_way.spawn(shake(self.acceptor.clone(), accepted?));
+                    accepted = self.inner.accept(), if self.in_progress.len() < MAX_HANDSHAKES => {
+                        self.in_progress.spawn(handshake(self.acceptor.clone(), accepted?));
                     }
                 }
             }
@@ -98,18 +98,18 @@ impl Listener for TlsListener {
     }
 }
 
-/// One handshake; `None` when it failed.
-async fn shake(acceptor: Arc<dyn Acceptor>, incoming: Incoming) -> Option<Incoming> {
+/// Runs the server side of a handshake and records the outcome. Returns `None` if it fails.
+async fn handshake(acceptor: Arc<dyn Acceptor>, incoming: Incoming) -> Option<Incoming> {
     let Incoming { stream, addr, .. } = incoming;
     let accepting = TlsAcceptor::from(acceptor.config()).accept(stream).into_fallible();
-    match tokio::time::timeout(LIMIT, accepting).await {
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await {
         Ok(Ok(stream)) => {
             acceptor.completed();
-            let peer = peer::of(stream.get_ref().1.peer_certificates());
+            let peer = peer::identify(stream.get_ref().1.peer_certificates());
             Some(Incoming { stream: Box::new(stream), addr, peer, descriptors: None })
         }
         Ok(Err((error, stream))) => {
-            let (outcome, reason) = words::explain(&error);
+            let (outcome, reason) = reasons::classify(&error);
             acceptor.failed(addr, outcome, &reason);
             if outcome != Outcome::Closed {
                 linger(stream).await;
@@ -117,19 +117,19 @@ async fn shake(acceptor: Arc<dyn Acceptor>, incoming: Incoming) -> Option<Incomi
             None
         }
         Err(_) => {
-            acceptor.failed(addr, Outcome::TimedOut, &format!("no handshake within {LIMIT:?}"));
+            acceptor.failed(addr, Outcome::TimedOut, &format!("no handshake within {HANDSHAKE_TIMEOUT:?}"));
             None
         }
     }
 }
 
-/// Closes a connection so that the alert arrives: with unread bytes the kernel would reset it.
+/// Drains and closes a connection. With unread bytes the kernel would reset it, and the client could miss the TLS alert.
 async fn linger(mut stream: BoxedStream) {
     let drain = async {
         if stream.shutdown().await.is_ok() {
-            // Whether it goes or goes on talking, there is nothing more to say.
+            // The connection is dropped next, so it does not matter how the draining ends.
             let _ = tokio::io::copy(&mut stream.take(LINGER_BYTES), &mut tokio::io::sink()).await;
         }
     };
-    let _ = tokio::time::timeout(LINGER, drain).await;
+    let _ = tokio::time::timeout(LINGER_TIMEOUT, drain).await;
 }

@@ -1,10 +1,10 @@
-//! The node's wall clock as rustls reads it, to tell whether certificates are valid.
+//! Gives rustls the node's wall clock, against which it checks the validity periods of certificates.
 
 use predis_types::Clock;
 use rustls::{pki_types::UnixTime, time_provider::TimeProvider};
 use std::{fmt, sync::Arc, time::Duration};
 
-/// A node's clock.
+/// Adapts a [`Clock`] to rustls's [`TimeProvider`].
 pub(super) struct NodeTime(pub(super) Arc<dyn Clock>);
 
 impl NodeTime {

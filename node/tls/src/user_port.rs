@@ -1,14 +1,14 @@
-//! The TLS of the user's port in standalone mode, as Redis's `tls-*` directives describe it.
+//! TLS for `tls-port` in standalone mode, configured by Redis's `tls-*` directives.
 //!
 //! It is independent of the cluster's TLS: the certificate is an ordinary server certificate, and a client's certificate proves
 //! nothing to the other ports.
 
 use super::{
     Outcome, TlsError,
-    files::{self, SharedKey, unusable},
+    files::{self, OnExposedKey, unusable},
     listener::{Acceptor, TlsListener},
+    reasons,
     time::NodeTime,
-    words,
 };
 use arc_swap::ArcSwap;
 use predis_io::Listener;
@@ -26,14 +26,14 @@ const CERT_FILE: &str = "tls-cert-file";
 const KEY_FILE: &str = "tls-key-file";
 const CA_CERT_FILE: &str = "tls-ca-cert-file";
 
-/// The certificate and client verification of the user's TLS port.
+/// The server certificate and the client verification of `tls-port` in standalone mode.
 pub struct UserTls(ArcSwap<ServerConfig>);
 
 impl UserTls {
-    /// Reads and checks the files.
+    /// Reads and validates the certificate and key files.
     ///
     /// # Errors
-    /// If a file is not configured although it is needed, or cannot be used.
+    /// Fails if a required file is not configured or cannot be used.
     pub fn load(settings: &TlsSettings, clock: Arc<dyn Clock>) -> Result<UserTls, TlsError> {
         let provider = Arc::new(ring::default_provider());
         let certified_key = certified_key(settings, &provider)?;
@@ -76,10 +76,10 @@ fn certified_key(settings: &TlsSettings, provider: &CryptoProvider) -> Result<Ce
     let cert_file = required(CERT_FILE, settings.cert_file.as_deref(), "if tls-port is set")?;
     let key_file = required(KEY_FILE, settings.key_file.as_deref(), "if tls-port is set")?;
     let chain = files::certificates(CERT_FILE, cert_file)?;
-    // Redis accepts a key that others can read, and containers often mount it so.
-    let key = files::key(KEY_FILE, key_file, SharedKey::Warn)?;
+    // Redis accepts a key that other users can read, and containers often mount keys that way.
+    let key = files::key(KEY_FILE, key_file, OnExposedKey::Warn)?;
     let key = provider.key_provider.load_private_key(key);
-    let key = key.map_err(|error| unusable(KEY_FILE, key_file, words::plain(&error)))?;
+    let key = key.map_err(|error| unusable(KEY_FILE, key_file, reasons::describe(&error)))?;
     let certified_key = CertifiedKey::new(chain, key);
     // Other errors mean that rustls cannot parse the certificate, as with X.509 version 1. Clients may still accept it.
     if certified_key.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {

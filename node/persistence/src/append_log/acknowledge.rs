@@ -1,4 +1,4 @@
-//! Delays a replica's acknowledgements until its log has caught up, so that "in sync" also says something about its disk.
+//! Delays a replica's acknowledgements until its append-only log has caught up, so that being in sync also covers its disk.
 
 use crate::NodeStorage;
 use predis_engine::ReplicaReply;
@@ -10,7 +10,7 @@ use predis_types::{
 use std::time::Duration;
 use tonic::Status;
 
-/// How long a reply waits for the disk. It then says that the disk is busy, before the primary's call times out.
+/// How long a reply waits for the disk. After that the replica replies `DiskBusy`, before the primary's call times out.
 const DISK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Calls `apply`, which applies a replication message for `partitions`, and returns its replies once they may be sent.
@@ -37,13 +37,13 @@ pub async fn receive_durably(
     let state = serving.meta.published().state;
     let is_remote =
         state.node(serving.node()).is_some_and(|member| regions::is_remote(regions::home(&state), member));
-    // Whatever the policy, a replica syncs before it joins the in-sync set. The replica that it replaces may be deleted right
-    // afterwards, and a power loss would then take the whole partition instead of its last second.
+    // Under any `appendfsync` policy, a replica fsyncs before it joins the in-sync set. The replica that it replaces may be
+    // deleted right afterwards, and a power loss would then lose the whole partition instead of its last second.
     let is_joining = |id| {
         !is_remote
             && state.partition(id).is_some_and(|partition| !partition.in_sync.contains(&serving.identity))
     };
-    // A first snapshot takes too long to hold up the replies for other partitions.
+    // Writing a replica's first snapshot to the log is slow. Reply `DiskBusy` now, so that other partitions' replies do not wait.
     for (id, reply) in partitions.iter().zip(&mut replies) {
         let has_data =
             matches!(reply, ReplicaReply::Ack(ack) if ack.full_sync.is_none() && ack.matched.0 > 0);

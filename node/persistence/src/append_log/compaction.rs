@@ -29,13 +29,13 @@ const SIGNIFICANT_BYTES: u64 = 1 << 20;
 /// Snapshots get at least this many bytes for each byte of clients' changes, so a compaction ends however fast clients write.
 const PAGE_BYTES_PER_CHANGE_BYTE: u64 = 2;
 
-/// A snapshot that is behind that pace still yields after this many pages.
+/// A snapshot yields to other tasks after this many pages, even if it lags behind [`PAGE_BYTES_PER_CHANGE_BYTE`].
 const MAX_PAGES_IN_A_ROW: usize = 16;
 
-/// A snapshot that keeps that pace pauses while this much is queued, which bounds its memory and what it adds to a sync.
+/// A snapshot that keeps pace with clients pauses while this much is queued, which bounds its memory and what it adds to a sync.
 const MAX_QUEUED_BYTES: u64 = 1 << 20;
 
-/// How long a compaction waits for the full sync of a superseded replica to begin.
+/// How long a compaction waits for a replica's full sync to begin, while the replica's old data exists only in the log.
 const RESYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The sizes from which the need for a compaction is decided.
@@ -108,7 +108,7 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
 }
 
 impl Compactor {
-    /// Returns the size of everything else that has been queued.
+    /// Returns the total size of the records queued so far, without this compactor's snapshot pages.
     fn change_bytes(&self) -> u64 {
         self.shared.log.queued_total_bytes().saturating_sub(self.page_bytes)
     }
@@ -200,7 +200,7 @@ impl Compactor {
         Ok(())
     }
 
-    /// Waits until the old segments have no superseded replica that may still be needed.
+    /// Waits until the old segments are no longer needed as the fallback for a replica whose full sync is incomplete.
     async fn wait_for_superseded(&mut self) {
         let log = self.shared.log.clone();
         let started_at = Instant::now();
@@ -242,7 +242,7 @@ impl Compactor {
                     busy.extend(remaining.pop());
                 }
                 SnapshotStep::Busy => busy.extend(remaining.pop()),
-                // A new incarnation may have taken the replica just now, so the previous one's result does not count.
+                // The node has just rejoined and its new engine may have taken the replica, so ignore the old engine's result.
                 SnapshotStep::Done if !Arc::ptr_eq(&serving, &self.shared.serving().await) => {}
                 SnapshotStep::Done => drop(remaining.pop()),
             }

@@ -1,4 +1,4 @@
-//! Loads the log that a process finds. The node holds its lease meanwhile, and partitions that need it wait.
+//! Loads an existing log at startup. The node holds its lease meanwhile, and partitions that need the log's data wait.
 
 use super::{
     POLL_INTERVAL, Shared, failure, owner_name, registration,
@@ -22,13 +22,13 @@ const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// which a primary that has also crashed is declared down.
 const SERVED_ELSEWHERE_FOR: Duration = Duration::from_secs(5);
 
-/// How long a node with a damaged log waits for that.
+/// How long a node with a damaged log waits for other nodes to take over its partitions.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Loads the log, retains its replicas, and opens the writer.
+/// Loads the log's replicas into memory, and opens the writer.
 ///
 /// # Errors
-/// The reason why the node must stop.
+/// Returns the reason why the node must stop.
 pub(super) async fn load(shared: &Shared) -> Result<(), String> {
     shared.directory.lock().await.map_err(failure)?;
     // Expiry times are converted to the cluster's clock, which the node learns with its first lease.
@@ -117,7 +117,7 @@ async fn read_own_manifest(shared: &Shared, serving: &NodeStorage) -> Result<Man
     }
 }
 
-/// Cuts the log at the damage once other nodes serve the partitions that this node had.
+/// Truncates the log at the damage once other nodes serve the partitions that this node had.
 async fn cut_if_replicated(shared: &Shared, damage: &Damage) -> Result<(), String> {
     tracing::error!("the append-only log is damaged: {damage}");
     shared.log.set_damaged(true);
@@ -138,7 +138,8 @@ async fn cut_if_replicated(shared: &Shared, damage: &Damage) -> Result<(), Strin
     Ok(())
 }
 
-/// Returns false if a partition has no other last holder, or stays without a primary for too long.
+/// Waits until other nodes serve this node's partitions. Returns false if only this node had all committed writes of a partition,
+/// or if a partition stays without a primary for too long.
 async fn wait_until_served_elsewhere(shared: &Shared) -> bool {
     let node = shared.serving().await.node();
     let needs_this_node = |partition: &PartitionState| {

@@ -2,7 +2,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `load.rs` | loads the log that a process finds, and decides what to do about damage |
+//! | `load.rs` | loads an existing log at startup, and decides what to do about damage |
 //! | `writer.rs` | writes the queued records, and watches the free space |
 //! | `syncing.rs` | decides when to write and when to sync |
 //! | `compaction.rs` | writes snapshots into the log, and deletes the segments that they replace |
@@ -11,7 +11,7 @@
 //! | `registration.rs` | recognizes a missing or an older log |
 //! | `removal.rs` | deletes the log when it is turned off |
 //!
-//! The log outlives incarnations, as retained replicas do. All of it runs on the data plane, so a slow disk costs no lease.
+//! The log stays open when the node rejoins its cluster. It runs on the data plane, so a slow disk cannot delay lease renewals.
 
 mod acknowledge;
 mod compaction;
@@ -47,7 +47,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How soon a failed compaction or snapshot is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// The append-only log of a process, from before its first incarnation exists.
+/// The append-only log of a process. It is created before the engine, and connected to it by [`LogService::attach`].
 pub struct LogService {
     directory: Arc<dyn Directory>,
     data_directory: Arc<dyn Directory>,
@@ -100,7 +100,7 @@ impl LogService {
         }
     }
 
-    /// Connects the log to the engine of the latest incarnation. Only the first call has an effect.
+    /// Connects the log to the node's engine. Only the first call has an effect.
     pub fn attach(&self, serving: &NodeStorage) {
         self.shared.get_or_init(|| {
             Arc::new(Shared {
@@ -188,7 +188,7 @@ fn owner_name(serving: &NodeStorage) -> String {
 }
 
 impl Shared {
-    /// Returns the latest incarnation. Never resolves once the node has left its cluster.
+    /// Returns the storage of the node's latest incarnation (run). Never resolves once the node has left its cluster.
     async fn serving(&self) -> Arc<NodeStorage> {
         match self.latest.load_full() {
             Some(serving) => serving,

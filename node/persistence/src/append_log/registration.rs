@@ -39,7 +39,7 @@ pub(super) async fn is_outdated(
     manifest: &Manifest,
 ) -> io::Result<bool> {
     let Some(location) = location(data_directory).await? else { return Ok(true) };
-    // Older releases wrote no stamp.
+    // Older releases did not write the stamp file, which records how far the log has advanced.
     let stamp =
         data_directory.read_all(STAMP_FILE).await?.and_then(|text| serde_json::from_slice(&text).ok());
     let is_outdated = stamp.is_some_and(|stamp| !manifest.has_reached(stamp));

@@ -29,7 +29,7 @@ pub(super) async fn wait_until_off(shared: &Shared) -> io::Result<()> {
 async fn save_keys(shared: &Shared) -> Result<(), SnapshotError> {
     let serving = shared.serving().await;
     let state = serving.meta.published().state;
-    // A snapshot has only the replicas that are in use.
+    // A snapshot has only the replicas that are in use, so the log must stay while a partition may resume from an unused one.
     let mut unused =
         serving.engine.replicas.retained().into_iter().map(|(id, _)| id).chain(shared.log.superseded());
     if !serving.lease.is_valid()
@@ -51,11 +51,11 @@ pub(super) async fn remove(
     registration::unregister(&*shared.data_directory).await?;
     let mut files = writer.into_files(&shared.log);
     shared.deactivate().await;
-    let mut obstacle = match saved {
+    let mut last_error = match saved {
         Ok(()) => try_delete(&mut files).await?,
         Err(error) => Some(error),
     };
-    while let Some(error) = obstacle {
+    while let Some(error) = last_error {
         tracing::warn!(%error, directory = shared.directory.path_of(""), "stopped the append-only log, but keeping its files until a snapshot succeeds");
         let is_saved = retry_while_off(shared).await;
         // The operator may have deleted the files to make space.
@@ -67,7 +67,7 @@ pub(super) async fn remove(
             manifest.mark_outdated();
             return Ok(Some(manifest));
         }
-        obstacle = try_delete(&mut files).await?;
+        last_error = try_delete(&mut files).await?;
     }
     tracing::info!("deleted the append-only log, because appendonly is no");
     Ok(None)

@@ -1,4 +1,4 @@
-//! Looks after the replicas that are only in the log, because a full sync has replaced them in memory.
+//! Manages superseded replicas: those that exist only in the log, because a full sync has replaced them in memory.
 //!
 //! If the primary dies before that sync is complete, such a replica may be the best that is left of its partition.
 
@@ -13,7 +13,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Returns the vacant partitions whose superseded replicas have yet to be loaded.
+/// Returns the partitions that have no in-sync replica, and whose data from before a full sync must be loaded from the log.
 pub(crate) fn to_restore(serving: &NodeStorage) -> Vec<PartitionId> {
     only_on_disk(serving, PartitionState::is_vacant)
 }
@@ -27,13 +27,13 @@ fn only_on_disk(serving: &NodeStorage, is_selected: impl Fn(&PartitionState) -> 
     partitions
 }
 
-/// Loads the superseded replicas of vacant partitions, and drops those of partitions that have moved away. Ends only when a
-/// sync fails.
+/// Loads a replica's data from before an interrupted full sync if its partition has no in-sync replica, and drops that data if
+/// the partition has moved to other nodes. Ends only when an fsync fails.
 pub(super) async fn run(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let serving = shared.serving().await;
-        // A node without a lease may get its partitions back as its next incarnation.
+        // Drop nothing without a lease, because the node may get its partitions back when it rejoins.
         if !serving.lease.is_valid() {
             continue;
         }
@@ -48,7 +48,7 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
     }
 }
 
-/// Returns false if the log cannot be read for now. Its replicas are then kept for another attempt.
+/// Loads `partitions` from the log. Returns false after an I/O error, in which case they stay in the log for another attempt.
 async fn restore(
     shared: &Shared,
     serving: &NodeStorage,

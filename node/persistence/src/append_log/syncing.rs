@@ -16,16 +16,16 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// The period of `appendfsync no`, which is how long Linux keeps a dirty page by default.
 const RARE_SYNC_INTERVAL: Duration = Duration::from_secs(30);
 
-/// How often a group commit yields to clients at most.
-const MAX_GATHER_ROUNDS: usize = 16;
+/// The maximum number of times that a group commit yields so that more clients' writes can join it.
+const MAX_GROUP_COMMIT_YIELDS: usize = 16;
 
-/// Writes records as they are queued. Under `always`, each write includes a sync.
+/// Writes records as they are queued. Under `appendfsync always`, each write includes a sync.
 pub(super) async fn write_records(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
     let log = &shared.log;
     loop {
         let is_idle = timeout(POLL_INTERVAL, log.signals.records.notified()).await.is_err();
         if log.syncs_before_commit() {
-            gather(log).await;
+            wait_for_group_commit(log).await;
         }
         match write_once(&shared, is_idle).await {
             Ok(()) if log.syncs_before_commit() || log.is_congested() => {}
@@ -43,8 +43,8 @@ async fn write_once(shared: &Shared, is_idle: bool) -> Result<(), WriteError> {
 }
 
 /// Lets the clients whose requests have already arrived join the next sync.
-async fn gather(log: &AppendLog) {
-    for _ in 0..MAX_GATHER_ROUNDS {
+async fn wait_for_group_commit(log: &AppendLog) {
+    for _ in 0..MAX_GROUP_COMMIT_YIELDS {
         let before_bytes = log.queued_total_bytes();
         tokio::task::yield_now().await;
         if log.queued_total_bytes() == before_bytes {
@@ -53,7 +53,7 @@ async fn gather(log: &AppendLog) {
     }
 }
 
-/// Syncs by the policy and on request. Records are written meanwhile.
+/// Syncs the log as `appendfsync` requires, and on request. Records continue to be written during a sync.
 pub(super) async fn sync_periodically(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
     let log = &shared.log;
     let mut checked_at = Instant::now();

@@ -24,7 +24,7 @@ pub(super) struct Writer {
     pub(super) unsynced: WrittenPositions,
     directory: Arc<dyn Directory>,
     data_directory: Arc<dyn Directory>,
-    /// The stamp that this writer has last tried to record in the data directory.
+    /// The log's identity and progress, as this writer last tried to record them in the data directory.
     stamp: Option<Stamp>,
     /// The batch whose write has failed.
     unwritten: Option<LogBatch>,
@@ -94,7 +94,7 @@ impl Writer {
         if self.stamp != Some(stamp) {
             let registered =
                 registration::register(&*self.data_directory, self.directory.path_of(""), stamp).await;
-            // An earlier stamp of the same log is still valid, so only the first one is worth rejecting writes for.
+            // The stamp identifies the log and its progress. An earlier one stays valid, so only the first must be recorded.
             if self.stamp.is_none() {
                 registered?;
             }
@@ -177,7 +177,7 @@ impl Writer {
         self.flush(serving, true).await?;
         let stamp = self.files.sealed_manifest().stamp();
         self.files.close().await?;
-        // The earlier stamp stays valid if this fails.
+        // A failure is harmless, because the data directory's earlier record of this log stays valid.
         let _ = registration::register(&*self.data_directory, self.directory.path_of(""), stamp).await;
         Ok(())
     }

@@ -15,10 +15,10 @@ use tokio::time::{Instant, sleep};
 /// How long a standalone node waits for nodes that may have its keys.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often they are asked, and how long a reply may take besides round trips.
-const ASK_INTERVAL: Duration = Duration::from_millis(250);
+/// How often other nodes are queried for their replicas, and how long a reply may take in addition to network round trips.
+const QUERY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Damage whose files have not been set aside yet.
+/// A failure to read the save, whose files have not been preserved in a `damaged-*` folder yet.
 #[derive(Clone)]
 pub(super) struct Damage {
     /// The first error, which names its file.
@@ -28,7 +28,7 @@ pub(super) struct Damage {
 }
 
 impl Saves {
-    /// Records that a file cannot be read. Unless that `is_accepted`, vacant partitions wait until it has been resolved.
+    /// Records that a file cannot be read. Unless `is_accepted`, partitions without an in-sync replica wait for [`resolve`].
     pub(super) fn record_damage(&self, error: &io::Error, is_accepted: bool) {
         tracing::error!(%error, "saved keys cannot be read");
         if !planted::active(Bug::DamagedSaveIgnored) {
@@ -42,15 +42,15 @@ impl Saves {
     }
 }
 
-/// Sets damaged files aside as soon as that is allowed.
+/// Preserves damaged files in a separate folder, once it is clear that the node may continue without their keys.
 ///
 /// # Errors
-/// The reason why the node must stop.
+/// Returns the reason why the node must stop if no other replica has the keys.
 pub(super) async fn resolve(serving: &NodeStorage) -> Result<(), String> {
     let saves = &serving.saves;
     let Some(Damage { error, is_accepted }) = lock(&saves.damage).clone() else { return Ok(()) };
     if !is_accepted {
-        if !wait_for_other_copies(serving).await {
+        if !wait_for_other_replicas(serving).await {
             return Err(format!(
                 "saved keys cannot be loaded, and no replica has them: {error}. Restore the file or correct its \
                  permissions. To start without the keys, move the files {} away",
@@ -59,16 +59,16 @@ pub(super) async fn resolve(serving: &NodeStorage) -> Result<(), String> {
         }
         *lock(&saves.damage) = Some(Damage { error, is_accepted: true });
     }
-    // After a failure this is repeated, and saves report the error.
+    // Errors are ignored here: the next call tries again to set the files aside, and saves report the error.
     let index = saves.files.lock().await;
-    if unblock_writes(serving).await.is_ok() {
+    if prepare_file_changes(serving).await.is_ok() {
         let _ = index.install(&*saves.directory).await;
     }
     Ok(())
 }
 
-/// Does what must precede any change to the files. The caller holds their lock.
-pub(super) async fn unblock_writes(serving: &NodeStorage) -> io::Result<()> {
+/// Flushes pending metadata writes and sets damaged files aside. Call it with `Saves::files` locked, before changing any file.
+pub(super) async fn prepare_file_changes(serving: &NodeStorage) -> io::Result<()> {
     let saves = &serving.saves;
     serving.meta.disk().flush().await?;
     let Some(Damage { error, is_accepted }) = lock(&saves.damage).clone() else { return Ok(()) };
@@ -85,7 +85,7 @@ pub(super) async fn unblock_writes(serving: &NodeStorage) -> io::Result<()> {
 }
 
 /// Returns true once every partition is served or has a replica in some node's memory.
-async fn wait_for_other_copies(serving: &NodeStorage) -> bool {
+async fn wait_for_other_replicas(serving: &NodeStorage) -> bool {
     let mut deadline = Instant::now() + REPLICA_TIMEOUT;
     let mut loads = Vec::new();
     loop {
@@ -93,7 +93,7 @@ async fn wait_for_other_copies(serving: &NodeStorage) -> bool {
         let published = serving.meta.published();
         let state = &published.state;
         let replies =
-            ReplicaReports::query(&serving.meta, &published, &loads, ASK_INTERVAL + 4 * serving.round_trip)
+            ReplicaReports::query(&serving.meta, &published, &loads, QUERY_INTERVAL + 4 * serving.round_trip)
                 .await;
         loads.clear();
         let mut is_covered = true;
@@ -103,22 +103,23 @@ async fn wait_for_other_copies(serving: &NodeStorage) -> bool {
             }
             // An out-of-date log of this node may be much older than the damaged save.
             let mut candidates = replies.candidates(id, partition).into_iter();
-            let best = candidates.find(|one| {
-                one.holder.node != serving.node() || one.is_loaded && (one.is_complete || one.is_holders_log)
+            let best = candidates.find(|candidate| {
+                candidate.holder.node != serving.node()
+                    || candidate.is_loaded && (candidate.is_complete || candidate.is_holders_log)
             });
             // Another node's files count only once they are loaded, because they may be damaged too.
             loads.extend(best.filter(|best| !best.is_loaded).map(|best| (best.holder.node, id)));
             is_covered &= best.is_some_and(|best| best.is_loaded);
         }
-        let has_answered =
+        let has_replied =
             |node| replies.0.get(node).is_some_and(|reply| !reply.is_loading || *node == serving.node());
         if is_covered {
             return true;
         } else if is_log_loading || !loads.is_empty() {
             deadline = Instant::now() + REPLICA_TIMEOUT;
-        } else if state.nodes().keys().all(has_answered) || Instant::now() >= deadline {
+        } else if state.nodes().keys().all(has_replied) || Instant::now() >= deadline {
             return false;
         }
-        sleep(ASK_INTERVAL).await;
+        sleep(QUERY_INTERVAL).await;
     }
 }

@@ -1,11 +1,11 @@
-//! Saved keys as files of the data directory.
+//! The file format of saved keys in the data directory.
 //!
 //! ```text
-//!   keys          the index, JSON: which copies there are, and the CRC-32 of each segment
+//!   keys          the index, JSON: the list of saved replicas, and the CRC-32 of each segment
 //!   keys-S-N      a segment of about 8 MiB: | partition, 2 bytes | length, 4 bytes | a change | ...
 //!   damaged-T/    the files of a save that could not be read, set aside at the Unix time T
 //! ```
-//! There are two sets of segments, S, used in turn, and the index is written last: a save that is cut off leaves the one before.
+//! Saves alternate between two sets of segments, S, and write the index last, so an interrupted save keeps the previous one.
 
 use bytes::{Buf, Bytes};
 use crc::{CRC_32_ISO_HDLC, Crc, Table};
@@ -20,7 +20,7 @@ use std::{
     ops::Range,
 };
 
-/// The name of the index.
+/// The file name of the index, which lists the saved replicas.
 pub const INDEX: &str = "keys";
 const FORMAT: u32 = 1;
 const SEGMENT_BYTES: usize = 8 << 20;
@@ -28,7 +28,7 @@ const SEGMENT_BYTES: usize = 8 << 20;
 const CHECKSUM: &str = "checksum";
 static CRC: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISO_HDLC);
 
-/// How the name of a folder with files that were set aside begins.
+/// The name prefix of the folders in which the files of damaged saves are kept.
 pub const SET_ASIDE_PREFIX: &str = "damaged-";
 
 /// Returns true if `name` is a file with saved keys, rather than the index or a temporary file.
@@ -49,7 +49,7 @@ fn damaged(directory: &dyn Directory, name: &str, problem: &str) -> io::Error {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Index {
     format: u32,
-    /// Whether the node has served nothing since it stopped as planned.
+    /// Whether the node stopped cleanly and has not served since.
     pub(super) has_stopped: bool,
     pub(super) copies: Vec<(PartitionId, SavedReplica)>,
     set: u8,
@@ -60,7 +60,7 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// That of a directory, if it has one.
+    /// Reads the index in `directory`. Returns an empty index if nothing has been saved there.
     pub(super) async fn read(directory: &dyn Directory) -> io::Result<Index> {
         let Some(text) = directory.read_all(INDEX).await? else {
             let has_segments =
@@ -94,7 +94,7 @@ impl Index {
         directory.replace(INDEX, self.encode()?).await
     }
 
-    /// Makes this the save on the disk, and removes all segments that it does not use.
+    /// Writes this index unless it is already on disk, and removes all segments that it does not use.
     pub(super) async fn install(&self, directory: &dyn Directory) -> io::Result<()> {
         if directory.read_all(INDEX).await.ok().flatten() != Some(self.encode()?.into()) {
             self.write(directory).await?;
@@ -117,7 +117,7 @@ impl Index {
         self.checksums.len()
     }
 
-    /// The segments that may have changes of a partition.
+    /// Returns the segments that may have changes of a partition.
     pub(super) fn segments_of(&self, id: PartitionId) -> Range<usize> {
         let Some(ranges) = &self.ranges else { return 0..self.segments() };
         ranges.get(&id.0).map_or(0..0, |range| range.start..range.end.min(self.segments()))
@@ -135,7 +135,7 @@ impl Index {
         format!("{INDEX}-{}-{segment}", self.set)
     }
 
-    /// The changes of a segment.
+    /// Reads a segment, verifies its checksum, and returns its changes with their partitions.
     pub(super) async fn changes(
         &self,
         directory: &dyn Directory,
@@ -148,14 +148,15 @@ impl Index {
         let mut rest =
             bytes.ok_or_else(|| damaged(directory, &self.name(segment), "is missing or corrupt"))?;
         let next = || {
-            let (id, len) = (rest.try_get_u16().ok()?, rest.try_get_u32().ok()? as usize);
+            let id = rest.try_get_u16().ok()?;
+            let len = rest.try_get_u32().ok()? as usize;
             Some((PartitionId(id), rest.split_to(len.min(rest.len()))))
         };
         Ok(std::iter::from_fn(next).filter(|(id, _)| self.segments_of(*id).contains(&segment)).collect())
     }
 }
 
-/// Keeps the current files of the save in a new folder, and returns its path.
+/// Preserves the files of a damaged save in a new folder, and returns the folder's path.
 pub(super) async fn set_aside(directory: &dyn Directory, now_s: u64) -> io::Result<String> {
     let files = directory.list().await?;
     let mut folders = (now_s..).map(|time_s| format!("{SET_ASIDE_PREFIX}{time_s}"));
@@ -176,18 +177,18 @@ pub(super) struct Writer<'d> {
 }
 
 impl<'d> Writer<'d> {
-    /// Begins the save that is to replace `before`.
-    pub(super) async fn after(before: &Index, directory: &'d dyn Directory) -> io::Result<Writer<'d>> {
+    /// Begins the save that is to replace `previous`.
+    pub(super) async fn begin(previous: &Index, directory: &'d dyn Directory) -> io::Result<Writer<'d>> {
         // Even the first save is preceded by an index, so that segments without one are a sign of damage.
-        before.install(directory).await?;
-        let index = Index { set: before.set ^ 1, ranges: Some(BTreeMap::new()), ..Index::default() };
+        previous.install(directory).await?;
+        let index = Index { set: previous.set ^ 1, ranges: Some(BTreeMap::new()), ..Index::default() };
         Ok(Writer { directory, index, segment: Vec::new() })
     }
 
     pub(super) async fn add(&mut self, id: PartitionId, change: &[u8]) -> io::Result<()> {
         if !change.is_empty() {
             if self.segment.is_empty() {
-                // The last change goes beyond the limit.
+                // Reserve extra space, because a segment's last change usually crosses the size limit.
                 self.segment.reserve_exact(SEGMENT_BYTES + SEGMENT_BYTES / 8);
             }
             let segment = self.index.segments();
@@ -212,7 +213,7 @@ impl<'d> Writer<'d> {
         self.directory.replace(&name, std::mem::take(&mut self.segment)).await
     }
 
-    /// Replaces the save `current` if everything was `written`. Otherwise it leaves nothing behind, to free the space.
+    /// Commits the new save in place of `current` if `written` is `Ok`. Otherwise deletes the new segments to free their space.
     pub(super) async fn finish<E: From<io::Error>>(
         mut self,
         written: Result<(), E>,
@@ -242,7 +243,7 @@ mod tests {
     const ID: PartitionId = PartitionId(3);
 
     async fn save(directory: &MemoryDisk, index: &mut Index, change: &[u8]) -> io::Result<()> {
-        let mut writer = Writer::after(index, directory).await?;
+        let mut writer = Writer::begin(index, directory).await?;
         writer.index.copies.push((ID, SavedReplica::default()));
         let written = writer.add(ID, change).await;
         writer.finish(written, index).await
@@ -279,7 +280,7 @@ mod tests {
     #[tokio::test]
     async fn abandoned_changes_are_not_read() {
         let directory = MemoryDisk::new();
-        let mut writer = Writer::after(&Index::default(), &directory).await.unwrap();
+        let mut writer = Writer::begin(&Index::default(), &directory).await.unwrap();
         writer.add(ID, b"partial").await.unwrap();
         writer.abandon(ID).await.unwrap();
         writer.add(ID, b"whole").await.unwrap();

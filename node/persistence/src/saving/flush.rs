@@ -1,6 +1,6 @@
 //! Keeps a crash from undoing FLUSHALL: syncs the append-only log, and replaces saved keys that were flushed.
 //!
-//! The proxy and the smart client flush each partition separately, and replicas receive them so. One snapshot serves them all.
+//! The proxy, the smart client and replication all flush one partition at a time. Those flushes are batched into one snapshot.
 
 use super::{
     ensure_allowed, rules,
@@ -19,32 +19,32 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// How long the flush of one partition waits for those of the others.
-const GATHER_TIME: Duration = Duration::from_millis(200);
+/// How long the flush of one partition waits to be batched with the flushes of other partitions.
+const BATCH_WINDOW: Duration = Duration::from_millis(200);
 
 /// Returns the task that persists all flushes from now on. It never ends.
 pub fn persist_flushes(serving: Arc<NodeStorage>) -> impl Future<Output = String> {
     let mut receiver = serving.engine.partitions.flushes.subscribe();
     async move {
-        let mut remaining = Remaining::new();
+        let mut remaining = UnflushedPartitions::new();
         while let Some(first) = receiver.recv().await {
-            persist(&serving, &gather(&serving, first, &mut receiver, &mut remaining).await).await;
+            persist(&serving, &collect_batch(&serving, first, &mut receiver, &mut remaining).await).await;
         }
         "the engine has stopped".to_owned()
     }
 }
 
-/// For each tenant whose client has flushed some of this node's primaries, those that it has not flushed yet.
-type Remaining = BTreeMap<TenantId, BTreeSet<PartitionId>>;
+/// For each tenant that is being flushed one partition at a time, this node's primaries that have not been flushed yet.
+type UnflushedPartitions = BTreeMap<TenantId, BTreeSet<PartitionId>>;
 
-/// Collects flushes until one covers the whole node, or until the time is up. Only such a flush keeps its client waiting.
-async fn gather(
+/// Collects flushes until the batch window ends or one covers the whole node. Only a whole-node flush delays its client's reply.
+async fn collect_batch(
     serving: &NodeStorage,
     first: Flush,
     receiver: &mut UnboundedReceiver<Flush>,
-    remaining: &mut Remaining,
+    remaining: &mut UnflushedPartitions,
 ) -> Vec<Flush> {
-    let mut deadline = Instant::now() + GATHER_TIME;
+    let mut deadline = Instant::now() + BATCH_WINDOW;
     let mut flushes = Vec::new();
     let mut next = Some(first);
     while let Some(mut flush) = next {
@@ -53,7 +53,7 @@ async fn gather(
             let is_local =
                 |id: &PartitionId| topology.owners[usize::from(id.0)].primary == Some(serving.node());
             let unflushed = remaining.entry(flush.tenant).or_default();
-            // A partition that is not expected begins another FLUSHALL.
+            // If no FLUSHALL in progress still has to flush this partition, a new one has begun.
             if !unflushed.contains(&id) {
                 unflushed.extend(serving.engine.partitions.count().iter());
             }
@@ -84,15 +84,17 @@ async fn persist(serving: &NodeStorage, flushes: &[Flush]) {
         engine.partitions.count().iter().filter_map(|id| Some((id, engine.replicas.position(id)?.last)));
     write::sync_log(&engine.log, positions.collect()).await;
 
-    // The lock comes first, because a snapshot in progress may have read the keys.
+    // Lock before checking what is saved, because a snapshot in progress may already have read the flushed keys.
     let index = &mut *serving.saves.files.lock().await;
     let is_saved = |flush: &Flush| {
-        let mut copies = index.copies.iter().filter(|(id, _)| flush.partition.is_none_or(|only| only == *id));
-        copies.any(|(_, saved)| saved.tenants.as_ref().is_none_or(|tenants| tenants.contains(&flush.tenant)))
+        let mut replicas =
+            index.copies.iter().filter(|(id, _)| flush.partition.is_none_or(|only| only == *id));
+        replicas
+            .any(|(_, saved)| saved.tenants.as_ref().is_none_or(|tenants| tenants.contains(&flush.tenant)))
     };
     let requested: Vec<_> =
         flushes.iter().filter(|flush| flush.partition.is_none()).map(|flush| flush.tenant).collect();
-    // Under rules, a replica's snapshot may have the keys although this node's does not.
+    // With `save` rules, a replica's snapshot may have the flushed keys even if this node's does not, so write a newer one.
     let must_outrank_replicas = !requested.is_empty() && rules::has_rules(serving);
     if !must_outrank_replicas && !flushes.iter().any(is_saved) {
         return;

@@ -1,8 +1,8 @@
-//! A node's keys on its disk: the replicas that may be the last of their partitions when it stops, and snapshots.
+//! Saves a node's keys to disk: snapshots while it runs, and at shutdown the replicas that no other node may have.
 //!
 //! ```text
-//!   stop:   replicas are retained -> written, together with the partitions that only the previous save has
-//!   start:  the index notes that the node has run since -> replicas are loaded -> the supervisor resumes partitions
+//!   stop:   serving ends -> replicas are written, together with the partitions that only the previous save has
+//!   start:  the index marks the save as possibly stale -> replicas are loaded -> the Raft leader resumes partitions
 //! ```
 //! A saved partition stays on the disk until a newer save of it replaces it. `node/leader/src/vacancy.rs` decides which replica a
 //! partition resumes from.
@@ -47,30 +47,30 @@ use std::sync::{
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify};
 
-/// A retained replica is kept this long for the supervisor to assign it to its node again, in microseconds.
-const REASSIGNED_US: u64 = 5_000_000;
+/// How long a restarted node keeps an unused replica in case the Raft leader assigns it again, in microseconds.
+const REASSIGNMENT_GRACE_US: u64 = 5_000_000;
 
-/// How often retained replicas are pruned, and a periodic snapshot is considered.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often the background task frees unused replicas and checks whether a snapshot is due.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The saved keys of one process, shared by its incarnations.
+/// The state of the keys that are saved on disk. It lasts for the whole process, even if the node rejoins its cluster.
 pub struct Saves {
     directory: Arc<dyn Directory>,
-    /// What is on the disk. Held while files are read or written.
+    /// The index of the save on disk. The lock is held while the save's files are read or written.
     files: Mutex<Index>,
-    /// The index's list of replicas, for those who cannot wait for that lock.
+    /// A copy of the index's list of replicas, for callers that cannot wait for the lock on `files`.
     on_disk: std::sync::Mutex<Vec<(PartitionId, SavedReplica)>>,
-    /// What the process found when it started.
-    start: Start,
+    /// The state of the save when the process started.
+    start: StartupState,
     is_loading: AtomicBool,
-    /// How many snapshots were wanted, and how many of them are taken or have failed.
-    asked: AtomicU64,
-    answered: AtomicU64,
-    /// How many effects there had been when the last good one began.
-    effects: AtomicU64,
+    /// How many snapshots have been requested, and how many of those have succeeded or failed.
+    snapshots_requested: AtomicU64,
+    snapshots_finished: AtomicU64,
+    /// The number of changes to keys when the last successful snapshot began.
+    effects_at_last_save: AtomicU64,
     has_failed: AtomicBool,
-    /// How many full syncs the node had received when the last good snapshot began.
-    full_syncs: AtomicU64,
+    /// How many full syncs the node had received when the last successful snapshot began.
+    full_syncs_at_last_save: AtomicU64,
     /// Whether the last snapshot had to leave a replica out.
     is_incomplete: AtomicBool,
     /// The disk's error, from when a snapshot fails until one succeeds.
@@ -78,50 +78,50 @@ pub struct Saves {
     damage: std::sync::Mutex<Option<damage::Damage>>,
     /// Why the node must stop.
     fatal_error: OnceLock<String>,
-    last_s: AtomicU64,
-    is_wanted: AtomicBool,
+    last_save_s: AtomicU64,
+    is_snapshot_scheduled: AtomicBool,
     /// Wakes the task that loads and saves.
-    wanted: Notify,
+    wake: Notify,
 }
 
-/// What a process found on its disk.
+/// The state of the save on disk when the process started.
 #[derive(Default)]
-struct Start {
-    /// Its first incarnation.
+struct StartupState {
+    /// The node's incarnation (its restart counter) when the process started.
     incarnation: Incarnation,
-    /// Whether the process before it stopped cleanly.
+    /// Whether the previous process stopped cleanly.
     has_stopped: bool,
-    /// The replicas that this clean stop saved. Nothing was written to them since.
+    /// The replicas that the previous process saved in a clean stop. They have not been written to since.
     current: Vec<(PartitionId, SavedReplica)>,
     has_snapshots: bool,
 }
 
 impl Saves {
-    /// Nothing saved.
+    /// Creates the state of an empty save. [`Saves::open`] reads what is in `directory`.
     pub fn new(directory: Arc<dyn Directory>, now_ms: u64) -> Saves {
         Saves {
             directory,
             files: Mutex::default(),
             on_disk: std::sync::Mutex::default(),
-            start: Start::default(),
+            start: StartupState::default(),
             is_loading: false.into(),
-            asked: 0.into(),
-            answered: 0.into(),
-            effects: 0.into(),
+            snapshots_requested: 0.into(),
+            snapshots_finished: 0.into(),
+            effects_at_last_save: 0.into(),
             has_failed: false.into(),
-            full_syncs: 0.into(),
+            full_syncs_at_last_save: 0.into(),
             is_incomplete: false.into(),
             disk_error: std::sync::Mutex::default(),
             damage: std::sync::Mutex::default(),
             fatal_error: OnceLock::new(),
-            last_s: (now_ms / 1000).into(),
-            is_wanted: false.into(),
-            wanted: Notify::new(),
+            last_save_s: (now_ms / 1000).into(),
+            is_snapshot_scheduled: false.into(),
+            wake: Notify::new(),
         }
     }
 
-    /// Reads the index, before `incarnation` serves anything. From then on a crash may leave these replicas out of date, so the
-    /// index is rewritten to say that. The write goes to `metadata_disk`, because a full disk must not fail it.
+    /// Reads the index. Call it before the node serves. From then on a crash may leave the saved replicas out of date, so the
+    /// index is rewritten to mark them. The write goes to `metadata_disk`, because a full disk must not fail it.
     pub async fn open(
         self,
         metadata_disk: &MetadataDisk,
@@ -133,9 +133,10 @@ impl Saves {
             .inspect_err(|error| self.record_damage(error, !is_standalone))
             .unwrap_or_default();
         let has_stopped = std::mem::take(&mut index.has_stopped);
-        let (mut current, mut is_changed) = (Vec::new(), has_stopped);
+        let mut current = Vec::new();
+        let mut is_changed = has_stopped;
         for (id, saved) in index.copies.iter_mut().filter(|(_, saved)| !saved.may_be_outdated) {
-            // Older releases did not record the incarnation.
+            // Older releases did not record which incarnation (run) of the node saved the replica.
             if saved.incarnations.is_empty() {
                 saved.incarnations.push(Incarnation(if has_stopped {
                     incarnation.0.saturating_sub(1)
@@ -144,7 +145,8 @@ impl Saves {
                 }));
             }
             current.extend(has_stopped.then(|| (*id, saved.clone())));
-            (saved.may_be_outdated, is_changed) = (true, true);
+            saved.may_be_outdated = true;
+            is_changed = true;
         }
         if planted::active(Bug::SaveErasedAtStart) {
             let mut erased = index.clone();
@@ -157,12 +159,12 @@ impl Saves {
         Ok(Saves {
             on_disk: index.copies.clone().into(),
             files: Mutex::new(index),
-            start: Start { incarnation, has_stopped, current, has_snapshots },
+            start: StartupState { incarnation, has_stopped, current, has_snapshots },
             ..self
         })
     }
 
-    /// Returns the reason why the node must stop, if saved keys have given it one.
+    /// Returns the reason why the node must stop, if its saved keys are unreadable and no other replica has them.
     pub fn fatal_error(&self) -> Option<&String> {
         self.fatal_error.get()
     }
@@ -172,7 +174,7 @@ impl Saves {
         lock(&self.disk_error).clone()
     }
 
-    fn note_index(&self, index: &Index) {
+    fn publish_index(&self, index: &Index) {
         lock(&self.on_disk).clone_from(&index.copies);
     }
 }
@@ -191,9 +193,9 @@ impl Snapshots for NodeStorage {
     }
 
     fn schedule(&self) {
-        self.saves.asked.fetch_add(1, Relaxed);
-        self.saves.is_wanted.store(true, Relaxed);
-        self.saves.wanted.notify_one();
+        self.saves.snapshots_requested.fetch_add(1, Relaxed);
+        self.saves.is_snapshot_scheduled.store(true, Relaxed);
+        self.saves.wake.notify_one();
     }
 
     fn status(&self) -> SnapshotStatus {
@@ -202,18 +204,18 @@ impl Snapshots for NodeStorage {
             is_loading: self.engine.log.is_loading()
                 || saves.is_loading.load(Relaxed)
                 || saves.has_unresolved_damage(),
-            is_in_progress: saves.answered.load(Acquire) < saves.asked.load(Relaxed),
+            is_in_progress: saves.snapshots_finished.load(Acquire) < saves.snapshots_requested.load(Relaxed),
             has_failed: saves.has_failed.load(Relaxed),
-            last_save_s: saves.last_s.load(Relaxed),
-            effects_at_last_save: saves.effects.load(Relaxed),
+            last_save_s: saves.last_save_s.load(Relaxed),
+            effects_at_last_save: saves.effects_at_last_save.load(Relaxed),
         }
     }
 }
 
-/// Loads saved replicas, frees retained ones that are no longer needed, and takes snapshots. Ends only with a
+/// Loads saved replicas, frees those that are no longer needed, and takes snapshots. Ends only with a
 /// [fatal error](Saves::fatal_error).
 pub async fn keep(serving: Arc<NodeStorage>) -> String {
-    let mut tried_us = serving.clock.mono_us();
+    let mut last_attempt_us = serving.clock.mono_us();
     loop {
         load::load(&serving).await;
         if let Err(reason) = damage::resolve(&serving).await {
@@ -222,29 +224,29 @@ pub async fn keep(serving: Arc<NodeStorage>) -> String {
         prune(&serving);
         rules::update_write_gate(&serving);
         let period_s = period_s(&serving.meta.published().state);
-        let since_attempt_s = (serving.clock.mono_us() - tried_us) / 1_000_000;
+        let since_attempt_s = (serving.clock.mono_us() - last_attempt_us) / 1_000_000;
         let is_due = period_s.is_some_and(|period_s| since_attempt_s >= period_s)
             || rules::is_due(&serving, since_attempt_s);
         // A snapshot must not use up the space that the append-only log leaves to Raft or needs for its compaction.
         let has_space = !serving.engine.log.is_failing() && !serving.engine.log.status().is_compacting;
-        if serving.saves.is_wanted.swap(false, Relaxed) || is_due && has_space {
+        if serving.saves.is_snapshot_scheduled.swap(false, Relaxed) || is_due && has_space {
             snapshot(&serving).await.unwrap_or_else(|error| tracing::error!(%error, "keys cannot be saved"));
-            tried_us = serving.clock.mono_us();
+            last_attempt_us = serving.clock.mono_us();
         }
-        let _ = tokio::time::timeout(LOOK, serving.saves.wanted.notified()).await;
+        let _ = tokio::time::timeout(POLL_INTERVAL, serving.saves.wake.notified()).await;
     }
 }
 
-/// Frees the retained replicas of partitions that other nodes serve and replicate without this one.
+/// Frees the replicas kept from before a restart, if other nodes serve and replicate their partitions without this node.
 fn prune(serving: &NodeStorage) {
     let state = serving.meta.published().state;
-    let may_be_reassigned = serving.clock.mono_us() < serving.booted_us + REASSIGNED_US;
-    let enough = state.cluster().map_or(1, |cluster| usize::from(cluster.copies.min(2)));
+    let may_be_reassigned = serving.clock.mono_us() < serving.booted_us + REASSIGNMENT_GRACE_US;
+    let needed_in_sync = state.cluster().map_or(1, |cluster| usize::from(cluster.copies.min(2)));
     serving.engine.replicas.prune_retained(|id, saved| {
         state.partition(id).is_some_and(|partition| {
             let is_served_elsewhere = partition.primary.is_some_and(|primary| primary != serving.identity);
-            let may_be_needed =
-                saved.lost == partition.lost && (may_be_reassigned || partition.in_sync.len() < enough);
+            let may_be_needed = saved.lost == partition.lost
+                && (may_be_reassigned || partition.in_sync.len() < needed_in_sync);
             !is_served_elsewhere || partition.replicas.contains(&serving.node()) || may_be_needed
         })
     });

@@ -1,4 +1,4 @@
-//! Tells the supervisor which replicas this node could resume partitions from.
+//! Reports to the Raft leader which replicas this node has, so that partitions without an in-sync replica can resume from them.
 
 use super::load;
 use crate::{NodeStorage, append_log};
@@ -9,53 +9,55 @@ use predis_proto::replica::{SavedCopy, SavedReply, SavedRequest};
 use predis_types::{PartitionId, lock};
 use std::{collections::BTreeMap, time::Duration};
 
-/// For this long after it starts with saved keys, a node has the supervisor wait for the others, in microseconds.
-const EXPECTED_US: u64 = 60_000_000;
+/// How long after starting with saved keys a node asks the Raft leader to wait for the other nodes, in microseconds.
+const WAIT_FOR_PEERS_US: u64 = 60_000_000;
 
-/// How long a request waits for metadata that the supervisor has already.
-const CATCH_UP: Duration = Duration::from_millis(200);
+/// How long a request waits for this node to apply the cluster metadata that the sender already has.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Starts to load the partitions that the request names, and lists the replicas in memory and on disk.
 pub async fn report(serving: &NodeStorage, request: &SavedRequest) -> SavedReply {
     let mut applied = serving.engine.replicas.watch_metadata_index();
     let caught_up = applied.wait_for(|index| *index >= request.metadata_index);
-    let is_behind = tokio::time::timeout(CATCH_UP, caught_up).await.is_err();
+    let is_behind = tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await.is_err();
     let is_log_loading = serving.engine.log.is_loading();
     if !is_log_loading {
         load::request(serving, request.load.iter().filter_map(|id| u16::try_from(*id).ok()).map(PartitionId));
     }
 
-    let (copies, start, state) =
-        (&serving.engine.replicas, &serving.saves.start, serving.meta.published().state);
-    // Read before the lists, so that a replica that has just been loaded is in one of the two.
+    let replicas = &serving.engine.replicas;
+    let start = &serving.saves.start;
+    let state = serving.meta.published().state;
+    // Check this before listing the replicas, so that one that finishes loading now is reported as either loading or in memory.
     let is_loading = is_behind
         || is_log_loading
-        || !copies.loading().is_empty()
+        || !replicas.loading().is_empty()
         || serving.saves.has_unresolved_damage()
         || !append_log::to_restore(serving).is_empty();
-    let mut in_memory: BTreeMap<PartitionId, SavedReplica> = copies.retained().into_iter().collect();
+    let mut in_memory: BTreeMap<PartitionId, SavedReplica> = replicas.retained().into_iter().collect();
     let vacant =
         (0..).map(PartitionId).zip(state.partitions()).filter(|(_, partition)| partition.is_vacant());
     for (id, partition) in vacant.clone() {
-        copies.set_last_holder(id, partition.is_last_holder(serving.node()));
+        replicas.set_last_holder(id, partition.is_last_holder(serving.node()));
     }
-    for (id, lagging) in vacant.filter_map(|(id, _)| Some((id, copies.describe_lagging(id)?))) {
+    for (id, lagging) in vacant.filter_map(|(id, _)| Some((id, replicas.describe_lagging(id)?))) {
         if in_memory.get(&id).is_none_or(|retained| retained.rank() <= lagging.rank()) {
             in_memory.insert(id, lagging);
         }
     }
 
-    let is_first = start.incarnation == serving.identity.incarnation;
-    let is_young = is_first && serving.clock.mono_us() < serving.booted_us + EXPECTED_US;
-    let holds_nothing =
+    let is_first_incarnation = start.incarnation == serving.identity.incarnation;
+    let has_just_started =
+        is_first_incarnation && serving.clock.mono_us() < serving.booted_us + WAIT_FOR_PEERS_US;
+    let has_no_in_sync_replica =
         || state.partitions().iter().all(|partition| !partition.in_sync.contains(&serving.identity));
     let has_saves = start.has_snapshots || !start.current.is_empty();
     SavedReply {
         incarnation: serving.identity.incarnation.0,
         is_loading,
         is_log_damaged: serving.engine.log.is_damaged(),
-        has_stopped: is_first && start.has_stopped,
-        expects_others: is_young && (has_saves || start.has_stopped && holds_nothing()),
+        has_stopped: is_first_incarnation && start.has_stopped,
+        expects_others: has_just_started && (has_saves || start.has_stopped && has_no_in_sync_replica()),
         copies: in_memory.iter().map(|(id, saved)| describe(&state, *id, saved)).collect(),
         on_disk: lock(&serving.saves.on_disk)
             .iter()

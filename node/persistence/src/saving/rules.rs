@@ -1,5 +1,5 @@
-//! When a node saves in standalone mode: Redis's `save` rules, and at a stop if there is any rule. With any rule, a failed
-//! snapshot also stops writes.
+//! Decides when a standalone node saves, by Redis's `save` rules. If there is any rule, the node also saves at shutdown, and a
+//! failed snapshot makes it reject writes.
 
 use super::ensure_allowed;
 use crate::NodeStorage;
@@ -24,8 +24,8 @@ pub(super) fn is_due(serving: &NodeStorage, since_attempt_s: u64) -> bool {
     let effects = serving.engine.replication.total_effects();
     let changes = effects.saturating_sub(status.effects_at_last_save);
     let since_save_s = (serving.clock.wall_ms() / 1000).saturating_sub(status.last_save_s);
-    // As in Redis, a replica stores what a full sync has brought without waiting for a rule.
-    let has_resynced = received_full_syncs(serving) != serving.saves.full_syncs.load(Relaxed);
+    // As in Redis, a replica saves after a full sync without waiting for a rule to be met.
+    let has_resynced = received_full_syncs(serving) != serving.saves.full_syncs_at_last_save.load(Relaxed);
     let rules = &standalone.settings().save;
     may_save && has_rules(serving) && (is_retry || has_resynced || is_any_met(rules, since_save_s, changes))
 }

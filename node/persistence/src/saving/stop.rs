@@ -4,7 +4,7 @@
 //! node first takes a snapshot, and stays up if that fails.
 
 use super::{
-    damage::unblock_writes,
+    damage::prepare_file_changes,
     ensure_allowed,
     files::{Index, Writer},
     load::load,
@@ -21,7 +21,7 @@ use predis_types::{
 };
 use std::io;
 
-/// Takes the snapshot without which a standalone node must not stop. If no other node can take over, the snapshot is final:
+/// Takes the snapshot that must succeed before a standalone node may stop. If no other node can take over, the snapshot is final:
 /// writes wait for it, and are rejected afterwards.
 pub async fn prepare_stop(serving: &NodeStorage, mode: ShutdownMode) -> io::Result<()> {
     let engine = &serving.engine;
@@ -40,7 +40,7 @@ pub async fn prepare_stop(serving: &NodeStorage, mode: ShutdownMode) -> io::Resu
     tracing::info!("taking a snapshot before stopping");
     match take_snapshot(serving, index, Purpose::Stop).await {
         Ok(()) if pause.is_some() => _ = gate.set(ReadOnlyReason::Stopping, true),
-        // If only the partition's role has changed, the save at the stop takes over.
+        // If the keys were unreadable because the partition's role has changed, `at_stop` saves them later.
         Ok(()) | Err(SnapshotError::Unreadable(_)) => {}
         Err(SnapshotError::Directory(error)) => {
             tracing::error!(%error, "keys cannot be saved before stopping: fix the disk and try again, or use SHUTDOWN NOSAVE");
@@ -50,8 +50,8 @@ pub async fn prepare_stop(serving: &NodeStorage, mode: ShutdownMode) -> io::Resu
     Ok(())
 }
 
-/// Writes the replicas that may be the last of their partitions. The node must have retained them, and serve nothing any more.
-/// If `is_log_closed`, those that the append-only log has are left out.
+/// Saves the replicas that may be the last of their partitions. Call it after the node has stopped serving and
+/// [`crate::retain_replicas`] has returned. If `is_log_closed`, replicas that are in the append-only log are skipped.
 pub async fn at_stop(serving: &NodeStorage, is_log_closed: bool) -> io::Result<()> {
     let has_final_snapshot = serving.engine.partitions.write_gate().has(ReadOnlyReason::Stopping);
     match save_retained(serving, is_log_closed, has_final_snapshot).await {
@@ -68,7 +68,8 @@ async fn save_retained(
     is_log_closed: bool,
     has_final_snapshot: bool,
 ) -> io::Result<()> {
-    let (saves, state) = (&serving.saves, serving.meta.published().state);
+    let saves = &serving.saves;
+    let state = serving.meta.published().state;
     if ensure_allowed(&state).is_err() {
         return erase(serving, &mut *saves.files.lock().await).await;
     }
@@ -77,38 +78,41 @@ async fn save_retained(
         return Ok(());
     }
     let index = &mut *saves.files.lock().await;
-    unblock_writes(serving).await?;
+    prepare_file_changes(serving).await?;
     let may_be_last = |partition: &PartitionState| {
         partition.primary.is_none() || partition.in_sync.contains(&serving.identity)
     };
-    let mut last = serving.engine.replicas.retained();
-    last.retain(|(id, _)| {
+    let mut to_save = serving.engine.replicas.retained();
+    to_save.retain(|(id, _)| {
         state.partition(*id).is_some_and(may_be_last) && !planted::active(Bug::StopWithoutSave)
     });
-    // For a leader of an older release: an earlier crash may have taken the last replica of a partition that is still vacant.
-    let is_open = |id| {
+    // A Raft leader of an older release relies on `has_stopped`. It stays false while a partition has no in-sync replica and an
+    // earlier crash may have destroyed its last one.
+    let may_have_lost_writes = |id| {
         state.partition(id).is_some_and(PartitionState::is_vacant)
-            && last.iter().all(|(known, saved)| *known != id || saved.may_be_outdated)
+            && to_save.iter().all(|(saved_id, saved)| *saved_id != id || saved.may_be_outdated)
     };
-    let has_stopped = saves.start.has_stopped || !state.assigned_partitions(serving.node()).any(is_open);
-    last.retain(|(id, _)| !(is_log_closed && serving.engine.replicas.is_retained_in_log(*id)));
+    let has_stopped =
+        saves.start.has_stopped || !state.assigned_partitions(serving.node()).any(may_have_lost_writes);
+    to_save.retain(|(id, _)| !(is_log_closed && serving.engine.replicas.is_retained_in_log(*id)));
     let is_intact = |saved: &SavedReplica| {
         saved.tenants.as_ref().is_some_and(|all| all.iter().all(|id| state.tenants().contains_key(id)))
     };
-    if last.is_empty() && index.copies.iter().all(|(_, saved)| is_intact(saved)) {
+    if to_save.is_empty() && index.copies.iter().all(|(_, saved)| is_intact(saved)) {
         index.has_stopped = has_stopped;
         return index.write(&*saves.directory).await;
     }
-    if has_final_snapshot && let Some(mut reused) = reuse_snapshot(index, &last, state.nodes().len() == 1) {
+    if has_final_snapshot && let Some(mut reused) = reuse_snapshot(index, &to_save, state.nodes().len() == 1)
+    {
         reused.has_stopped = has_stopped;
         return reused.write(&*saves.directory).await;
     }
 
-    tracing::info!(partitions = last.len(), "saving keys");
-    let mut writer = Writer::after(index, &*saves.directory).await?;
+    tracing::info!(partitions = to_save.len(), "saving keys");
+    let mut writer = Writer::begin(index, &*saves.directory).await?;
     writer.index.has_stopped = has_stopped;
     let written = async {
-        for (id, _) in last {
+        for (id, _) in to_save {
             write_retained(serving, &mut writer, id).await?;
         }
         carry_over(serving, index, not_replaced(index, &writer), &[], &mut writer).await
@@ -118,21 +122,22 @@ async fn save_retained(
 }
 
 async fn write_retained(serving: &NodeStorage, writer: &mut Writer<'_>, id: PartitionId) -> io::Result<()> {
-    let copies = &serving.engine.replicas;
-    let Some(saved) = copies.begin_saving(id) else { return Ok(()) };
-    let (mut from, mut unread) = (Some(Cursor::default()), Vec::new());
-    while let Some(cursor) = from {
-        let (change, next) = copies
+    let replicas = &serving.engine.replicas;
+    let Some(saved) = replicas.begin_saving(id) else { return Ok(()) };
+    let mut next_cursor = Some(Cursor::default());
+    let mut unread = Vec::new();
+    while let Some(cursor) = next_cursor {
+        let (change, next) = replicas
             .saved_page(id, cursor, &mut unread)
             .map_err(|_| io::Error::other("the device has failed"))?;
         writer.add(id, &change).await?;
-        from = next;
+        next_cursor = next;
     }
     writer.index.copies.push((id, saved));
     Ok(())
 }
 
-/// Returns an index that declares the final snapshot to be the `retained` replicas, or `None` if it lacks one of them.
+/// Returns an index that reuses the final snapshot's files for the `retained` replicas, or `None` if it lacks one of them.
 fn reuse_snapshot(index: &Index, retained: &[(PartitionId, SavedReplica)], is_alone: bool) -> Option<Index> {
     let mut index = index.clone();
     for (id, replica) in retained {

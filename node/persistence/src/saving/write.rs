@@ -1,9 +1,9 @@
 //! Writes a snapshot while the node serves.
 //!
-//! Like every save, it takes over the partitions that only the previous save has, because they may be on no other disk.
+//! Like every save, it carries over the partitions that only the previous save has, because they may be on no other disk.
 
 use super::{
-    damage::unblock_writes,
+    damage::prepare_file_changes,
     files::{Index, Writer},
     rules,
 };
@@ -19,8 +19,8 @@ use std::{
     time::Duration,
 };
 
-/// How long other nodes may take to say what is on their disks, besides round trips.
-const ASK: Duration = Duration::from_millis(250);
+/// How long other nodes may take to report the replicas on their disks, in addition to network round trips.
+const QUERY_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How long a snapshot waits for the append-only log to be synced.
 const LOG_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,43 +40,43 @@ pub enum SnapshotError {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose<'a> {
     Regular,
-    /// These tenants were flushed, so their keys are not taken over from the previous save.
+    /// These tenants were flushed, so their keys are not carried over from the previous save.
     Flush(&'a [TenantId]),
     /// The node is about to stop. Other nodes may be gone already, so the snapshot does not depend on them.
     Stop,
 }
 
-/// Writes this node's primaries and complete replicas, each as of a moment of its own.
+/// Takes a snapshot of this node's primaries and complete replicas. Each partition is captured at its own point in time.
 pub async fn snapshot(serving: &NodeStorage) -> Result<(), SnapshotError> {
     take_snapshot(serving, &mut *serving.saves.files.lock().await, Purpose::Regular).await
 }
 
-/// Replaces the save `index` by a snapshot, and records the outcome.
+/// Replaces the save that `index` describes with a new snapshot, and records the outcome.
 pub(super) async fn take_snapshot(
     serving: &NodeStorage,
     index: &mut Index,
     purpose: Purpose<'_>,
 ) -> Result<(), SnapshotError> {
     let saves = &serving.saves;
-    let asked = saves.asked.fetch_add(1, Relaxed) + 1;
+    let snapshots_requested = saves.snapshots_requested.fetch_add(1, Relaxed) + 1;
     let effects = serving.engine.replication.total_effects();
     let full_syncs = rules::received_full_syncs(serving);
     saves.is_incomplete.store(false, Relaxed);
     let result = write_snapshot(serving, index, purpose).await;
     match &result {
         Ok(()) => {
-            saves.last_s.store(serving.clock.wall_ms() / 1000, Relaxed);
-            saves.effects.store(effects, Relaxed);
-            saves.full_syncs.store(full_syncs, Relaxed);
+            saves.last_save_s.store(serving.clock.wall_ms() / 1000, Relaxed);
+            saves.effects_at_last_save.store(effects, Relaxed);
+            saves.full_syncs_at_last_save.store(full_syncs, Relaxed);
             *lock(&saves.disk_error) = None;
         }
         Err(SnapshotError::Directory(error)) => *lock(&saves.disk_error) = Some(error.to_string()),
         Err(SnapshotError::Unreadable(_)) => {}
     }
     rules::update_write_gate(serving);
-    saves.note_index(index);
+    saves.publish_index(index);
     saves.has_failed.store(result.is_err(), Relaxed);
-    saves.answered.store(asked, Release);
+    saves.snapshots_finished.store(snapshots_requested, Release);
     result
 }
 
@@ -88,15 +88,16 @@ async fn write_snapshot(
     if purpose != Purpose::Stop && !serving.lease.is_valid() {
         return Err(SnapshotError::Unreadable("the node has no lease, so it serves no partition".to_owned()));
     }
-    unblock_writes(serving).await?;
-    let mut writer = Writer::after(index, &*serving.saves.directory).await?;
+    prepare_file_changes(serving).await?;
+    let mut writer = Writer::begin(index, &*serving.saves.directory).await?;
     let written = async {
         write_partitions(serving, &mut writer, purpose).await?;
         let mut older = not_replaced(index, &writer);
         if !older.is_empty() && purpose != Purpose::Stop {
             let published = serving.meta.published();
             let replies =
-                ReplicaReports::query(&serving.meta, &published, &[], ASK + 4 * serving.round_trip).await;
+                ReplicaReports::query(&serving.meta, &published, &[], QUERY_TIMEOUT + 4 * serving.round_trip)
+                    .await;
             // A replica keeps its old keys until its full sync is complete.
             let is_assigned = |id| {
                 published.state.partition(id).is_some_and(|partition| partition.is_assigned(serving.node()))
@@ -117,18 +118,18 @@ async fn write_snapshot(
 
 /// Removes all saved keys.
 pub(super) async fn erase(serving: &NodeStorage, index: &mut Index) -> io::Result<()> {
-    unblock_writes(serving).await?;
-    let result = Writer::after(index, &*serving.saves.directory).await?.finish(Ok(()), index).await;
-    serving.saves.note_index(index);
+    prepare_file_changes(serving).await?;
+    let result = Writer::begin(index, &*serving.saves.directory).await?.finish(Ok(()), index).await;
+    serving.saves.publish_index(index);
     result
 }
 
-/// Waits until the append-only log is durable up to these positions, if it is on and works.
+/// Waits until the append-only log is durable up to `positions`, unless the log is off or failing, or the wait times out.
 pub(super) async fn sync_log(log: &AppendLog, positions: Vec<(PartitionId, Sequence)>) {
-    let is_over = || log.is_failing() || !positions.iter().any(|(id, last)| log.awaits_sync(*id, *last));
-    if !is_over() {
+    let is_done = || log.is_failing() || !positions.iter().any(|(id, last)| log.awaits_sync(*id, *last));
+    if !is_done() {
         log.request_sync();
-        let _ = tokio::time::timeout(LOG_SYNC_TIMEOUT, log.wait_until(is_over)).await;
+        let _ = tokio::time::timeout(LOG_SYNC_TIMEOUT, log.wait_until(is_done)).await;
     }
 }
 
@@ -173,12 +174,12 @@ fn unreadable(id: PartitionId, error: ReadError) -> SnapshotError {
 async fn write_replica(
     writer: &mut Writer<'_>,
     id: PartitionId,
-    mut reading: PartitionReader,
+    mut reader: PartitionReader,
     lost: u64,
 ) -> Result<(), SnapshotError> {
     let mut tenants = BTreeSet::new();
-    while let Some(piece) = reading.next().await {
-        let changes = match piece.map_err(|error| unreadable(id, error))? {
+    while let Some(chunk) = reader.next().await {
+        let changes = match chunk.map_err(|error| unreadable(id, error))? {
             BackupChunk::Page(change) => vec![change],
             BackupChunk::Changes(changes) => changes,
             BackupChunk::Cut(cut) => {
@@ -195,8 +196,8 @@ async fn write_replica(
             }
         };
         for change in changes.into_iter().filter(|change| !change.is_empty()) {
-            let read = predis_changes::read(&change, 0).map_err(io::Error::other)?;
-            tenants.extend((!read.effects.is_empty()).then_some(read.tenant));
+            let decoded = predis_changes::read(&change, 0).map_err(io::Error::other)?;
+            tenants.extend((!decoded.effects.is_empty()).then_some(decoded.tenant));
             writer.add(id, &change).await?;
         }
         tokio::task::yield_now().await;
@@ -204,7 +205,7 @@ async fn write_replica(
     Ok(())
 }
 
-/// The replicas of the previous save that the new one does not have.
+/// Returns the replicas of the previous save that the new one does not have.
 pub(super) fn not_replaced(previous: &Index, writer: &Writer<'_>) -> Vec<(PartitionId, SavedReplica)> {
     let replaced: BTreeSet<PartitionId> = writer.index.copies.iter().map(|(id, _)| *id).collect();
     previous.copies.iter().filter(|(id, _)| !replaced.contains(id)).cloned().collect()
@@ -237,7 +238,7 @@ pub(super) async fn carry_over(
             if flushed.contains(&tenant)
                 && state.partition(id).is_some_and(|partition| partition.primary.is_some())
             {
-                // The rest is not the replica that any incarnation had.
+                // Without the flushed keys, this is no longer the exact replica that an earlier run of the node ended with.
                 replicas[at].1.incarnations.clear();
             } else if state.tenants().contains_key(&tenant) {
                 let tenants = replicas[at].1.tenants.get_or_insert_default();
@@ -248,5 +249,5 @@ pub(super) async fn carry_over(
         tokio::task::yield_now().await;
     }
     writer.index.copies.extend(replicas);
-    unblock_writes(serving).await
+    prepare_file_changes(serving).await
 }

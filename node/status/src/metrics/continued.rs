@@ -1,4 +1,5 @@
-//! Continues the counters of shadow caches, which start again when a tenant's policy, budget or candidate model changes.
+//! Keeps the counters of shadow caches (simulations of other eviction policies) monotonic. The caches are reset when a tenant's
+//! policy, budget or candidate model changes.
 
 use super::catalog::Metric;
 use std::collections::BTreeMap;

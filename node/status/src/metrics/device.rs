@@ -1,4 +1,4 @@
-//! The metrics of the tiers, the device's queue and local consumers.
+//! The metrics of the host and device (GPU) memory tiers, the device's queue, and batch clients on the node's Unix socket.
 
 use super::{
     catalog::{self, Metric},

@@ -1,4 +1,4 @@
-//! What other policies would have scored, whether the traffic has changed, and which models decide.
+//! The metrics of learned eviction: the estimated hit ratios of other policies, traffic drift, and the models in use.
 
 use super::{ContinuedCounters, catalog, page::Page};
 use predis_cluster::Running;
@@ -6,36 +6,38 @@ use predis_engine::ShadowReport;
 use predis_meta::ClusterState;
 use predis_model::{document::short, drift::Scores, shadows::Score};
 
-/// Writes it, of tenants that have shadows or models.
+/// Writes the metrics of the tenants that have eviction models or shadow caches, which simulate other eviction policies.
 pub(super) fn write(page: &mut Page, running: &Running, continued: &mut ContinuedCounters) {
     let memory = &running.serving.engine.memory;
     let state = running.serving.meta.published().state;
     models(page, running, &state);
     continued.retain_tenants(|name| state.tenants().values().any(|tenant| tenant.name == name));
     resets(page, running, &state, continued);
-    let judged =
+    let reports =
         state.tenants().values().filter_map(|tenant| Some((&*tenant.name, memory.shadow_report(tenant.id)?)));
-    let judged: Vec<(&str, ShadowReport)> = judged.collect();
-    if judged.is_empty() {
+    let reports: Vec<(&str, ShadowReport)> = reports.collect();
+    if reports.is_empty() {
         return;
     }
-    scores(page, &judged);
-    counters(page, &judged, continued);
-    drift(page, &judged);
+    scores(page, &reports);
+    counters(page, &reports, continued);
+    drift(page, &reports);
     let by_tenant = |value: fn(&ShadowReport) -> u64| -> Vec<([(&str, &str); 1], u64)> {
-        judged.iter().map(|(name, of)| ([("tenant", *name)], value(of))).collect()
+        reports.iter().map(|(name, report)| ([("tenant", *name)], value(report))).collect()
     };
-    page.family(&catalog::POLICY_STANDS_IN, &by_tenant(|of| u64::from(of.fallback.is_some())));
-    page.family(&catalog::SHADOW_ENTRIES, &by_tenant(|of| of.entries as u64));
-    let lru_memory = judged
+    page.family(&catalog::POLICY_STANDS_IN, &by_tenant(|report| u64::from(report.fallback.is_some())));
+    page.family(&catalog::SHADOW_ENTRIES, &by_tenant(|report| report.entries as u64));
+    let lru_memory = reports
         .iter()
         .filter_map(|(tenant, report)| Some(([("tenant", *tenant)], report.baselines.recent_lru_memory?)));
     page.family(&catalog::SHADOW_LRU_MEMORY_RATIO, &lru_memory.collect::<Vec<_>>());
 }
 
 fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut ContinuedCounters) {
-    let (mut drifts, mut dropped, mut requests, mut baselines) =
-        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut drifts = Vec::new();
+    let mut dropped = Vec::new();
+    let mut requests = Vec::new();
+    let mut baselines = Vec::new();
     let mut hits = Vec::new();
     let mut extra_hits = Vec::new();
     for (tenant, report) in reports {
@@ -52,7 +54,7 @@ fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut C
             requests.push(([label, ("policy", policy)], total));
             let total = continued.next(&catalog::SHADOW_HITS_TOTAL, tenant, &[policy], score.hits as f64);
             hits.push(([label, ("policy", policy)], total));
-            // The difference of two continued counters does not jump when the shadow caches restart.
+            // Gains and losses are each kept monotonic, so their difference does not jump when the shadow caches are reset.
             let gained =
                 continued.next(&catalog::SHADOW_EXTRA_HITS, tenant, &[policy, "gained"], score.gained_hits);
             let lost =
@@ -88,26 +90,27 @@ fn resets(page: &mut Page, running: &Running, state: &ClusterState, continued: &
 
 fn models(page: &mut Page, running: &Running, state: &ClusterState) {
     let memory = &running.serving.engine.memory;
-    let in_force =
+    let active_models =
         state.tenants().values().filter_map(|tenant| Some((&*tenant.name, memory.active_models(tenant.id)?)));
-    let in_force: Vec<_> = in_force.collect();
-    let policies = in_force
+    let active_models: Vec<_> = active_models.collect();
+    let policies = active_models
         .iter()
         .map(|(tenant, active)| ([("tenant", *tenant), ("policy", active.policy.name())], 1u64));
-    if !in_force.is_empty() {
+    if !active_models.is_empty() {
         page.family(&catalog::ACTIVE_POLICY, &policies.collect::<Vec<_>>());
     }
-    let samples = in_force.iter().flat_map(|(tenant, active)| {
+    let samples = active_models.iter().flat_map(|(tenant, active)| {
         let models = &active.models;
-        let share = models.experiment.as_ref().map_or(0.0, |tried| f64::from(tried.share) / 10_000.0);
-        let tried = models.experiment.as_ref().map(|tried| &tried.treatment);
+        let share =
+            models.experiment.as_ref().map_or(0.0, |experiment| f64::from(experiment.share) / 10_000.0);
+        let treatment = models.experiment.as_ref().map(|experiment| &experiment.treatment);
         let all = [
             ("production", models.production.as_ref(), 1.0 - share),
-            ("trial", tried, share),
+            ("trial", treatment, share),
             ("candidate", models.candidate.as_ref(), 0.0),
         ];
-        all.into_iter().filter_map(|(status, known, share)| {
-            Some(([("tenant", *tenant), ("model", short(&known?.id)), ("status", status)], share))
+        all.into_iter().filter_map(|(status, model, share)| {
+            Some(([("tenant", *tenant), ("model", short(&model?.id)), ("status", status)], share))
         })
     });
     let samples: Vec<_> = samples.collect();
@@ -116,21 +119,24 @@ fn models(page: &mut Page, running: &Running, state: &ClusterState) {
     }
 }
 
-fn scores(page: &mut Page, judged: &[(&str, ShadowReport)]) {
-    let by_policy = |value: fn(&(Score, f64)) -> f64| -> Vec<([(&str, &str); 2], f64)> {
-        let scores =
-            judged.iter().flat_map(|(tenant, of)| of.scores.iter().map(move |score| (*tenant, score)));
+fn scores(page: &mut Page, reports: &[(&str, ShadowReport)]) {
+    let by_policy = |value: fn(&Score, f64) -> f64| -> Vec<([(&str, &str); 2], f64)> {
+        let scores = reports
+            .iter()
+            .flat_map(|(tenant, report)| report.scores.iter().map(move |score| (*tenant, score)));
         scores
-            .map(|(tenant, score)| ([("tenant", tenant), ("policy", score.0.who.name())], value(score)))
+            .map(|(tenant, (score, ratio))| {
+                ([("tenant", tenant), ("policy", score.who.name())], value(score, *ratio))
+            })
             .collect()
     };
-    page.family(&catalog::SHADOW_HIT_RATIO, &by_policy(|(_, ratio)| *ratio));
-    page.family(&catalog::SHADOW_GAIN_RATIO, &by_policy(|(score, _)| score.recent_gain));
+    page.family(&catalog::SHADOW_HIT_RATIO, &by_policy(|_, ratio| ratio));
+    page.family(&catalog::SHADOW_GAIN_RATIO, &by_policy(|score, _| score.recent_gain));
 }
 
-fn drift(page: &mut Page, judged: &[(&str, ShadowReport)]) {
+fn drift(page: &mut Page, reports: &[(&str, ShadowReport)]) {
     let by_test = |scores_of: fn(&ShadowReport) -> Option<Scores>| -> Vec<([(&str, &str); 2], f64)> {
-        let tenants = judged.iter().filter_map(|(tenant, report)| Some((*tenant, scores_of(report)?)));
+        let tenants = reports.iter().filter_map(|(tenant, report)| Some((*tenant, scores_of(report)?)));
         let samples = tenants.flat_map(|(tenant, scores)| {
             let tests = [
                 ("ages", scores.ages),

@@ -1,7 +1,7 @@
 //! The metrics page of a node: reads the current value of every family that [`catalog`] declares.
 //!
-//! Names follow Prometheus's conventions: base units, `_total` for counters, one prefix. What is not known at a
-//! moment (a node that does not serve yet) is left out, never shown as zero. No counter falls while the process runs.
+//! Names follow Prometheus's conventions: base units, `_total` for counters, one prefix. An unknown value, for example before the
+//! node serves, is omitted and never shown as zero. No counter falls while the process runs.
 
 mod catalog;
 mod continued;
@@ -26,7 +26,7 @@ use predis_tls::Tls;
 use predis_types::{NodeId, TenantId, lock};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The page as of now.
+/// Renders the node's current metrics in Prometheus's text format.
 pub fn render(status: &Status) -> String {
     let mut page = Page::default();
     let node = status.node().to_string();
@@ -54,15 +54,18 @@ pub fn render(status: &Status) -> String {
 }
 
 fn resources(page: &mut Page, status: &Status) {
-    let one = |value: Option<f64>| Vec::from_iter(value.map(|value| ([], value)));
+    let unlabelled = |value: Option<f64>| Vec::from_iter(value.map(|value| ([], value)));
     let seconds = process::cpu_ticks().map(|(system, user)| (system + user) as f64 / 100.0);
     page.family(&catalog::PROCESS_ID, &[([], std::process::id())]);
-    page.family(&catalog::CPU_SECONDS_TOTAL, &one(seconds));
-    page.family(&catalog::RESIDENT_MEMORY_BYTES, &one(process::resident_bytes().map(|bytes| bytes as f64)));
+    page.family(&catalog::CPU_SECONDS_TOTAL, &unlabelled(seconds));
+    page.family(
+        &catalog::RESIDENT_MEMORY_BYTES,
+        &unlabelled(process::resident_bytes().map(|bytes| bytes as f64)),
+    );
     if let Some(bytes) = status.tunables().memory_bytes() {
-        page.family(&catalog::NODE_MEMORY_LIMIT_BYTES, &one(Some(bytes as f64)));
+        page.family(&catalog::NODE_MEMORY_LIMIT_BYTES, &unlabelled(Some(bytes as f64)));
     }
-    page.family(&catalog::MAX_CLIENTS, &one(Some(status.tunables().max_clients() as f64)));
+    page.family(&catalog::MAX_CLIENTS, &unlabelled(Some(status.tunables().max_clients() as f64)));
 }
 
 fn metadata(page: &mut Page, status: &Status) {
@@ -83,9 +86,10 @@ fn metadata(page: &mut Page, status: &Status) {
         &catalog::CLUSTER_PARTITIONS,
         &[(&[("primary", "yes")][..], served), (&[("primary", "no")][..], state.partitions().len() - served)],
     );
-    let is_short = redundancy::is_under_replicated(state);
-    let short = state.partitions().iter().filter(|partition| is_short(partition)).count();
-    page.family(&catalog::PARTITIONS_UNDER_REPLICATED, &[(&[][..], short)]);
+    let is_under_replicated = redundancy::is_under_replicated(state);
+    let under_replicated =
+        state.partitions().iter().filter(|partition| is_under_replicated(partition)).count();
+    page.family(&catalog::PARTITIONS_UNDER_REPLICATED, &[(&[][..], under_replicated)]);
     page.family(
         &catalog::PARTITIONS_LOST_TOTAL,
         &[(&[][..], state.partitions().iter().map(|partition| partition.lost).sum::<u64>())],
@@ -100,11 +104,11 @@ fn clocks(page: &mut Page, status: &Status) {
 
 fn round_trips(page: &mut Page, status: &Status) {
     let measured = links::measured(status.meta());
-    let seconds = measured.iter().map(|(peer, took)| (peer, took.as_secs_f64()));
+    let seconds = measured.iter().map(|(peer, round_trip)| (peer, round_trip.as_secs_f64()));
     by_member(page, &catalog::ROUND_TRIP_SECONDS, "peer", seconds);
 }
 
-/// A gauge with a sample for each member, which `label` names; nothing where there is none.
+/// Writes a gauge with one sample per member, whose id is the value of `label`. Writes nothing if `values` is empty.
 fn by_member<'a>(
     page: &mut Page,
     metric: &Metric,
@@ -142,12 +146,12 @@ fn serving(page: &mut Page, running: &Running) {
 }
 
 fn replication(page: &mut Page, running: &Running) {
-    let shards = &running.serving.engine;
-    let progress = shards.replication.progress();
+    let engine = &running.serving.engine;
+    let progress = engine.replication.progress();
     page.family(&catalog::REPLICATION_LAG_ENTRIES, &[(&[][..], progress.lag)]);
     page.family(&catalog::REPLICATION_COPIES_BEING_MADE, &[(&[][..], progress.full_syncs)]);
     page.family(&catalog::REPLICATION_LOG_BYTES, &[(&[][..], progress.log_bytes)]);
-    let replicas = shards.executor.replica_readiness();
+    let replicas = engine.executor.replica_readiness();
     page.family(
         &catalog::REPLICA_COPIES,
         &[
@@ -158,7 +162,7 @@ fn replication(page: &mut Page, running: &Running) {
     if let Some(stale_us) = replicas.stale_us {
         page.family(&catalog::REPLICA_STALENESS_SECONDS, &[(&[][..], stale_us as f64 / 1e6)]);
     }
-    let counts = shards.replication.counts();
+    let counts = engine.replication.counts();
     let counters = [
         (&catalog::REPLICATION_APPLIED_TOTAL, &counts.applied),
         (&catalog::REPLICATION_PAGES_TOTAL, &counts.pages),
@@ -199,7 +203,7 @@ fn append_log(page: &mut Page, running: &Running) {
         page.family(metric, &[(&[][..], value)]);
     }
     page.family(&catalog::APPEND_LOG_SYNC_SECONDS_TOTAL, &[(&[][..], log.sync_us as f64 / 1e6)]);
-    // The engine measures the disk only once it has applied the setting.
+    // The engine measures the free space only once it has applied the `appendonly` setting.
     if running.serving.engine.log.status().is_enabled {
         page.family(&catalog::APPEND_LOG_FREE_BYTES, &[(&[][..], log.free_bytes)]);
     }
@@ -211,16 +215,16 @@ fn keys(page: &mut Page, running: &Running) {
     let tenants: Vec<(TenantId, &str)> = state.tenants().values().map(|t| (t.id, t.name.as_str())).collect();
     let stats: Vec<_> = tenants.iter().map(|(id, _)| serving.engine.memory.cumulative_stats(*id)).collect();
     let labels: Vec<[(&str, &str); 1]> = tenants.iter().map(|(_, name)| [("tenant", *name)]).collect();
-    let of = |value: fn(&predis_shard::Stats) -> u64| -> Vec<_> {
+    let by_tenant = |value: fn(&predis_shard::Stats) -> u64| -> Vec<_> {
         labels.iter().map(|label| &label[..]).zip(stats.iter().map(value)).collect()
     };
-    page.family(&catalog::KEYS, &of(|stats| stats.keys));
-    page.family(&catalog::KEYS_EXPIRING, &of(|stats| stats.expiring));
-    page.family(&catalog::MEMORY_USED_BYTES, &of(|stats| stats.cost));
-    page.family(&catalog::KEYSPACE_HITS_TOTAL, &of(|stats| stats.counters.hits));
-    page.family(&catalog::KEYSPACE_MISSES_TOTAL, &of(|stats| stats.counters.misses));
-    page.family(&catalog::EXPIRED_KEYS_TOTAL, &of(|stats| stats.counters.expired));
-    page.family(&catalog::EVICTED_KEYS_TOTAL, &of(|stats| stats.counters.evicted));
+    page.family(&catalog::KEYS, &by_tenant(|stats| stats.keys));
+    page.family(&catalog::KEYS_EXPIRING, &by_tenant(|stats| stats.expiring));
+    page.family(&catalog::MEMORY_USED_BYTES, &by_tenant(|stats| stats.cost));
+    page.family(&catalog::KEYSPACE_HITS_TOTAL, &by_tenant(|stats| stats.counters.hits));
+    page.family(&catalog::KEYSPACE_MISSES_TOTAL, &by_tenant(|stats| stats.counters.misses));
+    page.family(&catalog::EXPIRED_KEYS_TOTAL, &by_tenant(|stats| stats.counters.expired));
+    page.family(&catalog::EVICTED_KEYS_TOTAL, &by_tenant(|stats| stats.counters.evicted));
     let connections: Vec<u64> = tenants
         .iter()
         .map(|(id, _)| serving.access.tenant(*id).map_or(0, |gate| gate.connections()))
@@ -237,21 +241,21 @@ fn keys(page: &mut Page, running: &Running) {
     }
 }
 
-/// What tenants' keys and copies may take, where there is a bound.
+/// Writes each tenant's memory limits for primaries and replicas, where it has any, and the memory that its replicas use.
 fn budgets(page: &mut Page, running: &Running, tenants: &[(TenantId, &str)]) {
     type Value = fn(&Budget) -> Option<u64>;
-    let shards = &running.serving.engine;
+    let engine = &running.serving.engine;
     let budgets: Vec<_> =
-        tenants.iter().filter_map(|(id, name)| Some((name, shards.memory.budget(*id)?))).collect();
+        tenants.iter().filter_map(|(id, name)| Some((name, engine.memory.budget(*id)?))).collect();
     let families: [(&Metric, Value); 3] = [
-        (&catalog::MEMORY_LIMIT_BYTES, |of| of.limit_bytes),
-        (&catalog::REPLICA_MEMORY_USED_BYTES, |of| Some(of.replica_bytes)),
-        (&catalog::REPLICA_MEMORY_LIMIT_BYTES, |of| of.replica_limit_bytes),
+        (&catalog::MEMORY_LIMIT_BYTES, |budget| budget.limit_bytes),
+        (&catalog::REPLICA_MEMORY_USED_BYTES, |budget| Some(budget.replica_bytes)),
+        (&catalog::REPLICA_MEMORY_LIMIT_BYTES, |budget| budget.replica_limit_bytes),
     ];
     for (metric, value) in families {
-        let known = budgets.iter().filter_map(|(name, of)| Some(([("tenant", **name)], value(of)?)));
-        let known: Vec<([(&str, &str); 1], u64)> = known.collect();
-        let samples: Vec<_> = known.iter().map(|(labels, value)| (&labels[..], *value)).collect();
+        let values = budgets.iter().filter_map(|(name, budget)| Some(([("tenant", **name)], value(budget)?)));
+        let values: Vec<([(&str, &str); 1], u64)> = values.collect();
+        let samples: Vec<_> = values.iter().map(|(labels, value)| (&labels[..], *value)).collect();
         if !samples.is_empty() {
             page.family(metric, &samples);
         }
@@ -290,9 +294,9 @@ fn clients(page: &mut Page, running: &Running) {
     );
     let tracking = running.serving.tracking.client_count();
     page.family(&catalog::TRACKING_CLIENTS, &[(&[][..], tracking)]);
-    let refusals = running.serving.access.denial_counts();
-    let labels: Vec<[(&str, &str); 1]> = refusals.iter().map(|(reason, _)| [("reason", *reason)]).collect();
-    let samples: Vec<_> = labels.iter().map(|l| &l[..]).zip(refusals.iter().map(|(_, n)| *n)).collect();
+    let denials = running.serving.access.denial_counts();
+    let labels: Vec<[(&str, &str); 1]> = denials.iter().map(|(reason, _)| [("reason", *reason)]).collect();
+    let samples: Vec<_> = labels.iter().map(|l| &l[..]).zip(denials.iter().map(|(_, n)| *n)).collect();
     page.family(&catalog::REFUSALS_TOTAL, &samples);
     let errors = stats.errors();
     let labels: Vec<[(&str, &str); 1]> = errors.iter().map(|(code, _)| [("code", *code)]).collect();
@@ -305,10 +309,10 @@ fn clients(page: &mut Page, running: &Running) {
 }
 
 fn commands(page: &mut Page, running: &Running) {
-    let [of_clients, internal] = running.server.stats().split_by_origin();
-    // Both families come from one read of the internal calls, so that their difference never falls either.
+    let [external, internal] = running.server.stats().split_by_origin();
+    // Both histograms use the same reading of the internal calls, so that their difference, the calls by clients, never falls.
     let internal: Vec<Latency> = CommandId::ALL.iter().map(|id| internal.latency(*id)).collect();
-    let all = CommandId::ALL.iter().zip(&internal).map(|(id, part)| of_clients.latency(*id).merged(part));
+    let all = CommandId::ALL.iter().zip(&internal).map(|(id, part)| external.latency(*id).merged(part));
     latencies(page, &catalog::COMMAND_DURATION_SECONDS, all);
     latencies(page, &catalog::INTERNAL_COMMAND_DURATION_SECONDS, internal.into_iter());
 }

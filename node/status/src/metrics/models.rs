@@ -1,4 +1,4 @@
-//! The metrics about models and the trainer. They come from the cluster metadata, so every node reports the same.
+//! The metrics about eviction models and their trainer. They come from the cluster metadata, so every node reports the same.
 //!
 //! Events are exported as timestamps. A counter would fall when the cluster forgets an old model, and a node that has just
 //! started could not show an increase.
@@ -68,21 +68,21 @@ fn latest_events<'a>(models: &TenantModels<'a>) -> BTreeMap<&'static str, Occurr
     };
     let mut latest = BTreeMap::new();
     for (&id, model) in models {
-        let mut note = |event: &'static str, at_ms: u64| {
+        let mut record = |event: &'static str, at_ms: u64| {
             let occurrence = Occurrence { at_ms, model: id };
-            let known = latest.entry(event).or_insert(occurrence);
-            *known = occurrence.max(*known);
+            let newest = latest.entry(event).or_insert(occurrence);
+            *newest = occurrence.max(*newest);
         };
-        note("candidate", model.added_at_ms);
+        record("candidate", model.added_at_ms);
         if let Some(trial) = &model.trial {
-            note("experiment", trial.began_at_ms);
+            record("experiment", trial.began_at_ms);
         }
         match model.status {
             ModelStatus::Production if !is_rollback_time(model.changed_at_ms) => {
-                note("promotion", model.changed_at_ms)
+                record("promotion", model.changed_at_ms)
             }
-            ModelStatus::Refused => note("rejection", model.changed_at_ms),
-            ModelStatus::RolledBack => note("rollback", model.changed_at_ms),
+            ModelStatus::Refused => record("rejection", model.changed_at_ms),
+            ModelStatus::RolledBack => record("rollback", model.changed_at_ms),
             _ => {}
         }
     }

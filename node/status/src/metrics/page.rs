@@ -1,16 +1,16 @@
 //! Prometheus's text format, version 0.0.4.
 //!
-//! Everything a node measures is counted where it happens; a scrape only reads and writes it down, so there is
-//! no registry between. Knows nothing of what is measured.
+//! Each component keeps its own counters, and a scrape only reads and formats them, so there is no metrics registry. This module
+//! does not depend on what is measured.
 
 use super::catalog::Metric;
 use std::fmt::{Display, Write};
 
-/// A page under way.
+/// The text of a `/metrics` response that is being built.
 #[derive(Default)]
 pub(super) struct Page(String);
 
-/// Labels of one sample: name and value.
+/// The labels of one sample, as pairs of name and value.
 pub(super) type Labels<'a> = &'a [(&'a str, &'a str)];
 
 impl Page {
@@ -30,10 +30,10 @@ impl Page {
     /// Writes the HELP and TYPE lines of a family. A histogram's series follow with [`Page::series`].
     pub(super) fn header(&mut self, metric: &Metric) {
         let Metric { name, help, kind, .. } = metric;
-        self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {}\n", kind.name()));
+        self.append(format_args!("# HELP {name} {help}\n# TYPE {name} {}\n", kind.name()));
     }
 
-    /// One series of a histogram: counts per bucket with their upper bounds, the last one unbounded.
+    /// Writes one series of a histogram. `buckets` yields each upper bound (`None` for `+Inf`) with its non-cumulative count.
     pub(super) fn series(
         &mut self,
         metric: &Metric,
@@ -54,23 +54,23 @@ impl Page {
         self.sample(&format!("{name}_count"), labels, total);
     }
 
-    /// The page as it stands.
+    /// Returns the text of the page.
     pub(super) fn finish(self) -> String {
         self.0
     }
 
     fn sample(&mut self, name: &str, labels: Labels<'_>, value: impl Display) {
-        self.line(format_args!("{name}"));
-        for (at, (label, text)) in labels.iter().enumerate() {
-            let open = if at == 0 { '{' } else { ',' };
+        self.append(format_args!("{name}"));
+        for (index, (label, text)) in labels.iter().enumerate() {
+            let separator = if index == 0 { '{' } else { ',' };
             let text = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-            self.line(format_args!("{open}{label}=\"{text}\""));
+            self.append(format_args!("{separator}{label}=\"{text}\""));
         }
         let close = if labels.is_empty() { "" } else { "}" };
-        self.line(format_args!("{close} {value}\n"));
+        self.append(format_args!("{close} {value}\n"));
     }
 
-    fn line(&mut self, text: std::fmt::Arguments<'_>) {
+    fn append(&mut self, text: std::fmt::Arguments<'_>) {
         self.0.write_fmt(text).expect("writing to a string cannot fail");
     }
 }

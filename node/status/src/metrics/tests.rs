@@ -45,13 +45,13 @@ fn the_dashboard_and_the_alerts_use_only_metrics_of_the_catalog() {
         let names: BTreeSet<&str> = words.filter(|word| word.starts_with("predis_")).collect();
         assert!(names.len() > 5, "{file}");
         for name in names {
-            let is_it = |metric: &Metric| match metric.kind {
+            let has_name = |metric: &Metric| match metric.kind {
                 Kind::Histogram => {
                     matches!(name.strip_prefix(metric.name), Some("_bucket" | "_count" | "_sum"))
                 }
                 Kind::Counter | Kind::Gauge => name == metric.name,
             };
-            assert!(metrics().any(is_it), "{file} uses {name}");
+            assert!(metrics().any(has_name), "{file} uses {name}");
         }
     }
 }

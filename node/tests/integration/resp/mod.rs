@@ -1,8 +1,8 @@
-//! The server from the outside: a rig that is one real node without sockets, and what clients do to it.
+//! Black-box tests of the RESP server. The fixture, [`Rig`], is one real node that clients reach through in-memory pipes.
 //!
 //! ```text
-//! Client --duplex pipe--> Front --> Shards           ManualClock
-//!                           |---> MetaRaft, a group of one member on a disk in memory
+//! Client --duplex pipe--> Server --> Engine          ManualClock
+//!                           |---> MetaRaft, a single-member Raft group on an in-memory disk
 //! ```
 
 mod append_log;
@@ -65,21 +65,21 @@ const CLUSTER: ClusterId = ClusterId(7);
 const ME: Replica = Replica { node: NodeId(1), incarnation: Incarnation(1) };
 const OTHER: Replica = Replica { node: NodeId(2), incarnation: Incarnation(1) };
 const START_MS: u64 = 1_700_000_000_123;
-/// What the node's keys may take.
+/// The memory limit for the node's keys.
 const MEMORY_BYTES: u64 = 64 << 20;
 const LIMIT: Duration = Duration::from_secs(5);
-/// Room in a pipe, each way.
+/// The buffer size of a pipe in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
 
-struct Refuses;
+struct RefusingConnector;
 
-impl Connector for Refuses {
+impl Connector for RefusingConnector {
     fn connect(&self, _: &str) -> Pending<'static, io::Result<BoxedStream>> {
         Box::pin(std::future::ready(Err(io::ErrorKind::ConnectionRefused.into())))
     }
 }
 
-/// Hands out the far ends of pipes.
+/// A listener that accepts the server ends of in-memory pipes.
 struct Doors(mpsc::UnboundedReceiver<Incoming>);
 
 impl Listener for Doors {
@@ -96,14 +96,14 @@ struct Rig {
     serving: Arc<NodeState>,
     server: Arc<Server>,
     clock: Arc<ManualClock>,
-    door: mpsc::UnboundedSender<Incoming>,
+    incoming: mpsc::UnboundedSender<Incoming>,
     stop: watch::Sender<bool>,
     served: JoinHandle<()>,
     next_port: std::cell::Cell<u16>,
 }
 
 impl Rig {
-    /// A node that is primary of all 16 partitions and holds its lease.
+    /// Starts a node that is the primary of all 16 partitions and holds its lease.
     async fn new() -> Rig {
         Rig::with_clients(1000).await
     }
@@ -111,14 +111,15 @@ impl Rig {
     async fn with_clients(max_clients: usize) -> Rig {
         let clock = Arc::new(ManualClock::new(START_MS));
         clock.advance_ms(1);
-        let meta = founded().await;
+        let meta = bootstrap().await;
         let published = meta.published();
         let cluster = published.state.cluster().unwrap().clone();
         let lease = Arc::new(Lease::new(clock.clone()));
         lease.set(u64::MAX);
         let time = Arc::new(SteadyTime::new(clock.clone()));
-        let (tracking, channels) = (Tracking::new(cluster.partitions), Arc::<Channels>::default());
-        let shards = EngineConfig {
+        let tracking = Tracking::new(cluster.partitions);
+        let channels = Arc::<Channels>::default();
+        let config = EngineConfig {
             identity: ME,
             partitions: cluster.partitions,
             hash_key: cluster.hash_key,
@@ -131,7 +132,7 @@ impl Rig {
             sink: Some(Box::new(Subscribers::new(tracking.clone(), channels.clone()))),
         };
         let rng = Box::new(SplitMix64::new(1));
-        let shards = Arc::new(Engine::new(shards, clock.clone(), lease.clone(), rng));
+        let engine = Arc::new(Engine::new(config, clock.clone(), lease.clone(), rng));
         let serving = Arc::new(NodeState::new(
             NodeContext {
                 identity: ME,
@@ -142,11 +143,11 @@ impl Rig {
                 booted_us: clock.mono_us(),
                 config_epoch: 0.into(),
                 topology: Arc::new(Topology::empty(CLUSTER, cluster.partitions)).into(),
-                engine: shards,
+                engine,
                 rings: predis_device::Rings::new(0),
                 tracking,
                 channels,
-                connector: Arc::new(Refuses),
+                connector: Arc::new(RefusingConnector),
                 access: Arc::new(Access::new(clock.clone(), false)),
                 meta,
                 tunables: Arc::new(Tunables::new(Some(MEMORY_BYTES), max_clients, 0)),
@@ -162,59 +163,61 @@ impl Rig {
         ));
         agent::apply(&serving, &published);
         let server = serving.new_server(predis_server::InheritedCounters::default());
-        let (door, doors) = mpsc::unbounded_channel();
+        let (incoming, receiver) = mpsc::unbounded_channel();
         let (stop, stopping) = watch::channel(false);
         let served =
-            tokio::spawn(server.clone().serve(ListenerKind::Cluster, Box::new(Doors(doors)), stopping));
-        Rig { serving, server, clock, door, stop, served, next_port: std::cell::Cell::new(50_000) }
+            tokio::spawn(server.clone().serve(ListenerKind::Cluster, Box::new(Doors(receiver)), stopping));
+        Rig { serving, server, clock, incoming, stop, served, next_port: std::cell::Cell::new(50_000) }
     }
 
     fn client(&self) -> Client {
         let port = self.next_port.replace(self.next_port.get() + 1);
-        let (near, far) = tokio::io::duplex(PIPE_BYTES);
-        self.door.send(Incoming::plain(Box::new(far), ([10, 0, 0, 9], port).into())).unwrap();
-        Client { stream: near, input: BytesMut::new(), decoder: ReplyDecoder::default() }
+        let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);
+        self.incoming.send(Incoming::plain(Box::new(server_end), ([10, 0, 0, 9], port).into())).unwrap();
+        Client { stream: client_end, input: BytesMut::new(), decoder: ReplyDecoder::default() }
     }
 
-    /// Has the cluster agree on this, and the node apply it.
+    /// Commits `action` to the cluster metadata, and applies the result to the node.
     async fn agree(&self, action: Action) {
         self.serving.propose("test", action).await.unwrap();
         agent::apply(&self.serving, &self.serving.meta.published());
     }
 
-    /// Has a second node, which joins first if need be, hold these partitions too, in sync; they are empty.
+    /// Records a second node as an in-sync replica of `partitions`, which must be empty. That node joins first if necessary.
     async fn replicate(&self, partitions: &[u16]) {
         self.join().await;
-        let seats =
-            |now: &PartitionState, _| (PlacementKind::Seats, vec![now.primary.unwrap().node, OTHER.node]);
-        self.place(partitions, seats).await;
+        let assign = |current: &PartitionState, _| {
+            (PlacementKind::Seats, vec![current.primary.unwrap().node, OTHER.node])
+        };
+        self.place(partitions, assign).await;
         let state = self.serving.meta.published().state;
         let change = |partition: &u16| {
-            let now = state.partition(PartitionId(*partition)).unwrap();
+            let current = state.partition(PartitionId(*partition)).unwrap();
             InSyncChange {
                 partition: PartitionId(*partition),
-                epoch: now.epoch,
-                version: now.version,
-                in_sync: [now.primary.unwrap(), OTHER].into(),
+                epoch: current.epoch,
+                version: current.version,
+                in_sync: [current.primary.unwrap(), OTHER].into(),
             }
         };
         self.agree(Action::ChangeInSync { changes: partitions.iter().map(change).collect() }).await;
     }
 
-    /// Gives these partitions to a second node, which joins first if need be.
+    /// Makes a second node the primary of `partitions`. That node joins first if necessary.
     async fn give_away(&self, partitions: &[u16]) {
         self.join().await;
-        let away = |now: &PartitionState, to| {
-            (PlacementKind::HandOver { from: now.primary.unwrap(), to }, vec![OTHER.node])
+        let switchover = |current: &PartitionState, to| {
+            (PlacementKind::HandOver { from: current.primary.unwrap(), to }, vec![OTHER.node])
         };
-        self.place(partitions, away).await;
+        self.place(partitions, switchover).await;
     }
 
-    /// The second node joins, unless it has.
+    /// Adds the second node to the cluster metadata, unless it is already a member.
     async fn join(&self) {
         if self.serving.meta.published().state.node(OTHER.node).is_none() {
             self.agree(Action::IssueNode { member: member(2) }).await;
-            let (node, incarnation) = (OTHER.node, OTHER.incarnation);
+            let node = OTHER.node;
+            let incarnation = OTHER.incarnation;
             let boot = Action::Boot {
                 node,
                 incarnation,
@@ -230,13 +233,14 @@ impl Rig {
     async fn place(
         &self,
         partitions: &[u16],
-        how: impl Fn(&PartitionState, Replica) -> (PlacementKind, Vec<NodeId>),
+        placement: impl Fn(&PartitionState, Replica) -> (PlacementKind, Vec<NodeId>),
     ) {
         let state = self.serving.meta.published().state;
         let change = |partition: &u16| {
-            let now = state.partition(PartitionId(*partition)).unwrap();
-            let (kind, replicas) = how(now, OTHER);
-            let (epoch, version) = (now.epoch, now.version);
+            let current = state.partition(PartitionId(*partition)).unwrap();
+            let (kind, replicas) = placement(current, OTHER);
+            let epoch = current.epoch;
+            let version = current.version;
             PlacementChange { partition: PartitionId(*partition), epoch, version, replicas, kind }
         };
         self.agree(Action::Place { changes: partitions.iter().map(change).collect() }).await;
@@ -260,8 +264,8 @@ fn member(node: u64) -> NewMember {
     }
 }
 
-/// The metadata of a cluster that this node founded.
-async fn founded() -> MetaRaft {
+/// Bootstraps a single-node cluster, and returns its Raft member.
+async fn bootstrap() -> MetaRaft {
     let timing = Timing {
         heartbeat: Duration::from_millis(50),
         election_min: Duration::from_millis(200),
@@ -274,7 +278,7 @@ async fn founded() -> MetaRaft {
         timing,
         snapshot_every: 1000,
         disk: MetadataDisk::new(Arc::new(MemoryDisk::new())),
-        connector: Arc::new(Refuses),
+        connector: Arc::new(RefusingConnector),
         probe: Arc::new(NoProbe),
         seeds: BTreeMap::new(),
         discovery_addrs: Vec::new(),
@@ -282,9 +286,9 @@ async fn founded() -> MetaRaft {
     };
     let meta = MetaRaft::start(options).await.unwrap();
     meta.initialize("10.0.0.1:7201").await.unwrap();
-    let mut seen = meta.leadership();
-    while !seen.is_me {
-        seen = meta.leadership_changed(seen).await;
+    let mut leadership = meta.leadership();
+    while !leadership.is_me {
+        leadership = meta.leadership_changed(leadership).await;
     }
     let settings = TenantSettings::unlimited(Ack::Async, "lru");
     let partitions = PartitionCount::new(16).unwrap();
@@ -324,7 +328,7 @@ impl Client {
         self.raw(&out).await;
     }
 
-    /// The next reply; `None` when the connection was closed.
+    /// Returns the next reply, or `None` if the connection was closed.
     async fn try_reply(&mut self) -> Option<Reply> {
         let next = async {
             loop {
@@ -344,7 +348,7 @@ impl Client {
         self.try_reply().await.expect("a reply before the connection closes")
     }
 
-    /// Sends words and waits for the reply.
+    /// Sends a command whose arguments are separated by spaces, and waits for the reply.
     async fn call(&mut self, line: &str) -> Reply {
         self.send(line).await;
         self.reply().await
@@ -357,7 +361,7 @@ impl Client {
         }
     }
 
-    /// A reply that is text.
+    /// Sends a command, and returns its reply as text.
     async fn text(&mut self, line: &str) -> String {
         text_of(&self.call(line).await)
     }

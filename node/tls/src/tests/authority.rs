@@ -1,4 +1,4 @@
-//! Authorities and certificates for tests, as PEM files.
+//! Generates CAs and certificates for tests, in PEM format.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
@@ -6,31 +6,31 @@ use rcgen::{
 };
 use std::{fs, ops::Range, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
-/// When certificates are valid unless a test says otherwise, in seconds since the Unix epoch: until 2096.
+/// The default validity period, in seconds since the Unix epoch. It ends in 2096.
 pub const ALWAYS: Range<u64> = 1_000_000_000..4_000_000_000;
 
-/// What a certificate is made for.
+/// The purpose of a certificate.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// A member's: for both directions, with the name that members verify.
+    /// A cluster member's certificate. It is valid for servers and clients, and has the DNS name that members verify.
     Member,
-    /// A client's.
+    /// A client certificate.
     Client,
-    /// A server's that is no member.
+    /// A server certificate without the DNS name that marks a cluster member.
     Server,
 }
 
 /// A certificate and its key.
 #[derive(Clone)]
 pub struct Issued {
-    /// The certificate.
+    /// The certificate in PEM format.
     pub certificate: String,
-    /// The key.
+    /// The private key in PEM format.
     pub key: String,
 }
 
 impl Issued {
-    /// Writes both beside each other, as `name.crt` and `name.key`.
+    /// Writes the certificate and the key to `directory`, as `{name}.crt` and `{name}.key`.
     pub fn write(&self, directory: &Path, name: &str) {
         fs::write(directory.join(format!("{name}.crt")), &self.certificate).unwrap();
         let key = directory.join(format!("{name}.key"));
@@ -39,11 +39,11 @@ impl Issued {
     }
 }
 
-/// An authority.
+/// A self-signed CA.
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
-    /// A new one; all have the same name.
+    /// Creates a CA with a new key. All test CAs have the same subject name.
     pub fn new() -> Authority {
         let mut params = params(&[], ALWAYS);
         params.distinguished_name.push(DnType::CommonName, "authority of a test");
@@ -52,12 +52,12 @@ impl Authority {
         Authority(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
-    /// Its certificate.
+    /// Returns the CA's certificate in PEM format.
     pub fn pem(&self) -> String {
         self.0.pem()
     }
 
-    /// A certificate that it signs.
+    /// Issues a certificate for the period `valid`, in seconds since the Unix epoch.
     pub fn issue(&self, kind: Kind, valid: Range<u64>) -> Issued {
         use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
         let (names, purposes): (&[&str], _) = match kind {
@@ -77,6 +77,7 @@ fn params(names: &[&str], valid: Range<u64>) -> CertificateParams {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let mut params = CertificateParams::new(names).unwrap();
     let at = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
-    (params.not_before, params.not_after) = (at(valid.start), at(valid.end));
+    params.not_before = at(valid.start);
+    params.not_after = at(valid.end);
     params
 }

@@ -1,11 +1,11 @@
-//! Files that cannot be used: which one, why, and nothing of what a key file holds.
+//! Tests that errors name the unusable file and its problem, and never quote a private key.
 
 use super::*;
 use std::{fs, os::unix::fs::PermissionsExt};
 
-/// What is said of the rig's files, read anew.
-pub(super) fn said(rig: &Rig) -> String {
-    let error = rig.tls.reload().unwrap_err();
+/// Reloads the fixture's files, which must fail, and returns the error message with its cause.
+pub(super) fn reload_error(fixture: &Fixture) -> String {
+    let error = fixture.tls.reload().unwrap_err();
     match std::error::Error::source(&error) {
         Some(source) => format!("{error}: {source}"),
         None => error.to_string(),
@@ -13,21 +13,21 @@ pub(super) fn said(rig: &Rig) -> String {
 }
 
 #[test]
-fn a_key_that_others_may_read_is_refused() {
-    let rig = Rig::new(ClientCertificates::Optional);
-    let key = rig.directory.path().join("node.key");
+fn a_key_that_other_users_can_access_is_rejected() {
+    let fixture = Fixture::new(ClientCertificates::Optional);
+    let key = fixture.directory.path().join("node.key");
     for mode in [0o640, 0o604, 0o660, 0o644, 0o610] {
         fs::set_permissions(&key, fs::Permissions::from_mode(mode)).unwrap();
-        let said = said(&rig);
+        let message = reload_error(&fixture);
         let parts = ["tls.key", key.to_str().unwrap(), &format!("{mode:o}"), "chmod 600"];
-        parts.iter().for_each(|part| assert!(said.contains(part), "{said}"));
+        parts.iter().for_each(|part| assert!(message.contains(part), "{message}"));
     }
     fs::set_permissions(&key, fs::Permissions::from_mode(0o400)).unwrap();
-    rig.tls.reload().unwrap();
+    fixture.tls.reload().unwrap();
 }
 
 #[test]
-fn what_a_file_does_not_hold_is_said() {
+fn an_error_names_the_setting_the_file_and_the_problem() {
     for (name, content, field, rule) in [
         ("ca.crt", "", "tls.authority", "must contain a certificate"),
         ("ca.crt", "-----BEGIN CERTIFICATE-----\nAAAA\n", "tls.authority", "must be PEM"),
@@ -40,55 +40,55 @@ fn what_a_file_does_not_hold_is_said() {
         ("node.crt", "hello", "tls.certificate", "must contain a certificate"),
         ("node.key", "", "tls.key", "one unencrypted private key in PEM format"),
     ] {
-        let rig = Rig::new(ClientCertificates::Optional);
-        fs::write(rig.directory.path().join(name), content).unwrap();
-        let said = said(&rig);
-        assert!([field, name, rule].iter().all(|part| said.contains(part)), "{said}");
+        let fixture = Fixture::new(ClientCertificates::Optional);
+        fs::write(fixture.directory.path().join(name), content).unwrap();
+        let message = reload_error(&fixture);
+        assert!([field, name, rule].iter().all(|part| message.contains(part)), "{message}");
     }
-    let rig = Rig::new(ClientCertificates::Optional);
-    fs::remove_file(rig.directory.path().join("node.crt")).unwrap();
-    let missing = said(&rig);
+    let fixture = Fixture::new(ClientCertificates::Optional);
+    fs::remove_file(fixture.directory.path().join("node.crt")).unwrap();
+    let missing = reload_error(&fixture);
     assert!(missing.contains("tls.certificate") && missing.contains("No such file"), "{missing}");
-    fs::write(rig.directory.path().join("ca.crt"), vec![b'x'; 2 << 20]).unwrap();
-    let large = said(&rig);
+    fs::write(fixture.directory.path().join("ca.crt"), vec![b'x'; 2 << 20]).unwrap();
+    let large = reload_error(&fixture);
     assert!(large.contains("tls.authority") && large.contains("larger"), "{large}");
 }
 
 #[test]
 fn a_broken_key_is_not_quoted() {
-    let rig = Rig::new(ClientCertificates::Optional);
-    let path = rig.directory.path().join("node.key");
+    let fixture = Fixture::new(ClientCertificates::Optional);
+    let path = fixture.directory.path().join("node.key");
     for broken in ["-----BEGIN sesame\n", "-----BEGIN PRIVATE KEY-----\nsesame!\n-----END PRIVATE KEY-----\n"]
     {
         fs::write(&path, broken).unwrap();
-        let error = rig.tls.reload().unwrap_err();
-        let said = format!("{error} {error:?}");
-        assert!(said.contains("node.key") && !said.contains("sesame"), "{said}");
+        let error = fixture.tls.reload().unwrap_err();
+        let message = format!("{error} {error:?}");
+        assert!(message.contains("node.key") && !message.contains("sesame"), "{message}");
     }
 }
 
 #[test]
-fn a_certificate_that_others_would_refuse_is_refused() {
-    type Make = fn(&Rig) -> Issued;
+fn a_certificate_that_peers_would_reject_fails_to_load() {
+    type Make = fn(&Fixture) -> Issued;
     let cases: [(Make, &str); 5] = [
         (|_| Authority::new().issue(Kind::Member, ALWAYS), "is not signed by this cluster's CA"),
-        (|rig| rig.authority.issue(Kind::Member, 0..NOW_S - 2 * DAY_S), "expired 2 days ago"),
+        (|fixture| fixture.authority.issue(Kind::Member, 0..NOW_S - 2 * DAY_S), "expired 2 days ago"),
         (
-            |rig| rig.authority.issue(Kind::Member, NOW_S + 3_600..NOW_S + DAY_S),
+            |fixture| fixture.authority.issue(Kind::Member, NOW_S + 3_600..NOW_S + DAY_S),
             "is not valid for another 60 min",
         ),
-        (|rig| rig.issue(Kind::Server), "member.predis.internal is not among its DNS names"),
-        (|rig| rig.issue(Kind::Client), "is not valid for this purpose"),
+        (|fixture| fixture.issue(Kind::Server), "member.predis.internal is not among its DNS names"),
+        (|fixture| fixture.issue(Kind::Client), "is not valid for this purpose"),
     ];
     for (make, expected) in cases {
-        let rig = Rig::new(ClientCertificates::Optional);
-        make(&rig).write(rig.directory.path(), "node");
-        let said = said(&rig);
-        assert!(said.contains("tls.certificate") && said.contains(expected), "{said}");
+        let fixture = Fixture::new(ClientCertificates::Optional);
+        make(&fixture).write(fixture.directory.path(), "node");
+        let message = reload_error(&fixture);
+        assert!(message.contains("tls.certificate") && message.contains(expected), "{message}");
     }
-    let rig = Rig::new(ClientCertificates::Optional);
-    let Issued { key, .. } = rig.issue(Kind::Member);
-    fs::write(rig.directory.path().join("node.key"), key).unwrap();
-    let said = said(&rig);
-    assert!(said.contains("tls.key") && said.contains("do not match"), "{said}");
+    let fixture = Fixture::new(ClientCertificates::Optional);
+    let Issued { key, .. } = fixture.issue(Kind::Member);
+    fs::write(fixture.directory.path().join("node.key"), key).unwrap();
+    let message = reload_error(&fixture);
+    assert!(message.contains("tls.key") && message.contains("do not match"), "{message}");
 }

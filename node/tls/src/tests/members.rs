@@ -1,14 +1,14 @@
-//! Connections between members: both sides prove what they are.
+//! Tests mutual TLS between cluster members.
 
 use super::*;
 use predis_io::Peer;
 use rustls::ServerConfig;
 use std::sync::Mutex;
 
-/// Connects to whatever is at the other end of a pipe.
-struct Pipe(Mutex<Option<DuplexStream>>);
+/// A connector that ignores the address and returns its pipe, at most once.
+struct PipeConnector(Mutex<Option<DuplexStream>>);
 
-impl Connector for Pipe {
+impl Connector for PipeConnector {
     fn connect(&self, _: &str) -> Pending<'static, io::Result<predis_io::BoxedStream>> {
         let stream = self.0.lock().unwrap().take();
         Box::pin(async {
@@ -17,11 +17,11 @@ impl Connector for Pipe {
     }
 }
 
-impl Rig {
-    /// Connects to a server that presents this; what the node says of it.
-    async fn meet(&self, presented: Issued) -> Result<(), String> {
+impl Fixture {
+    /// Connects the node to a server with the certificate `presented`. Returns the node's error message on failure.
+    async fn connect_to_server(&self, presented: Issued) -> Result<(), String> {
         let (client, server) = tokio::io::duplex(64 * 1024);
-        let connector = self.tls.connector(Arc::new(Pipe(Mutex::new(Some(client)))));
+        let connector = self.tls.connector(Arc::new(PipeConnector(Mutex::new(Some(client)))));
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
@@ -43,10 +43,10 @@ impl Rig {
 }
 
 #[tokio::test]
-async fn members_know_each_other_whatever_their_addresses() {
-    let rig = Rig::new(ClientCertificates::Required);
-    let (mut listener, feed) = rig.port(Port::Grpc);
-    let connector = rig.tls.connector(Arc::new(Pipe(Mutex::new(Some(feed.connect())))));
+async fn members_authenticate_each_other_at_any_address() {
+    let fixture = Fixture::new(ClientCertificates::Required);
+    let (mut listener, dialer) = fixture.port(Port::Grpc);
+    let connector = fixture.tls.connector(Arc::new(PipeConnector(Mutex::new(Some(dialer.connect())))));
     let (accepted, connected) = tokio::join!(listener.accept(), connector.connect("node-7.example:7379"));
     let mut connected = connected.unwrap();
     let mut incoming = accepted.unwrap();
@@ -57,33 +57,34 @@ async fn members_know_each_other_whatever_their_addresses() {
     incoming.stream.write_all(b"y").await.unwrap();
     incoming.stream.flush().await.unwrap();
     assert_eq!(connected.read_u8().await.unwrap(), b'y');
-    assert_eq!((rig.count("grpc", "completed"), rig.count("members", "completed")), (1, 1));
+    assert_eq!((fixture.count("grpc", "completed"), fixture.count("members", "completed")), (1, 1));
 }
 
 #[tokio::test]
-async fn a_server_that_is_no_member_of_this_cluster_is_none() {
-    let rig = Rig::new(ClientCertificates::Optional);
-    assert_eq!(rig.meet(rig.issue(Kind::Member)).await, Ok(()));
+async fn a_server_without_a_valid_member_certificate_is_rejected() {
+    let fixture = Fixture::new(ClientCertificates::Optional);
+    assert_eq!(fixture.connect_to_server(fixture.issue(Kind::Member)).await, Ok(()));
     for (presented, expected) in [
-        (rig.issue(Kind::Server), "is not a member certificate"),
+        (fixture.issue(Kind::Server), "is not a member certificate"),
         (Authority::new().issue(Kind::Member, ALWAYS), "is not signed by this cluster's CA"),
-        (rig.authority.issue(Kind::Member, 0..NOW_S - 3 * DAY_S), "expired 3 days ago"),
+        (fixture.authority.issue(Kind::Member, 0..NOW_S - 3 * DAY_S), "expired 3 days ago"),
     ] {
-        let said = rig.meet(presented).await.unwrap_err();
-        assert!(said.contains("TLS") && said.contains(expected), "{said}");
+        let message = fixture.connect_to_server(presented).await.unwrap_err();
+        assert!(message.contains("TLS") && message.contains(expected), "{message}");
     }
-    assert_eq!((rig.count("members", "completed"), rig.count("members", "refused")), (1, 3));
+    assert_eq!((fixture.count("members", "completed"), fixture.count("members", "refused")), (1, 3));
 }
 
 #[tokio::test]
-async fn a_member_that_does_not_accept_this_one_is_heard() {
-    let (rig, other) = (Rig::new(ClientCertificates::Optional), Rig::new(ClientCertificates::Optional));
-    // This one trusts the other, which does not trust this one.
-    let both = format!("{}{}", rig.authority.pem(), other.authority.pem());
-    std::fs::write(rig.directory.path().join("ca.crt"), both).unwrap();
-    rig.tls.reload().unwrap();
-    let (mut listener, feed) = other.port(Port::Grpc);
-    let connector = rig.tls.connector(Arc::new(Pipe(Mutex::new(Some(feed.connect())))));
+async fn a_rejection_by_the_peer_is_counted_on_the_first_read() {
+    let fixture = Fixture::new(ClientCertificates::Optional);
+    let other = Fixture::new(ClientCertificates::Optional);
+    // This node trusts the other node's CA, but not the other way round.
+    let both = format!("{}{}", fixture.authority.pem(), other.authority.pem());
+    std::fs::write(fixture.directory.path().join("ca.crt"), both).unwrap();
+    fixture.tls.reload().unwrap();
+    let (mut listener, dialer) = other.port(Port::Grpc);
+    let connector = fixture.tls.connector(Arc::new(PipeConnector(Mutex::new(Some(dialer.connect())))));
     let attempt = async {
         let mut stream = connector.connect("10.0.0.9:7379").await.unwrap();
         stream.read_u8().await.unwrap_err()
@@ -92,15 +93,15 @@ async fn a_member_that_does_not_accept_this_one_is_heard() {
         _ = listener.accept() => panic!("accepted"),
         _ = attempt => {}
     }
-    assert_eq!((rig.count("members", "rejected"), rig.count("members", "completed")), (1, 0));
+    assert_eq!((fixture.count("members", "rejected"), fixture.count("members", "completed")), (1, 0));
     assert_eq!(other.count("grpc", "refused"), 1);
 }
 
 #[tokio::test]
-async fn an_address_where_nobody_listens_is_no_matter_of_tls() {
-    let rig = Rig::new(ClientCertificates::Optional);
-    let connector = rig.tls.connector(Arc::new(Pipe(Mutex::new(None))));
+async fn a_failed_connect_is_not_counted_as_a_handshake() {
+    let fixture = Fixture::new(ClientCertificates::Optional);
+    let connector = fixture.tls.connector(Arc::new(PipeConnector(Mutex::new(None))));
     let error = connector.connect("10.0.0.9:7379").await.err().unwrap();
     assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
-    assert_eq!(rig.tls.handshakes().counts(), []);
+    assert_eq!(fixture.tls.handshakes().counts(), []);
 }

@@ -1,4 +1,4 @@
-//! Handshakes over pipes, with certificates of all kinds and a clock that the test moves.
+//! Tests TLS handshakes over in-memory pipes, with valid and invalid certificates and a manual clock.
 
 mod authority;
 mod files;
@@ -23,14 +23,14 @@ use tokio::{
     sync::mpsc,
 };
 
-/// What the clock reads first, in seconds since the Unix epoch.
+/// The initial time of the manual clock, in seconds since the Unix epoch.
 const NOW_S: u64 = 1_800_000_000;
 const DAY_S: u64 = 86_400;
 
-/// Gives out the connections that it is fed.
-struct Fed(mpsc::UnboundedReceiver<Incoming>);
+/// A listener that accepts the connections that a [`Dialer`] opens.
+struct ChannelListener(mpsc::UnboundedReceiver<Incoming>);
 
-impl Listener for Fed {
+impl Listener for ChannelListener {
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(addr(1))
     }
@@ -44,8 +44,8 @@ fn addr(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// A node's TLS with its files.
-struct Rig {
+/// A node's TLS state, with its CA and the directory of its certificate files.
+struct Fixture {
     directory: tempfile::TempDir,
     authority: Authority,
     clock: Arc<ManualClock>,
@@ -53,8 +53,8 @@ struct Rig {
     tls: Arc<Tls>,
 }
 
-impl Rig {
-    fn new(clients: ClientCertificates) -> Rig {
+impl Fixture {
+    fn new(clients: ClientCertificates) -> Fixture {
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::new();
         std::fs::write(directory.path().join("ca.crt"), authority.pem()).unwrap();
@@ -62,29 +62,29 @@ impl Rig {
         let clock = Arc::new(ManualClock::new(NOW_S * 1000));
         let access = Arc::new(Access::new(clock.clone(), false));
         let tls = Tls::load(config(&directory, clients), clock.clone(), access.clone()).unwrap();
-        Rig { directory, authority, clock, access, tls }
+        Fixture { directory, authority, clock, access, tls }
     }
 
-    /// A port, and where to feed connections to it.
-    fn port(&self, port: Port) -> (Box<dyn Listener>, Feed) {
-        let (feed, fed) = mpsc::unbounded_channel();
-        (self.tls.listener(port, Box::new(Fed(fed))), Feed(feed))
+    /// Returns a TLS listener for `port`, and a dialer that connects to it.
+    fn port(&self, port: Port) -> (Box<dyn Listener>, Dialer) {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        (self.tls.listener(port, Box::new(ChannelListener(receiver))), Dialer(sender))
     }
 
     fn issue(&self, kind: Kind) -> Issued {
         self.authority.issue(kind, ALWAYS)
     }
 
-    /// How often handshakes on a port ended like this.
+    /// Returns how many handshakes on `port` ended with `result`.
     fn count(&self, port: &str, result: &str) -> u64 {
         let counts = self.tls.handshakes().counts();
         counts.iter().find(|(p, r, _)| (*p, *r) == (port, result)).map_or(0, |(_, _, count)| *count)
     }
 
-    /// The only refusal so far, in words.
-    fn refusal(&self) -> String {
-        let refusals = self.access.denials();
-        let [entry] = refusals.as_slice() else { panic!("{refusals:?}") };
+    /// Asserts that exactly one denial has been recorded, and returns its reason.
+    fn denial_reason(&self) -> String {
+        let denials = self.access.denials();
+        let [entry] = denials.as_slice() else { panic!("{denials:?}") };
         assert_eq!(entry.denial.reason, predis_access::DenialReason::Certificate);
         assert_eq!(entry.denial.context, "resp");
         assert!(entry.denial.client.starts_with("127.0.0.1:"), "{entry:?}");
@@ -97,24 +97,24 @@ fn config(directory: &tempfile::TempDir, clients: ClientCertificates) -> TlsConf
     TlsConfig { authority: path("ca.crt"), certificate: path("node.crt"), key: path("node.key"), clients }
 }
 
-/// Feeds a port with connections.
-struct Feed(mpsc::UnboundedSender<Incoming>);
+/// Opens in-memory connections to a [`ChannelListener`].
+struct Dialer(mpsc::UnboundedSender<Incoming>);
 
-impl Feed {
-    /// The client's end of a new connection.
+impl Dialer {
+    /// Opens a connection and returns the client's end.
     fn connect(&self) -> DuplexStream {
-        self.connect_through(64 * 1024)
+        self.connect_with_buffer(64 * 1024)
     }
 
-    /// The same, with so many bytes at most on their way.
-    fn connect_through(&self, bytes: usize) -> DuplexStream {
+    /// Like `connect`, but the pipe buffers at most `bytes` in each direction.
+    fn connect_with_buffer(&self, bytes: usize) -> DuplexStream {
         let (client, server) = tokio::io::duplex(bytes);
         self.0.send(Incoming::plain(Box::new(server), addr(2))).unwrap();
         client
     }
 }
 
-/// What a client trusts and presents.
+/// A TLS client, with the CA that it trusts and the certificate that it presents.
 struct Client {
     trusted: String,
     presented: Option<Issued>,
@@ -129,7 +129,7 @@ impl Client {
         Client { trusted: authority.pem(), presented, versions: rustls::ALL_VERSIONS, alpn: Vec::new() }
     }
 
-    /// Connects as `127.0.0.1`.
+    /// Runs the handshake, and expects a server certificate for `127.0.0.1`.
     async fn connect(&self, stream: DuplexStream) -> io::Result<ClientStream> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.trusted.as_bytes()).unwrap()).unwrap();
@@ -155,15 +155,15 @@ impl Client {
     }
 }
 
-/// Both ends of a connection say something that the other hears.
-async fn converse(server: &mut (impl predis_io::Stream + ?Sized), client: &mut ClientStream) {
-    let mut heard = [0; 4];
+/// Asserts that data passes through the connection in both directions.
+async fn ping_pong(server: &mut (impl predis_io::Stream + ?Sized), client: &mut ClientStream) {
+    let mut received = [0; 4];
     client.write_all(b"ping").await.unwrap();
     client.flush().await.unwrap();
-    server.read_exact(&mut heard).await.unwrap();
-    assert_eq!(&heard, b"ping");
+    server.read_exact(&mut received).await.unwrap();
+    assert_eq!(&received, b"ping");
     server.write_all(b"pong").await.unwrap();
     server.flush().await.unwrap();
-    client.read_exact(&mut heard).await.unwrap();
-    assert_eq!(&heard, b"pong");
+    client.read_exact(&mut received).await.unwrap();
+    assert_eq!(&received, b"pong");
 }

@@ -1,4 +1,4 @@
-//! The TLS of the user's port in standalone mode.
+//! Tests `tls-port` in standalone mode.
 
 use super::*;
 use predis_settings::{TlsAuthClients, TlsSettings};
@@ -29,23 +29,25 @@ fn load(settings: &TlsSettings) -> Result<UserTls, TlsError> {
 /// Returns true if the client completes a handshake and can then talk to the server.
 async fn is_admitted(tls: &Arc<UserTls>, client: &Client) -> bool {
     let (sender, receiver) = mpsc::unbounded_channel();
-    let (feed, mut listener) = (Feed(sender), tls.listener(Box::new(Fed(receiver))));
+    let dialer = Dialer(sender);
+    let mut listener = tls.listener(Box::new(ChannelListener(receiver)));
     let serve = async {
         let mut stream = listener.accept().await.unwrap().stream;
         stream.write_all(b"+").await.unwrap();
         stream.flush().await.unwrap();
         std::future::pending().await
     };
-    let talk = async { client.connect(feed.connect()).await?.read_u8().await };
+    let request = async { client.connect(dialer.connect()).await?.read_u8().await };
     tokio::select! {
         () = serve => false,
-        read = talk => read.is_ok(),
+        read = request => read.is_ok(),
     }
 }
 
 #[tokio::test]
 async fn tls_auth_clients_decides_who_needs_a_certificate() {
-    let (directory, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let directory = tempfile::tempdir().unwrap();
+    let authority = Authority::new();
     let clients = [
         None,
         Some(authority.issue(Kind::Client, ALWAYS)),
@@ -66,7 +68,9 @@ async fn tls_auth_clients_decides_who_needs_a_certificate() {
 
 #[tokio::test]
 async fn new_files_replace_the_certificate() {
-    let (directory, old, new) = (tempfile::tempdir().unwrap(), Authority::new(), Authority::new());
+    let directory = tempfile::tempdir().unwrap();
+    let old = Authority::new();
+    let new = Authority::new();
     let tls = Arc::new(load(&settings(&directory, &old, TlsAuthClients::No)).unwrap());
     let client = Client::new(&new, None);
     assert!(!is_admitted(&tls, &client).await);
@@ -76,7 +80,8 @@ async fn new_files_replace_the_certificate() {
 
 #[test]
 fn an_error_names_the_directive() {
-    let (directory, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let directory = tempfile::tempdir().unwrap();
+    let authority = Authority::new();
     let valid = settings(&directory, &authority, TlsAuthClients::Yes);
     authority.issue(Kind::Server, ALWAYS).write(directory.path(), "other");
     let path = |name| Some(directory.path().join(name));

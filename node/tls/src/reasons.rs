@@ -1,13 +1,13 @@
-//! Why a handshake failed, in words for whoever reads the log, not for whoever wrote the TLS library.
+//! Translates rustls errors into messages that an operator can understand.
 
 use super::{MEMBER_NAME, Outcome};
 use rustls::{AlertDescription, CertificateError, Error, pki_types::UnixTime};
 use std::io;
 
-/// How a handshake ended that failed with this error, and why.
-pub(super) fn explain(error: &io::Error) -> (Outcome, String) {
+/// Returns the outcome to count and the reason to log for a handshake that failed with `error`.
+pub(super) fn classify(error: &io::Error) -> (Outcome, String) {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
-        Some(error) => (outcome(error), plain(error)),
+        Some(error) => (outcome(error), describe(error)),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
             (Outcome::Closed, "the connection was closed during the handshake".to_owned())
         }
@@ -23,11 +23,11 @@ fn outcome(error: &Error) -> Outcome {
     }
 }
 
-/// What a TLS error means.
-pub(super) fn plain(error: &Error) -> String {
+/// Describes a TLS error for an operator.
+pub(super) fn describe(error: &Error) -> String {
     match error {
         Error::NoCertificatesPresented => "the peer presented no certificate, but one is required".to_owned(),
-        Error::InvalidCertificate(error) => format!("the peer's certificate {}", certificate(error)),
+        Error::InvalidCertificate(error) => format!("the peer's certificate {}", certificate_problem(error)),
         Error::AlertReceived(alert) => alert_text(*alert),
         Error::InvalidMessage(_) => format!("the peer sent data that is not TLS ({error})"),
         Error::PeerIncompatible(_) => {
@@ -41,25 +41,25 @@ pub(super) fn plain(error: &Error) -> String {
     }
 }
 
-/// What is wrong with the node's own certificate.
-pub(super) fn own(error: &Error) -> String {
+/// Describes why the node's own certificate failed verification.
+pub(super) fn describe_own_certificate(error: &Error) -> String {
     let text = match error {
-        Error::InvalidCertificate(error) => certificate(error),
+        Error::InvalidCertificate(error) => certificate_problem(error),
         _ => error.to_string(),
     };
     format!("{text}; members and clients would reject it")
 }
 
-/// What is wrong with a certificate, as the end of a sentence that begins with it.
-fn certificate(error: &CertificateError) -> String {
+/// Describes a certificate error as the rest of a sentence that begins with "the certificate".
+fn certificate_problem(error: &CertificateError) -> String {
     use CertificateError as E;
     match error {
         E::UnknownIssuer | E::BadSignature => "is not signed by this cluster's CA".to_owned(),
         E::Expired => "has expired".to_owned(),
-        E::ExpiredContext { time, not_after } => format!("expired {} ago", between(not_after, time)),
+        E::ExpiredContext { time, not_after } => format!("expired {} ago", format_interval(not_after, time)),
         E::NotValidYet => "is not valid yet".to_owned(),
         E::NotValidYetContext { time, not_before } => {
-            format!("is not valid for another {}: check the clocks", between(time, not_before))
+            format!("is not valid for another {}: check the clocks", format_interval(time, not_before))
         }
         E::NotValidForName | E::NotValidForNameContext { .. } => {
             format!("is not a member certificate: {MEMBER_NAME} is not among its DNS names")
@@ -72,8 +72,8 @@ fn certificate(error: &CertificateError) -> String {
     }
 }
 
-/// The time from one moment to a later one, in the largest unit that it has two of.
-fn between(from: &UnixTime, to: &UnixTime) -> String {
+/// Formats the time between `from` and `to` in the largest unit that fits into it at least twice.
+fn format_interval(from: &UnixTime, to: &UnixTime) -> String {
     let seconds = to.as_secs().saturating_sub(from.as_secs());
     match seconds {
         0..120 => format!("{seconds} s"),
@@ -100,9 +100,9 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn times_are_said_in_the_largest_unit_that_fits_twice() {
+    fn intervals_use_the_largest_unit_that_fits_twice() {
         let at = |s| UnixTime::since_unix_epoch(Duration::from_secs(s));
-        for (seconds, said) in [
+        for (seconds, expected) in [
             (0, "0 s"),
             (119, "119 s"),
             (120, "2 min"),
@@ -110,8 +110,8 @@ mod tests {
             (172_799, "47 h"),
             (172_800, "2 days"),
         ] {
-            assert_eq!(between(&at(10), &at(10 + seconds)), said);
+            assert_eq!(format_interval(&at(10), &at(10 + seconds)), expected);
         }
-        assert_eq!(between(&at(10), &at(3)), "0 s");
+        assert_eq!(format_interval(&at(10), &at(3)), "0 s");
     }
 }

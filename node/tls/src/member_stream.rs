@@ -1,9 +1,9 @@
-//! A connection to a member, watched until the member has said something.
+//! An outgoing connection to a member, whose handshake outcome is known only after the first read.
 //!
-//! With TLS 1.3 whoever connects is done with the handshake before the other side has looked at its certificate: that
-//! it was refused arrives as an alert in the place of the first bytes.
+//! In TLS 1.3, the client finishes the handshake before the server has verified the client's certificate. A rejection therefore
+//! arrives as an alert on the first read.
 
-use super::{Outcome, Tls, connector::Complaints, words};
+use super::{Outcome, Tls, connector::ErrorLog, reasons};
 use predis_io::BoxedStream;
 use std::{
     io,
@@ -14,63 +14,63 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::client::TlsStream;
 
-/// The connection.
-pub(super) struct Watched {
+/// A TLS stream to another member that records the outcome of its handshake on the first read.
+pub(super) struct MemberStream {
     stream: TlsStream<BoxedStream>,
-    /// Who wants to know; nobody any more once something was heard.
-    waiting: Option<Waiting>,
+    /// What is needed to count and log the handshake's outcome. It is `None` after the first read.
+    pending_outcome: Option<PendingOutcome>,
 }
 
-struct Waiting {
+struct PendingOutcome {
     tls: Arc<Tls>,
-    complaints: Arc<Complaints>,
+    error_log: Arc<ErrorLog>,
     addr: String,
 }
 
-impl Watched {
+impl MemberStream {
     pub(super) fn new(
         stream: TlsStream<BoxedStream>,
         tls: Arc<Tls>,
-        complaints: Arc<Complaints>,
+        error_log: Arc<ErrorLog>,
         addr: String,
-    ) -> Watched {
-        Watched { stream, waiting: Some(Waiting { tls, complaints, addr }) }
+    ) -> MemberStream {
+        MemberStream { stream, pending_outcome: Some(PendingOutcome { tls, error_log, addr }) }
     }
 }
 
-impl Waiting {
-    /// The first that was heard: bytes, the end, or an error.
-    fn heard(self, read: &io::Result<usize>) {
+impl PendingOutcome {
+    /// Records the handshake's outcome from the result of the first read: data, end of stream, or an error.
+    fn record(self, read: &io::Result<usize>) {
         let outcome = match read {
             Ok(0) => Outcome::Closed,
             Ok(_) => {
-                self.complaints.forget(&self.addr);
+                self.error_log.clear(&self.addr);
                 Outcome::Completed
             }
             Err(error) => {
-                let (outcome, reason) = words::explain(error);
-                self.complaints.log(&self.addr, &reason);
+                let (outcome, reason) = reasons::classify(error);
+                self.error_log.log(&self.addr, &reason);
                 outcome
             }
         };
-        self.tls.handshakes.count(None, outcome);
+        self.tls.handshakes.record(None, outcome);
     }
 }
 
-impl AsyncRead for Watched {
+impl AsyncRead for MemberStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let before = buf.filled().len();
         let read =
             ready!(Pin::new(&mut this.stream).poll_read(cx, buf)).map(|()| buf.filled().len() - before);
-        if let Some(waiting) = this.waiting.take() {
-            waiting.heard(&read);
+        if let Some(pending_outcome) = this.pending_outcome.take() {
+            pending_outcome.record(&read);
         }
         Poll::Ready(read.map(|_| ()))
     }
 }
 
-impl AsyncWrite for Watched {
+impl AsyncWrite for MemberStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.get_mut().stream).poll_write(cx, bytes)
     }
