@@ -84,7 +84,7 @@ pub enum RecoverError {
     LeaderActive {
         /// The member that heard from a leader.
         node: NodeId,
-        /// The time since it did.
+        /// The time since that member heard from a leader, in milliseconds.
         quiet_ms: u64,
     },
     /// A member that seemed lost is reachable from another survivor.
@@ -110,7 +110,7 @@ pub enum RecoverError {
         /// A member that could win the election.
         node: NodeId,
     },
-    /// These members had started a recovery without others, which have since returned.
+    /// The listed members began a recovery and did not finish it, and members that it treated as lost have since returned.
     #[error(
         "node {} had started a majority recovery without the other members, which are back: stop it \
          permanently and join it again with an empty data directory; if that leaves no majority, name it as \
@@ -122,7 +122,7 @@ pub enum RecoverError {
     StatusUnavailable {
         /// The member whose status is missing.
         node: NodeId,
-        /// The error of the call to it.
+        /// The error with which the status request failed.
         reason: String,
     },
     /// The recovery started but did not finish, and must be run again.

@@ -6,10 +6,10 @@ use predis_io::{
 };
 use std::io;
 
-/// The key of a marker that is stored with the vote before the member's first run.
+/// The key of a marker that is stored beside the vote before the first run. If it is missing later, the Raft state was lost.
 const MARKER_KEY: &[u8] = b"member";
 
-/// Returns false if the member has run before but its marker is missing. Before the first run, writes the marker durably.
+/// Returns false if the member has run before but has lost its Raft state. The first run stores a marker to detect that.
 ///
 /// # Errors
 /// Fails if the disk does.

@@ -1,4 +1,4 @@
-//! Cluster generations, which fence off the members that a majority recovery has excluded.
+//! Cluster generations. When an operator recovers a cluster that has lost its Raft majority, they keep the lost members out.
 //!
 //! Each recovery starts a new generation. The excluded members may still be a majority of the old voters, so they could elect a
 //! leader, grant leases and overwrite the survivors' logs. Therefore every call between members carries the caller's generation,
@@ -20,17 +20,17 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-/// The gRPC header that carries the generation in calls and rejections.
+/// The gRPC header that carries the sender's [`Generation`], in requests and in error replies.
 const HEADER: &str = "predis-generation";
 
 /// The key under which the generation is stored in [`Space::Vote`].
 const DISK_KEY: &[u8] = b"generation";
 
-/// The number of random low bits, which distinguish two generations with the same number.
+/// The number of random low bits in a [`Generation`]. They differ if two parts of a cluster recover independently.
 const NONCE_BITS: u32 = 48;
 
-/// A cluster's generation: the number of its majority recoveries, and a random nonce. The nonce is needed because two parts of a
-/// cluster may recover independently.
+/// Identifies a cluster's latest recovery from a lost Raft majority, by the number of recoveries so far and a random nonce. The
+/// nonce is needed because two parts of a cluster may recover independently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Generation(pub u64);
@@ -46,12 +46,12 @@ impl Generation {
         self.0 == 0
     }
 
-    /// Returns the next generation, with a nonce derived from `random`.
+    /// Returns the generation for a new recovery: the count of recoveries plus one, with a nonce derived from `random`.
     pub(crate) fn next(self, random: u64) -> Generation {
         Generation((self.number() + 1) << NONCE_BITS | mix64(random) >> (u64::BITS - NONCE_BITS))
     }
 
-    /// Reads a member's generation from its disk. Returns the first generation if none is stored.
+    /// Reads a member's generation from its disk. Returns 0, which means no recovery so far, if none is stored.
     pub(crate) fn load(disk: &dyn Disk) -> io::Result<Generation> {
         let Some(bytes) = disk.get(Space::Vote, DISK_KEY)? else { return Ok(Generation::default()) };
         serde_json::from_slice(&bytes).map_err(io::Error::from)
@@ -84,7 +84,7 @@ impl fmt::Display for Generation {
     }
 }
 
-/// Isolates a member from the members of other generations.
+/// Rejects calls from members with a different [`Generation`], so that those excluded by a recovery cannot affect this member.
 #[derive(Debug, Default)]
 pub(crate) struct Fence {
     own: AtomicU64,
@@ -103,7 +103,7 @@ impl Fence {
         Generation(self.own.load(Ordering::Acquire))
     }
 
-    /// Adds this member's generation to an outgoing call, unless it is the first generation.
+    /// Adds this member's generation to an outgoing call. A cluster that has never had a majority recovery sends no header.
     pub(crate) fn add_header(&self, headers: &mut http::HeaderMap) {
         let own = self.own();
         if !own.is_first() {
@@ -111,8 +111,8 @@ impl Fence {
         }
     }
 
-    /// Rejects a caller from another generation. If this member's generation `is_committed`, the rejection carries it, so that an
-    /// excluded caller learns of its exclusion.
+    /// Rejects a caller whose generation differs from this member's. If the recovery that began this generation `is_committed`,
+    /// the error carries the generation, from which the caller can learn that the cluster has continued without it.
     pub(crate) fn check(&self, metadata: &MetadataMap, is_committed: bool) -> Result<(), Status> {
         let own = self.own();
         let theirs = Generation::from_headers(metadata);
@@ -165,7 +165,7 @@ impl Fence {
         Ok(())
     }
 
-    /// Records that this member was excluded if a peer's rejection carries a later generation.
+    /// Checks a peer's error reply for a later generation, which means that the cluster has recovered without this member.
     pub(crate) fn observe_rejection(&self, rejection: &Status) {
         let theirs = Generation::from_headers(rejection.metadata());
         if theirs.number() > self.own().number() {
@@ -173,7 +173,7 @@ impl Fence {
         }
     }
 
-    /// Waits until this member learns that a majority recovery excluded it, and returns the cluster's new generation.
+    /// Waits until this member learns that the cluster recovered from a lost majority without it. Returns that recovery's id.
     pub(crate) async fn wait_until_excluded(&self) -> Generation {
         let mut known = self.excluded_by.subscribe();
         loop {

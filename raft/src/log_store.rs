@@ -93,7 +93,7 @@ impl LogStore {
         Ok(self.load(VOTE)?.is_some_and(|vote| self.is_elected_by(&vote)))
     }
 
-    /// Stores this member's cluster generation durably.
+    /// Durably stores the identifier of the latest majority recovery that this member has joined.
     pub async fn save_generation(&self, generation: Generation) -> io::Result<()> {
         generation.save(self.disk.as_ref()).await
     }
@@ -154,7 +154,7 @@ impl LogStore {
         let next = first.saturating_add(indexes.len() as u64);
         let last = if first > from || next < to { self.last_entry()? } else { None };
         let last = last.map_or(0, |last| last.log_id.index);
-        // Entries before the first stored one were purged. After it, none may be missing.
+        // Entries may be missing before the first stored one, because of a purge. Anywhere later, a missing entry is a gap.
         let starts_late = first > from
             && last >= from
             && !self.disk.range(Space::Log, &[], &from.to_be_bytes())?.is_empty();

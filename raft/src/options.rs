@@ -13,8 +13,8 @@ pub struct Timing {
     pub heartbeat: Duration,
     /// The minimum timeout of an AppendEntries request. It grows for members that reply slowly.
     pub reply_timeout: Duration,
-    /// The minimum election timeout. It starts only after `election_max` without a heartbeat, during which voters stay loyal to
-    /// the leader.
+    /// The minimum election timeout. After a heartbeat, a voter first denies votes to other candidates for `election_max`, and
+    /// only then does its election timeout start.
     pub election_min: Duration,
     /// The maximum election timeout.
     pub election_max: Duration,

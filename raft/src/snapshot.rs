@@ -26,7 +26,7 @@ pub(crate) struct Applied {
 struct Body {
     last: Option<LogId>,
     membership: openraft::StoredMembership<u64, BasicNode>,
-    // The state in its own versioned encoding, in the version that every member reads.
+    // The encoded `ClusterState`, in a format version that every member can read.
     state: String,
 }
 

@@ -129,7 +129,7 @@ impl StateMachine {
     fn apply_entry(&self, applied: &mut Applied, entry: Entry) -> Result<Response, StorageError> {
         let index = entry.log_id.index;
         let response = apply_to(applied, entry)?;
-        // The digest covers the whole state, so it is computed only if a probe is watching.
+        // Hashing the whole state is expensive, so it is done only when a test or the simulator observes the events.
         if matches!(response, Response::Applied(_)) && self.probe.is_watching() {
             self.probe.event(Event::Applied { index, digest: applied.state.digest() });
         }

@@ -32,7 +32,7 @@ impl fmt::Display for Proposal {
 pub enum Response {
     /// The entry was Raft's own: a no-op or a membership change.
     Internal,
-    /// The proposal was restricted to another term, and had no effect.
+    /// The proposal had no effect, because it was appended in a different term from the one in [`Proposal::term`].
     Stale,
     /// The result of applying the command to the cluster metadata.
     Applied(Result<Outcome, Rejected>),

@@ -1,4 +1,4 @@
-//! Maps a command's keys to their common hash slot, and a colocated tenant to its partition.
+//! Maps a command's keys to their common hash slot, and a colocated (single-partition) tenant to its partition.
 //!
 //! `Topology::route` then finds the node that serves the slot.
 
@@ -21,7 +21,7 @@ pub fn route_keys(slots: impl IntoIterator<Item = Slot>) -> Result<Option<Slot>,
     if slots.all(|slot| slot == first) { Ok(Some(first)) } else { Err(CrossSlot) }
 }
 
-/// Returns the partition that holds all keys of a colocated tenant. It is a hash of the tenant's id, and must never change.
+/// Returns the partition of a tenant that keeps all its keys in one. Changing this hash would make stored keys unreachable.
 pub fn colocated_partition(tenant: TenantId, partitions: PartitionCount) -> PartitionId {
     let index = mix64(u64::from(tenant.0)) % u64::from(partitions.get());
     PartitionId(u16::try_from(index).unwrap_or_default())

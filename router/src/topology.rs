@@ -156,8 +156,8 @@ impl Topology {
         }
     }
 
-    /// Returns the topology for a colocated tenant, whose keys are all in partition `home`. That partition's nodes own every
-    /// slot.
+    /// Returns the topology to show to a tenant that keeps all its keys in the single partition `home`. In it, that partition's
+    /// nodes own every slot.
     pub fn seen_from(&self, home: PartitionId) -> Topology {
         let owner = self.owner(home).cloned().unwrap_or_default();
         Topology { owners: vec![owner; self.owners.len()], ..self.clone() }

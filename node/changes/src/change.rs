@@ -29,12 +29,12 @@ const EDIT: u8 = 6;
 /// The field number of the value in a `Set` effect.
 const SET_VALUE: u8 = 2;
 
-/// A decoded change, which borrows from its encoding.
+/// The decoded effects of one operation on one tenant's keys. Keys and values borrow from the encoded bytes.
 #[derive(Debug, PartialEq)]
 pub struct Change<'a> {
     /// The tenant that owns the keys.
     pub tenant: TenantId,
-    /// The partition's time at the primary, in milliseconds since the Unix epoch.
+    /// The time of the change by the primary's clock for this partition, in milliseconds since the Unix epoch.
     pub at_ms: u64,
     /// The effects, in the order in which they must be applied.
     pub effects: SmallVec<[Effect<&'a [u8]>; 1]>,
@@ -154,7 +154,7 @@ impl EncodedChange<'_> {
     }
 }
 
-/// Encodes the change that sets the keys of a page. Returns no bytes if the page is empty.
+/// Encodes a batch of keys from [`page`](crate::page) as one change. Returns no bytes if the batch is empty.
 pub fn encode_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Bytes {
     if effects.is_empty() {
         return Bytes::new();
@@ -191,7 +191,7 @@ pub(crate) fn shift_expiry(change: &mut Change<'_>, by_ms: i64) -> ChangeEncoder
     encoder
 }
 
-/// Decodes a change. `now_ms` is the time at which it is applied, which only a planted bug uses.
+/// Decodes a change. `now_ms`, the time at which it is applied, is used only by a deliberate bug that tests can enable.
 pub fn read(mut bytes: &[u8], now_ms: u64) -> Result<Change<'_>, ChangeError> {
     let mut change = Change { tenant: TenantId(0), at_ms: 0, effects: SmallVec::new() };
     while !bytes.is_empty() {
@@ -290,7 +290,7 @@ fn reason_of(number: u64) -> DeleteReason {
     }
 }
 
-/// Implements the planted bug `ExpiryRebased`, which restarts a TTL when the change is applied.
+/// Restarts a TTL when the change is applied. This is a deliberate bug, enabled only to prove that the tests detect it.
 fn rebase(effect: &mut Effect<&[u8]>, at_ms: u64, now_ms: u64) {
     if let Some(at) = expiry(effect) {
         *at = now_ms.saturating_add(at.saturating_sub(at_ms));

@@ -21,16 +21,16 @@ use std::{collections::VecDeque, mem};
 /// The protobuf field number of `Part.entries`.
 const ENTRIES: u8 = 5;
 
-/// The size from which a change counts for `largest_bytes`, and may keep the buffer of the message that delivered it.
+/// Changes of at least this size are tracked in `largest_bytes`, and may share the received message's buffer to avoid a copy.
 const HUGE_BYTES: usize = 1 << 20;
 
-/// A list with space for at most this many chunks is never shrunk.
+/// The capacity, in chunks, up to which the chunk list does not release unused memory.
 const MIN_SHRUNK_CHUNKS: usize = 64;
 
 /// Consecutive encoded changes, stored in chunks.
 #[derive(Clone, Debug, Default)]
 pub struct Changes {
-    /// All chunks but the last. Usually empty, except in a log.
+    /// All chunks but the last. Usually only a replication log is long enough to have any.
     before: VecDeque<Chunk>,
     /// The last chunk, which is empty only if there are no changes.
     last: Chunk,
@@ -48,7 +48,7 @@ impl PartialEq for Changes {
 }
 
 impl Changes {
-    /// Returns the one change that sets the keys of a page, or no change if there are none. Long strings are not copied.
+    /// Encodes a batch of keys as a list with one change that sets them all, or an empty list. Long strings are not copied.
     pub fn of_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Changes {
         let mut encoder = ChangeEncoder::default();
         for effect in effects.as_slice() {
@@ -65,7 +65,7 @@ impl Changes {
         changes
     }
 
-    /// Returns one change that is already encoded, or no change if `change` is empty.
+    /// Wraps an already encoded change in a list. The list is empty if `change` is.
     pub fn of_encoded(change: Bytes) -> Changes {
         let mut changes = Changes::default();
         if !change.is_empty() {
@@ -76,7 +76,7 @@ impl Changes {
         changes
     }
 
-    /// Returns the changes as a clock that is `by_ms` ahead would have recorded them, in their own times and in expiry times.
+    /// Returns a copy with `by_ms` added to every timestamp and expiry time, which converts the changes to another clock.
     ///
     /// # Errors
     /// Fails if a change cannot be decoded.
@@ -141,8 +141,8 @@ impl Changes {
         })
     }
 
-    /// Splits an encoded `Part` message into its changes and its other fields. Returns `None` if the message is corrupt, or if
-    /// its changes are not contiguous, which they are in every release.
+    /// Splits an encoded replication message (`Part`) into its changes and its other fields. Returns `None` if the message is
+    /// corrupt, or if other fields come between its changes, which no release does.
     pub fn extract(part: &Bytes) -> Option<(Changes, impl Buf)> {
         let mut remaining = &part[..];
         let mut span = 0..0;
@@ -162,7 +162,7 @@ impl Changes {
         }
         let mut changes = Changes::default();
         let mut remaining = &part[span.clone()];
-        // Only a huge message with a buffer of its own is kept. Others are copied, so that the connection can reuse its buffer.
+        // Avoid the copy only for a huge message that owns its buffer. Copying the others lets the connection reuse its buffer.
         let owned_buffer = Some(part).filter(|part| part.len() >= HUGE_BYTES && part.is_unique());
         while !remaining.is_empty() {
             changes.push_chunk(Chunk::split_from(&mut remaining, owned_buffer)?);
@@ -257,7 +257,7 @@ impl Changes {
             let first = self.before.pop_front().unwrap_or_else(|| mem::take(&mut self.last));
             self.account_removed(&first);
         }
-        // A log that was long for a moment must not keep the memory of its list.
+        // Release unused capacity, so that a brief burst of writes does not leave the chunk list large forever.
         if self.before.capacity() > MIN_SHRUNK_CHUNKS.max(4 * self.before.len()) {
             self.before.shrink_to(2 * self.before.len());
         }

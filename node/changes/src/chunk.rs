@@ -9,11 +9,11 @@ use std::ops::Deref;
 /// The size with which a chunk of several changes is allocated.
 pub const CHUNK_BYTES: usize = 4 << 10;
 
-/// A chunk that holds less than this grows for the next change, instead of leaving the rest of its memory unused.
+/// If the next change does not fit, a chunk that holds less than this is enlarged. Starting a new one would waste its free space.
 pub const FILLED_BYTES: usize = CHUNK_BYTES / 8 * 7;
 
-/// A change of at least this size has an allocation of its own. Smaller allocations come from a heap of the allocating thread, so
-/// a long backlog of them would take its memory once for each thread that has written to it.
+/// A change of at least this size gets its own allocation. Smaller ones share chunks, because the allocator serves small sizes
+/// from per-thread heaps, and each writing thread's heap could otherwise grow to the size of the whole replication backlog.
 pub const LARGE_BYTES: usize = FILLED_BYTES + 1;
 
 /// Consecutive changes, each encoded as a `Part.entries` field.

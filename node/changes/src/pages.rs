@@ -13,7 +13,8 @@ const PAGE_KEYS: usize = 128;
 /// The hash position after all keys of a tenant.
 const END: u64 = 1 << POSITION_BITS;
 
-/// Reads a page of about `bytes`, starting at `from`. Returns its tenant, its effects, and the cursor of the next page, if any.
+/// Reads a page (a batch of keys) of about `bytes`, starting at `from`. Returns the keys' tenant, the effects that recreate them,
+/// and the cursor of the next page, if any.
 ///
 /// The remainder of each large collection is recorded in `unread`. The following calls return it as `Edit` effects, without
 /// advancing the cursor.
@@ -57,13 +58,13 @@ pub fn page(
 
 /// Turns the results of [`page`] into the pages of a backup.
 ///
-/// The pieces of a collection are joined into one value if that can be restored at once, which every release can read.
-/// Otherwise the pieces stay pages of their own, so that no page grows with the collection.
+/// A large collection is read in pieces. If it is small enough to be restored as one value, the pieces are joined, because every
+/// release can read that form. Otherwise each piece stays a separate page, so that page sizes remain bounded.
 #[derive(Default)]
 pub struct PageAssembler {
-    /// The effects of a page whose collections are still being joined.
+    /// The effects that are held back until all pieces of the current page's large collections have been read.
     pending: Vec<Effect>,
-    /// Whether the remaining pieces of the current page are passed on as they are read.
+    /// Whether the current page has a collection that is too large to join, so that its pieces are returned as they are read.
     is_streaming: bool,
 }
 

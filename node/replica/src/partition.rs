@@ -1,8 +1,8 @@
 //! Decides what a node may do with one partition: whether to serve a request, and whether to keep, create or drop its
 //! replica.
 //!
-//! A shard is served only in the epoch in which it was last validated. [`replica_transition`] decides whether a
-//! replica's data carries over into a new epoch.
+//! A node's local data for a partition (its shard) is valid for one epoch, and each change of primary starts a new epoch.
+//! [`replica_transition`] decides whether the data carries over into it.
 //!
 //! These functions read no clock and no stored data. The validity of the lease is an argument.
 
@@ -24,7 +24,7 @@ pub struct Ownership {
 /// The local node's state at the moment of a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Local {
-    /// The node's ID and incarnation.
+    /// The node's ID and boot counter.
     pub identity: Replica,
     /// Whether the node's lease is currently valid.
     pub lease_valid: bool,
@@ -46,7 +46,7 @@ pub enum Decision {
     Moved(NodeId),
     /// Reply with CLUSTERDOWN: the partition has no live primary, or the local node is the primary but has no lease.
     ClusterDown,
-    /// Hold the request, because a switchover is about to be decided.
+    /// Delay the request until a planned change of primary (a switchover) has succeeded, failed or timed out.
     Wait,
     /// Reply with TRYAGAIN.
     TryAgain,
@@ -68,12 +68,12 @@ pub enum ReadDecision {
 pub struct ReplicaSummary {
     /// The last epoch in which the replica was known to be valid.
     pub epoch: Epoch,
-    /// The value of [`Members::lost`] in that epoch.
+    /// How many times the partition had lost its data as of `epoch`. See [`Members::lost`].
     pub lost: u64,
     /// Whether the replica is complete. It is incomplete during a full sync.
     pub is_complete: bool,
-    /// Whether the replica is complete and exposes only committed writes. If so, that holds in `epoch` and in all later
-    /// epochs, until the partition loses its data.
+    /// Whether the replica is complete and has applied only committed writes. Such data stays a valid prefix of the primary's
+    /// history in `epoch` and in all later epochs, until the partition loses its data.
     pub clean: bool,
     /// Whether the node holds the data as the primary or as a replica.
     pub role: Role,
@@ -114,9 +114,8 @@ pub enum ReplicaTransition {
 
 /// Decides how to handle a request for a partition.
 ///
-/// A request for another node's partition gets MOVED even without a lease, because a redirection promises nothing about
-/// data. If the primary is an earlier incarnation of this node, no node serves the partition until the cluster metadata
-/// changes.
+/// A request for another node's partition gets MOVED even without a lease, because a redirection promises nothing about data. If
+/// the recorded primary is this node before a restart, no node serves the partition until the cluster metadata changes.
 pub fn decide(local: &Local, owner: &Ownership) -> Decision {
     let Some(primary) = owner.primary else { return Decision::ClusterDown };
     if primary.node != local.identity.node {
@@ -171,11 +170,11 @@ pub fn decide_read(decision: Decision, stale_us: Option<u64>, bound_us: u64) -> 
 /// Decides what the node `me` must do with its replica. Call this whenever the applied cluster metadata changes. No
 /// lease is needed, because holding a replica is harmless as long as the replica is not served.
 ///
-/// Data carries over into a new epoch if the replica is in the in-sync set of that epoch and the partition has not lost
-/// its data in between. A replica joins the in-sync set only in an epoch in which it takes part. So if it is in sync in
-/// an epoch in which it has not taken part yet, it has been in sync since the last epoch in which it did, and has every
-/// committed write. The node need not have seen the epochs in between, because it may skip versions of the metadata. A
-/// deposed primary may have writes that no other node has, so its data carries over only if it was drained.
+/// Data carries over into a new epoch if the replica is in that epoch's in-sync set and the partition has not lost its data in
+/// between. This is safe even if the node skipped some epochs. A replica can join the in-sync set only by replicating from the
+/// current primary, so one that is already listed in an epoch that is new to it never left the set, and has every committed
+/// write. A deposed primary may have writes that no other node has, so its data carries over only if it was drained: it had
+/// stopped serving, and every in-sync replica had caught up.
 ///
 /// A replica that is not in sync also keeps its data if it exposes only committed writes. Any new primary was in sync,
 /// and so has all of those writes in the same order. The replica catches up on later writes if the backlog still has
@@ -205,11 +204,11 @@ pub fn replica_transition(
     let keeps_data = held.is_some_and(|held| {
         // A complete replica in the in-sync set has every committed write.
         let stayed_in_sync = held.is_complete && members.in_sync.contains(&me);
-        // A deposed primary that was not drained may have writes that the new primary lacks.
+        // A former primary may have writes that the new one lacks, unless it stopped and let its replicas catch up first.
         let has_no_divergent_writes = is_primary || held.role != Role::Primary { drained: false };
         // A replica with only committed writes can catch up, even if it is not in sync.
         let can_catch_up = held.clean && held.role == Role::Replica && !is_primary;
-        // This replica was chosen to recover the partition from its most recent loss.
+        // The partition lost all its in-sync replicas, and this replica's data was chosen to restart it from.
         let recovered = is_primary && members.recovered && held.is_complete && held.lost + 1 == members.lost;
         let is_continuous = held.lost == members.lost
             && (held.epoch == owner.epoch || stayed_in_sync && has_no_divergent_writes || can_catch_up);

@@ -34,9 +34,9 @@ pub struct Promotion {
     pub partition: PartitionId,
     /// The epoch that the partition must still have.
     pub expected: Epoch,
-    /// The new primary. The source names itself to fence off its earlier proposals.
+    /// The new primary. The old primary may name itself, so that the new epoch invalidates its earlier proposals.
     pub primary: NodeId,
-    /// Whether the source also gives up its replica, which may have writes that the target lacks.
+    /// Whether the old primary also gives up its data, which may include writes that the new primary lacks.
     pub steps_down: bool,
 }
 
@@ -55,7 +55,7 @@ pub enum PromotionOutcome {
 /// The state of a switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Phase {
-    /// The source starts no new commands, and waits for running ones to finish and be replicated.
+    /// The old primary starts no new commands, and waits for running ones to finish and be replicated.
     Stopped,
     /// The promotion has been proposed.
     Proposed,
@@ -63,7 +63,7 @@ pub enum Phase {
     Unknown,
     /// The target is now the primary.
     Committed,
-    /// Nothing was changed; the source serves again.
+    /// The switchover was abandoned without effect, and the old primary serves again.
     Resumed,
     /// The applied metadata has a later epoch, which determines the primary. The switchover has ended.
     Observed,
@@ -111,10 +111,11 @@ pub struct Switchover {
     attempts: u32,
     /// Whether a proposal had an unknown outcome, and so may still take effect.
     has_unresolved_proposal: bool,
-    /// The first attempt that promotes the source itself, to fence off earlier proposals after the target was rejected.
+    /// The first attempt in which the old primary promotes itself, so that a new epoch invalidates proposals still in flight. It
+    /// is set when a retry of the target's promotion is rejected.
     fence_from: Option<u32>,
     retry_at: Option<u64>,
-    /// Whether the source steps down without waiting for its replicas to catch up.
+    /// Whether the old primary steps down without waiting for its replicas to catch up.
     steps_down: bool,
 }
 
@@ -184,7 +185,7 @@ impl Switchover {
     }
 
     /// Reports that no command is running, and that every in-sync replica has all writes. Proposes the promotion if the target
-    /// is in sync (`ready`) and the hold has not timed out. Otherwise the source resumes.
+    /// is in sync (`ready`) and requests have been delayed for less than `hold_us`. Otherwise the old primary serves again.
     pub fn drained(&mut self, now: u64, ready: bool) -> Vec<SwitchoverStep> {
         if self.phase != Phase::Stopped {
             return Vec::new();
@@ -209,7 +210,7 @@ impl Switchover {
         }
         let latest = attempt == self.attempts;
         match outcome {
-            // The fence has invalidated earlier proposals. The source serves again once it applies the new epoch.
+            // The old primary promoted itself to invalidate its earlier proposals. It serves again once it applies the new epoch.
             PromotionOutcome::Committed if self.is_fence(attempt) => self.stay_stopped(None),
             PromotionOutcome::Committed => self.resolve(Phase::Committed),
             PromotionOutcome::Rejected if !self.has_unresolved_proposal && latest => {

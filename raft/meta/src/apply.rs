@@ -116,7 +116,7 @@ impl ClusterState {
         }
     }
 
-    /// Implements the planted bug `DivergentApply`: nodes with even ids do not audit `SetConfig`, so their state diverges.
+    /// A deliberate bug, enabled only to prove that tests detect divergence: nodes with even ids do not audit `SetConfig`.
     fn bug_skips_audit(&self, action: &Action) -> bool {
         planted::active(Bug::DivergentApply)
             && matches!(action, Action::SetConfig { .. })

@@ -24,7 +24,7 @@ pub struct MetaCommand {
 
 const NODE_ACTOR_PREFIX: &str = "node:";
 
-/// Returns the actor of the commands that a node proposes on its own behalf.
+/// Returns the [`MetaCommand::actor`] for commands that a node proposes by itself, rather than for a user.
 pub fn node_actor(node: NodeId) -> String {
     format!("{NODE_ACTOR_PREFIX}{node}")
 }
@@ -50,7 +50,7 @@ pub enum Action {
         info: ClusterInfo,
         /// The bootstrap node, with id 1.
         founder: NewMember,
-        /// The bootstrap node's incarnation, at least 1.
+        /// The bootstrap node's boot counter, at least 1.
         incarnation: Incarnation,
         /// The default tenant, id 0.
         tenant: NewTenant,
@@ -62,16 +62,16 @@ pub enum Action {
         /// The initial users, at most [`crate::limits::MAX_INITIAL_USERS`]. All belong to the default tenant.
         users: Vec<NewUser>,
     },
-    /// Adds a member. It is down and has no incarnation until its first [`Action::Boot`].
+    /// Adds a member and allocates its node id. The member counts as down until its first [`Action::Boot`].
     IssueNode {
         /// The node, with the state's `next_node_id` as its id.
         member: NewMember,
     },
-    /// Starts a new incarnation of a node. The previous one loses its primaries and leaves all in-sync sets.
+    /// Records a new incarnation (run) of a node. Its previous run loses its primary roles and leaves all in-sync sets.
     Boot {
         /// The node.
         node: NodeId,
-        /// The new incarnation, which must be greater than the stored one.
+        /// The node's new boot counter, which must be greater than the stored one.
         incarnation: Incarnation,
         /// The node's current advertised addresses.
         addrs: Addresses,
@@ -79,38 +79,39 @@ pub enum Action {
         zone: String,
         /// The node's current region.
         region: String,
-        /// The newest metadata version that this incarnation supports. It must be at least
+        /// The newest metadata format version that the node now supports. It must be at least
         /// [`crate::ClusterState::metadata_version`].
         metadata_version: u32,
     },
-    /// Declares an incarnation dead: it loses its primaries and leaves all in-sync sets. The node stays down until its next
+    /// Declares a node dead: it loses its primary roles and leaves all in-sync sets. The node stays down until its next
     /// [`Action::Boot`].
     NodeDown {
         /// The node.
         node: NodeId,
-        /// The dead incarnation. The command is rejected if the node has started a newer one.
+        /// The boot counter of the run that died. The command is rejected if the node has restarted since.
         incarnation: Incarnation,
     },
-    /// Announces a clean stop. The node keeps its roles until it is down; partitions then wait longer for it.
+    /// Announces a graceful shutdown. The node keeps its roles until it is down. Its partitions then wait longer for it to return
+    /// than after a crash.
     Stopping {
         /// The node.
         node: NodeId,
-        /// The incarnation that stops; rejected when the node has booted since.
+        /// The node's boot counter. The command is rejected if the node has restarted since.
         incarnation: Incarnation,
     },
-    /// Removes an incarnation as the primary of its partitions, once it can no longer acknowledge writes. The node stays up,
+    /// Removes a node as the primary of its partitions, once it can no longer acknowledge writes. The node stays up,
     /// and stays in the in-sync sets of other partitions.
     Depose {
         /// The node.
         node: NodeId,
-        /// The incarnation; rejected when the node is down or has booted since.
+        /// The node's boot counter. The command is rejected if the node is down or has restarted since.
         incarnation: Incarnation,
     },
     /// Records that a node's disk has begun or ceased to fail. The node's next boot clears the flag.
     SetDiskFailing {
         /// The node.
         node: NodeId,
-        /// The incarnation that reports; rejected when the node is down or has booted since.
+        /// The node's boot counter. The command is rejected if the node is down or has restarted since.
         incarnation: Incarnation,
         /// The new value of [`crate::Member::disk_failing`].
         failing: bool,
@@ -160,7 +161,7 @@ pub enum Action {
         /// The expected current settings, for a compare-and-set. `None` makes the update unconditional.
         expect: Option<TenantSettings>,
     },
-    /// Records that a tenant has become a full cache, or is no longer one.
+    /// Records whether a tenant is a *full cache*, which means that it has filled its memory budget and evicts keys.
     SetFullCache {
         /// The tenant.
         tenant: TenantId,
@@ -220,18 +221,19 @@ pub enum Action {
         /// The expected current value, for a compare-and-set.
         expect: Expect,
     },
-    /// Acquires the lease on a singleton role, such as the trainer. Renews it if `holder` and `token` match the current lease.
+    /// Acquires the lease on a job that only one node may run at a time, such as training eviction models. Renews the lease if
+    /// `holder` and `token` match the current one.
     AcquireRole {
         /// The role's name.
         role: String,
-        /// The requester, which must be a member's live incarnation.
+        /// The requesting node and its boot counter. The node must be up, and must not have restarted since.
         holder: Replica,
         /// The fencing token: the state's `next_fencing_token` for a new lease, or the lease's token for a renewal.
         token: u64,
         /// The lease's expiry time in Unix milliseconds. It must be after `at_ms`.
         until_ms: u64,
     },
-    /// Releases the lease on a singleton role.
+    /// Releases a lease taken with [`Action::AcquireRole`], so that another node can take over the job.
     ReleaseRole {
         /// The role's name.
         role: String,
@@ -240,7 +242,7 @@ pub enum Action {
         /// The lease's token.
         token: u64,
     },
-    /// Adds an eviction model as a candidate.
+    /// Stores a model for the `learned` eviction policy. It is not used until [`Action::TryModel`] starts an experiment.
     AddModel {
         /// The model's SHA-256, 64 lower-case hexadecimal digits.
         id: String,
@@ -248,17 +250,17 @@ pub enum Action {
         tenant: TenantId,
         /// The serialised model.
         document: String,
-        /// The description of the training data, copied from the document.
+        /// The description of the training data, copied from the serialised model.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         source: String,
     },
-    /// Starts an experiment in which a candidate model evicts for a share of the keys, or updates its share and deadline.
+    /// Starts an A/B test in which a candidate model decides evictions for some keys, or updates its share and deadline.
     TryModel {
         /// The model.
         id: String,
-        /// The size of the treatment arm: 1 to 5000 of every 10,000 keys.
+        /// The share of keys on which the model is tested: 1 to 5000 of every 10,000.
         share: u16,
-        /// The hash salt that selects the treatment keys. It is ignored if the experiment is already running.
+        /// The hash salt that selects the keys on which the model is tested. It is ignored if the experiment is already running.
         salt: u64,
         /// The experiment's deadline in Unix milliseconds. It must be after `at_ms`.
         ends_at_ms: u64,
@@ -277,7 +279,7 @@ pub enum Action {
         /// The reason, in up to 200 characters.
         reason: String,
     },
-    /// Rolls back the production model. The previous one returns to production if its document is still stored.
+    /// Withdraws the eviction model that is in production. The previous model takes over if its content is still stored.
     RollBackModel {
         /// The model.
         id: String,
@@ -288,7 +290,7 @@ pub enum Action {
     ChangeLibraries {
         /// The tenant that owns the libraries.
         tenant: TenantId,
-        /// [`crate::Libraries::version`], as the proposer saw it.
+        /// The expected current [`crate::Libraries::version`], for a compare-and-set.
         version: u64,
         /// The new source code by library name. `None` removes the library.
         texts: BTreeMap<String, Option<String>>,
@@ -317,7 +319,7 @@ pub struct InSyncChange {
     pub epoch: Epoch,
     /// The expected current version of the in-sync set.
     pub version: u64,
-    /// The new set. It must include the primary, and may contain only live incarnations of assigned replicas.
+    /// The new set. It must include the primary. Each entry must name the current run of an assigned node that is up.
     pub in_sync: BTreeSet<Replica>,
 }
 
@@ -357,7 +359,7 @@ pub enum PlacementKind {
         /// The new primary.
         to: Replica,
     },
-    /// Like `Restart`, but the partition continues from data that the node has retained or saved, so no loss is counted.
+    /// Like `Restart`, but the new primary continues from data that it still has in memory or on disk, so no loss is counted.
     Resume {
         /// The new primary.
         to: Replica,

@@ -18,10 +18,10 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// There is no envelope to read a version from.
+    /// The data is not a JSON object with a `version` field.
     #[error("not a versioned encoding: {0}")]
     NoEnvelope(#[source] serde_json::Error),
-    /// A newer version of the program wrote it.
+    /// The data was written by a newer release, in a format that this one cannot read.
     #[error(
         "the data has metadata version {found}, but this release reads versions up to {newest}: upgrade \
          this node"
@@ -32,7 +32,7 @@ pub enum DecodeError {
         /// The newest version this code reads.
         newest: u32,
     },
-    /// No release wrote that version.
+    /// The data has a version number that no release has ever written.
     #[error("metadata version {0} was never written by any release")]
     NoSuchVersion(u32),
     /// The data does not match the schema of its version.

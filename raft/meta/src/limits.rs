@@ -20,7 +20,7 @@ pub const MAX_TENANT_USERS: usize = 64;
 /// The part of [`MAX_USERS`] that is reserved for the default tenant.
 pub const RESERVED_USERS: usize = 128;
 
-/// The maximum length of a command's actor, which is enough for a user name and the prefix that marks it as one.
+/// The maximum length of the requester's name in a command. It fits a user name plus the prefix that marks it as a user.
 pub const MAX_ACTOR_BYTES: usize = 80;
 
 /// The maximum number of cluster settings.
@@ -29,7 +29,7 @@ pub const MAX_CONFIG_KEYS: usize = 1024;
 /// The maximum length of a cluster setting's value.
 pub const MAX_CONFIG_VALUE_BYTES: usize = 4096;
 
-/// The maximum number of role leases.
+/// The maximum number of leases on roles, which are jobs that only one node may run at a time.
 pub const MAX_ROLES: usize = 64;
 
 /// The maximum number of stored models.
@@ -38,7 +38,7 @@ pub const MAX_MODELS: usize = 256;
 /// The maximum size of a serialised model, which must fit into one Raft log entry.
 pub const MAX_MODEL_BYTES: usize = 64 * 1024;
 
-/// The maximum length of a model's source.
+/// The maximum length of the description of an eviction model's training data.
 pub const MAX_SOURCE_CHARS: usize = 200;
 
 /// The maximum total size of a cluster's function libraries.
@@ -47,7 +47,7 @@ pub const MAX_LIBRARY_BYTES: usize = 8 << 20;
 /// The maximum total size of one tenant's function libraries.
 pub const MAX_TENANT_LIBRARY_BYTES: usize = 1 << 20;
 
-/// The maximum size of an experiment's treatment arm, in keys per 10,000.
+/// The largest share of keys on which an eviction model may be tested, in keys per 10,000.
 pub const MAX_SHARE: u16 = 5_000;
 
 /// The longest address, in bytes: a DNS name, a colon, a port.
@@ -98,7 +98,7 @@ pub fn location(field: &'static str, text: &str) -> Result<(), Rejected> {
     if text.is_empty() { Ok(()) } else { name(field, text) }
 }
 
-/// Checks that a command's actor has 1 to 80 visible ASCII characters.
+/// Checks that the name of a command's requester has 1 to 80 visible ASCII characters.
 pub fn actor(text: &str) -> Result<(), Rejected> {
     let is_valid = (1..=MAX_ACTOR_BYTES).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_graphic());
     ensure(is_valid, "actor", text, "must be 1 to 80 visible ASCII characters")
@@ -181,7 +181,7 @@ pub(crate) fn model_source(source: &str) -> Result<(), Rejected> {
     ensure(source.chars().count() <= MAX_SOURCE_CHARS, "source", source, "must be at most 200 characters")
 }
 
-/// Checks the size of an experiment's treatment arm, in keys per 10,000.
+/// Checks the share of keys on which an eviction model is tested, in keys per 10,000.
 pub fn share(share: u16) -> Result<(), Rejected> {
     ensure((1..=MAX_SHARE).contains(&share), "share", share, "must be 1 to 5000 of 10000 keys")
 }

@@ -50,7 +50,7 @@ impl fmt::Display for Mode {
 pub enum Status {
     /// The node has started, and has not been declared dead since.
     Up,
-    /// The node has never started, or was declared dead. Only a new incarnation brings it up.
+    /// The node has never started, or was declared dead. Only a new [`crate::Action::Boot`] brings it up.
     Down,
 }
 
@@ -81,18 +81,18 @@ pub struct Member {
     pub mode: Mode,
     /// Whether the member is up or down.
     pub status: Status,
-    /// The latest incarnation, or 0 before the first one.
+    /// The node's boot counter, which identifies its latest run. It is 0 before the first start.
     pub incarnation: Incarnation,
-    /// The newest metadata version that the node supports, as reported by its latest incarnation or else when it joined.
+    /// The newest metadata format version that the node supports, as reported at its latest start or else when it joined.
     pub metadata_version: u32,
     /// When its id was issued, in milliseconds since the Unix epoch.
     pub joined_at_ms: u64,
     /// When mode, status or weight last changed, or it last booted, in milliseconds since the Unix epoch.
     pub changed_at_ms: u64,
-    /// Whether its latest incarnation has announced a clean stop. It stays set while the node is down.
+    /// Whether the node has announced a graceful shutdown. The flag stays set until the node starts again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopping: bool,
-    /// Whether its latest incarnation has reported that it cannot write to its disk. It stays set while the node is down.
+    /// Whether the node has reported in its latest run that it cannot write to its disk. It stays set while the node is down.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_failing: bool,
 }
@@ -125,7 +125,7 @@ pub struct NewMember {
 }
 
 impl NewMember {
-    /// Returns the stored form of a member that joins at `at_ms`. It is active and down, and has no incarnation yet.
+    /// Returns the stored form of a member that joins at `at_ms`. Its mode is active, but it counts as down until it first boots.
     pub(crate) fn into_member(self, at_ms: u64) -> Member {
         Member {
             id: self.id,

@@ -16,9 +16,9 @@ string_enum! {
     ModelStatus: "status" {
         /// The model has not been in an experiment yet.
         Candidate = "candidate",
-        /// The model is in an experiment, and evicts for a share of the keys.
+        /// The model is in an A/B test, and decides evictions for a share of the keys.
         Trial = "trial",
-        /// The model evicts for all keys.
+        /// The model decides evictions for all of the tenant's keys.
         Production = "production",
         /// A better model has replaced this one in production.
         Retired = "retired",
@@ -33,9 +33,9 @@ string_enum! {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Trial {
-    /// The size of the treatment arm, in keys per 10,000.
+    /// The share of keys on which the model is tested, in keys per 10,000.
     pub share: u16,
-    /// The salt that is combined with a key's hash to select the treatment keys.
+    /// The salt that is combined with a key's hash to decide whether the model is tested on that key.
     pub salt: u64,
     /// The start time, in Unix milliseconds.
     pub began_at_ms: u64,

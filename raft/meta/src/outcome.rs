@@ -16,12 +16,12 @@ pub enum Outcome {
         /// The id.
         node: NodeId,
     },
-    /// An incarnation was removed from in-sync sets, because it was replaced, declared dead or deposed.
+    /// A node was removed from in-sync sets, because it restarted, was declared dead or was deposed as a primary.
     Vacated {
         /// Partitions that lost their primary, ascending.
         without_primary: Vec<PartitionId>,
-        /// Partitions that lost their last in-sync replica, ascending. They are unavailable until they are resumed or
-        /// restarted.
+        /// Partitions that lost their last in-sync replica, ascending. They are unavailable until they resume from data that a
+        /// node has kept, or restart empty.
         without_survivor: Vec<PartitionId>,
     },
     /// Assigned replicas or primaries were changed.

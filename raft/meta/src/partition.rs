@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 /// The committed replica configuration of one partition.
 ///
-/// Assigned replicas are distinct members. Every in-sync replica is assigned, up, and its node's current incarnation. The
+/// Assigned replicas are distinct members. Every in-sync replica names the current run of an assigned node that is up. The
 /// primary is in sync, and is the first assigned replica. Epoch 0 means that the partition has never been served.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -25,16 +25,16 @@ pub struct PartitionState {
     pub in_sync: BTreeSet<Replica>,
     /// The in-sync set version, which increases by one with every command that changes `replicas` or `in_sync`.
     pub version: u64,
-    /// The number of times that the partition has lost its data by restarting.
+    /// The number of times that the partition was restarted after losing all its in-sync replicas, which counts as data loss.
     pub lost: u64,
     /// The time of the last data loss, in Unix milliseconds.
     pub lost_at_ms: Option<u64>,
-    /// While there is no primary: the last primary, and every replica that has left the in-sync set since. Nothing is committed
-    /// without a primary, so each of them had every committed write when its incarnation ended.
+    /// The replicas that may still have all data of a partition without a primary: the last primary, and all that have left the
+    /// in-sync set since. Nothing is committed without a primary, so each had every committed write. A new primary clears it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub last_holders: BTreeSet<Replica>,
-    /// While fewer replicas are in sync than the replication factor: the nodes that dropped out of the in-sync set and are not
-    /// back in it. Each may still have a replica, which may be out of date.
+    /// The nodes that dropped out of the in-sync set and have not rejoined it. Each may still have the data, possibly out of
+    /// date. The list is cleared once the in-sync set reaches the replication factor again.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub former_replicas: BTreeSet<NodeId>,
 }
@@ -45,12 +45,12 @@ impl PartitionState {
         self.replicas.contains(&node)
     }
 
-    /// Whether no replica is in sync. The partition then resumes from a replica that a node has retained, or restarts.
+    /// Returns true if no replica is in sync. The partition must then resume from data that some node has kept, or restart empty.
     pub fn is_vacant(&self) -> bool {
         self.primary.is_none() && self.in_sync.is_empty()
     }
 
-    /// Returns true if an incarnation of `node` is one of the partition's last holders.
+    /// Returns true if the partition has no primary, and `node` had every committed write when it left the in-sync set.
     pub fn is_last_holder(&self, node: NodeId) -> bool {
         self.last_holders.iter().any(|holder| holder.node == node)
     }
@@ -74,8 +74,8 @@ impl PartitionState {
 /// Whether partitions record `last_holders` and `former_replicas`.
 #[derive(Clone, Copy)]
 pub(crate) enum History {
-    /// Some member's metadata version lacks these fields.
+    /// Some member runs a release that cannot read `last_holders` and `former_replicas`, so they stay empty.
     NotRecorded,
-    /// Every member supports these fields.
+    /// Every member can read `last_holders` and `former_replicas`, so they are kept up to date.
     Recorded { replication_factor: usize },
 }

@@ -1,4 +1,4 @@
-//! Leases on singleton roles, such as the trainer, which only one process may perform at a time.
+//! Leases on singleton roles: jobs that only one process may run at a time, such as training eviction models.
 //!
 //! Expiry times come from the proposers' clocks, which may differ. Safety against a stale holder therefore depends on the
 //! fencing token, not on time.
@@ -6,11 +6,11 @@
 use predis_types::Replica;
 use serde::{Deserialize, Serialize};
 
-/// The lease on one singleton role.
+/// The lease on a job that only one node may run at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoleLease {
-    /// The node incarnation that holds the lease.
+    /// The node that holds the lease, with its boot counter at the time of acquisition.
     pub holder: Replica,
     /// The fencing token, which increases with every new lease on any role. The holder must send it with every change.
     pub token: u64,

@@ -114,7 +114,7 @@ impl ClusterState {
             .map(|(id, _)| id)
     }
 
-    /// Returns true if the node is up and `replica` is its current incarnation. Only then may it be a primary or in sync.
+    /// Returns true if the node is up, and `replica` has its current boot counter. Only then may it be a primary or in sync.
     pub fn is_live(&self, replica: Replica) -> bool {
         self.node(replica.node).is_some_and(|m| m.is_up() && m.incarnation == replica.incarnation)
     }
@@ -149,7 +149,7 @@ impl ClusterState {
         &self.config
     }
 
-    /// Returns the leases on singleton roles, including expired ones that were never released.
+    /// Returns the leases on jobs that only one node may run at a time, including expired leases that were never released.
     pub fn roles(&self) -> &BTreeMap<String, RoleLease> {
         &self.roles
     }

@@ -64,8 +64,8 @@ pub struct Tenant {
     pub settings: TenantSettings,
     /// When it was created, in milliseconds since the Unix epoch.
     pub created_at_ms: u64,
-    /// Whether its writes have caused evictions, and it has not been well below its budget since. A full cache may evict keys
-    /// to regain its replicas or to be upgraded.
+    /// Whether the tenant's writes have caused evictions, and it has not been well below its memory budget since. Such a tenant
+    /// has no free memory, so nodes may evict its keys to make space for replicas after a failure or during an upgrade.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub full_cache: bool,
 }

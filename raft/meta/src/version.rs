@@ -34,7 +34,7 @@ pub const VERSION: u32 = 8;
 /// The oldest version this code writes, for members that read no newer one.
 pub const OLDEST_WRITTEN: u32 = 4;
 
-/// The first version that records a partition's last holders, and [`Action::Stopping`].
+/// The first version that records [`crate::PartitionState::last_holders`] and [`Action::Stopping`].
 pub const HOLDERS_VERSION: u32 = 7;
 
 /// The first version that records [`Action::Depose`].
@@ -54,7 +54,7 @@ pub(crate) fn write_at<T>(body: &T, version: u32) -> Result<Vec<u8>, VersionTooO
 where
     T: Downgrade<Older: Downgrade<Older: Downgrade<Older: Downgrade>>>,
 {
-    // `chain::write_at` goes back by at most one version.
+    // `chain::write_at` can downgrade by only one version, so older targets are approached one version at a time.
     if version >= 7 {
         return chain::write_at(body, version);
     }

@@ -52,7 +52,7 @@ impl Backend {
         Backend(Arc::new(Shared { storage: Box::new(storage), file, queue: Mutex::default() }))
     }
 
-    /// Executes the queued operations. Call it after a commit, which is durable only if this succeeds.
+    /// Retries the operations that were queued because the disk was full. A commit is durable only once this succeeds after it.
     pub(super) fn drain(&self) -> io::Result<()> {
         let mut queue = lock(&self.0.queue);
         while let Some(operation) = queue.front() {
@@ -85,7 +85,7 @@ impl Backend {
         }
     }
 
-    /// Allocates the file's holes and its reserve. The database also works where that fails.
+    /// Preallocates disk blocks for `len` bytes plus [`RESERVE_BYTES`]. Errors are ignored, because the database works without.
     fn reserve(&self, len: u64) {
         if let Some(file) = &self.0.file {
             let _ = fallocate(file, FallocateFlags::KEEP_SIZE, 0, len + RESERVE_BYTES);

@@ -1,4 +1,4 @@
-//! A disk in a directory: the log and the vote in one database, and files.
+//! Implements [`Disk`] in a data directory. The Raft log and vote share one database, and everything else is a plain file.
 //!
 //! ```text
 //! raft/log        a redb database, which syncs its file before a durable commit returns
@@ -64,7 +64,7 @@ impl FileDisk {
         }
         let file =
             File::options().read(true).write(true).open(&path).map_err(|error| in_file(&path, &error))?;
-        // redb would create a new database in an empty file.
+        // Reject a file that was truncated to nothing, because redb would silently create a new database in it.
         if file.metadata()?.len() == 0 {
             return Err(in_file(&path, &io::Error::other("it is empty")));
         }
@@ -73,7 +73,7 @@ impl FileDisk {
         Ok(disk)
     }
 
-    /// Returns the directory of this disk's files. The umask decides who may read them, so that a backup job can be allowed to.
+    /// Returns a handle to the data directory. Only the umask restricts its files, so operators can let a backup job read them.
     pub fn directory(&self) -> FileDirectory {
         FileDirectory::with_file_mode(self.inner.directory.clone(), 0o666)
     }
@@ -84,7 +84,7 @@ impl FileDisk {
         let log =
             builder.create_with_backend(backend.clone()).map_err(|error| database_error(&path, error))?;
         let inner = Inner { directory: directory.to_owned(), path, log, backend };
-        // Reading a table that was never written to would be an error.
+        // Create both tables now, because redb fails to read a table that does not exist.
         inner.change(Durability::Immediate, |change| {
             for space in [Space::Log, Space::Vote] {
                 change.open_table(table(space))?;
@@ -129,7 +129,7 @@ impl Inner {
     /// Makes all earlier commits durable, by following them with a durable one.
     fn sync(&self) -> io::Result<()> {
         let drain = || self.backend.drain().map_err(|error| in_file(&self.path, &error));
-        // Draining first keeps repeated attempts from growing the queue.
+        // First retry the writes that a full disk left queued. Otherwise each failed sync would queue another commit.
         drain()?;
         self.change(Durability::Immediate, |_| Ok(()))?;
         drain()

@@ -23,7 +23,7 @@ use std::{
 /// How often an operation that has found no space is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A disk whose writes and syncs do not fail for lack of space.
+/// A disk wrapper that handles a full disk by waiting for space or, in a single-node cluster, by deferring writes in memory.
 pub struct MetadataDisk {
     disk: Arc<dyn Disk>,
     may_defer: AtomicBool,
@@ -31,12 +31,12 @@ pub struct MetadataDisk {
     /// The error of the sync that is waiting for space.
     stall: Mutex<Option<String>>,
     deferred: Mutex<Option<Deferred>>,
-    /// Held while deferred writes are passed to the disk.
+    /// Held while the writes buffered in memory are written to the disk, so that only one flush runs at a time.
     flushing: tokio::sync::Mutex<()>,
 }
 
 struct Deferred {
-    /// The error with which deferring began.
+    /// The out-of-space error that caused writes to be buffered in memory.
     error: String,
     writes: VecDeque<Write>,
 }
@@ -60,7 +60,7 @@ impl MetadataDisk {
         })
     }
 
-    /// Records whether this node is the only member of its cluster, which allows it to defer writes.
+    /// Records whether this node is its cluster's only member. Only then may it buffer writes in memory while the disk is full.
     pub fn set_sole_member(&self, is_sole_member: bool) {
         self.may_defer.store(is_sole_member, SeqCst);
     }
@@ -70,7 +70,7 @@ impl MetadataDisk {
         lock(&self.stall).is_some()
     }
 
-    /// Returns the disk's error while Raft waits for space or writes are deferred.
+    /// Returns the out-of-space error for as long as Raft waits for space or writes are buffered in memory.
     pub fn error(&self) -> Option<String> {
         let stall = lock(&self.stall).clone();
         stall.or_else(|| lock(&self.deferred).as_ref().map(|deferred| deferred.error.clone()))
@@ -81,7 +81,8 @@ impl MetadataDisk {
         self.is_closed.store(true, SeqCst);
     }
 
-    /// Makes the deferred writes durable. Nothing that refers to the cluster metadata may be stored until this succeeds.
+    /// Makes durable the writes that were buffered while the disk was full. Until this succeeds, a crash can roll back the
+    /// cluster metadata, so callers must store nothing that refers to it.
     ///
     /// # Errors
     /// Fails if the disk does.
@@ -91,7 +92,7 @@ impl MetadataDisk {
             if self.is_closed.load(SeqCst) {
                 return Err(io::Error::other(self.error().unwrap_or_default()));
             }
-            // After any other failure, a later sync would succeed without making the data durable.
+            // Only a lack of space may be retried. After other errors, a later sync could succeed although data was lost.
             self.disk.sync().await.inspect_err(|error| {
                 if !is_out_of_space(error) {
                     self.close()
@@ -117,7 +118,7 @@ impl MetadataDisk {
         Ok(())
     }
 
-    /// Stores `file`, or syncs if there is none. Without space, it defers or waits.
+    /// Stores `file`, or syncs if it is `None`. On a full disk, a cluster's only member buffers the write, and others wait.
     async fn persist(&self, file: Option<(&str, Vec<u8>)>) -> io::Result<()> {
         let mut has_waited = false;
         loop {
@@ -144,7 +145,7 @@ impl MetadataDisk {
             if !std::mem::replace(&mut has_waited, true) {
                 tracing::error!(error, "waiting for disk space to store the cluster metadata");
             }
-            // Raft writes its snapshot file in the background, so only a sync holds it up.
+            // Only a blocked sync counts as a stall, because Raft writes its snapshot file in the background.
             if file.is_none() {
                 *lock(&self.stall) = Some(error);
             }
@@ -152,8 +153,8 @@ impl MetadataDisk {
         }
     }
 
-    /// Returns a whole key space with the deferred changes applied, or `None` if nothing is deferred. Raft purges its log
-    /// regularly, so the spaces are small.
+    /// Returns all pairs in `space`, including the changes buffered in memory, or `None` if writes are not being buffered.
+    /// Copying them all is cheap, because Raft purges its log regularly.
     fn with_deferred(&self, space: Space) -> io::Result<Option<BTreeMap<Vec<u8>, Vec<u8>>>> {
         let deferred = lock(&self.deferred);
         let Some(Deferred { writes, .. }) = &*deferred else { return Ok(None) };

@@ -59,15 +59,15 @@ impl AddressHints {
 }
 
 impl MetaRaft {
-    /// Announces this member's address whenever it hears from no leader. A member that a majority recovery excluded also learns
-    /// that from the replies. Never returns.
+    /// Announces this member's address to the others whenever it hears from no leader. If the cluster has recovered from a lost
+    /// majority without this member, their rejections reveal that. Never returns.
     pub async fn announce_address(&self, timeout: Duration) {
         loop {
             tokio::time::sleep(ANNOUNCE_INTERVAL).await;
             if !self.leadership().is_me && self.last_leader_contact().elapsed() >= ANNOUNCE_INTERVAL {
                 let mut addresses = self.candidate_addresses();
                 let others = join_all(addresses.iter().map(|addr| self.announce_to(addr, timeout))).await;
-                // Second-hand addresses are only probed. An address is recorded once the member itself reports it.
+                // Contact the addresses that the replies list. Each is recorded only if the member there reports it itself.
                 addresses.insert(self.addr.to_string());
                 let others: BTreeSet<String> = others.into_iter().flatten().collect();
                 join_all(others.difference(&addresses).map(|addr| self.announce_to(addr, timeout))).await;
@@ -90,7 +90,7 @@ impl MetaRaft {
         addresses
     }
 
-    /// Announces this member to the one at `addr`, and records that member's address. Returns its hints about other members.
+    /// Exchanges addresses with the member at `addr`. Returns the addresses that other members have announced to it.
     async fn announce_to(&self, addr: &str, timeout: Duration) -> Vec<String> {
         let cluster = self.cluster.to_string();
         let node = self.node.0;
@@ -98,9 +98,9 @@ impl MetaRaft {
         let call = self
             .channels
             .call(addr, timeout, |channel| async move { RaftClient::new(channel).knock(request).await });
-        // The channels already detect a rejection by a newer generation, and other failures carry no information.
+        // Errors can be ignored. The only useful one says that a recovery excluded this member, and `Channels` records that.
         let Ok(KnockReply { node, addr, others }) = call.await else { return Vec::new() };
-        // Record the advertised address. The dialled one may resolve to several members, or to another one on other hosts.
+        // Record the address in the reply. The dialled name may resolve to several members, or differently on other hosts.
         self.record_address(node, addr);
         others
     }
@@ -115,7 +115,7 @@ impl MetaRaft {
         }
     }
 
-    /// Handles another member's announcement, and replies with this member's address and hints.
+    /// Records another member's address, and replies with this member's own and with those that others have announced.
     pub(crate) fn handle_announcement(&self, KnockRequest { node, addr, .. }: KnockRequest) -> KnockReply {
         self.record_address(node, addr);
         let published = self.published();

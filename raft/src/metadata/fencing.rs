@@ -1,4 +1,4 @@
-//! Rejects calls from other generations of the cluster, and records when this member last heard from a leader.
+//! Rejects calls between members that a recovery from a lost majority has separated, and tracks the last contact with a leader.
 
 use super::{MetaRaft, majority::GENERATION};
 use crate::generation::Generation;
@@ -7,12 +7,12 @@ use tokio::{sync::RwLockReadGuard, time::Instant};
 use tonic::{Request, Status};
 
 impl MetaRaft {
-    /// Returns the cluster generation that this member belongs to.
+    /// Returns this member's generation, which changes each time that the cluster recovers from a lost Raft majority.
     pub fn generation(&self) -> Generation {
         self.fence.own()
     }
 
-    /// Checks that the caller belongs to this member's generation.
+    /// Checks that the caller has this member's generation, which means that no recovery from a lost majority has separated them.
     ///
     /// # Errors
     /// Returns the status to reply with, from which a caller can learn that a majority recovery excluded it.
@@ -20,8 +20,8 @@ impl MetaRaft {
         self.fence.check(request.metadata(), self.is_generation_committed())
     }
 
-    /// Like [`MetaRaft::check_generation`], for calls that change the log or the vote. This member's generation cannot change
-    /// while the guard is held.
+    /// Like [`MetaRaft::check_generation`], for calls that change the log or the vote. While the returned guard is held, this
+    /// member cannot join a majority recovery, so the result of the check stays valid.
     pub(crate) async fn check_and_pin_generation<T>(
         &self,
         request: &Request<T>,
@@ -29,12 +29,12 @@ impl MetaRaft {
         self.fence.check_and_pin(request.metadata(), self.is_generation_committed()).await
     }
 
-    /// Waits until this member learns that a majority recovery excluded it, and returns the cluster's new generation.
+    /// Waits until this member learns that the cluster recovered from a lost majority without it. Returns that recovery's id.
     pub async fn wait_until_excluded(&self) -> Generation {
         self.fence.wait_until_excluded().await
     }
 
-    /// Returns true if this member has applied the entry that records its generation. The first generation needs no entry.
+    /// Returns true if this member has applied the log entry that records its latest majority recovery, or has never joined one.
     pub(super) fn is_generation_committed(&self) -> bool {
         let own = self.fence.own();
         let published = self.published.borrow();

@@ -67,8 +67,8 @@ impl MetaRaft {
         Err(ProposeError::Unavailable("the leader keeps changing".into()))
     }
 
-    /// Returns the index that a linearizable read must see. One late round of heartbeats does not mean that the majority is gone,
-    /// so it is repeated. An immediate failure, such as a refused connection, is returned at once.
+    /// Returns the index that a linearizable read must see. A timeout is retried, because one late round of heartbeats does not
+    /// mean that the majority is gone. An immediate failure, such as a refused connection, is returned at once.
     pub(super) async fn read_index(&self, timeout: Duration) -> Result<u64, ProposeError> {
         for _ in 0..READ_RETRIES {
             let started = Instant::now();
@@ -153,7 +153,7 @@ impl MetaRaft {
             .map_err(|error| ProposeError::Invalid(error.to_string()))?;
         let command = match encode(&command, &self.published()) {
             Ok(text) => text,
-            // A new leader may not have applied the entry that raised the metadata version yet.
+            // A new leader may not yet have applied the entry that enables a newer format, so catch up and try again.
             Err(VersionTooOld { .. }) => match self.read_index_locally().await? {
                 LeaderResult::Done(index) => encode(&command, &self.wait_applied(index).await?)?,
                 LeaderResult::NotLeader(leader) => return Ok(LeaderResult::NotLeader(leader)),

@@ -202,7 +202,7 @@ impl MetaRaft {
         }
     }
 
-    /// Returns a member's gRPC address. One that the member announced takes precedence, then the metadata, then the seeds.
+    /// Returns a member's gRPC address: the one that it announced, else the committed one, else the one given at startup.
     pub fn address(&self, node: NodeId) -> Option<String> {
         let known = self.published.borrow().addresses.get(&node.0).cloned();
         let announced = self.address_hints.get(node.0, known.as_ref());
@@ -245,7 +245,8 @@ impl MetaRaft {
         let proposal = Proposal { command: leader::encode(command, &self.published())?, term: None };
         // A failure can be ignored here, because `disk.error()` keeps reporting it until a flush succeeds.
         let _ = self.disk.flush().await;
-        // A node repeats its own commands after a crash, so only those may be acknowledged while writes are deferred.
+        // With a full disk, a single-node cluster keeps log entries only in memory, where a crash loses them. That is acceptable
+        // only for the node's own commands, which it proposes again after a restart.
         let disk_error = || {
             let error = self.disk.error().filter(|_| !command.is_from_node())?;
             Some(format!("node {} cannot store the cluster metadata: {error}", self.node))

@@ -88,9 +88,9 @@ impl MetaRaft {
     }
 }
 
-/// Schedules the first election of a member that was the leader before it restarted. A sole voter campaigns at once. Any other
-/// waits for `stickiness`, the time for which voters stay loyal to a leader, so that it first hears from a successor. It would
-/// lose against that successor because of its shorter log, and openraft would then delay its campaign when the next leader dies.
+/// Schedules the first election of a member that was the leader before it restarted. A sole voter campaigns at once. Otherwise
+/// the member waits for `stickiness`, the time for which voters deny votes after a heartbeat, so that any new leader can contact
+/// it first. Campaigning against that leader with a shorter log would fail, and openraft would then delay the next campaign.
 pub(super) async fn campaign_after_restart(raft: &Raft, stickiness: Duration) -> Result<(), Fatal<u64>> {
     if raft.with_raft_state(|state| state.membership_state.effective().voter_ids().count() == 1).await? {
         return raft.trigger().elect().await;
@@ -104,7 +104,7 @@ pub(super) async fn campaign_after_restart(raft: &Raft, stickiness: Duration) ->
     Ok(())
 }
 
-/// A guard that suspends proposals, ReadIndex requests and optionally heartbeats. They resume even if its owner is cancelled.
+/// Suspends proposals, ReadIndex requests and optionally heartbeats until dropped, so they resume even if the task is cancelled.
 struct YieldGuard<'a>(&'a MetaRaft);
 
 impl YieldGuard<'_> {

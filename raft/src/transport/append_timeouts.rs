@@ -12,8 +12,8 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// The limit to which a timeout can grow. Voters that hear nothing start an election soon afterwards, and by then the leader must
-/// have detected a dead connection and opened a new one.
+/// The limit to which an AppendEntries timeout can grow. The leader must detect a dead connection and reconnect before the
+/// follower starts an election, which happens after slightly more than this time.
 pub(crate) const MAX_APPEND_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// How long a slow reply keeps the timeout raised.
@@ -31,7 +31,7 @@ struct Slowest {
 
 impl AppendTimeouts {
     /// Returns twice the latency of the member's slowest recent reply, capped at [`MAX_APPEND_TIMEOUT`], but at least `minimum`.
-    /// Detecting a dead connection takes just as long.
+    /// The timeout is also the time that the leader needs to detect a dead connection.
     pub(super) fn timeout(&self, member: u64, minimum: Duration) -> Duration {
         let slowest = self.lock().get(&member).map_or(Duration::ZERO, |slowest| slowest.latency);
         minimum.max(MAX_APPEND_TIMEOUT.min(2 * slowest))

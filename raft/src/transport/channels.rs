@@ -107,13 +107,13 @@ impl Channels {
         Channels { runtime: Some(Handle::current()), ..self }
     }
 
-    /// Makes every call carry this member's cluster generation.
+    /// Makes every call carry this member's generation, so that receivers can reject members that a majority recovery excluded.
     #[must_use]
     pub(crate) fn fenced(self, fence: Arc<Fence>) -> Channels {
         Channels { fence: Some(fence), ..self }
     }
 
-    /// Returns a pool with connections of its own. It shares the connector, connect timeout, generation and round-trip times.
+    /// Returns a pool that opens its own connections, but shares the connector, connect timeout, headers and round-trip times.
     pub fn separate_pool(&self) -> Channels {
         let others = Channels::new(self.connector.clone()).connect_within(self.connect_timeout);
         Channels { fence: self.fence.clone(), round_trips: self.round_trips.clone(), ..others }

@@ -22,7 +22,7 @@ use tonic::{
 };
 use tower::{Service, ServiceExt};
 
-/// A gRPC channel to one member. It adds the generation to each call, and applies the interceptor if there is one.
+/// A gRPC channel to one member. It adds the [`Generation`](crate::Generation) header to calls, and lets tests inject faults.
 #[derive(Clone)]
 pub struct PeerChannel {
     channel: Channel,
@@ -45,7 +45,7 @@ impl PeerChannel {
 pub enum ReplyFuture {
     /// The call went directly to the channel.
     Direct(ResponseFuture),
-    /// The call goes through the interceptor.
+    /// The call goes through the interceptor, which injects faults in tests and simulations.
     Intercepted(Pin<Box<dyn Future<Output = Result<Response<Body>, Error>> + Send>>),
 }
 

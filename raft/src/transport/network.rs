@@ -51,7 +51,7 @@ pub(crate) struct Link {
     target: u64,
     // The target's address in the Raft membership. The cluster metadata may have a newer one.
     addr: String,
-    /// Whether the target has turned out to lack entries of earlier terms.
+    /// Whether the target rejected a request that omitted the entries of earlier terms, so that they must be sent from now on.
     is_behind: bool,
 }
 
@@ -93,8 +93,8 @@ fn unreachable(error: &(impl std::error::Error + 'static)) -> RpcError {
 
 /// Returns the request without its entries of earlier terms, or `None` if it has none.
 ///
-/// A new leader searches for the end of a follower's log by sending it half of its own, although most followers have all of that.
-/// No lease is granted meanwhile. By Raft's Log Matching property, a follower that accepts the shorter request has those entries.
+/// A new openraft leader finds the end of a follower's log by bisection, and so resends entries that most followers already have.
+/// That delays lease grants. Omitting them is safe: by Log Matching, a follower that accepts the shorter request has them.
 fn without_earlier_terms(
     request: &AppendEntriesRequest<TypeConfig>,
 ) -> Option<AppendEntriesRequest<TypeConfig>> {

@@ -23,8 +23,8 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// Rejects a call for another cluster, which may have used this address before. Call it before checking the generation,
-    /// because the generations of different clusters are not comparable.
+    /// Rejects a call for another cluster, which may have used this address before. Call it before `check_generation`, which
+    /// compares counts of majority recoveries, and so is meaningful only within one cluster.
     fn check_cluster(&self, cluster: &str) -> Result<(), Status> {
         if cluster == self.cluster {
             return Ok(());

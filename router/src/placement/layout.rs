@@ -5,7 +5,7 @@ use super::quota::{self, Bounds};
 use predis_types::NodeId;
 use std::collections::BTreeMap;
 
-/// One eligible node.
+/// A node that may hold replicas.
 pub(super) struct Member {
     pub(super) id: NodeId,
     pub(super) weight: u32,
@@ -70,7 +70,7 @@ impl Layout {
         }
     }
 
-    /// Returns the index of a node, if it is eligible.
+    /// Returns a node's index in `nodes`, or `None` if it may not hold replicas.
     pub(super) fn index(&self, id: NodeId) -> Option<usize> {
         self.nodes.binary_search_by_key(&id, |node| node.id).ok()
     }

@@ -1,4 +1,4 @@
-//! Caches the possible moves between each pair of nodes across path searches.
+//! Caches which partitions can move between each pair of nodes, so that each rebalancing step need not compute that again.
 //!
 //! ```text
 //! (from, to, class) -> min-heap of moves by cost; a stale move is discarded when it reaches the top
@@ -12,16 +12,17 @@ use std::collections::BinaryHeap;
 /// The possible moves from one node to another, cheapest first.
 type Heap = BinaryHeap<Reverse<Cost>>;
 
-/// The moves from every source node that has been searched so far. The caller reinserts moves that may have changed.
+/// The possible partition moves away from each node searched so far. The caller reinserts moves whose cost may have changed.
 pub(super) struct MoveCache {
     nodes: usize,
     classes: usize,
-    /// The heaps of each source node, or `None` if the node is not tracked yet.
+    /// For each source node, one heap per destination and kind of move. `None` if the node's moves are not cached yet.
     heaps: Vec<Option<Vec<Heap>>>,
 }
 
 impl MoveCache {
-    /// Creates an empty cache. Each class of moves has its own heaps, which are ordered by the cost at insertion.
+    /// Creates an empty cache for `classes` kinds of move, such as of primaries and of other replicas. Each kind has its own
+    /// heaps, which are ordered by the cost at insertion.
     pub(super) fn new(nodes: usize, classes: usize) -> MoveCache {
         MoveCache { nodes, classes, heaps: vec![None; nodes] }
     }
@@ -41,7 +42,7 @@ impl MoveCache {
         self.heaps.fill(None);
     }
 
-    /// Caches a move if `from` is tracked. The last field of `cost` identifies the partition.
+    /// Caches a move, unless [`MoveCache::track`] has not been called for `from`. The last field of `cost` is the partition.
     pub(super) fn insert(&mut self, from: usize, to: usize, class: usize, cost: Cost) {
         if let Some(heaps) = &mut self.heaps[from] {
             heaps[to * self.classes + class].push(Reverse(cost));

@@ -11,9 +11,9 @@ use super::quota::Bounds;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The cost of a move, compared lexicographically; lower is better. The fields are: the change in distance from the previous
-/// placement, the effect on the primary, whether two replicas would share a region, the target's preference rank, and the
-/// partition.
+/// The cost of a move, compared lexicographically; lower is better. The fields are: +1 for leaving the previous placement or -1
+/// for returning to it, a penalty for the effect on the primary role, whether two replicas would share a region, the target's
+/// rank in the partition's order of preference, and the partition's index.
 pub(super) type Cost = (i8, i8, bool, u16, usize);
 
 /// A move of a partition's replica or primary role from one node to another.

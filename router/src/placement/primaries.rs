@@ -20,8 +20,8 @@ pub(super) struct Primaries<'a> {
 }
 
 impl<'a> Primaries<'a> {
-    /// Starts from the provisional primaries of `replicas`. A partition without one gets a surviving replica on a node below
-    /// its maximum number of primaries, or else the preferred new replica.
+    /// Starts from the primaries that `replicas` has kept or moved. For a partition without one, it prefers a node below its
+    /// maximum number of primaries, and then a node that already has the data.
     pub(super) fn new(
         layout: &'a Layout,
         ranks: &'a [Vec<u16>],
@@ -95,8 +95,8 @@ impl<'a> Primaries<'a> {
         let best = replicas.iter().enumerate().min_by_key(|&(order, &node)| {
             let count = self.by_node[node].len();
             let bounds = self.layout.primaries[node];
-            // Ignore how far a node exceeds its bound. Otherwise full nodes would alternate by partition, and fragment the slot
-            // ranges.
+            // Treat all full nodes as equally full. Otherwise adjacent partitions would alternate between them, which would split
+            // the slots into many small ranges.
             let is_full = count >= bounds.max;
             let new = !self.replicas.was_assigned(partition, node);
             (

@@ -68,7 +68,7 @@ pub(super) fn replica_shares(
     weights.iter().zip(zone_of).map(share).collect()
 }
 
-/// Returns true if regions with these replica shares allow every partition to span as many regions as possible.
+/// Returns true if every partition can span as many regions as possible when each region holds its `shares` of the replicas.
 pub(super) fn spread_fits(shares: &[f64], replication_factor: usize, partitions: usize) -> bool {
     let partitions = partitions as f64;
     let slack = 1e-6;

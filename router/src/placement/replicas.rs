@@ -14,21 +14,21 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Replicas<'a> {
     layout: &'a Layout,
     ranks: &'a [Vec<u16>],
-    /// Each partition's eligible replicas in the previous placement.
+    /// The nodes that held each partition in the previous placement, without those that may no longer hold replicas.
     before: Vec<Vec<usize>>,
     assigned: Vec<Vec<usize>>,
     by_node: Vec<BTreeSet<usize>>,
     /// Each partition's provisional primary: the previous one while it stays assigned, or the node that its role has moved to.
     primaries: Vec<Option<usize>>,
-    /// The number of provisional primaries on each node.
+    /// The number of partitions for which `primaries` names each node.
     primary_counts: Vec<usize>,
     /// Whether only newly assigned replicas may move. They have no data yet, so moving them is free.
     only_new: bool,
     move_cache: MoveCache,
 }
 
-/// The classes of cached moves. A primary's moves are kept separately, because their cost depends on the current primary
-/// counts.
+/// The two kinds of cached move. Moves of a primary are cached separately, because their cost changes with the number of
+/// primaries on each node.
 const REPLICA_MOVE: usize = 0;
 const PRIMARY_MOVE: usize = 1;
 
@@ -70,7 +70,7 @@ impl<'a> Replicas<'a> {
         &self.assigned[partition]
     }
 
-    /// Returns a partition's provisional primary.
+    /// Returns the partition's primary so far, if any. The later phase that balances primaries may still change it.
     pub(super) fn primary(&self, partition: usize) -> Option<usize> {
         self.primaries[partition]
     }
@@ -106,7 +106,7 @@ impl<'a> Replicas<'a> {
         }
     }
 
-    /// Assigns each partition's missing replicas. Nodes are ranked by zone spread, then by spare capacity, then by preference.
+    /// Assigns missing replicas. Prefers nodes that add a zone, then nodes below their share, then the hash ring's order.
     pub(super) fn fill(&mut self) {
         for partition in 0..self.assigned.len() {
             while self.assigned[partition].len() < self.layout.replication_factor {
@@ -213,8 +213,8 @@ impl<'a> Replicas<'a> {
         let shortfall = self.layout.shortfall(replicas.iter().copied().chain([node]));
         let count = self.by_node[node].len();
         let bounds = self.layout.replicas[node];
-        // Ignore how far a node exceeds its bound. Otherwise full nodes would alternate by partition, and fragment the slot
-        // ranges.
+        // Treat all full nodes as equally full. Otherwise adjacent partitions would alternate between them, which would split the
+        // slots into many small ranges.
         let fullness = u8::from(count >= bounds.min) + u8::from(count >= bounds.max);
         (shortfall, fullness, self.shares_region(replicas.iter().copied(), node), self.ranks[partition][node])
     }

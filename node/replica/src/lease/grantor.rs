@@ -27,12 +27,12 @@ impl Ticket {
     }
 }
 
-/// A granted lease, to be sent to its holder.
+/// A granted lease, to be sent to the node that requested it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Grant {
     /// The renewal that was granted.
     pub renewal: Renewal,
-    /// The lease duration in microseconds, measured on the holder's clock from when it sent the renewal.
+    /// The lease duration in microseconds, measured on the requesting node's clock from when it sent the renewal.
     pub lease_us: u64,
 }
 
@@ -45,16 +45,16 @@ pub enum RenewalOutcome {
     Denied(LeaseDenial),
 }
 
-/// The grantor's record of one member.
+/// The Raft leader's record of one member's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct MemberLease {
-    /// The member's incarnation in the cluster metadata.
+    /// The member's boot counter in the cluster metadata. The other fields describe only this run of the node.
     pub incarnation: Incarnation,
-    /// Whether the cluster metadata lists this incarnation as up.
+    /// Whether the cluster metadata lists the node as up.
     pub up: bool,
-    /// The arrival time of the latest granted renewal. Initially, the time at which the grantor first observed the incarnation.
+    /// The arrival time of the latest granted renewal. Initially, the time at which the leader first saw this run of the node.
     pub renewed_at: u64,
-    /// Whether this grantor has declared the incarnation dead.
+    /// Whether this leader has declared the node dead. That may not be committed yet.
     pub is_declared_dead: bool,
 }
 
@@ -76,8 +76,8 @@ impl Grantor {
         Grantor { term, config, created_at: now, detection_starts_at, members: BTreeMap::new() }
     }
 
-    /// Extends the initial waiting period to cover leases of `lease_us`, which earlier leaders may have granted. Call it with
-    /// the duration from the latest applied metadata before [`Grantor::declare_dead`].
+    /// Delays the first failure detection until leases of `lease_us`, which earlier leaders may have granted, have expired. Call
+    /// it with the duration from the latest applied metadata before [`Grantor::declare_dead`].
     pub fn wait_for_earlier_leases(&mut self, lease_us: u64) {
         let wait_us = LeaseConfig { lease_us, ..self.config }.wait_us();
         self.detection_starts_at = self.detection_starts_at.max(self.created_at.saturating_add(wait_us));
@@ -93,8 +93,8 @@ impl Grantor {
         self.detection_starts_at
     }
 
-    /// Records a member's incarnation and status from the applied metadata. Call it for every member before the first renewal,
-    /// and after every change.
+    /// Records a member's incarnation (boot counter) and status from the applied metadata. Call it for every member before the
+    /// first renewal, and after every change.
     ///
     /// A newer incarnation gets one lease period to request its first lease, and an older one is ignored. An incarnation that
     /// was observed as down stays down.
@@ -109,7 +109,7 @@ impl Grantor {
     }
 
     /// Suspends failure detection for one lease period. Call it after the leader was paused or cut off, because it may have
-    /// missed renewals. Incarnations that were already declared dead stay dead.
+    /// missed renewals. Nodes that were already declared dead stay dead.
     pub fn suspend_detection(&mut self, now: u64) {
         self.detection_starts_at = self.detection_starts_at.max(now.saturating_add(self.config.wait_us()));
     }
@@ -145,10 +145,10 @@ impl Grantor {
         RenewalOutcome::Granted(Grant { renewal: ticket.renewal, lease_us: self.config.lease_us })
     }
 
-    /// Declares dead the incarnations whose leases must have expired, and returns them in node order. Their renewals are denied
+    /// Declares dead the nodes whose leases must have expired, and returns them in order of id. Their renewals are denied
     /// from now on, so no grant can race with the commit of their failure. Process queued renewals before this call.
     ///
-    /// Every call returns them again until they are removed, observed as down or replaced, so the caller can retry the commit.
+    /// Each call returns such a node again until it is removed, observed as down or restarted, so the commit can be retried.
     pub fn declare_dead(&mut self, now: u64) -> Vec<(NodeId, Incarnation)> {
         if now < self.detection_starts_at {
             return Vec::new();
@@ -165,7 +165,7 @@ impl Grantor {
         dead
     }
 
-    /// Returns the grantor's record of a member.
+    /// Returns this leader's record of a member's lease.
     pub fn member(&self, node: NodeId) -> Option<MemberLease> {
         self.members.get(&node).copied()
     }

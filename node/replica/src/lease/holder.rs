@@ -3,7 +3,7 @@
 //! ```text
 //! poll --Renewal{seq}--> leader --Grant{seq}--> granted: expiry = when seq was SENT + lease
 //! ```
-//! A `Holder` uses only the local clock. Each incarnation has its own.
+//! A `Holder` uses only the local clock. Each incarnation (run) of a node creates a new one.
 
 use super::{LeaseConfig, LeaseDenial, Renewal};
 use predis_types::planted::{self, Bug};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// The maximum number of renewals that await a reply. The oldest is dropped, because its lease would probably have expired.
 const MAX_PENDING_RENEWALS: usize = 64;
 
-/// The lease of one incarnation, as its node sees it.
+/// A node's view of its lease from the Raft leader, without which it may not serve as a primary. A restart discards it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Holder {
     node: NodeId,
@@ -29,7 +29,7 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// Creates a holder without a lease. Its first poll returns a renewal.
+    /// Creates the state of a node that has no lease yet. The first [`Holder::poll`] returns a request for one.
     pub fn new(node: NodeId, incarnation: Incarnation, config: LeaseConfig) -> Self {
         Holder {
             node,
@@ -49,7 +49,7 @@ impl Holder {
         self.node
     }
 
-    /// The incarnation that this lease is for.
+    /// Returns the boot counter that identifies the run of the node that this lease is for.
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation
     }
@@ -69,7 +69,7 @@ impl Holder {
         Some(Renewal { node: self.node, incarnation: self.incarnation, seq })
     }
 
-    /// Returns the time of the next poll, or `None` if this incarnation has ended.
+    /// Returns when the next renewal is due, or `None` if the lease was denied permanently.
     pub fn next_poll(&self) -> Option<u64> {
         self.final_denial.is_none().then_some(self.next_poll)
     }
@@ -95,7 +95,7 @@ impl Holder {
         self.sent = self.sent.split_off(&seq);
     }
 
-    /// Records that renewal `seq` was denied. A final denial ends the lease immediately and permanently.
+    /// Records that renewal `seq` was denied. If this run of the node is dead or superseded, the lease ends at once and for good.
     pub fn denied(&mut self, seq: u64, reason: LeaseDenial) {
         if seq == 0 || seq >= self.next_seq {
             return;
@@ -117,12 +117,12 @@ impl Holder {
         now < self.expires_at
     }
 
-    /// Returns the time at which the lease expires, or 0 if none was granted or the incarnation has ended.
+    /// Returns the time at which the lease expires, or 0 if none was granted or it was denied permanently.
     pub fn expires_at(&self) -> u64 {
         self.expires_at
     }
 
-    /// Returns the denial that ended this incarnation, if any. The node must then commit a new incarnation.
+    /// Returns the reason if the lease was denied permanently. The node must then register again with a higher boot counter.
     pub fn final_denial(&self) -> Option<LeaseDenial> {
         self.final_denial
     }

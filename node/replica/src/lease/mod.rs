@@ -79,7 +79,7 @@ use predis_types::{Incarnation, NodeId};
 /// duration or an earlier, shorter one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LeaseConfig {
-    /// The lease duration in microseconds, measured on the holder's clock from when it sent the renewal.
+    /// The lease duration in microseconds, measured on the requesting node's clock from when it sent the renewal.
     pub lease_us: u64,
     /// The most by which one member's clock may run faster than another's, in parts per million.
     pub drift_ppm: u32,
@@ -95,14 +95,14 @@ impl Default for LeaseConfig {
 }
 
 impl LeaseConfig {
-    /// Returns how many microseconds a grantor must wait on its own clock until a lease has expired on every other clock:
+    /// Returns how many microseconds the Raft leader must wait on its own clock until a lease has expired on every other clock:
     /// `lease * (1 + drift)`, rounded up.
     pub fn wait_us(&self) -> u64 {
         let with_drift = u128::from(self.lease_us) * (1_000_000 + u128::from(self.drift_ppm));
         u64::try_from(with_drift.div_ceil(1_000_000)).unwrap_or(u64::MAX)
     }
 
-    /// Scales the renewal interval to a granted lease of `lease_us`, down to an eighth of the configured interval.
+    /// Shortens the renewal interval in proportion if the granted `lease_us` is shorter than configured, down to an eighth.
     fn renewal_interval_for(&self, lease_us: u64) -> u64 {
         let scaled =
             u128::from(self.renew_every_us) * u128::from(lease_us) / u128::from(self.lease_us.max(1));
@@ -115,9 +115,9 @@ impl LeaseConfig {
 pub struct Renewal {
     /// The requesting node.
     pub node: NodeId,
-    /// The node's incarnation.
+    /// The node's boot counter, which distinguishes this run of the node from earlier ones.
     pub incarnation: Incarnation,
-    /// The sequence number of the request, which starts at 1 in each incarnation.
+    /// The sequence number of the request, which starts at 1 in each run of the node.
     pub seq: u64,
 }
 
@@ -127,19 +127,19 @@ pub enum LeaseDenial {
     /// The receiver is not the Raft leader. Another member may grant the lease.
     #[error("the node is not the Raft leader")]
     NotLeader,
-    /// The leader does not know this node or incarnation yet. A retry may succeed.
+    /// The leader does not know of this node, or of its latest start, yet. A retry may succeed.
     #[error("the leader does not know this incarnation")]
     Unknown,
-    /// The cluster metadata has a later incarnation of this node, so this one has ended.
+    /// The request comes from an earlier run of the node: the cluster metadata has a higher boot counter.
     #[error("a later incarnation of this node exists")]
     OldIncarnation,
-    /// The leader has declared this incarnation dead, and its partitions fail over.
+    /// The leader has declared this run of the node dead, and its partitions fail over.
     #[error("this incarnation was declared dead")]
     DeclaredDead,
 }
 
 impl LeaseDenial {
-    /// Returns true if this incarnation can never hold a lease again, so the node must commit a new one.
+    /// Returns true if retrying is useless: to get a lease, the node must register again with a higher boot counter.
     pub fn is_final(self) -> bool {
         matches!(self, LeaseDenial::OldIncarnation | LeaseDenial::DeclaredDead)
     }

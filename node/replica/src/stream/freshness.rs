@@ -4,9 +4,9 @@
 //! the replica acknowledges at its time t -> the primary's next part, built after t, names the primary's last entry
 //! the replica applies that entry         -> it has everything that the primary had at t
 //! ```
-//! Only the replica's clock is used. A part must have been built after time t if the primary had already received the
-//! acknowledgement sent at t, so the bound holds regardless of clock offsets and network delays. A part counts only if the
-//! primary was allowed to serve the partition when it built the part, which the caller checks.
+//! Only the replica's clock is used. A replication message (a part) must have been built after time t if the primary had already
+//! received the acknowledgement sent at t, so the bound holds regardless of clock offsets and network delays. A message counts
+//! only if the primary was allowed to serve the partition when it built the message, which the caller checks.
 
 use super::{EntryStore, Part, ReplicaStream};
 use predis_types::{
@@ -36,8 +36,8 @@ impl Freshness {
         self.committed
     }
 
-    /// Whether a replica that an earlier incarnation left behind can catch up from the primary that sent `probe`. The
-    /// partition must not have restarted in between.
+    /// Returns true if data kept from before this node's restart can catch up, without a full sync, from the primary that sent
+    /// `probe`. The partition must not have lost its data in between.
     ///
     /// Every later primary has the committed entries. A former primary may also have applied entries that never were
     /// committed, so those have to appear in the new primary's history.
@@ -51,12 +51,12 @@ impl Freshness {
     /// Carries the state over into a later epoch. All entries up to `applied` must be committed.
     #[must_use]
     pub fn into_next_epoch(self, applied: Sequence) -> Freshness {
-        // In the new epoch, the awaited sequence number may belong to a different entry.
+        // Forget `awaited`, because the new primary may use its sequence number for a different entry.
         Freshness { committed: applied, awaited: None, ..self }
     }
 
-    /// Updates the bound after a part and its page were applied. `made_after` is a time on this replica's clock, in
-    /// microseconds, after which a serving primary built the part, or `None` if no such time is known.
+    /// Updates the staleness bound after a replication message was fully applied. `made_after` is a time on this replica's clock,
+    /// in microseconds, after which a serving primary built the message, or `None` if no such time is known.
     pub fn record_part<R: EntryStore>(
         &mut self,
         part: &Part<R>,
@@ -77,7 +77,7 @@ impl Freshness {
             }
         }
         if reported.is_some_and(|(last, _)| stream.applied() < last) {
-            // The oldest target is kept, because under load the replica might never reach the newest.
+            // Keep waiting for the older entry, if any. Under load, the replica might never catch up with the newest one.
             self.awaited = self.awaited.or(reported);
         }
     }

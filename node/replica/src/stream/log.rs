@@ -33,12 +33,12 @@ impl<R: EntryStore> Log<R> {
         self.entries.last_epoch().unwrap_or(self.base_epoch)
     }
 
-    /// Returns the epoch of the entry at `sequence`, which must be the base or an entry that is kept.
+    /// Returns the epoch of the entry at `sequence`, which must be in `base..=last`.
     pub(super) fn epoch_at(&self, sequence: Sequence) -> Epoch {
         self.epochs(sequence).next().unwrap_or(self.base_epoch)
     }
 
-    /// Where the base's epoch and each later one end, in order.
+    /// Returns the position at which each epoch ends in this log, in order, starting with `base_epoch`.
     pub(super) fn epoch_ends(&self) -> impl Iterator<Item = EpochEnd> {
         let ends = self.entries.runs().iter().scan(self.base, |last, run| {
             *last += run.count;

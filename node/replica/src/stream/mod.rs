@@ -50,18 +50,18 @@ pub struct StreamConfig {
     pub ack_timeout_us: u64,
     /// The delay before a change of the in-sync set with an unknown outcome is proposed again, in microseconds.
     pub retry_us: u64,
-    /// The approximate size of the first pages of a full sync. A single large key may exceed it.
+    /// The approximate initial size of a page, which is one batch of keys in a full sync. A single large key may exceed it.
     pub page_bytes: u64,
 }
 
-/// The number of pages after which a full sync doubles its page size.
+/// The number of pages (batches of keys) after which a full sync doubles its page size.
 const PAGES_PER_DOUBLING: u64 = 32;
 
-/// Pages stop growing here, because their partition is locked while they are read.
+/// The limit to which a full sync's batches of keys grow. It is small because the partition is locked while a batch is read.
 const MAX_GROWN_PAGE_BYTES: u64 = 256 << 10;
 
 impl StreamConfig {
-    /// Returns the approximate size of page `index`. Each page costs a round trip, so the pages of a long full sync grow.
+    /// Returns the approximate size of a full sync's batch number `index`. Each costs a round trip, so later batches are larger.
     pub fn bytes_of_page(&self, index: u64) -> u64 {
         let grown = self.page_bytes.saturating_mul(1 << (index / PAGES_PER_DOUBLING).min(32));
         grown.min(MAX_GROWN_PAGE_BYTES).max(self.page_bytes)
@@ -89,8 +89,8 @@ pub struct Members {
     pub version: u64,
     /// How many times the partition has lost its data. Replicas with different counts have unrelated histories.
     pub lost: u64,
-    /// Whether the partition resumed from its new primary's replica after the latest loss, instead of restarting empty. Only
-    /// that replica keeps its data across the loss.
+    /// Whether, after last losing all in-sync replicas, the partition continued from the data that its new primary still had,
+    /// instead of restarting empty. All other replicas must discard their data in either case.
     pub recovered: bool,
     /// The in-sync set: the replicas that have every committed entry.
     pub in_sync: BTreeSet<Replica>,
@@ -112,15 +112,15 @@ pub struct Cursor {
 
 /// One partition's share of a replication message, comparable to Raft's AppendEntries.
 ///
-/// It is valid only for the incarnation to which it is addressed. The receiver must first have applied as much cluster metadata
-/// as the sender had, or it might acknowledge entries for a replica that it is about to drop.
+/// It is invalid if the receiving node has restarted since it was sent. The receiver must first have applied as much cluster
+/// metadata as the sender had, or it might acknowledge entries for a replica that it is about to drop.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Part<R> {
     /// The sending primary's epoch.
     pub epoch: Epoch,
-    /// The session number. A replica that has seen a later session ignores this part.
+    /// A number that the primary raises whenever a message may have been lost. Replicas ignore messages with an outdated one.
     pub session: u64,
-    /// The sequence number of the first of `entries`, or 0 in a probe or heartbeat.
+    /// The sequence number of the first of `entries`, or 0 in a heartbeat or a request for the replica's position.
     pub first: Sequence,
     /// Entries in order, without gaps.
     pub entries: Entries<R>,
@@ -128,18 +128,18 @@ pub struct Part<R> {
     pub committed: Sequence,
     /// The last entry that the primary has.
     pub last: Sequence,
-    /// The page of a full sync that follows the entries. The caller must read its keys before the shard changes again.
+    /// The batch of full-sync keys to send after the entries. The caller must read those keys before the shard changes again.
     pub page: Option<PageHead>,
     /// Where each epoch ends in the primary's log. Sent only while the primary does not know what the replica has.
     pub history: Vec<EpochEnd>,
 }
 
-/// States that the primary's entries up to `last` are those that the primary of `epoch` had.
+/// The end of an epoch in the current primary's log. Up to `last`, that log equals the log of the primary of `epoch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EpochEnd {
     /// The epoch.
     pub epoch: Epoch,
-    /// The last entry that both primaries share.
+    /// The last entry that the current primary shares with the primary of `epoch`.
     pub last: Sequence,
 }
 
@@ -159,7 +159,7 @@ pub struct PageHead {
 /// A replica's reply to a [`Part`], which reports its progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Ack {
-    /// The latest session that the replica has seen.
+    /// The highest [`Part::session`] that the replica has seen, which lets the primary ignore outdated acknowledgements.
     pub session: u64,
     /// The last entry that is known to match the primary's log.
     pub matched: Sequence,

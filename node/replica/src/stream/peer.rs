@@ -10,9 +10,9 @@ pub(super) enum Stage {
     Unknown,
     /// The replica receives entries as they are appended.
     Streaming,
-    /// The replica receives the pages of a full sync, interleaved with new entries.
+    /// The replica receives all keys in batches (pages), interleaved with new log entries.
     FullSync(FullSync),
-    /// The replica needs a full sync, which cannot start until it has left the in-sync set.
+    /// The replica needs a full sync. That erases its data, so it must first leave the in-sync set, where it could be promoted.
     NeedsFullSync,
 }
 
@@ -20,7 +20,7 @@ pub(super) enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct FullSync {
     pub(super) id: u64,
-    /// How many pages the replica is known to have.
+    /// How many pages (batches of keys) the replica has acknowledged.
     pub(super) pages: u64,
     /// The scan position at which the next page begins.
     pub(super) from: Cursor,
@@ -28,7 +28,7 @@ pub(super) struct FullSync {
     pub(super) in_flight: Option<InFlightPage>,
 }
 
-/// A page that has been sent but not acknowledged.
+/// A full sync's batch of keys that has been sent but not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct InFlightPage {
     /// The last entry whose effects the page includes.
@@ -40,7 +40,7 @@ pub(super) struct InFlightPage {
 /// The replication progress of one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Peer {
-    /// The current session. Acknowledgements from other sessions are stale.
+    /// A number that increases whenever a message may have been lost. Acknowledgements with another number are ignored.
     pub(super) session: u64,
     pub(super) stage: Stage,
     /// The last entry that the replica is known to have in this epoch.
@@ -51,10 +51,10 @@ pub(super) struct Peer {
     pub(super) sent_commit: Sequence,
     /// The last entry that the replica may have applied before its commit, as happens in a full sync. `None` if not known yet.
     pub(super) applied_early: Option<Sequence>,
-    /// Whether the last part that was sent reached the end of the log.
+    /// Whether the last message to the replica included the entries up to the end of the log.
     pub(super) sent_to_end: bool,
-    /// Whether the replica is due to join the in-sync set, and has acknowledged a part that reached the end of the log. Commits
-    /// then wait for it, because under steady writes it would otherwise never reach the commit position.
+    /// Whether the replica has nearly caught up and is about to join the in-sync set. Commits then already wait for it, because
+    /// under steady writes it would otherwise never reach the commit position.
     pub(super) is_joining: bool,
     /// Whether the replica was streaming, and has since only replied that it is waiting for its disk.
     pub(super) awaits_disk: bool,
@@ -109,7 +109,7 @@ impl Peer {
             }
             (_, None) if ack.matched >= base => {
                 self.stage = Stage::Streaming;
-                // The replica may have had a full sync before this record was created.
+                // An earlier full sync, unknown to this record, may have applied uncommitted entries up to this position.
                 self.applied_early.get_or_insert(ack.matched);
                 self.resume_from(ack.matched);
                 false
@@ -129,7 +129,7 @@ impl Peer {
         self.resume_from(at);
     }
 
-    /// Starts a new session, because it is unknown whether the last part arrived.
+    /// Restarts from the last acknowledged entry under a new session number, because the last message may have been lost.
     pub(super) fn start_session(&mut self, session: u64) {
         self.session = session;
         self.sent_to_end = false;
@@ -137,7 +137,7 @@ impl Peer {
         self.awaits_disk = false;
         match &mut self.stage {
             Stage::Streaming => self.stage = Stage::Unknown,
-            // A page in flight may have arrived. The next acknowledgement will show that.
+            // A full sync keeps its progress. The next acknowledgement shows whether the keys in flight have arrived.
             Stage::FullSync(_) | Stage::Unknown | Stage::NeedsFullSync => {}
         }
         self.sent = self.matched;

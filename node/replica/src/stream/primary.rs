@@ -21,7 +21,7 @@ use predis_types::planted::{self, Bug};
 use predis_types::{Epoch, Replica, Sequence};
 use std::collections::BTreeMap;
 
-/// Replies trim the log, so an append does that only once the log has reached its limit divided by this number.
+/// An append trims the log only if it exceeds `max_bytes` divided by this number. Normally, acknowledgements trigger the trim.
 const APPEND_TRIM_DIVISOR: usize = 128;
 
 /// The replication state of a partition's primary during one epoch.
@@ -43,9 +43,9 @@ pub struct PrimaryStream<R> {
     last_session: u64,
     /// How many bytes of entries are kept for an absent replica. Zero disables the backlog.
     backlog_bytes: usize,
-    /// The size to which the log may grow if that is more than `config.max_bytes`.
+    /// A raised size limit for the log. The larger of this and `config.max_bytes` applies.
     allowed_bytes: usize,
-    /// The last entry that is on this node's disk, if commits wait for that.
+    /// The last entry that is durable on this node's disk, or `None` if commits do not wait for the disk.
     synced: Option<Sequence>,
 }
 
@@ -182,7 +182,8 @@ impl<R: EntryStore> PrimaryStream<R> {
         if members.version != self.members.version {
             self.pending = None;
         }
-        // In a skipped version, an out-of-sync replica may have been unassigned and dropped its data, so its progress is reset.
+        // If this node missed a version of the replica set, an out-of-sync replica may have been unassigned, dropped its data and
+        // been assigned again. Its recorded progress is therefore discarded.
         let skipped = members.version > self.members.version + 1;
         self.members = members;
         let Members { assigned, in_sync, .. } = &self.members;
@@ -204,14 +205,14 @@ impl<R: EntryStore> PrimaryStream<R> {
         self.commit();
     }
 
-    /// Returns the next part for a replica, with up to `max_bytes` of entries; the first entry may exceed that. Returns `None`
+    /// Returns the next message for a replica, with up to `max_bytes` of entries; the first entry may exceed that. Returns `None`
     /// if there is nothing to send or the replica is unknown. Report the outcome to [`PrimaryStream::handle_ack`] or
-    /// [`PrimaryStream::handle_failure`] before requesting another part.
+    /// [`PrimaryStream::handle_failure`] before requesting another message.
     pub fn next_part(&mut self, to: Replica, max_bytes: usize) -> Option<Part<R>> {
         self.next_part_throttled(to, max_bytes, true)
     }
 
-    /// Like [`PrimaryStream::next_part`], but includes a page of a full sync only if `may_page` is true.
+    /// Like [`PrimaryStream::next_part`], but includes a full sync's next batch of keys only if `may_page` is true.
     pub fn next_part_throttled(&mut self, to: Replica, max_bytes: usize, may_page: bool) -> Option<Part<R>> {
         let last = self.log.last();
         let committed = self.committed;
@@ -236,7 +237,7 @@ impl<R: EntryStore> PrimaryStream<R> {
                 peer.stage = Stage::NeedsFullSync;
                 None
             }
-            // A replica cannot accept entries before the first page of its full sync.
+            // A replica cannot accept entries until the first batch of keys of its full sync has reset its log.
             Stage::FullSync(FullSync { pages: 0, .. }) if !may_page => None,
             stage => {
                 let first = peer.sent.next();
@@ -258,8 +259,7 @@ impl<R: EntryStore> PrimaryStream<R> {
         }
     }
 
-    /// Returns a heartbeat, from which a streaming replica learns that it is up to date. Use it when there is no other part to
-    /// send.
+    /// Returns a heartbeat, from which a streaming replica learns that it is up to date. Use it if there is nothing else to send.
     pub fn heartbeat(&self, to: Replica) -> Option<Part<R>> {
         let peer = self.peers.get(&to).filter(|peer| peer.stage == Stage::Streaming)?;
         Some(Part {
@@ -283,21 +283,21 @@ impl<R: EntryStore> PrimaryStream<R> {
         })
     }
 
-    /// Records where the page that is being sent to a replica ends. `next` is `None` for the last page of the full sync.
+    /// Records where a full sync's scan continues after the batch of keys that is being sent. `next` is `None` at the end.
     pub fn record_page_end(&mut self, to: Replica, head: PageHead, next: Option<Cursor>) {
         if let Some(Peer { stage: Stage::FullSync(sync), .. }) = self.peers.get_mut(&to) {
             sync.in_flight = Some(InFlightPage { at: head.at, next });
         }
     }
 
-    /// Handles a replica's acknowledgement of a part of this epoch. Returns true if the commit position has advanced.
+    /// Handles a replica's acknowledgement of a message sent in this epoch. Returns true if the commit position has advanced.
     pub fn handle_ack(&mut self, from: Replica, ack: Ack, now: u64) -> bool {
         let last = self.log.last();
         let base = self.log.base();
         let may_full_sync = !self.may_be_in_sync(from);
         let Some(peer) = self.peers.get_mut(&from) else { return false };
         if ack.session != peer.session || ack.matched > last {
-            // The acknowledgement belongs to another session, or refers to entries that this primary never had.
+            // The acknowledgement predates a failed send, or refers to entries that this primary never had.
             return false;
         }
         if peer.handle_ack(ack, base) {
@@ -315,8 +315,8 @@ impl<R: EntryStore> PrimaryStream<R> {
         self.commit()
     }
 
-    /// Starts a new session, because the last part may have been lost or the replica was not ready for it. Returns true if the
-    /// commit position has advanced, which can happen because commits stop waiting for a replica that was only about to join.
+    /// Prepares to resend, because the last message may have been lost or the replica was not ready for it. Commits stop waiting
+    /// for a replica that was only about to join the in-sync set. Returns true if the commit position has advanced as a result.
     pub fn handle_failure(&mut self, to: Replica, now: u64) -> bool {
         if let Some(peer) = self.peers.get_mut(&to) {
             peer.awaiting_ack_since.get_or_insert(now);

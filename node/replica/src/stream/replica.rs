@@ -24,7 +24,7 @@ struct IncomingSync {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ReplicaStream<R> {
     epoch: Epoch,
-    /// The latest session seen in this epoch.
+    /// The highest [`Part::session`] seen in this epoch. Messages with a lower one are outdated, and are ignored.
     session: u64,
     config: StreamConfig,
     tail: Tail<R>,
@@ -37,17 +37,17 @@ pub struct ReplicaStream<R> {
     needs_resync: bool,
 }
 
-/// The work that a received part requires. The caller clears the shard, applies the entries, loads the page and acknowledges
-/// the part, in that order.
+/// The work that a replication message requires. The caller clears the shard, applies the entries, loads the full sync's keys and
+/// acknowledges the message, in that order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Received<R> {
     /// Whether a full sync starts, so that the shard must be cleared first.
     pub starts_full_sync: bool,
     /// The entries to apply now, in order.
     pub apply: R,
-    /// Whether to load the part's page. Call [`ReplicaStream::page_loaded`] afterwards.
+    /// Whether to load the batch of full-sync keys in the message. Call [`ReplicaStream::page_loaded`] afterwards.
     pub page: bool,
-    /// The last entry that the part left unchanged. Any entries after it come from the part.
+    /// The last log entry that the message left unchanged. Any entries after it come from the message.
     pub kept: Sequence,
 }
 
@@ -61,7 +61,7 @@ impl<R: EntryStore> ReplicaStream<R> {
         )
     }
 
-    /// A replica that was loaded from disk. It has applied every entry up to `last`, which is of `last_epoch`.
+    /// Creates a replica that was loaded from disk. It has applied every entry up to `last`, which was written in `last_epoch`.
     pub fn restored(last: Sequence, last_epoch: Epoch, config: StreamConfig) -> ReplicaStream<R> {
         ReplicaStream::from_log(last_epoch, Tail { log: Log::new(last, last_epoch), applied: last }, config)
     }
@@ -133,8 +133,8 @@ impl<R: EntryStore> ReplicaStream<R> {
         self.tail.log.trim(self.tail.applied, bytes);
     }
 
-    /// Continues in a later epoch. All applied entries must be committed. Unapplied entries have to be matched against the new
-    /// primary's log, and are kept until then, because no other node may have them.
+    /// Continues in a later epoch. All applied entries must be committed. Unapplied entries are kept until they can be compared
+    /// with the new primary's log, because this node might be the only one that has them.
     #[must_use]
     pub fn into_epoch(mut self, epoch: Epoch) -> ReplicaStream<R> {
         self.epoch = epoch;
@@ -158,7 +158,7 @@ impl<R: EntryStore> ReplicaStream<R> {
         (PrimaryStream::from_log(me, epoch, log, applied, members, now, self.config), unapplied, lost)
     }
 
-    /// Handles a part from this epoch's primary, and returns the work that the caller must do.
+    /// Handles a replication message from this epoch's primary, and returns the work that the caller must do.
     pub fn receive(&mut self, part: &Part<R>) -> Received<R> {
         let mut received =
             Received { starts_full_sync: false, apply: R::default(), page: false, kept: self.last() };
@@ -182,7 +182,7 @@ impl<R: EntryStore> ReplicaStream<R> {
         self.tail.log.epoch_at(self.tail.applied)
     }
 
-    /// Returns the entries that it has received but not applied.
+    /// Returns the entries that this replica has received but not applied.
     pub fn unapplied(&self) -> Entries<R> {
         let Tail { log, applied } = &self.tail;
         log.copy(applied.next(), log.last(), usize::MAX)
@@ -202,7 +202,7 @@ impl<R: EntryStore> ReplicaStream<R> {
         true
     }
 
-    /// Records that the page `head` was loaded into the shard. The last page completes the full sync.
+    /// Records that a full sync's batch of keys was loaded into the shard. The last batch completes the full sync.
     pub fn page_loaded(&mut self, head: PageHead, is_last: bool) {
         if self.is_next_page(head) {
             let receiving = IncomingSync { sync_id: head.sync_id, pages: head.index + 1 };
@@ -220,7 +220,7 @@ impl<R: EntryStore> ReplicaStream<R> {
     }
 
     /// Drops entries of earlier epochs beyond `last`, the end of the current primary's log, because clients may already have
-    /// seen the partition without them. Entries of this epoch stay, because `last` may come from a delayed part.
+    /// seen the partition without them. Entries of this epoch stay, because `last` may come from a delayed message.
     fn truncate_stale_tail(&mut self, last: Sequence) {
         let log = &mut self.tail.log;
         if last < log.last() && log.last_epoch() < self.epoch {
@@ -228,7 +228,7 @@ impl<R: EntryStore> ReplicaStream<R> {
         }
     }
 
-    /// Adds the part's new entries to the log, and returns the last entry that stays as it was.
+    /// Adds a message's new entries to the log, replacing any that conflict. Returns the last entry that was left unchanged.
     fn append_entries(&mut self, part: &Part<R>) -> Sequence {
         let mut kept = self.last();
         let next = self.matched.next();

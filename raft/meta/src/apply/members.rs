@@ -1,7 +1,7 @@
-//! Applies membership changes: joins, new incarnations, failures, modes, weights and removals.
+//! Applies membership changes: joins, restarts, failures, modes, weights and removals.
 //!
-//! When an incarnation ends, it loses its primaries and leaves all in-sync sets. A separate `Place` command picks new
-//! primaries.
+//! When a node restarts or is declared dead, it loses its primary roles and leaves all in-sync sets. A separate `Place` command
+//! picks new primaries.
 
 use crate::{
     Addresses, ClusterState, Member, Mode, NewMember, Outcome, PartitionState, Rejected, Status,
@@ -166,7 +166,7 @@ fn vacate(state: &mut ClusterState, node: NodeId, is_affected: impl Fn(&Partitio
     Outcome::Vacated { without_primary, without_survivor }
 }
 
-/// Rejects a replica that is not its node's current incarnation, or whose node is down.
+/// Rejects a replica whose node is down, or whose boot counter (`incarnation`) is not the node's current one.
 pub(super) fn ensure_live(state: &ClusterState, replica: Replica) -> Result<(), Rejected> {
     let Replica { node, incarnation } = replica;
     let member = find(state, node)?;

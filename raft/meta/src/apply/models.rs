@@ -44,7 +44,7 @@ pub(super) fn add(
     Ok(Outcome::Done)
 }
 
-/// If the model limit is reached, removes the least recently changed model that no longer has a document.
+/// If the model limit is reached, removes the least recently changed record of a model whose content was already discarded.
 fn prune_if_full(state: &mut ClusterState) -> Result<(), Rejected> {
     if state.models.len() < MAX_MODELS {
         return Ok(());
@@ -68,7 +68,7 @@ pub(super) fn start_experiment(
     limits::share(share)?;
     ensure(ends_at_ms > at_ms, "ends_at_ms", ends_at_ms, "must be after at_ms")?;
     let model = find(state, id)?;
-    // A running experiment keeps its salt when its share changes, so that keys are not reshuffled between the arms.
+    // A running experiment keeps its salt when its share changes, so that the test and control keys are not reshuffled.
     let (began_at_ms, salt) = match (&model.trial, model.status) {
         (Some(trial), _) => (trial.began_at_ms, trial.salt),
         (None, Candidate) => (at_ms, salt),
@@ -102,7 +102,7 @@ pub(super) fn promote(
     let tenant = model.tenant;
     for other in state.models.values_mut().filter(|other| other.tenant == tenant) {
         match other.status {
-            // The retired model keeps its document, because a rollback would restore it.
+            // Keep the content of the model that is being replaced, because a rollback would return it to production.
             Production => set_status(other, at_ms, Retired, "a better one has replaced it"),
             Retired => other.document = None,
             _ => {}

@@ -134,7 +134,7 @@ fn commit(partition: &mut PartitionState, at_ms: u64, change: &PlacementChange, 
         partition.lost_at_ms = Some(at_ms);
         partition.former_replicas.clear();
     }
-    // Promoting the current primary acts as a fence: proposals from the old epoch are rejected from now on.
+    // Promoting the current primary also starts a new epoch, so that proposals still in flight from the old one are rejected.
     if partition.primary != primary || matches!(change.kind, PlacementKind::Promote { .. }) {
         partition.epoch = Epoch(partition.epoch.0.saturating_add(1));
         partition.primary = primary;

@@ -1,4 +1,4 @@
-//! Applies the acquisition, renewal and release of leases on singleton roles.
+//! Applies the acquisition, renewal and release of leases on roles, which are jobs that only one node may run at a time.
 //!
 //! Proposers' clocks may disagree, so a lease can be taken over too early. The old holder then loses its work, but safety is
 //! preserved, because the new lease has a higher fencing token.

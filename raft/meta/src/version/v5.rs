@@ -1,4 +1,4 @@
-//! Version 5: the same encoding as version 6, without function libraries and resumed partitions. Golden files pin the bytes.
+//! Version 5: the encoding of version 6, without function libraries and `PlacementKind::Resume`. Golden files pin the bytes.
 
 use super::chain::{Downgrade, Unsupported, Versioned};
 use super::v4;

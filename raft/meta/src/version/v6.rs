@@ -1,4 +1,4 @@
-//! Version 6: the same encoding as version 7, without last holders and announced stops. Golden files pin the bytes.
+//! Version 6: the encoding of version 7, without `last_holders`, `former_replicas` and `Stopping`. Golden files pin the bytes.
 
 use super::chain::{Downgrade, Unsupported, Versioned};
 use super::v5::V5;

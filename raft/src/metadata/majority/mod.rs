@@ -39,11 +39,11 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// An operator's decision to run a majority recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryDecision {
-    /// The actor that the audit log records.
+    /// The user who requested the recovery, for the audit log.
     pub actor: String,
     /// The time of the decision, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// How long every survivor must have been without a leader. It must cover an election and a lease.
+    /// How long every survivor must have been without a leader: long enough for an election to finish and for leases to expire.
     pub quiet_period: Duration,
 }
 
@@ -98,8 +98,8 @@ impl MetaRaft {
         Ok(survey)
     }
 
-    /// Recovers the cluster without the `lost` members, and returns the leader that the survivors elect. The survey must be
-    /// recent, and must pass [`MemberSurvey::check`].
+    /// Recovers the cluster without the `lost` members, and returns the leader that the survivors elect. `survey` must be a
+    /// recent result of [`MetaRaft::survey_members`], and must pass [`MemberSurvey::check`].
     ///
     /// # Errors
     /// [`RecoverError::Interrupted`] means that the recovery has started and must be run again. The lost members must stay
@@ -118,8 +118,8 @@ impl MetaRaft {
         let generation = latest.next(next_random());
         let patience_ms = decision.quiet_period.as_millis() as u64;
         let begin = Order::Begin { generation, survivors: survivors.clone(), patience_ms };
-        // In the new generation, a log can gain only entries that a survivor already has. So these replies determine the most
-        // up-to-date log for good.
+        // After `Begin`, survivors reject all other members, so a log can gain only entries that a survivor already has. The most
+        // up-to-date log in these replies therefore stays the most up-to-date one.
         let mut fenced = MemberSurvey::default();
         for (node, reply) in self.send_to_all(&survey.addresses, &survivors, &begin, timeout).await {
             match reply {
@@ -127,7 +127,7 @@ impl MetaRaft {
                     fenced.statuses.insert(node, status);
                 }
                 Err(error) => {
-                    // Nothing was appended in the new generation. Undo it, so that no survivor is fenced off from the others.
+                    // The recovery has appended nothing yet. Undo `Begin`, or survivors that executed it would reject the rest.
                     let before = survey.statuses.iter().map(|(node, status)| (*node, status.generation));
                     let undo = Order::Undo { generation, before: before.collect() };
                     self.send_to_all(&survey.addresses, &survivors, &undo, timeout).await;
@@ -149,8 +149,8 @@ impl MetaRaft {
         {
             reply.map_err(|error| interrupted(node, &error))?;
         }
-        // Some survivors may have followed a leader without a majority until now, and deny other candidates their vote for a
-        // while.
+        // Allow extra time for the election. A leader that has lost its majority still sends heartbeats, and survivors that heard
+        // them recently deny their vote to other candidates for a while.
         let timeout = timeout + decision.quiet_period;
         let reason = format!("no leader was elected within {timeout:?}");
         self.wait_for_leader(generation, timeout)
@@ -158,7 +158,7 @@ impl MetaRaft {
             .ok_or(RecoverError::Interrupted { node: most_advanced, reason })
     }
 
-    /// Waits until a leader of `generation` has committed an entry, and returns that leader. Returns `None` after `timeout`.
+    /// Waits for a leader to commit an entry after the recovery `generation`. Returns that leader, or `None` after `timeout`.
     async fn wait_for_leader(&self, generation: Generation, timeout: Duration) -> Option<NodeId> {
         let work = async {
             loop {
@@ -196,7 +196,7 @@ impl MetaRaft {
         reachable.map(|(node, _)| node).collect()
     }
 
-    /// Sends the same order to all `targets` concurrently.
+    /// Sends the same recovery request to all `targets` concurrently, and returns their replies.
     async fn send_to_all(
         &self,
         addresses: &BTreeMap<NodeId, String>,

@@ -1,4 +1,4 @@
-//! A survivor's side of majority recovery: it reports its status, enters a new generation, and forces a new membership.
+//! The steps that each surviving member executes to recover from the permanent loss of the Raft majority.
 
 use super::MemberStatus;
 use crate::{
@@ -21,7 +21,7 @@ use std::{
 };
 use tonic::Status;
 
-/// The internal cluster setting that records the generation of the latest majority recovery.
+/// The internal cluster setting in which each recovery from a lost majority records its identifier, a [`Generation`].
 pub const GENERATION: &str = "generation";
 
 /// The leader id of the entries that a recovery appends without an election. No node has this id.
@@ -36,9 +36,10 @@ const MAX_APPEND_ATTEMPTS: usize = 8;
 pub(crate) enum Order {
     /// Reports the member's status, including which of `others` it can reach within `limit_ms`.
     Stand { others: BTreeSet<NodeId>, limit_ms: u64 },
-    /// Enters `generation`, which fences off all other generations. Fails if a leader was active in the last `patience_ms`.
+    /// Moves the member to `generation`, this recovery's identifier, so that it rejects calls from members outside the recovery.
+    /// Fails if a leader was active in the last `patience_ms`.
     Begin { generation: Generation, survivors: BTreeSet<NodeId>, patience_ms: u64 },
-    /// Cancels `generation` by returning to the member's generation in `before`, unless it has entered another one since.
+    /// Cancels `Begin` by restoring the member's previous generation from `before`. Does nothing unless it is in `generation`.
     Undo { generation: Generation, before: BTreeMap<NodeId, Generation> },
     /// Appends a Raft membership that contains only the survivors, and starts an election.
     GoOn(RecoveryPlan),
@@ -47,13 +48,13 @@ pub(crate) enum Order {
 /// The instructions for the survivor with the most up-to-date log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RecoveryPlan {
-    /// The generation that the survivors have entered.
+    /// The identifier of this recovery, which every survivor has stored in the `Begin` step.
     pub(crate) generation: Generation,
     /// The members that form the new Raft membership.
     pub(crate) survivors: BTreeSet<NodeId>,
     /// The members to declare down.
     pub(crate) lost: BTreeSet<NodeId>,
-    /// The actor that the audit log records.
+    /// The user who requested the recovery, for the audit log.
     pub(crate) actor: String,
     /// The time of the operator's decision, in milliseconds since the Unix epoch.
     pub(crate) at_ms: u64,
@@ -62,7 +63,7 @@ pub(crate) struct RecoveryPlan {
 }
 
 impl MetaRaft {
-    /// Executes one recovery order, and returns this member's Raft status afterwards.
+    /// Executes one step of a recovery from a lost majority, and returns this member's Raft status afterwards.
     pub(crate) async fn execute_order(&self, order: Order) -> Result<MemberStatus, Status> {
         match order {
             Order::Stand { others, limit_ms } => {
@@ -119,7 +120,7 @@ impl MetaRaft {
         })
     }
 
-    /// Enters `generation`, after which calls from other generations are rejected. The call is idempotent.
+    /// Joins the recovery that `generation` identifies. Calls from members outside it are then rejected. This is idempotent.
     async fn enter_generation(
         &self,
         generation: Generation,
@@ -234,7 +235,7 @@ pub(super) fn members(state: &ClusterState) -> BTreeMap<NodeId, String> {
     state.nodes().values().map(|member| (member.id, member.addrs.grpc.clone())).collect()
 }
 
-/// Returns the actions that follow the new membership in the log: they record the generation and declare the lost members down.
+/// Returns the actions that follow the new membership in the log: they record the recovery and declare the lost members down.
 fn recovery_actions(state: &ClusterState, plan: &RecoveryPlan) -> Vec<Action> {
     let value = Some(plan.generation.to_string());
     let generation = Action::SetConfig { key: GENERATION.to_owned(), value, expect: Expect::Any };

@@ -12,9 +12,9 @@ use std::{
 /// One member's Raft status. The field names are part of the wire format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// The cluster generation that the member belongs to.
+    /// The identifier of the latest majority recovery that the member has joined, or 0 if there was none.
     pub generation: Generation,
-    /// Whether the member knows that its generation is committed, which excludes all members of earlier generations.
+    /// Whether the member knows that the recovery in `generation` is committed, which excludes all members that missed it.
     pub(crate) settled: bool,
     pub(crate) term: u64,
     pub(crate) last: Option<LogId>,
@@ -28,7 +28,7 @@ pub struct MemberStatus {
     pub(crate) voters: Vec<BTreeSet<NodeId>>,
     /// The gRPC address of each member in this member's metadata.
     pub(crate) members: BTreeMap<NodeId, String>,
-    /// The members that it could reach, among those that it was asked to probe.
+    /// The nodes that this member could reach, among those that the recovery's coordinator asked it to probe.
     pub(crate) reaches: BTreeSet<NodeId>,
 }
 
@@ -108,15 +108,15 @@ impl MemberSurvey {
         if let Some(node) = self.electable(same) {
             return Err(RecoverError::Electable { node });
         }
-        // The survivors may be a majority that is merely split across generations. Once in the same generation, they
-        // would elect a leader of their own while the recovery forces entries into another member's log.
+        // The survivors may be a majority whose members reject each other only because some joined an unfinished recovery. A new
+        // recovery would reunite them, and they would elect a leader while it forces entries into another member's log.
         match self.electable(|_, _| true) {
             Some(_) => Err(RecoverError::Unfinished(in_unfinished_recovery)),
             None => Ok(()),
         }
     }
 
-    /// Returns the members that an unfinished recovery left in an uncommitted generation, ahead of other survivors.
+    /// Returns the members that joined a recovery that is not known to be committed, and that some other survivor did not join.
     fn in_unfinished_recovery(&self) -> BTreeSet<NodeId> {
         let least = self.statuses.values().map(|status| status.generation.number()).min();
         let ahead = |status: &MemberStatus| !status.settled && Some(status.generation.number()) > least;

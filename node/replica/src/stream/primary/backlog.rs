@@ -5,7 +5,7 @@ use crate::stream::{EntryStore, EpochEnd};
 use predis_types::Sequence;
 
 impl<R: EntryStore> PrimaryStream<R> {
-    /// Keeps up to `bytes` of entries that every present replica already has. Zero releases the backlog.
+    /// Keeps up to `bytes` of already replicated entries, so that an absent replica can catch up later. Zero frees this backlog.
     pub fn keep_backlog(&mut self, bytes: usize, now: u64) {
         self.backlog_bytes = bytes;
         self.trim(now);
@@ -25,7 +25,7 @@ impl<R: EntryStore> PrimaryStream<R> {
         self.log.trim(unneeded.min(self.committed.max(self.exposed)), self.config.keep_bytes);
     }
 
-    /// Returns true if a replica lacks entries that [`PrimaryStream::shed`] keeps for it.
+    /// Returns true if a replica that is expected to acknowledge soon still lacks entries, so that they cannot be freed yet.
     pub fn awaits_replica(&self, now: u64) -> bool {
         self.slowest_awaited(now).is_some_and(|matched| matched < self.log.last())
     }
@@ -36,7 +36,7 @@ impl<R: EntryStore> PrimaryStream<R> {
             let can_continue = peer.matched >= self.log.base();
             let needs_log = match &peer.stage {
                 Stage::Streaming => can_continue,
-                // A full sync that has not sent a page loses nothing if it starts again.
+                // Keep entries for a full sync only once it has sent keys. Before that, restarting it costs nothing.
                 Stage::FullSync(sync) => can_continue && (sync.pages > 0 || sync.in_flight.is_some()),
                 Stage::Unknown => self.may_be_in_sync(**replica),
                 Stage::NeedsFullSync => false,
@@ -56,8 +56,8 @@ impl<R: EntryStore> PrimaryStream<R> {
         self.has_replicas() || self.backlog_bytes > 0
     }
 
-    /// Where each epoch ends in the log. The current epoch is listed even if it has no entry yet, because a replica
-    /// that had a full sync knows its position by that epoch.
+    /// Returns where each epoch ends in the log, so that a replica can check whether its own log has diverged. The current epoch
+    /// is listed even without entries, because a full sync labels the replica's position with the epoch in which it ran.
     pub(super) fn history(&self) -> Vec<EpochEnd> {
         let earlier = self.log.epoch_ends().filter(|end| end.epoch != self.epoch);
         earlier.chain([EpochEnd { epoch: self.epoch, last: self.log.last() }]).collect()

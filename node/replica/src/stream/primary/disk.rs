@@ -22,12 +22,13 @@ impl<R: EntryStore> PrimaryStream<R> {
         self.limit_commits(Some(synced));
     }
 
-    /// Records that a replica cannot acknowledge its last part yet, because it waits for its disk.
+    /// Records that a replica cannot acknowledge the last message yet, because it is waiting for its disk.
     ///
-    /// As after a lost reply, the next part is a probe. But the log is kept for the replica, and so is its progress towards
-    /// joining the in-sync set. Otherwise a replica with a slow disk could never join under steady writes.
+    /// As after a lost reply, the next message only asks for the replica's position. But the primary keeps the entries that it
+    /// needs, and its progress towards joining the in-sync set. Otherwise a slow disk would keep it out under steady writes.
     pub fn delayed(&mut self, replica: Replica, now: u64) {
-        // An in-sync replica may fall behind only while writers wait for it. Otherwise its timeout bounds what a failover loses.
+        // Extend an in-sync replica's timeout only if writers wait for the disks too. Otherwise writes continue without the
+        // replica, and only the timeout limits how many of them a failover to it can lose.
         if self.waits_for_disk() || !self.may_be_in_sync(replica) {
             self.restart_ack_timer(replica, now);
         }

@@ -36,8 +36,8 @@ impl<R: EntryStore> PrimaryStream<R> {
         }
         let mut in_sync = self.desired(now);
         if in_sync == self.members.in_sync {
-            // Commits wait for the replicas that an earlier proposal may still add, until the version changes. Proposing them
-            // again forces that change.
+            // An earlier proposal to add replicas may still take effect, so commits wait for them until the set's version
+            // changes. Propose them again to force a new version, after which they can be removed if necessary.
             let adding = self.pending.iter().flat_map(|pending| &pending.adding);
             in_sync.extend(adding.filter(|replica| self.peers.contains_key(replica)));
         }
@@ -104,8 +104,8 @@ impl<R: EntryStore> PrimaryStream<R> {
         in_sync.iter().copied().filter(leaves)
     }
 
-    /// Returns the replicas that should join the in-sync set. They have every committed or inherited entry, and have applied no
-    /// uncommitted one.
+    /// Returns the replicas that should join the in-sync set. They have every committed entry and every entry from earlier
+    /// epochs, and have applied no uncommitted one.
     fn joining(&self, now: u64) -> impl Iterator<Item = Replica> + '_ {
         let Members { in_sync, asynchronous, .. } = &self.members;
         let joins = move |(replica, peer): (&Replica, &Peer)| {

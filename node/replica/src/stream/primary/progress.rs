@@ -4,10 +4,10 @@ use super::{PrimaryStream, Stage};
 use crate::stream::{Cursor, EntryStore};
 use predis_types::{Replica, Sequence};
 
-/// A replica counts as responsive until its acknowledgement has been pending for the timeout divided by this number.
+/// A replica counts as responsive while its acknowledgement has been pending for less than `ack_timeout_us` divided by this.
 const RESPONSIVE_DIVISOR: u64 = 4;
 
-/// Estimates of the bytes of entries that responsive replicas lack. Slowing down writes would let these replicas catch up.
+/// How many bytes the replicas that still acknowledge promptly are behind, as estimates. Throttling writes lets them catch up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ResponsiveLag {
     /// The lag of the slowest in-sync replica.
@@ -55,7 +55,7 @@ impl<R: EntryStore> PrimaryStream<R> {
         self.log.size_bytes()
     }
 
-    /// Returns each replica that is in a full sync, with the position at which its next page begins.
+    /// Returns each replica that is in a full sync, with the scan position of the next batch of keys to send to it.
     pub fn full_syncs(&self) -> impl Iterator<Item = (Replica, Cursor)> + '_ {
         self.peers.iter().filter_map(|(replica, peer)| match &peer.stage {
             Stage::FullSync(sync) => Some((*replica, sync.from)),

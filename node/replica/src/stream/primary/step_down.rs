@@ -30,9 +30,9 @@ impl<R: EntryStore> PrimaryStream<R> {
         unresponsive.map(|(replica, _)| *replica).collect()
     }
 
-    /// Returns the replica to promote if this primary should step down: the most advanced one that is unresponsive but `alive`.
-    /// That requires that removing the unresponsive replicas would leave fewer than `min_in_sync`, while removing the primary
-    /// would not.
+    /// Returns the replica to promote if this primary seems to be the node that is cut off: the most up-to-date one that is
+    /// `alive` but does not respond to it. The primary steps down only if the in-sync set would fall below `min_in_sync` without
+    /// the unresponsive replicas, but not without the primary.
     pub fn step_down_target(
         &self,
         now: u64,
