@@ -140,7 +140,7 @@ impl Lifecycle {
             }
             let boot = self.identity.boot(self.meta.disk()).await;
             let next = boot.map_err(|error| format!("data directory: {error}"))?;
-            debug_assert!(
+            assert!(
                 next > incarnation || planted::active(Bug::IncarnationReused),
                 "an incarnation that has ended must never be reused"
             );
@@ -265,7 +265,7 @@ impl Lifecycle {
         if ended.is_some() {
             // No write may be acknowledged from now on. The background tasks stop first, so that no renewal restores the lease.
             agents.shutdown().await;
-            debug_assert!(agents.is_empty(), "no agent may renew the lease of an incarnation that has ended");
+            assert!(agents.is_empty(), "no agent may renew the lease of an incarnation that has ended");
             node.lease.set(0);
         }
         self.status.set_phase("stopping");

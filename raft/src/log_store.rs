@@ -143,7 +143,7 @@ impl LogStore {
             entries.push(decode(&value)?);
         }
         self.check_no_gap(from, to, &indexes)?;
-        debug_assert!(indexes.windows(2).all(|pair| pair[0] + 1 == pair[1]), "a read must have no gap");
+        assert!(indexes.windows(2).all(|pair| pair[0] + 1 == pair[1]), "a read must have no gap");
         Ok(entries)
     }
 

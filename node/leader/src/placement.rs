@@ -322,7 +322,7 @@ fn next_change(
         .and_then(holder)
         .or_else(|| target.home.iter().find_map(|node| holder(*node)));
     if let Some(&to) = preferred.or_else(|| survivors().next()) {
-        debug_assert!(partition.in_sync.contains(&to), "only an in-sync replica may be promoted");
+        assert!(partition.in_sync.contains(&to), "only an in-sync replica may be promoted");
         return Some((PlacementKind::Promote { to }, assignment(partition, to.node, target)));
     }
     if !partition.is_vacant() {

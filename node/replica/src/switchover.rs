@@ -297,7 +297,7 @@ impl Switchover {
     }
 
     fn resolve(&mut self, phase: Phase) -> Vec<SwitchoverStep> {
-        debug_assert!(
+        assert!(
             phase != Phase::Resumed || !self.has_unresolved_proposal,
             "the source must not resume while a promotion may still take effect"
         );

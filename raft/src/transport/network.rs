@@ -180,7 +180,7 @@ impl RaftNetwork<TypeConfig> for Link {
         if !self.is_behind
             && let Some(shorter) = without_earlier_terms(&request)
         {
-            debug_assert!(is_contiguous(&shorter), "shortening a request must not create a gap");
+            assert!(is_contiguous(&shorter), "shortening a request must not create a gap");
             match self.call(Method::Append, &shorter, timeout).await? {
                 AppendEntriesResponse::Conflict => self.is_behind = true,
                 response => return Ok(response),

@@ -138,7 +138,7 @@ impl Grantor {
             return RenewalOutcome::Denied(denial);
         }
         if let Some(member) = self.members.get_mut(&ticket.renewal.node) {
-            debug_assert!(member.up && !member.is_declared_dead, "a dead incarnation must not get a lease");
+            assert!(member.up && !member.is_declared_dead, "a dead incarnation must not get a lease");
             // The renewal was sent before it arrived, so its lease expires at most `wait_us` after the arrival.
             member.renewed_at = member.renewed_at.max(ticket.arrived_at);
         }
@@ -154,7 +154,7 @@ impl Grantor {
             return Vec::new();
         }
         let wait_us = self.config.wait_us();
-        debug_assert!(now >= self.created_at.saturating_add(wait_us), "earlier leases must have expired");
+        assert!(now >= self.created_at.saturating_add(wait_us), "earlier leases must have expired");
         let mut dead = Vec::new();
         for (&node, member) in &mut self.members {
             if member.up && now >= member.renewed_at.saturating_add(wait_us) {

@@ -110,7 +110,7 @@ impl Holder {
 
     /// Returns true if the lease is valid at `now`. Check it after executing a command and before queueing the reply.
     pub fn is_valid(&self, now: u64) -> bool {
-        debug_assert!(self.final_denial.is_none() || self.expires_at == 0, "a final denial ends the lease");
+        assert!(self.final_denial.is_none() || self.expires_at == 0, "a final denial ends the lease");
         if planted::active(Bug::LeaseIgnored) && self.expires_at > 0 {
             return true;
         }
