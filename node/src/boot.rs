@@ -66,7 +66,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         let incarnation = identity.boot(&*disk).await?;
         Ok::<_, BootError>((identity, incarnation))
     };
-    // Until the node belongs to a cluster and has stored that, clients get an error instead of waiting.
+    // Until the node has stored its identity as a cluster member, clients get a LOADING error.
     let (identity, incarnation) = tokio::select! {
         identified = identify => identified?,
         never = reject_clients(&config, &resp, proxy.as_ref()) => match never {},
@@ -206,8 +206,8 @@ async fn start_raft(
     MetaRaft::start(options).await.map_err(|error| BootError::Raft(Box::new(error)))
 }
 
-/// Announces this node's address while it has no leader, and warns if `recover-majority` has excluded it from the cluster. The
-/// node keeps running, because it may have the only copy of its data if the recovery was a mistake. Never returns.
+/// Announces this node's address while it knows no Raft leader, and warns if `recover-majority` has excluded it. An excluded node
+/// keeps running, because it may have the only copy of its data if the recovery was a mistake. Never returns.
 async fn warn_if_excluded(meta: MetaRaft, timeout: Duration) {
     let warn = async {
         let generation = meta.wait_until_excluded().await;

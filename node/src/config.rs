@@ -35,7 +35,7 @@ pub enum Start {
 /// The addresses that a node advertises, where they differ from those that it listens on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Advertise {
-    /// The host, for all ports.
+    /// The host name or IP address to advertise for all ports.
     pub host: Option<String>,
     /// The RESP host and port for clients. Other members use `host` instead, if that is set.
     pub resp: Option<String>,

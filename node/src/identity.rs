@@ -24,7 +24,7 @@ pub struct Identity {
     version: u32,
     /// The node's cluster, which never changes.
     pub cluster: ClusterId,
-    /// The node's id in that cluster.
+    /// The node's id in its cluster.
     pub node: NodeId,
     /// How many times the node has started or rejoined, which is the number of its latest incarnation.
     pub boots: u64,
@@ -64,7 +64,7 @@ pub struct Founded {
     pub admin: Option<String>,
 }
 
-/// Returns the acknowledgement mode for a file that omits it.
+/// Returns the acknowledgement mode for an identity file that omits it.
 fn asynchronous() -> Ack {
     Ack::Async
 }

@@ -64,7 +64,7 @@ pub struct Lifecycle {
     pub announcer: String,
     /// The node's advertised addresses.
     pub addrs: Addresses,
-    /// The other attributes that the node records in the metadata, such as its rollout group.
+    /// The labels that the node records in the cluster metadata, such as its rollout group.
     pub labels: predis_rollout::Labels,
     /// The Raft member that replicates the cluster metadata.
     pub meta: MetaRaft,
@@ -196,7 +196,7 @@ impl Lifecycle {
         let node =
             self.new_state(identity, &published, saves, previous.as_ref().map(|previous| &*previous.engine))?;
         if previous.is_none() && self.log.exists().await? {
-            // Saved keys are loaded afterwards, for the partitions that the log does not have.
+            // The append-only log is loaded first. Saved keys are loaded afterwards, for the partitions that it does not have.
             node.engine.log.begin_loading(self.io.clock.wall_ms() / 1000);
         } else if previous.is_none() {
             saving::begin_loading(&node);

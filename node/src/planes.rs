@@ -15,12 +15,12 @@ const CONTROL_THREADS: usize = 2;
 /// The runtime of the control plane: Raft, leases, failure detection and health checks.
 pub struct ControlRuntime {
     handle: Handle,
-    /// Dropping it cancels its tasks. `None` if the runtime belongs to the caller.
+    /// The Tokio runtime, or `None` if the caller owns it. Dropping the runtime cancels its tasks.
     owned: Option<Runtime>,
 }
 
 impl ControlRuntime {
-    /// Starts the threads.
+    /// Starts a Tokio runtime with its own threads for the control plane.
     ///
     /// # Errors
     /// When the operating system cannot start them.

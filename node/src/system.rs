@@ -314,7 +314,7 @@ mod tests {
         forbid_core_dumps().unwrap();
         assert_eq!(dumpable_behavior().unwrap(), DumpableBehavior::NotDumpable);
         assert_eq!(getrlimit(Resource::Core).current, Some(0));
-        // INFO reads these.
+        // The INFO command reads these files, so they must stay readable.
         assert!(std::fs::read_to_string("/proc/self/status").is_ok());
         assert!(std::fs::read_to_string("/proc/self/stat").is_ok());
     }

@@ -15,8 +15,8 @@ use std::collections::BTreeSet;
 /// How long a partition waits for a lost replica to return before keys are evicted to replace it, in microseconds.
 const FAILURE_WAIT_US: u64 = 10_000_000;
 
-/// Replaces [`FAILURE_WAIT_US`] while a node is expected back: after a clean stop, which is usually part of a restart, or
-/// during its quarantine.
+/// How long a partition waits for a lost replica before keys are evicted to replace it, in microseconds, if a node is expected
+/// back: after a clean stop, which is usually part of a restart, or during a quarantine for repeated failures.
 const RETURN_WAIT_US: u64 = 60_000_000;
 
 /// Returns a predicate for whether a partition is served with fewer in-sync replicas than the replication factor. A cluster
@@ -77,8 +77,8 @@ fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now
     }
 }
 
-/// Returns true if `node` has restarted, and has fewer replicas in sync than the average of its group. Such a node may evict: the
-/// replicas that it gets back may be slightly larger than those that it had, and might otherwise never fit.
+/// Returns true if `node` has restarted, and has fewer in-sync replicas than the average of its rollout group. Full syncs to it
+/// may evict keys, because its new replicas may be slightly larger than its old ones, and might otherwise never fit.
 fn is_regaining_its_share(state: &ClusterState, node: NodeId) -> bool {
     let home = regions::home(state);
     let mut group = members_of(state, &Labels::of(state, node).group);

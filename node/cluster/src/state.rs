@@ -1,5 +1,5 @@
-//! The state of one incarnation (run) of a node: the context that it shares with the RESP server, and what only its background
-//! tasks use.
+//! The state that a node rebuilds whenever it starts or rejoins: the parts that the RESP server uses, and those that only the
+//! background tasks use.
 
 use crate::agent::ModelCache;
 use predis_leader::damping::Damping;
@@ -15,7 +15,7 @@ use std::{
 
 /// A node's state, rebuilt whenever it starts or rejoins. It dereferences to [`NodeStorage`], and from there to [`NodeContext`].
 pub struct NodeState {
-    /// The keys, and the context that the RESP server shares.
+    /// The node's keys in memory and on disk. It also gives access to the engine, the lease and the cluster metadata.
     pub storage: Arc<NodeStorage>,
     /// How long nodes that fail repeatedly get no partitions.
     pub damping: Damping,

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The error codes that clients cause, which do not count against a node's health.
 const CLIENT_ERRORS: [&str; 4] = ["MOVED", "CROSSSLOT", "WRONGTYPE", "EXECABORT"];
 
-/// Returns this node's counters.
+/// Returns this node's health counters: calls, errors, latency and misses.
 pub fn collect(Running { server, serving }: &Running) -> VitalsReply {
     let stats = server.stats();
     let mut latency = vec![0; BUCKETS];

@@ -31,7 +31,7 @@ impl Admin {
         Admin { shared, change_lock: Arc::default() }
     }
 
-    /// Returns this node and its incarnation, in whose name callers hold leases such as a backup's. Fails if the node is down.
+    /// Returns this node's id and run number, under which it holds leases for callers, as for a backup. Fails if it is down.
     pub(super) fn holder(&self, state: &ClusterState) -> Result<Replica, Status> {
         let node = self.shared.node;
         let member = state.node(node).filter(|member| member.is_up());

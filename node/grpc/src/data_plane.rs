@@ -62,8 +62,8 @@ where
     }
 }
 
-/// Runs a call until it ends or its caller hangs up. A streaming call does its work while its body is polled, so that is done
-/// here as well.
+/// Runs a gRPC call until it ends or its caller hangs up. It also polls the response body, because that is where a streaming call
+/// does its work.
 async fn run<E>(
     call: impl Future<Output = Result<http::Response<Body>, E>>,
     mut reply: oneshot::Sender<Result<http::Response<Body>, E>>,

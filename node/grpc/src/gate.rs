@@ -10,7 +10,7 @@ use predis_types::lock;
 use prost::Message;
 use tonic::Status;
 
-/// Returns the leader's evaluations that are later than `after_ms`.
+/// Fetches the rollout health comparisons of new and old nodes that the Raft leader made after the time `after_ms`.
 pub(super) async fn from_leader(shared: &Shared, after_ms: u64) -> Result<GateReply, Status> {
     let leadership = shared.meta.leadership();
     if leadership.is_me {
@@ -27,7 +27,7 @@ pub(super) async fn from_leader(shared: &Shared, after_ms: u64) -> Result<GateRe
         .map_err(|error| Status::internal(format!("the Raft leader sent invalid figures: {error}")))
 }
 
-/// Returns this node's evaluations that are later than `after_ms`.
+/// Returns the rollout health comparisons of new and old nodes that this node made as Raft leader after the time `after_ms`.
 pub(super) fn local(shared: &Shared, after_ms: u64) -> GateReply {
     let log = lock(&shared.status.gate_log);
     GateReply {

@@ -33,7 +33,7 @@ const TRAINER: &str = "trainer";
 const DEFAULT_SHARE: u32 = 1_000;
 const DEFAULT_MAX_DURATION_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// The maximum number of events in one reply, which keeps it below gRPC's message limit.
+/// The maximum number of sampled key accesses in one reply, which keeps the reply below gRPC's message limit.
 const MAX_EVENTS_PER_REPLY: usize = 16_384;
 
 /// The first metadata version at which every member can read a model that has settings.
@@ -119,7 +119,7 @@ fn model(state: &ClusterState, id: &str, model: &predis_meta::Model) -> admin::M
     }
 }
 
-/// Returns the caller's reason, or a default if there is none.
+/// Returns the reason that the caller gave for a model change, or a default if it gave none.
 fn reason(text: &str) -> String {
     if text.is_empty() { "requested by an operator" } else { text }.to_owned()
 }
@@ -298,7 +298,7 @@ impl models_server::Models for Models {
     ) -> Result<Response<ReportExperimentsReply>, Status> {
         Permit::of(&request)?;
         let ReportExperimentsRequest { reports, token } = request.into_inner();
-        // This node's metadata may not have a new model yet. The trainer resends any report that the reply does not list.
+        // A report on a model that this node does not know yet is dropped. The reply omits it, so the trainer sends it again.
         let state = self.admin.shared.meta.published().state;
         ensure_trainer(&state, token)?;
         let mut stored = lock(&self.reports);

@@ -78,7 +78,7 @@ fn is_lost(partition: &PartitionState) -> bool {
     partition.is_vacant() && partition.epoch.0 > 0
 }
 
-/// Returns the regions of the waiting partitions' last primaries, or the home region if no partition waits for recovery.
+/// Returns the regions in which the partitions that await recovery last had a primary, or else the home region.
 fn failed_regions(state: &ClusterState) -> BTreeSet<&str> {
     let lost: BTreeSet<&str> =
         regions::awaiting_recovery(state).filter_map(|p| regions::last_region(state, p)).collect();
@@ -164,7 +164,7 @@ pub(super) async fn record_decision(admin: &Admin, permit: &Permit, decision: &s
     changed.await.map(|_| ())
 }
 
-/// Commits `at_ms` as a recovery timestamp, so that partitions restarted with it keep their new primary's data.
+/// Records `at_ms` as the time of a recovery. A `Restart` command with that timestamp keeps the new primary's data.
 async fn commit_recovery_timestamp(admin: &Admin, permit: &Permit, at_ms: u64) -> Result<(), Status> {
     let changed = admin.change(permit, |state, _| {
         let expect = state.config().get(RECOVERIES).cloned().map_or(Expect::Absent, Expect::Value);

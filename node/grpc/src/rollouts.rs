@@ -57,7 +57,7 @@ impl rollouts_server::Rollouts for Rollouts {
         if let Some(rule) = terms.broken_rule() {
             return Err(Status::invalid_argument(rule));
         }
-        // Every live member must support rollouts: a leader of an older release would use the old and the new nodes alike.
+        // Every live member must support rollouts, because a leader that does not would place partitions on both groups alike.
         let state = self.0.read_for(&permit).await?.state;
         let unresponsive = state.nodes().values().filter(|member| member.is_up()).map(|member| async move {
             // Try twice, because an idle connection between followers may have broken unnoticed.

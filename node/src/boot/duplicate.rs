@@ -51,9 +51,9 @@ pub(crate) struct LocalProcess<'a> {
     pub(crate) cluster: ClusterId,
     /// The node's id.
     pub(crate) node: NodeId,
-    /// The process's own gRPC address, which is skipped.
+    /// This process's own gRPC address, which the search for a duplicate skips.
     pub(crate) grpc_addr: &'a str,
-    /// The process's unique name, by which it recognizes its own reply if another address leads to it too.
+    /// This process's unique name. It keeps the process from taking itself for a duplicate if it has a second address.
     pub(crate) process: &'a str,
 }
 

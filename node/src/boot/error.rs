@@ -31,9 +31,9 @@ pub enum BootError {
          cluster"
     )]
     Left {
-        /// The directory's node.
+        /// The node id that is stored in the data directory.
         node: NodeId,
-        /// The directory's cluster.
+        /// The cluster id that is stored in the data directory.
         cluster: ClusterId,
     },
     /// The data directory has an identity, but its Raft log is missing.
@@ -43,9 +43,9 @@ pub enum BootError {
          raft/ directory, or join a new node with an empty directory and forget node {node}"
     )]
     NoLog {
-        /// The directory's node.
+        /// The node id that is stored in the data directory.
         node: NodeId,
-        /// The directory's cluster.
+        /// The cluster id that is stored in the data directory.
         cluster: ClusterId,
     },
     /// A seed address belongs to a different cluster than the data directory.
@@ -58,21 +58,21 @@ pub enum BootError {
         addr: String,
         /// The seed's cluster.
         theirs: String,
-        /// The directory's node.
+        /// The node id that is stored in the data directory.
         node: NodeId,
-        /// The directory's cluster.
+        /// The cluster id that is stored in the data directory.
         ours: ClusterId,
     },
-    /// Another process runs as the directory's node.
+    /// Another process is running with the node id that is stored in the data directory.
     #[error(
         "node {node} of cluster {cluster} is already running at {addr}: either this data directory is a \
          copy, or that node was started from one; delete the copy, and join a new node with an empty \
          directory"
     )]
     RunsElsewhere {
-        /// The directory's node.
+        /// The node id that is stored in the data directory.
         node: NodeId,
-        /// The directory's cluster.
+        /// The cluster id that is stored in the data directory.
         cluster: ClusterId,
         /// The gRPC address of the other process.
         addr: String,

@@ -12,7 +12,7 @@ pub(super) struct Ports {
     pub(super) resp: SharedListener,
     /// The port for clients without cluster support. In standalone mode, it is the `port` and `tls-port` of `redis.conf`.
     pub(super) proxy: Option<SharedListener>,
-    /// The sockets behind `proxy` in standalone mode.
+    /// The sockets on which a standalone node accepts clients. The `proxy` listener accepts from all of them.
     pub(super) user_sockets: Option<Arc<UserSockets>>,
     pub(super) grpc: Box<dyn Listener>,
     pub(super) metrics: Box<dyn Listener>,

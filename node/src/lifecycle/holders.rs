@@ -13,8 +13,8 @@ use predis_types::{Incarnation, Replica};
 use std::time::Duration;
 
 impl Lifecycle {
-    /// Waits until the primaries that this node replicated are known to be alive or have lost their roles, or until the leader
-    /// declares its previous run dead. Returns true if incarnation `next` may be committed, and false if the caller should retry.
+    /// Waits until this node's former primaries are known to be alive or have lost their roles, or until the leader declares this
+    /// node's previous run dead. Returns true if run number `next` may be committed, and false if the caller should retry.
     pub(super) async fn wait_for_primaries(&self, next: Incarnation) -> bool {
         let node = self.identity.node;
         let state = self.meta.published().state;
@@ -23,7 +23,7 @@ impl Lifecycle {
             return true;
         }
         let previous = Replica { node, incarnation: member.incarnation };
-        // Give up this node's old primary roles, for which other restarting nodes may be waiting. This also updates the metadata.
+        // Give up this node's old primary roles, as other restarting nodes may wait for that. This also refreshes local metadata.
         match self.propose(&self.announcer, Action::Depose { node, incarnation: previous.incarnation }).await
         {
             Ok(()) => {}
@@ -51,8 +51,8 @@ impl Lifecycle {
         }
     }
 
-    /// Requests a lease, although it is denied before `Boot`, to show the leader that it is reachable. A leader that gets no
-    /// renewals from a majority would step down instead of declaring the absent primaries dead.
+    /// Requests a lease, which is denied before `Boot`, only to show the leader that this node can reach it. A leader that gets
+    /// no renewals from a majority would step down instead of declaring the absent primaries dead.
     async fn contact_leader(&self, next: Incarnation) {
         let leader = self.meta.leadership().leader.filter(|leader| *leader != self.identity.node);
         let Some(addr) = leader.and_then(|leader| self.meta.address(leader)) else { return };

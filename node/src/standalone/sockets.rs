@@ -20,7 +20,7 @@ const PORT_NAME: &str = "RESP";
 pub(crate) struct UserSockets {
     binder: Arc<dyn Binder>,
     clock: Arc<dyn Clock>,
-    /// The task that waits for a connection holds this lock.
+    /// The open sockets. The accepting task holds this lock while it waits for a connection.
     open: Mutex<Open>,
     /// Asks the task that waits for a connection to release `open`, so that the sockets can be changed.
     wants_lock: Notify,

@@ -27,8 +27,8 @@ pub struct Orphaned {
 }
 
 impl Orphaned {
-    /// Returns `None` if the directory has an identity, or nothing of an earlier node. `log_dir` is the configured directory
-    /// of the append-only log.
+    /// Checks whether `data_dir` has a node's state but no identity file, and returns `None` otherwise. `log_dir` is the
+    /// configured directory of the append-only log.
     ///
     /// # Errors
     /// See [`DataDirError`].
@@ -80,7 +80,7 @@ impl Orphaned {
     /// Fails if a file cannot be moved.
     pub fn set_aside(self) -> Result<(), DataDirError> {
         let folder = format!("{}{}", saving::SET_ASIDE_PREFIX, SystemClock.wall_ms() / 1000);
-        // The log may be on another file system, so it gets a folder in its own directory.
+        // The append-only log may be on another file system, so its files move to a folder inside the log directory.
         if let Some(log_dir) = self.log_dir.as_ref().filter(|log_dir| log_dir.exists()) {
             move_into(log_dir, &folder, predis_log::is_log_file)?;
         }
@@ -88,7 +88,7 @@ impl Orphaned {
         move_into(&self.data_dir, &folder, |name| {
             saving::is_segment(name) || ["raft", SNAPSHOT_FILE, saving::INDEX, LOCATION_FILE].contains(&name)
         })?;
-        // This recreates `raft/`, so that the remaining files do not get the directory rejected as another program's.
+        // Recreate `raft/`. Without it, the node would take the remaining files for another program's and reject the directory.
         open_disk(&self.data_dir)?;
         tracing::warn!(
             folder = self.data_dir.join(&folder).display().to_string(),

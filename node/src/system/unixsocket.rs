@@ -31,7 +31,7 @@ pub fn listen_locally(path: &Path) -> io::Result<SharedListener> {
         fs::remove_file(path)?;
     }
     let socket = UnixSocket::new_stream()?;
-    // The file takes the socket's mode, so there is no moment in which it is open to others.
+    // Set the mode before `bind` creates the socket file, so that other users never have access to it.
     fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
     socket.bind(path)?;
     Ok(SharedListener::new(Box::new(UnixAcceptor(socket.listen(super::BACKLOG)?, path.to_owned()))))

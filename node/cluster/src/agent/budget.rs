@@ -1,4 +1,4 @@
-//! Keeps the engine's memory limit in line with the node's settings, and leaves space for replicas on nodes that have less.
+//! Keeps the engine's memory limit in line with the node's settings, and caps primaries so that they fit on smaller replicas.
 
 use crate::NodeState;
 use predis_server::cadence::next_tick;
@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 /// How often the primaries' memory cap is adjusted: rarely enough that the replicas' usage reports reflect the last adjustment.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How often a limit that depends on the contents of the GPU is recomputed.
+/// How often the memory limit is recomputed if it depends on how many bytes are stored on the GPU.
 const DEVICE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the limit for keys in host and GPU memory together. It is at most the host memory limit plus the bytes that are on the

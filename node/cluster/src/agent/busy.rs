@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-/// How often the partitions are scanned.
+/// How often the partitions are checked for commands that have exceeded `busy-timeout`.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 
 fn timeout_us(node: &NodeState) -> u64 {

@@ -35,8 +35,8 @@ pub fn disk_problem(node: &NodeState) -> Option<String> {
     }
 }
 
-/// Rejects writes while the metadata cannot be written to disk, because the next start would then assume that the saved keys
-/// include every write. A standalone node accepts writes until a snapshot fails, as Redis does.
+/// Rejects client writes while the cluster metadata cannot be written to disk. Otherwise the next start could wrongly assume that
+/// the saved keys include every write. A standalone node accepts writes until a snapshot fails, as Redis does.
 pub fn check_metadata_disk(node: &NodeState) {
     let must_reject = node.standalone.is_none() && node.meta.disk().error().is_some();
     node.engine.partitions.write_gate().set(ReadOnlyReason::Metadata, must_reject);

@@ -25,14 +25,15 @@ use std::{
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A tenant that uses less than this many thousandths of its memory no longer counts as full. Data that was evicted to fit on two
-/// of three nodes is at two thirds once the third is back. That must count as full, so that the next repair may evict.
+/// A tenant that uses less than this many thousandths of its memory no longer counts as full. It is below two thirds, because a
+/// cache that shrank to fit on two of three nodes must still count as full when the third returns, so that full syncs may evict.
 const LOW_PERMILLE: u32 = 600;
 
 /// The memory use, in thousandths, at which a tenant that has evicted keys counts as full while members run an older release.
 const HIGH_PERMILLE: u32 = 900;
 
-/// Metrics are costly to render, so they are fetched only this often, in microseconds, and from a few members.
+/// How often full caches are inferred from the members' metrics during an upgrade, in microseconds. Metrics are costly to render,
+/// so they are fetched rarely and from only a few members.
 const INFERENCE_INTERVAL_US: u64 = 5_000_000;
 const INFERENCE_MEMBERS: usize = 8;
 
@@ -59,7 +60,7 @@ pub fn utilization(node: &NodeState) -> UtilizationReply {
 
 struct Tracker<'a> {
     node: &'a NodeState,
-    /// The result of [`last_evictions_us`] at the previous check.
+    /// The time of each tenant's latest eviction on this node, in microseconds, as of the previous check.
     last_evictions_us: BTreeMap<TenantId, u64>,
     /// The tenants that this node has found to be full, but whose `full_cache` flag is not committed yet.
     unrecorded: BTreeSet<TenantId>,
@@ -116,7 +117,7 @@ impl Tracker<'_> {
                 tenants.remove(&TenantId(used.tenant));
             }
         }
-        // A node that has restarted in the meantime may have replied before it had its keys.
+        // Clear the flags only if no member has changed: one that just restarted may have reported its memory use while empty.
         if self.node.meta.published().state.nodes() == state.nodes() {
             for tenant in tenants {
                 self.propose(tenant, false).await;
@@ -155,7 +156,7 @@ impl Tracker<'_> {
         }
     }
 
-    /// Returns true if the flag was committed. Otherwise the next check tries again.
+    /// Proposes a tenant's `full_cache` flag, and returns true if it was committed. Otherwise the next check tries again.
     async fn propose(&self, tenant: TenantId, full: bool) -> bool {
         let actor = node_actor(self.node.node());
         let outcome = self.node.propose(&actor, Action::SetFullCache { tenant, full }).await;

@@ -29,7 +29,7 @@ pub async fn learn(node: Arc<NodeState>) -> String {
     }
 }
 
-/// Ends expired A/B tests of eviction models while this node is the Raft leader, so that they end without `predis trainer` too.
+/// Ends expired A/B tests of eviction models while this node is the Raft leader, in case `predis trainer` is not running.
 pub async fn end_experiments(node: Arc<NodeState>) -> String {
     loop {
         next_tick(&*node.clock, EXPERIMENT_CHECK_INTERVAL).await;

@@ -23,7 +23,7 @@ pub struct LeaseAgent {
     pub lease_manager: Arc<LeaseManager>,
     /// The lease duration and the renewal interval.
     pub config: LeaseConfig,
-    /// Passes the switchovers that the leader requests in its grants to the switchover agent.
+    /// The channel to the switchover task. It carries the switchover requests that the Raft leader attaches to lease grants.
     pub moves: mpsc::UnboundedSender<Vec<Move>>,
     /// The observer that is notified of each granted lease.
     pub probe: Arc<dyn Probe>,

@@ -37,7 +37,7 @@ impl ModelCache {
             is_trusted.then(|| (NamedModel { id: id.to_owned(), model: verified }, model))
         };
         let own = find(tenant, ModelStatus::Production);
-        // A tenant without a model uses the default tenant's, unless that is frozen and so cannot adapt to other traffic.
+        // A tenant without an eviction model borrows the default tenant's, unless that model is frozen (it does not adapt).
         let shared = find(TenantId::default(), ModelStatus::Production)
             .filter(|(named, _)| !named.model.settings().is_frozen);
         Models {

@@ -43,15 +43,15 @@ pub async fn retire(node: &NodeState) {
             .await
     };
     let _ = tokio::join!(announce_stop(node), switch_over);
-    // The node will save the replicas that may exist nowhere else. Its peers may be stopping too, so it skips the steps that
-    // need them.
+    // If this node may have a partition's only replica and will save it to disk, its peers may be stopping too. So skip the
+    // leadership transfer and `NodeDown`, which need them.
     if saves_at_stop(node)
         && (node.engine.replicas.has_last_replicas() || !unresponsive_peers(node).await.is_empty())
     {
         return;
     }
-    // No lease is granted during an election, so hold it now, before this node's departure slows it with placement changes and
-    // full syncs. But if partitions still have to fail over, do that first, since a new leader would wait one lease period.
+    // No lease is granted during an election, so transfer Raft leadership now, before `NodeDown` starts full syncs that would
+    // slow the election. If partitions must still fail over, transfer later, since a new leader first waits one lease period.
     let is_primary = |partition: &PartitionState| partition.primary == Some(node.identity);
     let has_other_voters = node.meta.members().0.len() > 1;
     if has_other_voters && !node.meta.published().state.partitions().iter().any(is_primary) {
@@ -156,7 +156,7 @@ async fn switch_over_all(node: &NodeState, unresponsive: &BTreeSet<NodeId>) {
             .iter_mut()
             .for_each(|(_, targets)| targets.retain(|target| !unresponsive.contains(target)));
         let moves = choose_targets(&candidates, primaries(node));
-        // Pending switchovers are worth waiting for only under a lease. Without one, the node neither serves nor switches over.
+        // Wait for pending switchovers only while the lease is valid. Without it, the node neither serves nor switches over.
         if moves.is_empty() && !(node.engine.replicas.has_switchovers() && node.lease.is_valid()) {
             return;
         }

@@ -38,7 +38,7 @@ pub async fn run_switchovers(
     }
 }
 
-/// Proposes the promotions in batches, and then any that the engine requests on learning the outcomes, until none is left.
+/// Proposes the switchovers' promotions in batches, and reports each outcome to the engine, until it requests no more.
 pub async fn propose_switchovers(node: &NodeState, mut actions: Vec<SwitchoverAction>) {
     while !actions.is_empty() {
         let rest = actions.split_off(actions.len().min(CHANGES_PER_COMMAND));

@@ -3,7 +3,7 @@
 use crate::NodeState;
 use std::{sync::Arc, time::Duration};
 
-/// The intervals between sweeps: short while there is free GPU memory to fill, and longer otherwise.
+/// The intervals between moves of strings to or from the GPU: short while it has free memory to fill, and longer otherwise.
 const BUSY_INTERVAL: Duration = Duration::from_millis(2);
 const IDLE_INTERVAL: Duration = Duration::from_millis(50);
 

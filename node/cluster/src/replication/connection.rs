@@ -30,7 +30,7 @@ pub(super) struct ReplicaConnection {
 /// A stream on which every request so far has had its reply.
 struct OpenStream {
     addr: String,
-    /// Identifies the last `recover-majority` as of the stream's opening. The receiver rejects messages if its own value differs.
+    /// The id of the cluster's last `recover-majority` when the stream opened. A receiver with another id rejects the messages.
     generation: Generation,
     messages: mpsc::Sender<ReplicateRequest>,
     replies: Streaming<ReplicateReply>,
@@ -43,8 +43,8 @@ impl ReplicaConnection {
         ReplicaConnection { channels, round_trip, open: None, is_unary_only: false }
     }
 
-    /// Sends a message to `addr`, and waits for the reply. The stream is reopened if `addr` or `generation` has changed. Unless
-    /// it is empty, `long_part` holds one more partition's encoded update, which is sent in pieces if the stream supports that.
+    /// Sends a message to `addr` and awaits the reply, reopening the stream if `addr` or `generation` has changed. `long_part` is
+    /// empty, or an additional partition update with a large value, which is sent in pieces if the stream supports that.
     pub(super) async fn send(
         &mut self,
         addr: &str,

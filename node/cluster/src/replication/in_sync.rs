@@ -29,7 +29,7 @@ pub async fn keep_in_sync(node: Arc<NodeState>, lease_manager: Arc<LeaseManager>
             match action {
                 InSyncAction::Propose(change) => changes.push((id, change)),
                 InSyncAction::CheckLiveness => isolated.push(id),
-                // This cannot occur here: the engine asks a primary to step down only if it is passed the live members.
+                // The engine never asks a primary to step down here, because the call above passes no set of live members.
                 InSyncAction::StepAside(_) => {}
             }
         }
@@ -40,7 +40,7 @@ pub async fn keep_in_sync(node: Arc<NodeState>, lease_manager: Arc<LeaseManager>
             all_applied &= propose_all(&node, &changes).await;
         }
         if !all_applied {
-            // The changes are still needed, but an immediate retry would fail in the same way.
+            // Wait before proposing the in-sync set changes again, because an immediate retry would fail in the same way.
             let changed = node.meta.leadership_changed(leadership);
             let _ = tokio::time::timeout(RETRY_DELAY, changed).await;
         }
@@ -56,8 +56,8 @@ async fn propose_all(node: &NodeState, changes: &[(PartitionId, SetChange)]) -> 
     all_applied
 }
 
-/// Checks the `isolated` partitions, whose replicas do not reply, against the live members. Steps down where one of those
-/// replicas would be a better primary, and returns the in-sync set changes for the other partitions.
+/// Handles the `isolated` partitions, whose replicas do not reply to this primary. Switches a partition over if a replica in
+/// `alive` would be a better primary, and returns the in-sync set changes for the other partitions.
 async fn step_down(
     node: &NodeState,
     isolated: &[PartitionId],

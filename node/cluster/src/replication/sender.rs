@@ -18,7 +18,7 @@ use tokio::task::{AbortHandle, JoinSet};
 /// How often replicas get a heartbeat for each partition, even one without changes. They use it to bound how stale they are.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The assumed throughput for a large message, in bytes per millisecond.
+/// The throughput that is assumed when extending a replica's acknowledgement timeout for a large message, in bytes per ms.
 const LARGE_BYTES_PER_MS: u64 = 50_000;
 
 /// How long a replica's acknowledgement timeout stays suspended after a large message.
@@ -77,9 +77,9 @@ struct Sender {
     last_reply_us: u64,
     /// Whether the last message got a reply.
     got_reply: bool,
-    /// This node's count of requests for replicas to fsync their append-only logs, as of the last message.
+    /// How many fsyncs this node had requested of its replicas at the last message. If the count grows, the next asks for one.
     sync_requests: u64,
-    /// The size limit that follows from recent successes and failures.
+    /// The size limit of messages, which shrinks after failed sends and grows after successful ones.
     window: SendWindow,
     nearby_limit: NearbyLimit,
 }

@@ -19,7 +19,7 @@ impl Default for SendWindow {
 }
 
 impl SendWindow {
-    /// Returns the current limit, capped at `max_bytes`.
+    /// Returns the current size limit of a message, capped at `max_bytes`.
     pub(super) fn bytes(self, max_bytes: usize) -> usize {
         self.0.min(max_bytes)
     }
@@ -47,7 +47,7 @@ impl Default for NearbyLimit {
 }
 
 impl NearbyLimit {
-    /// Returns the current limit.
+    /// Returns the current size limit of a message.
     pub(super) fn bytes(self) -> usize {
         self.0
     }

@@ -53,7 +53,7 @@ pub enum RenewalResult {
 /// The measurements that a node sends with each renewal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RenewalReport {
-    /// The timestamps for the clock check.
+    /// The timestamps from which the leader estimates the node's clock skew.
     pub sent: SendTime,
     /// The value of `round-trip-ms` on which the node bases its timeouts, if it reports one.
     pub round_trip_ms: Option<u32>,
@@ -212,12 +212,12 @@ impl LeaseManager {
         Some(lock(&self.inner).detector.grantor.as_ref()?.term())
     }
 
-    /// Records that another member is the leader, which resets the limit on attempts to step down.
+    /// Records that another member is the Raft leader, which resets the count of this member's attempts to step down.
     pub(super) fn record_other_leader(&self) {
         self.lock().detector.record_other_leader();
     }
 
-    /// Returns true if this leader may declare nodes dead, which it may not just after an election, a pause or lost contact.
+    /// Returns true if this leader may declare nodes dead. It is false just after an election, a process pause or lost contact.
     pub(super) fn is_detecting(&self) -> bool {
         let now = self.clock.mono_us();
         self.lock().detector.is_detecting(now)

@@ -23,10 +23,10 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// A node that was removed from the cluster metadata, but is still a Raft learner.
 struct RemovedNode {
     since_us: u64,
-    /// An estimate of the removal's log index. It errs low, because the node exits on its removal and receives no later
-    /// entries.
+    /// An estimate of the Raft log index of the node's removal. It errs low, because the node exits when it is removed, so its
+    /// log would never reach a later index.
     index: u64,
-    /// The time at which the node's log was first seen to reach `index`.
+    /// When the leader first saw the node's Raft log reach the estimated index of its removal, in microseconds.
     replicated_us: Option<u64>,
 }
 
@@ -74,7 +74,7 @@ impl RaftMembership {
         let nodes = published.state.nodes();
         self.down_since_us.retain(|node, _| nodes.get(node).is_some_and(|member| !member.is_up()));
         for member in nodes.values().filter(|member| !member.is_up()) {
-            // A cleanly stopped voter is replaced at once. Another may stop before it returns, and a majority must remain.
+            // Replace a cleanly stopped voter at once, so that a majority remains if a second voter stops before it returns.
             self.down_since_us.entry(member.id).or_insert_with(|| {
                 match declared_itself_down(&published.state, member) {
                     true => now_us.saturating_sub(self.replace_after.as_micros() as u64),
@@ -156,7 +156,7 @@ impl RaftMembership {
         if stays(&leader) {
             return choose_voters(voters, &candidates, leader);
         }
-        // The leader is leaving, so choose the voters around a live successor, preferably a current voter.
+        // The leader is leaving, so choose the voters as if another live member, preferably a current voter, were the leader.
         let up = |node: &NodeId| state.node(*node).is_some_and(Member::is_up);
         let mut successors: Vec<NodeId> =
             candidates.iter().filter(|c| c.is_eligible).map(|c| c.node).filter(up).collect();

@@ -66,7 +66,7 @@ pub struct Supervisor {
     term: u64,
     planner: Planner,
     vacancies: vacancies::Vacancies,
-    // The applied index of the last plan without changes, and the time in microseconds at which to plan again anyway.
+    // The Raft index at which placement last needed no changes, and the time in microseconds at which to plan again anyway.
     settled: Option<(u64, u64)>,
     // The last count of partitions with only asynchronous replicas, so that only changes are logged.
     async_only: usize,
@@ -74,10 +74,10 @@ pub struct Supervisor {
     pending_plan: Option<PendingPlan>,
 }
 
-/// A plan that the worker is still computing.
+/// A placement plan that is still being computed in the background.
 type PendingPlan = oneshot::Receiver<Planned>;
 
-/// A plan for the metadata at `index`, and the planner's state for the next one.
+/// A placement plan for the metadata at Raft index `index`, and the planner's state for the next plan.
 struct Planned {
     index: u64,
     plan: Plan,
@@ -177,8 +177,8 @@ impl Supervisor {
         }
     }
 
-    /// Takes the primary roles from nodes that died together, before `NodeDown` removes any of them from an in-sync set. All then
-    /// count as in sync to the end, so any one's append-only log can resume a partition. Returns false if a proposal fails.
+    /// Takes the primary roles from nodes that died together, before `NodeDown` shrinks any in-sync set. Each node's append-only
+    /// log then counts as complete, so a partition can resume from any of them. Returns false if a proposal fails.
     async fn depose(&self, dead: &[(NodeId, Incarnation)]) -> bool {
         let state = self.meta.published().state;
         if dead.len() < 2
@@ -245,8 +245,8 @@ impl Supervisor {
         }
     }
 
-    /// Starts a plan unless one is pending, and executes it once it is ready. A slow plan is left for a later tick, so that it
-    /// does not block failure detection.
+    /// Starts computing a placement plan unless one is pending, and executes it once it is ready. A slow plan is left for a later
+    /// tick, so that it does not block failure detection.
     async fn place(&mut self, published: &Published) {
         let mut pending_plan = match self.pending_plan.take() {
             Some(pending_plan) => pending_plan,
@@ -356,8 +356,8 @@ impl Supervisor {
     async fn propose(&self, action: Action) -> Result<usize, predis_raft::ProposeError> {
         debug_assert_eq!(self.leases.term(), Some(self.term), "a proposal must use its grantor's term");
         let published = self.meta.published();
-        // A command with the timestamp of an operator's recovery counts as part of it, so that restarted partitions keep their
-        // data. Skip those timestamps, so that an empty restart is not mistaken for a recovery.
+        // An operator's recovery is recognized by its timestamp, which makes restarted partitions keep their data. Avoid those
+        // timestamps, so that a command that restarts a partition empty is not mistaken for a recovery.
         let at_ms = (self.clock.wall_ms()..).find(|at_ms| !regions::is_recovery(&published.state, *at_ms));
         let command = MetaCommand { at_ms: at_ms.unwrap_or_default(), actor: ACTOR.to_owned(), action };
         let committed = self.meta.propose_in_term(&command, self.term, self.profile.propose).await?;

@@ -7,12 +7,12 @@ use predis_raft::MetaRaft;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// A handle to the task that runs the rounds.
+/// A handle to the task that confirms Raft leadership with ReadIndex rounds.
 #[derive(Clone)]
 pub(super) struct ReadIndexBatcher(mpsc::UnboundedSender<oneshot::Sender<bool>>);
 
 impl ReadIndexBatcher {
-    /// Spawns the task. It runs one round at a time, and fails a round that exceeds `timeout`.
+    /// Spawns the task that runs ReadIndex rounds, one at a time. A round fails if it exceeds `timeout`.
     pub(super) fn start(meta: MetaRaft, timeout: Duration) -> ReadIndexBatcher {
         let (sender, mut waiting) = mpsc::unbounded_channel::<oneshot::Sender<bool>>();
         tokio::spawn(async move {

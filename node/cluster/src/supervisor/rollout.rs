@@ -21,7 +21,7 @@ const MAX_WINDOW_MS: u64 = 2_000;
 /// The number of requests to each node in a measurement window. The last fetches its health counters; the others measure latency.
 const PROBES: u32 = 20;
 
-/// The timeout of a probe, on a local network.
+/// The timeout of one health request to a node during a rollout, on a local network.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Drives rollouts whenever this member is the leader, and records each health comparison of old and new nodes in `log`.

@@ -58,7 +58,7 @@ fn the_leader_knows_the_setting_that_a_majority_recovery_changes() {
 fn stepping_down_outlasts_an_election() {
     for ms in [0, 50, 200, MAX_ROUND_TRIP_MS.into()] {
         let Profile { raft, round_trip, .. } = Profile::lan().with_round_trip(Duration::from_millis(ms));
-        // Voters reject other candidates for one election timeout. One then waits for another, connects and requests votes.
+        // Voters reject candidates for one election timeout. A candidate waits one more, connects and requests votes.
         let elected = 2 * raft.election_max + raft.connect + round_trip;
         assert!(
             step_down_timeout(round_trip) > elected,

@@ -16,12 +16,12 @@ use std::{collections::BTreeMap, time::Duration};
 #[derive(Default)]
 pub(super) struct Vacancies {
     tracker: VacancyTracker,
-    /// The waits that were logged last.
+    /// Why partitions were waiting at the last report, and for which nodes. It keeps the same wait from being logged again.
     logged: Vec<(Reason, Vec<NodeId>)>,
 }
 
 impl Vacancies {
-    /// Decides how partitions with no in-sync replica continue, after querying the members. Those that restart empty are omitted.
+    /// Queries the members, and decides how each partition with no in-sync replica resumes. Omits partitions that restart empty.
     pub(super) async fn decide(
         &mut self,
         meta: &MetaRaft,

@@ -44,7 +44,7 @@ impl Reports {
         self.0.values().map(version).collect()
     }
 
-    /// Returns the reports that are not among `known`, or are there in another version.
+    /// Returns the A/B test reports that are new or changed, compared with the versions in `known`.
     pub(super) fn changed_since(&self, known: &[ReportVersion]) -> Vec<ExperimentReport> {
         let known: BTreeMap<&str, u64> =
             known.iter().map(|version| (version.model_id.as_str(), version.updated_at_ms)).collect();

@@ -83,7 +83,7 @@ async fn a_backup_fences_an_expired_restore() {
     let rig = Rig::with_users().await;
     let write = |token| as_user("admin", WriteBackupRequest { token, ..WriteBackupRequest::default() });
     let restore = begin(&rig, true, 0).await.unwrap();
-    // The token is accepted. The call fails only because no incarnation is running.
+    // The token is accepted. The call fails only because the test node does not serve keys.
     assert_eq!(rig.backup().write(write(restore)).await.unwrap_err().code(), Code::Unavailable);
     rig.clock.advance_ms(31_000);
     let backup = begin(&rig, false, 0).await.unwrap();
@@ -111,7 +111,7 @@ async fn reads_and_writes_require_the_lease() {
         assert_eq!(error.message(), message);
     }
     assert_eq!(rig.backup().write(write(token)).await.unwrap_err().code(), Code::Aborted);
-    // With a valid token, the call fails only because no incarnation is running.
+    // With a valid token, the call fails only because the test node does not serve keys.
     let error = rig.backup().read(read(token)).await.err().unwrap();
     assert_eq!((error.code(), error.message()), (Code::Unavailable, "this node is not serving"));
     let error = rig.backup().count(as_user("admin", CountBackupRequest {})).await.unwrap_err();

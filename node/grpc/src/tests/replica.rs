@@ -1,4 +1,4 @@
-//! Tests of the replication stream on a node without a running incarnation.
+//! Tests of the replication stream on a node that is not serving keys.
 
 use super::{Rig, as_user};
 use crate::replica::Replication;
