@@ -127,9 +127,9 @@ impl EncodedChange<'_> {
         self.put_with(out, |out, value| out.extend_from_slice(value));
     }
 
-    /// Encodes the change as protobuf field `tag`. Each long value is a separate piece, so that it is not copied.
+    /// Encodes the change as protobuf field `tag`, split over buffers so that long values are shared instead of copied.
     pub fn to_pieces(self, tag: u8) -> SmallVec<[Bytes; 1]> {
-        // The pieces between long values are small, so no capacity is reserved for them.
+        // If there are long values, `out` holds only the few bytes between them, so no capacity is reserved.
         let size_bytes = if self.owned.is_empty() { message_len(self.size_bytes()) } else { 0 };
         let mut out = Vec::with_capacity(size_bytes);
         let mut pieces = SmallVec::new();
@@ -350,7 +350,7 @@ mod tests {
             whole(TENANT, Field::Bytes(b"x")),
             whole(EFFECTS, Field::Number(1)),
             effect(FLUSH, Field::Number(0)),
-            // A key that is a number.
+            // The key field of this `Delete` holds an integer instead of bytes.
             effect(DELETE, Field::Bytes(&[1 << 3, 5])),
         ] {
             assert_eq!(read(&bytes, 0), Err(ChangeError::Damaged));

@@ -162,7 +162,7 @@ impl Changes {
         }
         let mut changes = Changes::default();
         let mut remaining = &part[span.clone()];
-        // Avoid the copy only for a huge message that owns its buffer. Copying the others lets the connection reuse its buffer.
+        // Share the buffer only if the message is huge and its sole owner. Otherwise copy, so that the connection can reuse it.
         let owned_buffer = Some(part).filter(|part| part.len() >= HUGE_BYTES && part.is_unique());
         while !remaining.is_empty() {
             changes.push_chunk(Chunk::split_from(&mut remaining, owned_buffer)?);

@@ -9,7 +9,7 @@ use std::ops::Deref;
 /// The size with which a chunk of several changes is allocated.
 pub const CHUNK_BYTES: usize = 4 << 10;
 
-/// If the next change does not fit, a chunk that holds less than this is enlarged. Starting a new one would waste its free space.
+/// A chunk below this size grows if the next change does not fit, because starting a new chunk would waste the free space.
 pub const FILLED_BYTES: usize = CHUNK_BYTES / 8 * 7;
 
 /// A change of at least this size gets its own allocation. Smaller ones share chunks, because the allocator serves small sizes
@@ -29,7 +29,7 @@ pub enum Chunk {
 pub enum StoredChange<'a> {
     /// A slice of a buffer that also holds other data.
     Borrowed(&'a [u8]),
-    /// A reference-counted buffer of its own.
+    /// A reference-counted buffer that holds this change.
     Owned(Bytes),
 }
 

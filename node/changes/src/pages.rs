@@ -10,7 +10,7 @@ use predis_types::TenantId;
 /// The maximum number of keys in a page.
 const PAGE_KEYS: usize = 128;
 
-/// The hash position after all keys of a tenant.
+/// A scan position that is greater than the position of any key, and so marks the end of a tenant's keys.
 const END: u64 = 1 << POSITION_BITS;
 
 /// Reads a page (a batch of keys) of about `bytes`, starting at `from`. Returns the keys' tenant, the effects that recreate them,
@@ -69,8 +69,8 @@ pub struct PageAssembler {
 }
 
 impl PageAssembler {
-    /// Takes the effects of one call of [`page`] and what that call left `unread`. Returns the next page of the backup, which
-    /// is empty while collections are being joined.
+    /// Adds a batch of keys from [`page`]; `unread` lists its partly read collections. Returns the effects to write to the backup
+    /// now, which are none while the pieces of a collection are being gathered.
     pub fn add(&mut self, effects: Effects, unread: &[Unread]) -> Effects {
         if self.is_streaming || self.pending.is_empty() && unread.iter().any(Unread::exceeds_one_value) {
             self.is_streaming = !unread.is_empty();
@@ -100,8 +100,8 @@ pub fn joined(pages: &[Effect]) -> Effects {
     whole
 }
 
-/// Returns how many entries it takes to reach `bytes`, at least one. Returns `None` if the page need not shrink, because it has
-/// a single entry or at most twice that size.
+/// Returns how many of `entries` to keep so that their size just reaches `bytes`, at least one. Returns `None` if all may stay,
+/// because there is only one or their total size is at most twice `bytes`.
 fn fitting(entries: &[PageEntry], bytes: u64) -> Option<usize> {
     let size = |entry: &PageEntry| (entry.key.len() + entry.value.size_bytes()) as u64;
     if entries.len() < 2 || entries.iter().map(size).sum::<u64>() <= bytes.saturating_mul(2) {

@@ -13,17 +13,17 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The most by which a member's wall clock may differ from the median, in microseconds.
 const MAX_OFFSET_US: i64 = 500_000;
 
-/// To regain its lease, a node's clock must come this close to the median, so that a clock near the limit does not flap.
+/// A node that was denied its lease regains it only once its clock is this close to the members' median. This prevents flapping.
 const RECOVERY_OFFSET_US: i64 = MAX_OFFSET_US / 2;
 
-/// The timestamps from which the leader derives when a renewal was sent.
+/// The timestamps in a lease renewal, from which the leader estimates the offset of the sender's wall clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SendTime {
     /// The sender's wall clock in Unix milliseconds, or 0 if it reports none.
     pub wall_ms: u64,
     /// The leader's monotonic time in the last reply that the sender received, in microseconds, or 0 if there was none.
     pub replied_us: u64,
-    /// The time since that reply arrived, in microseconds on the sender's clock.
+    /// The time since the sender received the leader's last reply, in microseconds on the sender's clock.
     pub since_us: u64,
 }
 
@@ -35,7 +35,7 @@ struct OffsetBounds {
     at_us: u64,
 }
 
-/// The bounds of a member without a recent sample.
+/// The unbounded clock offset that is assumed for a member that has not reported its clock recently.
 const UNKNOWN: OffsetBounds = OffsetBounds { min_us: i64::MIN, max_us: i64::MAX, at_us: 0 };
 
 /// One leader's estimates of the members' wall clocks.
@@ -69,8 +69,8 @@ impl ClockMonitor {
         self.members.insert(node, OffsetBounds { min_us: at(now_us), max_us, at_us: now_us });
     }
 
-    /// If `node` must be denied its lease, returns its smallest possible offset from the median of the members in `up`, in
-    /// microseconds.
+    /// Checks the wall clock of `node` against the median clock of the members in `up`. If it is too far off for a lease, returns
+    /// the least by which it is off, in microseconds.
     pub fn check(&mut self, node: NodeId, up: &BTreeSet<NodeId>, now_us: u64) -> Option<i64> {
         // The node may be down because of its clock, so use the median that would apply if it were up.
         let all: BTreeSet<NodeId> = up.iter().copied().chain([node]).collect();
@@ -123,7 +123,7 @@ impl ClockMonitor {
         known.filter(|bounds| now_us.saturating_sub(bounds.at_us) <= self.max_age_us).unwrap_or(UNKNOWN)
     }
 
-    /// Returns a lower and an upper bound on the members' median. For an even count, they enclose both middle values.
+    /// Returns lower and upper bounds on the members' median clock offset. For an even count, they enclose both middle values.
     fn median(&self, members: &BTreeSet<NodeId>, now_us: u64) -> (i64, i64) {
         let bounds = members.iter().map(|&node| self.bounds(node, now_us));
         let (mut lower, mut upper): (Vec<i64>, Vec<i64>) =
@@ -137,7 +137,7 @@ impl ClockMonitor {
         }
     }
 
-    /// Returns the node's smallest possible offset from the median, if even that exceeds `allowed_us`.
+    /// Returns the least by which the node's clock is ahead of `median` (negative if behind), if it is off by over `allowed_us`.
     fn excessive_offset(
         &self,
         node: NodeId,
@@ -192,7 +192,7 @@ mod tests {
             results
         }
 
-        /// Returns the results of a second round, in which the leader has a sample from every member.
+        /// Returns the results of the clock checks in a second round of renewals, when the leader knows every member's clock.
         fn results(one_way_ms: u64, offset_ms: &[i64]) -> Vec<Option<i64>> {
             let mut fixture = Fixture::new();
             fixture.round(one_way_ms, offset_ms);

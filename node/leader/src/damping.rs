@@ -9,7 +9,7 @@ use predis_meta::{ClusterState, Member, Mode};
 use predis_types::NodeId;
 use std::collections::BTreeMap;
 
-/// The quarantine periods. All members of a cluster must use the same values.
+/// How long a repeatedly failing node is quarantined (gets no partitions). All members of a cluster must use the same values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Damping {
     /// A failure counts as repeated within this many milliseconds of the previous one, or of the end of its quarantine.

@@ -37,7 +37,7 @@ impl FailureDetector {
         FailureDetector { config, ..FailureDetector::default() }
     }
 
-    /// Resets the lease and clock records to lead in `term`, or becomes idle if it is `None`.
+    /// Resets the lease and clock records. `term` is the Raft term in which this member leads, or `None` if it is not the leader.
     pub fn set_term(&mut self, term: Option<u64>, now: u64) {
         self.confirmed_us = now;
         self.clocks = ClockMonitor::new(self.config.wait_us());
@@ -45,7 +45,7 @@ impl FailureDetector {
         self.starting_us.clear();
     }
 
-    /// Records that another member is the leader, which shows that stepping down can succeed.
+    /// Records that another member has become the leader, and resets the count of this member's attempts to step down.
     pub fn record_other_leader(&mut self) {
         self.step_downs.reset();
     }
@@ -78,12 +78,12 @@ impl FailureDetector {
         now.saturating_sub(self.confirmed_us) > self.config.lease_us / 8
     }
 
-    /// Records that `node` is starting: it requested a lease before its new incarnation was committed.
+    /// Records that `node` is starting: it requested a lease before its start was committed to the cluster metadata.
     pub fn record_starting(&mut self, node: NodeId, now: u64) {
         self.starting_us.insert(node, now);
     }
 
-    /// Updates the grantor with the current members, and with the longest lease that an earlier leader may have granted.
+    /// Updates the lease records with the current members, and with the longest lease that an earlier leader may have granted.
     pub fn observe(&mut self, state: &ClusterState, longest_lease_us: u64, now: u64) {
         let Some(grantor) = &mut self.grantor else { return };
         grantor.wait_for_earlier_leases(longest_lease_us);
@@ -121,7 +121,7 @@ impl FailureDetector {
         mut suspects: BTreeSet<NodeId>,
         now: u64,
     ) -> bool {
-        // A member that is denied its lease, for its clock or because it is still starting, does reach this leader.
+        // A member that was denied a lease for a wrong clock, or while starting, has reached this leader, so it is no suspect.
         let is_starting = |node: &NodeId| {
             self.starting_us.get(node).is_some_and(|at_us| now < at_us + self.config.lease_us)
         };
@@ -135,7 +135,7 @@ impl FailureDetector {
         self.grantor.as_mut().map(|grantor| grantor.declare_dead(now)).unwrap_or_default()
     }
 
-    /// Returns the node's incarnation if it is up, and renewed its lease or was first observed within half a lease period.
+    /// Returns the node's ID and boot counter if it is up, and renewed its lease or first appeared in the last half lease period.
     pub fn alive(&self, node: NodeId, now: u64) -> Option<Replica> {
         let member = self.grantor.as_ref()?.member(node)?;
         let is_recent = now <= member.renewed_at.saturating_add(self.config.lease_us / 2);
@@ -144,8 +144,8 @@ impl FailureDetector {
     }
 }
 
-/// Returns the lease denial to send to a node. A final denial makes the node rejoin, so it is sent only once the metadata shows
-/// that incarnation as ended. Until then, the node keeps its replicas and retries, since another leader may grant it a lease.
+/// Returns the lease denial to send to a node. A permanent denial makes the node rejoin, so it is sent only once the metadata
+/// shows the node as down or restarted. Until then, the node keeps its replicas and retries: another leader may grant the lease.
 pub fn denial_to_send(denial: LeaseDenial, renewal: Renewal, state: &ClusterState) -> LeaseDenial {
     let is_live = state.is_live(Replica { node: renewal.node, incarnation: renewal.incarnation });
     if denial.is_final() && is_live { LeaseDenial::Unknown } else { denial }

@@ -25,14 +25,14 @@ pub mod vacancy;
 use predis_settings::LOST_AFTER;
 use std::time::Duration;
 
-/// The cluster settings that the caller parses for this crate. They must come from the metadata that is passed with them.
+/// The cluster settings that affect the leader's decisions. Parse them from the same `ClusterState` that the decision uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Whether nodes may save their keys to disk.
     pub may_save: bool,
     /// Whether the append-only log is on.
     pub is_log_enabled: bool,
-    /// Whether the log is on with `appendfsync always`.
+    /// Whether the append-only log is on with `appendfsync always`.
     pub syncs_before_commit: bool,
     /// The value of [`LOST_AFTER`]: how long a partition with no in-sync replica waits for nodes that may still have its data.
     pub lost_after: Duration,

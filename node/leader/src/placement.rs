@@ -43,7 +43,7 @@ pub struct Plan {
 pub struct Planner {
     /// The target nodes of partitions that are still moving, so that the next plan continues those moves.
     goals: BTreeMap<PartitionId, Vec<NodeId>>,
-    /// Each partition's nodes before one of them went down. That node keeps its data, so it gets the same partitions on return.
+    /// Each partition's assigned nodes from before one went down. They are reassigned when it returns, as it still has the data.
     displaced: BTreeMap<PartitionId, Vec<NodeId>>,
     /// The nodes that have renewed their leases recently. With `None`, all count as alive.
     pub alive: Option<BTreeSet<Replica>>,
@@ -66,7 +66,7 @@ impl Planner {
             && !self.quarantined.contains_key(&member.id)
     }
 
-    /// Remembers the assignments of nodes that are down, and makes them the goal again once those nodes are back.
+    /// Remembers the assigned nodes of each partition that has one down, and moves the partition back to them once all are up.
     fn track_displaced(&mut self, state: &ClusterState, replication_factor: u8) {
         for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
             let assigned = self.goals.get(&id).unwrap_or(&partition.replicas);
@@ -97,7 +97,7 @@ impl Planner {
     }
 }
 
-/// Returns the next steps. The plan is empty if every partition is in place, or waits for something else, such as a full sync.
+/// Plans the next failovers and partition moves. The plan is empty if every partition is in place or waiting, as for a full sync.
 pub fn plan(state: &ClusterState, planner: &mut Planner) -> Plan {
     let Some(cluster) = state.cluster() else { return Plan::default() };
     let mut plan = Plan::default();
@@ -158,8 +158,8 @@ fn next_primary(
 struct Target {
     /// The nodes that should be in sync, with the preferred primary first.
     home: Vec<NodeId>,
-    /// The nodes that a move does not wait for: those in remote regions, and those with failing disks that are not replaced
-    /// yet.
+    /// Further nodes that hold a replica but need not be in sync for a move to finish: those in remote regions, and those with
+    /// failing disks that are not replaced yet.
     extra: Vec<NodeId>,
 }
 
@@ -169,7 +169,7 @@ impl Target {
     }
 }
 
-/// Returns every partition's target, staying as close as possible to the current placement and the moves in progress.
+/// Returns the nodes that should hold each partition, as close as possible to the current placement and the moves in progress.
 fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> Vec<Target> {
     let is_eligible = |member: &Member| planner.is_eligible(member);
     let placed = |belongs: &dyn Fn(&Member) -> bool, replication_factor: u8, count: usize| {

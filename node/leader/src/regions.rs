@@ -47,7 +47,7 @@ fn recoveries(state: &ClusterState) -> Vec<u64> {
     times.split(',').filter_map(|time| time.parse().ok()).collect()
 }
 
-/// Returns true if a partition that restarted at `lost_at_ms` was recovered from its new primary's asynchronous replica.
+/// Returns true if an operator recovered the partitions that were recorded as lost at `lost_at_ms` from asynchronous replicas.
 pub fn is_recovery(state: &ClusterState, lost_at_ms: u64) -> bool {
     recoveries(state).contains(&lost_at_ms)
 }
@@ -81,8 +81,8 @@ pub fn decision(state: &ClusterState, at_ms: u64) -> Option<&str> {
     lines.find(|(time, _)| time.parse() == Ok(at_ms)).map(|(_, description)| description)
 }
 
-/// Returns true if `member` has been down since an operator last decided to continue without the nodes that were down, by
-/// recovering a region or the majority, or by accepting a loss.
+/// Returns true if `member` is down, and already was when an operator last chose to continue without the failed nodes, by
+/// recovering a region or the Raft majority, or by accepting data loss.
 pub fn is_abandoned(state: &ClusterState, member: &Member) -> bool {
     let is_decision = |key: &str| key == DECISIONS || key == GENERATION;
     let mut audit = state.audit().iter().rev();
@@ -101,8 +101,8 @@ pub fn last_region<'a>(state: &'a ClusterState, partition: &PartitionState) -> O
     partition.replicas.first().and_then(|node| state.node(*node)).map(|member| member.region.as_str())
 }
 
-/// Returns the live nodes that may have an asynchronous replica of a partition with none in sync: its assigned nodes outside the
-/// home region or its last primary's region. The two differ if `home-region` changed while the primary was failing.
+/// Returns the live nodes that may have an asynchronous replica of a partition with no in-sync replica: its assigned nodes
+/// outside the home region, or outside its last primary's region. Both are checked, as `home-region` may just have changed.
 pub fn async_holders<'a>(
     state: &'a ClusterState,
     partition: &'a PartitionState,

@@ -5,7 +5,7 @@ use predis_meta::PartitionState;
 use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica, Sequence};
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// The reports of the members that replied.
+/// The replicas that each member reports having kept in memory or on disk. Members that did not reply are omitted.
 pub type Reports = BTreeMap<NodeId, Report>;
 
 /// One member's list of the replicas that it has kept from earlier runs, in memory or on disk.
@@ -13,7 +13,7 @@ pub type Reports = BTreeMap<NodeId, Report>;
 pub struct Report {
     /// The incarnation (run number) of the node when it replied.
     pub incarnation: u64,
-    /// Whether the node is still loading from disk, so that its lists are not final.
+    /// Whether the node is still loading from disk, so that `in_memory` and `on_disk` may change.
     pub is_loading: bool,
     /// Whether the whole cluster appears to be starting, so that members that are down are worth waiting for.
     pub expects_others: bool,
@@ -42,23 +42,23 @@ pub struct ReportedReplica {
     pub has_quorum_keys: bool,
     /// Whether the replica was loaded from an undamaged append-only log.
     pub is_from_log: bool,
-    /// Whether that log has every write that was committed while the node was in sync.
+    /// Whether the replica's append-only log has every write that was committed while the node was in sync.
     pub is_log_complete: bool,
 }
 
-/// A replica that a partition could resume from.
+/// A surviving replica from which a partition with no primary and no in-sync replica could resume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// The node that has the replica, and that node's current incarnation.
+    /// The ID and current boot counter of the node that has the replica.
     pub holder: Replica,
-    /// Whether it has every committed write.
+    /// Whether the replica has every committed write.
     pub is_complete: bool,
-    /// Whether it comes from the append-only log of a node that was in sync when the primary failed. It then lacks no more writes
-    /// than `appendfsync` allows.
+    /// Whether the replica comes from the append-only log of a node that was in sync when the primary failed. Such a replica
+    /// lacks no more writes than `appendfsync` allows.
     pub is_holders_log: bool,
-    /// Whether it is in memory, rather than on disk only.
+    /// Whether the replica is in memory, rather than on disk only.
     pub is_loaded: bool,
-    /// Whether it has keys of tenants with quorum acks. If it is out of date, only an operator may resume from it.
+    /// Whether the replica has keys of tenants with quorum acks. If it is out of date, only an operator may resume from it.
     pub has_quorum_keys: bool,
     rank: (u64, Epoch, Sequence),
 }

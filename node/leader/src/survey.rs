@@ -26,7 +26,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Combines the positions that the [`targets`] reported with `resumptions`, the decisions of [`crate::vacancy`].
+    /// Combines the replication positions that replicas reported with the decisions for partitions that have no in-sync replica.
     pub fn new(
         state: &ClusterState,
         results: Vec<SurveyResult>,
@@ -38,7 +38,7 @@ impl Survey {
     }
 }
 
-/// Returns which nodes to query about which partitions. A sole in-sync replica is promoted without a query.
+/// Returns which nodes to ask for their positions in which partitions before a failover. A sole in-sync replica is not asked.
 pub fn targets(state: &ClusterState) -> BTreeMap<Replica, Vec<PartitionId>> {
     let contested = |partition: &PartitionState| partition.primary.is_none() && partition.in_sync.len() > 1;
     let mut targets: BTreeMap<Replica, Vec<PartitionId>> = BTreeMap::new();
@@ -87,7 +87,7 @@ pub fn most_advanced(replicas: &[(Replica, SurveyPosition)]) -> Option<(Replica,
 
 /// The result of querying one node about one partition.
 pub struct SurveyResult {
-    /// The node that was queried, and its incarnation.
+    /// The ID and boot counter of the node that was queried.
     pub holder: Replica,
     /// The partition that the query was about.
     pub partition: PartitionId,
@@ -100,7 +100,7 @@ pub struct SurveyResult {
 pub struct SurveyPosition {
     /// The sequence number of the replica's last change.
     pub last: u64,
-    /// The epoch of that change.
+    /// The epoch in which the replica's last change was written.
     pub last_epoch: u64,
     /// The highest sequence number that the primary is known to have reached.
     pub primary_last: u64,

@@ -298,7 +298,7 @@ fn asynchronous_replicas_are_found_after_the_home_region_changes() {
         // Both settings were changed while the home region was failing.
         fixture.set(HOME_REGION.name, home);
         fixture.set(REGION_COPIES.name, copies);
-        // With neither setting, the cluster is treated as having no asynchronous replicas.
+        // With neither `home-region` nor `region-copies` set, the cluster is treated as having no asynchronous replicas.
         let may_have_async_replicas = (home, copies) != ("none", "0");
         let async_only = if may_have_async_replicas { vec![NodeId(3)] } else { vec![] };
         for partition in fixture.state.partitions() {

@@ -9,7 +9,7 @@ use predis_meta::{ClusterState, Member};
 use predis_types::{Epoch, NodeId, PartitionId};
 use std::{collections::BTreeMap, time::Duration};
 
-/// How long a member counts as loading after it last reported that, in microseconds.
+/// How long a member that stops replying still counts as loading its data from disk, in microseconds.
 const STILL_LOADING_US: u64 = 5_000_000;
 
 /// One leader's timers for partitions with no in-sync replica. A new leader restarts them, which is safe: waits only get longer.
@@ -19,7 +19,7 @@ pub struct VacancyTracker {
     since_us: BTreeMap<(PartitionId, Epoch), u64>,
     /// The partitions that nodes must load from disk.
     loads: Vec<(NodeId, PartitionId)>,
-    /// When each member last replied that it is loading, in microseconds.
+    /// When each member last replied that it is loading its data from disk, in microseconds.
     loading_at_us: BTreeMap<NodeId, u64>,
 }
 
@@ -36,12 +36,12 @@ impl VacancyTracker {
         !self.since_us.is_empty()
     }
 
-    /// Returns the partitions that the next query must ask nodes to load from disk.
+    /// Returns which node must load which partition from disk. The leader sends these requests with its next query of the nodes.
     pub fn loads(&self) -> &[(NodeId, PartitionId)] {
         &self.loads
     }
 
-    /// Decides whether each partition that [`Self::observe`] recorded waits or resumes. Those that restart empty are omitted.
+    /// Decides whether each partition with no in-sync replica waits or resumes. Those that restart empty are omitted.
     pub fn decide(
         &mut self,
         state: &ClusterState,
@@ -64,9 +64,9 @@ impl VacancyTracker {
         decided
     }
 
-    /// Adds a report for each member that did not reply, but was loading a moment ago and is still up. A loading node is busy
-    /// and may miss a request. Late in a long load, that would otherwise end the wait for it, and lose the writes that only it
-    /// has.
+    /// Adds a "still loading" report for each member that is up and did not reply, but was loading from disk a moment ago. Such a
+    /// node is busy and may miss a request. Without the report, the leader could stop waiting for the node late in a long load,
+    /// and lose the writes that only that node has.
     pub(crate) fn add_unresponsive_loaders(
         &mut self,
         state: &ClusterState,

@@ -55,11 +55,11 @@ pub struct Wait {
 /// What a partition with no primary and no in-sync replica waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
-    /// Nodes that may still have its data.
+    /// The partition waits for nodes that may still have its data.
     Holder,
-    /// Nodes that are loading saved keys.
+    /// The partition waits for nodes that are loading their keys from disk.
     Loading,
-    /// An operator's decision to resume from an out-of-date replica.
+    /// The partition waits for an operator's decision to resume from an out-of-date replica.
     Operator,
 }
 
@@ -86,7 +86,7 @@ pub(crate) struct Vacancy<'a> {
 }
 
 impl Vacancy<'_> {
-    /// Returns the decision, or `None` if the partition should restart empty.
+    /// Decides whether the partition waits, or resumes from a surviving replica. Returns `None` if it should restart empty.
     pub(crate) fn decide(&self) -> Option<Resumption> {
         debug_assert!(
             self.partition.is_vacant(),
@@ -133,7 +133,7 @@ impl Vacancy<'_> {
         }
     }
 
-    /// Waits for the other nodes that were last in sync. They may have fsynced more of their logs, or have the data in memory.
+    /// Decides whether to wait for more of the last in-sync nodes, which may have fsynced more writes or have them in memory.
     fn wait_for_other_holders(&self) -> Option<Wait> {
         let holders = || self.state.nodes().values().filter(|member| self.is_holder(member.id));
         let loading =
@@ -153,7 +153,7 @@ impl Vacancy<'_> {
             .or_else(|| self.wait_up_to(unresponsive, self.settings.lost_after))
     }
 
-    /// Waits for members that are up, but have not reported their replicas yet.
+    /// Decides whether to wait for members that are up, but have not reported their replicas yet.
     fn wait_for_running(&self) -> Option<Wait> {
         let loading = self.reports.iter().filter(|(_, report)| report.is_loading).map(|(node, _)| *node);
         let unresponsive = || {
@@ -170,7 +170,7 @@ impl Vacancy<'_> {
             .or_else(|| self.wait_up_to(unresponsive().map(|member| member.id).collect(), STARTUP_WAIT))
     }
 
-    /// Waits for members that are down, and may still have the partition in memory or on disk.
+    /// Decides whether to wait for members that are down, and may still have the partition in memory or on disk.
     fn wait_for_absent(&self) -> Option<Wait> {
         if planted::active(Bug::HolderNotAwaited) {
             return None;
@@ -180,7 +180,7 @@ impl Vacancy<'_> {
                 let minimum = if self.has_stopped_cleanly(member) { CLEAN_STOP_WAIT } else { Duration::ZERO };
                 return Some(self.settings.lost_after.max(minimum));
             }
-            // An out-of-date replica is not worth a long outage.
+            // A former replica is out of date and not worth a long outage, so its wait is capped at the default `lost-after`.
             self.is_former_replica(member.id)
                 .then(|| self.settings.lost_after.min(LOST_AFTER.default_duration()))
         };
@@ -219,8 +219,8 @@ impl Vacancy<'_> {
         self.partition.former_replicas.contains(&node)
     }
 
-    /// Returns true if `member` appears to have stopped cleanly. The last node of a cluster to stop has no majority to record
-    /// that, so it is inferred when other nodes report that the whole cluster is starting.
+    /// Returns true if `member` appears to have stopped cleanly. The last node of a cluster to stop has no majority to commit its
+    /// stop, so a clean stop is assumed when other nodes report that the whole cluster is starting.
     fn has_stopped_cleanly(&self, member: &Member) -> bool {
         member.stopping
             || declared_itself_down(self.state, member)

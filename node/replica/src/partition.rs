@@ -42,7 +42,7 @@ pub enum Decision {
         /// The epoch in which the shard is served.
         epoch: Epoch,
     },
-    /// Reply with a MOVED redirection to this node.
+    /// Reply with a MOVED redirection to the given node.
     Moved(NodeId),
     /// Reply with CLUSTERDOWN: the partition has no live primary, or the local node is the primary but has no lease.
     ClusterDown,
@@ -299,7 +299,7 @@ mod tests {
             restart_empty
         );
         assert_eq!(step(&held, owner(Some(OTHER), 8), &members(&[OTHER], &[ME, OTHER], 2)), restart_empty);
-        // The partition restarted empty in between, on this same node, so none of the old data belongs to it.
+        // The partition lost its data and restarted empty with this node as its primary, so the node must discard its old data.
         let mine = members(&[ME], &[ME], 3);
         assert_eq!(step(&held, owner(Some(ME), 9), &mine), ReplicaTransition::Primary { empty: true });
         // An incomplete replica is kept while the epoch lasts, so that its full sync can continue.

@@ -61,7 +61,7 @@ pub enum Phase {
     Proposed,
     /// The outcome of a proposal is unknown, so the partition stays stopped.
     Unknown,
-    /// The target is now the primary.
+    /// The promotion was committed, so the chosen replica is now the primary.
     Committed,
     /// The switchover was abandoned without effect, and the old primary serves again.
     Resumed,
@@ -93,7 +93,7 @@ pub enum Hold {
     Wait,
     /// Reply with TRYAGAIN.
     TryAgain,
-    /// Reply with a MOVED redirection to this node.
+    /// Reply with a MOVED redirection to the given node.
     Moved(NodeId),
 }
 
@@ -147,8 +147,8 @@ impl Switchover {
         }
     }
 
-    /// Stops the partition and proposes the promotion without waiting for replicas to catch up. The source gives up its
-    /// replica, so the caller must ensure that no client has seen a write that only the source has.
+    /// Stops the partition and proposes the promotion without waiting for replicas to catch up. The old primary (`source`) gives
+    /// up its data, so the caller must ensure that no client has seen a write that only this node has.
     pub fn step_down(
         partition: PartitionId,
         epoch: Epoch,

@@ -11,7 +11,7 @@ fn each_repeated_failure_doubles_the_quarantine() {
         if time % 2 == 0 {
             fixture.down(4);
         }
-        // In the other iterations, the node restarts before its failure is detected.
+        // When `time` is odd, the node restarts without having been declared down, which also counts as a failure.
         fixture.boot(4, "");
         quarantines.push(fixture.quarantined().get(&4).copied().unwrap_or(0));
     }

@@ -9,7 +9,7 @@ use crate::{
 
 const ID: PartitionId = PartitionId(0);
 
-/// A vacant partition. Its replica went down first, and then its primary.
+/// A partition with no primary and no in-sync replica. Its replica went down first, and then its primary.
 struct Vacant {
     fixture: Fixture,
     primary: Replica,
@@ -22,7 +22,7 @@ impl Vacant {
         Vacant::after_failure(ack, |_, _| {})
     }
 
-    /// Both nodes have crashed together with their logs, so the primary was deposed first.
+    /// Crashes both nodes at once with the append-only log on. The primary then loses its role before either is marked down.
     fn crashed_together(ack: Ack, appendfsync: &str) -> Vacant {
         Vacant::after_failure(ack, |fixture, Replica { node, incarnation }| {
             fixture.planner.settings.is_log_enabled = true;
@@ -49,7 +49,7 @@ impl Vacant {
         Vacant { fixture, primary, replica, reports }
     }
 
-    /// A node boots again, and reports these replicas in memory.
+    /// Restarts `node`, and makes it report that it has the replicas `in_memory`.
     fn returns(&mut self, node: NodeId, in_memory: Vec<ReportedReplica>) -> Replica {
         self.fixture.boot(node.0, "");
         let incarnation = self.fixture.state.node(node).unwrap().incarnation;
@@ -72,7 +72,7 @@ impl Vacant {
         .decide()
     }
 
-    /// Returns the reason for the wait, and its remaining seconds.
+    /// Returns why the partition still waits `seconds` after the failure, and for how many more seconds.
     fn wait_after(&self, seconds: u64) -> Option<(Reason, Option<u64>)> {
         let Resumption::Wait(Wait { reason, remaining, .. }) = self.after(seconds)? else { return None };
         Some((reason, remaining.map(|remaining| remaining.as_secs())))
@@ -168,7 +168,7 @@ fn logged(is_log_complete: bool) -> ReportedReplica {
 fn with_a_log_the_last_holder_is_awaited_without_limit() {
     let mut vacant = Vacant::new(Ack::Async);
     vacant.fixture.planner.settings.is_log_enabled = true;
-    // The replica left the in-sync set first, so its log may lack committed writes although nothing of it was lost.
+    // The replica left the in-sync set before the primary failed, so even its intact log may lack committed writes.
     vacant.returns(vacant.replica.node, vec![logged(true)]);
     assert_eq!(vacant.wait_after(86_400), Some((Reason::Holder, None)));
 }

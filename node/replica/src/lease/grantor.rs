@@ -12,7 +12,7 @@ use predis_types::{Incarnation, NodeId};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-/// A renewal that is waiting for a majority to confirm the leader.
+/// A lease renewal that the leader may grant only after a majority has confirmed its leadership (ReadIndex).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket {
     renewal: Renewal,
@@ -21,7 +21,7 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// Returns the renewal that is waiting.
+    /// Returns the lease renewal that this ticket was issued for.
     pub fn renewal(&self) -> Renewal {
         self.renewal
     }
@@ -54,7 +54,7 @@ pub struct MemberLease {
     pub up: bool,
     /// The arrival time of the latest granted renewal. Initially, the time at which the leader first saw this run of the node.
     pub renewed_at: u64,
-    /// Whether this leader has declared the node dead. That may not be committed yet.
+    /// Whether this leader has declared the node dead, even if the failure is not yet committed through Raft.
     pub is_declared_dead: bool,
 }
 
@@ -251,7 +251,7 @@ mod tests {
         assert_next_incarnation_expires_normally(&mut g);
     }
 
-    /// Checks that after the initial waiting period, the grantor waits only for its own lease duration.
+    /// Checks that a node that restarts after earlier leaders' leases have expired is declared dead after one lease period.
     fn assert_next_incarnation_expires_normally(g: &mut Grantor) {
         g.observe(N, Incarnation(6), true, 400);
         assert_eq!(g.declare_dead(509), []);

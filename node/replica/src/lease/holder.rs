@@ -95,7 +95,7 @@ impl Holder {
         self.sent = self.sent.split_off(&seq);
     }
 
-    /// Records that renewal `seq` was denied. If this run of the node is dead or superseded, the lease ends at once and for good.
+    /// Records that renewal `seq` was denied. If the node was declared dead or has restarted, the lease ends now and for good.
     pub fn denied(&mut self, seq: u64, reason: LeaseDenial) {
         if seq == 0 || seq >= self.next_seq {
             return;

@@ -102,7 +102,7 @@ impl LeaseConfig {
         u64::try_from(with_drift.div_ceil(1_000_000)).unwrap_or(u64::MAX)
     }
 
-    /// Shortens the renewal interval in proportion if the granted `lease_us` is shorter than configured, down to an eighth.
+    /// Returns `renew_every_us`, scaled down if the granted `lease_us` is shorter than configured, but to no less than an eighth.
     fn renewal_interval_for(&self, lease_us: u64) -> u64 {
         let scaled =
             u128::from(self.renew_every_us) * u128::from(lease_us) / u128::from(self.lease_us.max(1));

@@ -16,7 +16,7 @@ pub struct Run {
 /// Consecutive log entries with their epochs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Entries<R> {
-    /// The non-empty runs, in log order. Usually there is only one.
+    /// The entries' epochs, run-length encoded in log order. No run is empty, and usually there is only one.
     runs: SmallVec<[Run; 1]>,
     payloads: R,
 }
@@ -82,7 +82,7 @@ impl<R: EntryStore> Entries<R> {
         self.payloads.append(&others.payloads, from);
     }
 
-    /// Copies the entries that [`EntryStore::copy`] selects.
+    /// Copies up to `max_count` entries and `max_bytes`, starting at index `from`. The first entry may exceed `max_bytes`.
     pub(super) fn copy(&self, from: usize, max_count: usize, max_bytes: usize) -> Entries<R> {
         let payloads = self.payloads.copy(from, max_count, max_bytes);
         let mut entries = Entries { runs: SmallVec::new(), payloads };
@@ -106,7 +106,7 @@ impl<R: EntryStore> Entries<R> {
         }
     }
 
-    /// Drops the entries that [`EntryStore::trim`] selects. Returns their number and the last one's epoch, if there were any.
+    /// Drops the oldest entries, like [`EntryStore::trim`]. If any were dropped, returns their number and the last one's epoch.
     pub(super) fn trim(&mut self, max_count: usize, keep_bytes: usize) -> Option<(u64, Epoch)> {
         let dropped = self.payloads.trim(max_count, keep_bytes) as u64;
         let mut left = dropped;
@@ -126,7 +126,7 @@ impl<R: EntryStore> Entries<R> {
         Some((dropped, epoch?))
     }
 
-    /// Returns the runs of up to `max_count` entries, starting at index `from`.
+    /// Returns the run-length encoded epochs of up to `max_count` entries, starting at index `from`.
     fn runs_from(&self, from: usize, max_count: usize) -> impl Iterator<Item = Run> {
         let mut skipped = from as u64;
         let mut left = max_count as u64;

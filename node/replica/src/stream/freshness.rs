@@ -77,7 +77,7 @@ impl Freshness {
             }
         }
         if reported.is_some_and(|(last, _)| stream.applied() < last) {
-            // Keep waiting for the older entry, if any. Under load, the replica might never catch up with the newest one.
+            // Keep an earlier target in `awaited`. If each message replaced it, a replica under load might never reach it.
             self.awaited = self.awaited.or(reported);
         }
     }

@@ -3,7 +3,7 @@
 use super::{Entries, EntryStore, EpochEnd};
 use predis_types::{Epoch, Sequence};
 
-/// Entries `base + 1 ..= last`, in order.
+/// A partition's in-memory replication log, which holds the entries with sequence numbers `base + 1 ..= last`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Log<R> {
     base: u64,

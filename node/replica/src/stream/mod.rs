@@ -137,7 +137,7 @@ pub struct Part<R> {
 /// The end of an epoch in the current primary's log. Up to `last`, that log equals the log of the primary of `epoch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EpochEnd {
-    /// The epoch.
+    /// The epoch whose end this record describes.
     pub epoch: Epoch,
     /// The last entry that the current primary shares with the primary of `epoch`.
     pub last: Sequence,
@@ -148,11 +148,11 @@ pub struct EpochEnd {
 pub struct PageHead {
     /// The ID of the full sync. The primary numbers them from 1 in each epoch.
     pub sync_id: u64,
-    /// The index of the page. Page 0 makes the replica discard its data.
+    /// The number of this batch of keys within the full sync. Batch 0 makes the replica discard its data.
     pub index: u64,
-    /// The last entry whose effects the page includes.
+    /// The last log entry whose effects this batch of keys includes.
     pub at: Sequence,
-    /// The scan position at which the page begins.
+    /// The scan position at which this batch of keys begins.
     pub from: Cursor,
 }
 

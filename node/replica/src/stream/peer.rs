@@ -6,7 +6,7 @@ use predis_types::Sequence;
 /// How a replica is being brought up to date.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Stage {
-    /// The replica's position is unknown, so the primary probes it.
+    /// The replica's position is unknown, so the primary's next message asks for it.
     Unknown,
     /// The replica receives entries as they are appended.
     Streaming,
@@ -22,18 +22,18 @@ pub(super) struct FullSync {
     pub(super) id: u64,
     /// How many pages (batches of keys) the replica has acknowledged.
     pub(super) pages: u64,
-    /// The scan position at which the next page begins.
+    /// The scan position at which the next batch of keys begins.
     pub(super) from: Cursor,
-    /// The page that is in flight, if any.
+    /// The batch of keys that has been sent but not acknowledged, if any.
     pub(super) in_flight: Option<InFlightPage>,
 }
 
 /// A full sync's batch of keys that has been sent but not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct InFlightPage {
-    /// The last entry whose effects the page includes.
+    /// The last log entry whose effects this batch of keys includes.
     pub(super) at: Sequence,
-    /// The position at which the following page begins, or `None` if this is the last page.
+    /// The scan position at which the next batch of keys begins, or `None` if this batch is the last.
     pub(super) next: Option<Cursor>,
 }
 
@@ -97,7 +97,7 @@ impl Peer {
                 false
             }
             (Stage::FullSync(sync), None) => {
-                // The replica is complete only if it received the last page. Otherwise it is reporting its old, stale data.
+                // The full sync is done only if the replica got the last batch of keys. Otherwise it is reporting its old data.
                 let last = sync.in_flight.take().filter(|page| page.next.is_none());
                 if last.is_none_or(|page| ack.matched < page.at) {
                     return true;
@@ -109,7 +109,7 @@ impl Peer {
             }
             (_, None) if ack.matched >= base => {
                 self.stage = Stage::Streaming;
-                // An earlier full sync, unknown to this record, may have applied uncommitted entries up to this position.
+                // The replica may have applied uncommitted entries up to `ack.matched`, in a full sync that is no longer tracked.
                 self.applied_early.get_or_insert(ack.matched);
                 self.resume_from(ack.matched);
                 false

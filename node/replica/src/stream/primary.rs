@@ -21,7 +21,7 @@ use predis_types::planted::{self, Bug};
 use predis_types::{Epoch, Replica, Sequence};
 use std::collections::BTreeMap;
 
-/// An append trims the log only if it exceeds `max_bytes` divided by this number. Normally, acknowledgements trigger the trim.
+/// An append trims the log only if the log exceeds `max_bytes` divided by this number. Normally, acknowledgements trigger trims.
 const APPEND_TRIM_DIVISOR: usize = 128;
 
 /// The replication state of a partition's primary during one epoch.
@@ -384,11 +384,11 @@ impl<R: EntryStore> PrimaryStream<R> {
         let needed = self.peers.iter().filter(needs_log).map(|(_, peer)| peer.matched);
         let unneeded = needed.min().unwrap_or(self.log.last()).min(self.committed);
         self.log.trim(unneeded, self.config.keep_bytes.max(self.backlog_bytes));
-        // Entries that clients are waiting for are exempt from the normal limit. The requests in flight bound their size, and
-        // without them the replicas could not catch up.
+        // Entries whose commit clients are waiting for may exceed `max_bytes`, because the replicas need them to catch up. Their
+        // total size is bounded by the client requests in flight.
         let max_bytes = self.config.max_bytes.saturating_add(self.log.largest_bytes());
         self.log.trim(self.committed.max(self.exposed), max_bytes.max(self.allowed_bytes));
-        // A hard limit is still needed, because clients may time out and send further writes.
+        // Even uncommitted entries need a hard size limit, because waiting clients may time out and send further writes.
         self.log.trim(self.log.last(), max_bytes.saturating_mul(self.config.awaited_factor));
     }
 }

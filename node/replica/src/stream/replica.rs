@@ -252,7 +252,7 @@ impl<R: EntryStore> ReplicaStream<R> {
         kept
     }
 
-    /// Resets the log if `head` is the first page of a new full sync that this replica needs. Returns true if it did.
+    /// Resets the log if `head` describes the first batch of keys of a new full sync that this replica needs. Returns true if so.
     fn start_full_sync(&mut self, head: PageHead) -> bool {
         let known = self.receiving.is_some_and(|receiving| receiving.sync_id >= head.sync_id);
         let is_unneeded = self.matched >= head.at && self.receiving.is_none() && !self.needs_resync;
@@ -266,7 +266,7 @@ impl<R: EntryStore> ReplicaStream<R> {
         true
     }
 
-    /// Returns true if `head` is the next page of the current full sync.
+    /// Returns true if `head` describes the batch of keys that the current full sync expects next.
     fn is_next_page(&self, head: PageHead) -> bool {
         self.matched == head.at
             && self.receiving == Some(IncomingSync { sync_id: head.sync_id, pages: head.index })

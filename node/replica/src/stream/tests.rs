@@ -48,7 +48,7 @@ fn append(primary: &mut PrimaryStream<Vec<u64>>, payloads: std::ops::RangeInclus
     }
 }
 
-/// Sends one part and acknowledges it. Returns the entries that the replica applied, or `None` if there was nothing to send.
+/// Sends one message and acknowledges it. Returns the entries that the replica applied, or `None` if there was nothing to send.
 fn replicate(
     primary: &mut PrimaryStream<Vec<u64>>,
     to: Replica,
@@ -60,7 +60,7 @@ fn replicate(
     Some(applied)
 }
 
-/// Delivers a part without acknowledging it. Its page, if it has one, ends at `next`.
+/// Delivers a message without acknowledging it. If it has a batch of full-sync keys, the scan continues at `next`.
 fn deliver(
     primary: &mut PrimaryStream<Vec<u64>>,
     to: Replica,
@@ -97,7 +97,7 @@ fn an_entry_is_committed_once_every_in_sync_replica_has_it() {
     let mut c = replica(1);
     append(&mut primary, 1..=2);
     assert_eq!((primary.last(), primary.committed(), primary.lag()), (Sequence(2), Sequence(0), 2));
-    // The first part only probes each replica's position.
+    // The first message to each replica only asks for its position.
     replicate(&mut primary, B, &mut b);
     replicate(&mut primary, C, &mut c);
     assert_eq!(replicate(&mut primary, B, &mut b).unwrap(), [], "nothing is applied before it is committed");
@@ -142,7 +142,7 @@ fn a_part_respects_the_size_limit_but_has_at_least_one_entry() {
     let sizes: Vec<usize> =
         [2, 0, 100].map(|max_bytes| primary.next_part(B, max_bytes).unwrap().entries.len()).into();
     assert_eq!(sizes, [2, 1, 2]);
-    // All three parts are lost.
+    // All three messages are lost, so the primary must resend their five entries.
     primary.handle_failure(B, 0);
     replicate(&mut primary, B, &mut b);
     assert_eq!(primary.next_part(B, MAX_BYTES).unwrap().entries.len(), 5);
@@ -163,7 +163,7 @@ fn a_replica_behind_the_log_gets_a_full_sync_and_concurrent_writes() {
     primary.record_page_end(B, head, at(7));
     b.page_loaded(head, false);
     primary.handle_ack(B, b.ack(), 0);
-    // A write between two pages is sent with the second, and applied immediately because that page already reflects it.
+    // A write between two batches of a full sync is sent with the second, and applied at once because that batch reflects it.
     append(&mut primary, 4..=4);
     let second = primary.next_part(B, MAX_BYTES).unwrap();
     let page = second.page.unwrap();
@@ -186,7 +186,7 @@ fn a_delayed_page_from_an_earlier_session_is_ignored() {
     let late = primary.next_part(B, MAX_BYTES).unwrap();
     primary.record_page_end(B, late.page.unwrap(), at(5));
     primary.handle_failure(B, 0);
-    // The probe shows that the page is missing. It is read again, and may end at a different position.
+    // The replica's reply shows that the batch of keys never arrived. The batch is read again, and may end at another position.
     replicate(&mut primary, B, &mut b);
     let again = primary.next_part(B, MAX_BYTES).unwrap();
     assert_eq!(again.page, late.page);

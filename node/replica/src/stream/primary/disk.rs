@@ -24,8 +24,8 @@ impl<R: EntryStore> PrimaryStream<R> {
 
     /// Records that a replica cannot acknowledge the last message yet, because it is waiting for its disk.
     ///
-    /// As after a lost reply, the next message only asks for the replica's position. But the primary keeps the entries that it
-    /// needs, and its progress towards joining the in-sync set. Otherwise a slow disk would keep it out under steady writes.
+    /// As after a lost reply, the next message only asks for the replica's position. But the primary keeps the entries that the
+    /// replica needs, and lets it continue to join the in-sync set. Otherwise a slow disk would keep it out under steady writes.
     pub fn delayed(&mut self, replica: Replica, now: u64) {
         // Extend an in-sync replica's timeout only if writers wait for the disks too. Otherwise writes continue without the
         // replica, and only the timeout limits how many of them a failover to it can lose.
@@ -43,7 +43,7 @@ impl<R: EntryStore> PrimaryStream<R> {
         peer.awaits_disk = was_streaming;
     }
 
-    /// Returns true if every in-sync replica has every entry, whether or not this node's disk has.
+    /// Returns true if every in-sync replica has every entry, even if some entries are not yet on this node's disk.
     pub fn is_replicated(&self) -> bool {
         self.peers.iter().all(|(replica, peer)| !self.may_be_in_sync(*replica) || peer.matched == self.last())
     }

@@ -122,7 +122,7 @@ impl<R: EntryStore> PrimaryStream<R> {
         peer.awaiting_ack_since.is_some_and(|since| now.saturating_sub(since) >= self.config.ack_timeout_us)
     }
 
-    /// Reports that the proposal for this epoch and version was rejected (`certain`), or that its outcome is unknown.
+    /// Reports that a proposed change of the in-sync set was rejected (`certain` is true), or that its outcome is unknown.
     pub fn set_change_failed(&mut self, epoch: Epoch, version: u64, certain: bool, now: u64) {
         if (epoch, version) != (self.epoch, self.members.version) {
             return;

@@ -7,7 +7,7 @@ use predis_types::{Replica, Sequence};
 /// A replica counts as responsive while its acknowledgement has been pending for less than `ack_timeout_us` divided by this.
 const RESPONSIVE_DIVISOR: u64 = 4;
 
-/// How many bytes the replicas that still acknowledge promptly are behind, as estimates. Throttling writes lets them catch up.
+/// The estimated replication lag, in bytes, of replicas that still acknowledge promptly. Throttling writes lets them catch up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ResponsiveLag {
     /// The lag of the slowest in-sync replica.

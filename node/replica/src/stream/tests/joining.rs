@@ -7,8 +7,8 @@ fn a_replica_needs_all_inherited_entries_to_join() {
     let mut b = ReplicaStream::new(Epoch(1), StreamConfig { keep_bytes: 1000, ..CONFIG });
     receive_entries(&mut b, 1, &[(1, 1), (1, 2), (1, 3)], 2);
     let (mut primary, ..) = b.promote(B, Epoch(2), members(2, &[B, C], &[ME, B, C]), 0);
-    // C is in sync but does not respond, so entry 3 may have been committed. A third replica receives two entries, and then the
-    // last.
+    // The previous primary may have committed entry 3, since C, which is in sync but silent, may have it too. So a third replica
+    // may not join with entries 1 and 2 only.
     let mut third = replica(2);
     replicate(&mut primary, ME, &mut third);
     let part = primary.next_part(ME, 2).unwrap();
@@ -51,7 +51,7 @@ fn a_replica_joins_only_once_the_writes_in_its_full_sync_are_committed() {
     replicate(&mut primary, B, &mut b);
     assert!(b.is_complete() && b.applied() == Sequence(3) && primary.committed() == Sequence(2));
     assert_eq!(primary.poll_set_change(0), None);
-    // A skipped version makes the primary forget the full sync, but B keeps its data.
+    // The primary misses version 2 of the replica set, and so forgets B's full sync. B keeps its data.
     primary.update_members(members(3, &[ME, C], &[ME, B, C]), 0);
     replicate(&mut primary, B, &mut b);
     assert_eq!((primary.acknowledged_by(Sequence(3)), primary.poll_set_change(0)), (1, None));
