@@ -73,7 +73,7 @@ impl ProposeError {
     }
 }
 
-/// Why a majority recovery was rejected or did not finish.
+/// Why a recovery from the permanent loss of the Raft majority was rejected or did not finish.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecoverError {
     /// A leader was active recently, so a majority may still exist.
@@ -84,7 +84,7 @@ pub enum RecoverError {
     LeaderActive {
         /// The member that heard from a leader.
         node: NodeId,
-        /// The time since that member heard from a leader, in milliseconds.
+        /// The time since `node` last heard from a leader, in milliseconds.
         quiet_ms: u64,
     },
     /// A member that seemed lost is reachable from another survivor.
@@ -92,7 +92,7 @@ pub enum RecoverError {
     Reachable {
         /// The member that seemed lost.
         node: NodeId,
-        /// The survivor that reached it.
+        /// The surviving member that could reach `node`.
         by: NodeId,
     },
     /// A member that an earlier recovery excluded is still running.
@@ -101,7 +101,7 @@ pub enum RecoverError {
         /// The excluded member.
         node: NodeId,
     },
-    /// The members named as lost differ from the unreachable ones, which this variant lists.
+    /// The operator's list of lost members does not match the unreachable members. The value is the set of unreachable ones.
     #[error("the unreachable members must be named as lost: {0:?}")]
     LostMismatch(BTreeSet<NodeId>),
     /// The reachable members can elect a leader without a recovery.
@@ -110,7 +110,7 @@ pub enum RecoverError {
         /// A member that could win the election.
         node: NodeId,
     },
-    /// The listed members began a recovery and did not finish it, and members that it treated as lost have since returned.
+    /// The listed members are in an unfinished majority recovery, and members that were declared lost in it have since returned.
     #[error(
         "node {} had started a majority recovery without the other members, which are back: stop it \
          permanently and join it again with an empty data directory; if that leaves no majority, name it as \
@@ -128,7 +128,7 @@ pub enum RecoverError {
     /// The recovery started but did not finish, and must be run again.
     #[error("the majority recovery was interrupted at node {node}, run the command again: {reason}")]
     Interrupted {
-        /// The member at which a step failed.
+        /// The member at which a step of the recovery failed.
         node: NodeId,
         /// The cause of the failure.
         reason: String,

@@ -1,4 +1,4 @@
-//! Cluster generations. When an operator recovers a cluster that has lost its Raft majority, they keep the lost members out.
+//! Cluster generations, which keep the lost members out after an operator has recovered a cluster that lost its Raft majority.
 //!
 //! Each recovery starts a new generation. The excluded members may still be a majority of the old voters, so they could elect a
 //! leader, grant leases and overwrite the survivors' logs. Therefore every call between members carries the caller's generation,
@@ -23,7 +23,7 @@ use tonic::{
 /// The gRPC header that carries the sender's [`Generation`], in requests and in error replies.
 const HEADER: &str = "predis-generation";
 
-/// The key under which the generation is stored in [`Space::Vote`].
+/// The key in [`Space::Vote`] for this member's [`Generation`], the id of its latest recovery from a lost majority.
 const DISK_KEY: &[u8] = b"generation";
 
 /// The number of random low bits in a [`Generation`]. They differ if two parts of a cluster recover independently.
@@ -51,7 +51,7 @@ impl Generation {
         Generation((self.number() + 1) << NONCE_BITS | mix64(random) >> (u64::BITS - NONCE_BITS))
     }
 
-    /// Reads a member's generation from its disk. Returns 0, which means no recovery so far, if none is stored.
+    /// Reads the id of a member's latest majority recovery from its disk. Returns 0, which means no recovery, if none is stored.
     pub(crate) fn load(disk: &dyn Disk) -> io::Result<Generation> {
         let Some(bytes) = disk.get(Space::Vote, DISK_KEY)? else { return Ok(Generation::default()) };
         serde_json::from_slice(&bytes).map_err(io::Error::from)
@@ -90,7 +90,7 @@ pub(crate) struct Fence {
     own: AtomicU64,
     /// Held for reading while a message that changes the log or the vote is handled, and for writing by recovery steps.
     in_flight: RwLock<()>,
-    /// The generation of the recovery that excluded this member, once that is known.
+    /// The id of the majority recovery that excluded this member from the cluster, once a peer has reported one.
     excluded_by: watch::Sender<Option<Generation>>,
 }
 
@@ -111,8 +111,8 @@ impl Fence {
         }
     }
 
-    /// Rejects a caller whose generation differs from this member's. If the recovery that began this generation `is_committed`,
-    /// the error carries the generation, from which the caller can learn that the cluster has continued without it.
+    /// Rejects a caller whose latest majority recovery differs from this member's. If `is_committed` says that Raft has committed
+    /// this member's recovery, the error carries its id, from which the caller can learn that the cluster continued without it.
     pub(crate) fn check(&self, metadata: &MetadataMap, is_committed: bool) -> Result<(), Status> {
         let own = self.own();
         let theirs = Generation::from_headers(metadata);
@@ -135,7 +135,7 @@ impl Fence {
         Err(rejection)
     }
 
-    /// Like [`Fence::check`], but also keeps the generation from changing while the guard is held.
+    /// Like [`Fence::check`], but also keeps this member from joining a majority recovery while the guard is held.
     pub(crate) async fn check_and_pin(
         &self,
         metadata: &MetadataMap,
@@ -146,14 +146,14 @@ impl Fence {
         Ok(guard)
     }
 
-    /// Blocks changes of generation, and messages that change the log or the vote, while the guard is held. Returns `None` if
-    /// this member is not in `generation`.
+    /// While the guard is held, this member cannot join or leave a majority recovery, or handle messages that change the log or
+    /// the vote. Returns `None` if `generation` is not the id of its latest recovery.
     pub(crate) async fn lock_exclusive(&self, generation: Generation) -> Option<RwLockWriteGuard<'_, ()>> {
         let guard = self.in_flight.write().await;
         (self.own() == generation).then_some(guard)
     }
 
-    /// Switches to `generation`, after the messages in progress have been handled and `store` has made it durable.
+    /// Sets the id of this member's latest majority recovery, once messages in progress are handled and `store` has saved the id.
     pub(crate) async fn switch_to<E>(
         &self,
         generation: Generation,

@@ -271,7 +271,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        // This needs no sync: the leader sends the commit index again, so losing it only delays applying.
+        // The commit index needs no sync. If a crash loses it, entries are applied later, when the leader sends it again.
         self.store(COMMITTED, &committed).map_err(write_error)
     }
 
@@ -296,7 +296,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        // When openraft installs a snapshot, it purges the log while the snapshot file is still being written.
+        // Wait until the snapshot is on disk: when openraft installs one, it purges the log before the file is complete.
         if let Some(snapshot) = &mut self.snapshot {
             let saved =
                 snapshot.wait_for(|saved| saved.failure.is_some() || saved.last >= Some(log_id)).await;

@@ -29,7 +29,7 @@ use tokio::sync::watch;
 pub struct Published {
     /// The index of the last log entry applied.
     pub index: u64,
-    /// The cluster metadata after that entry.
+    /// The cluster metadata after the log has been applied up to `index`.
     pub state: Arc<ClusterState>,
     /// Each member's gRPC address, by node id.
     pub addresses: Arc<BTreeMap<u64, String>>,
@@ -223,7 +223,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             self.record_failure(&error);
             read_error(error)
         })?;
-        // Use the position and membership that openraft passes in, because the rest of its state is based on them.
+        // Prefer the log id and membership in `meta` to those in the snapshot data, because openraft's own state uses `meta`.
         received.last = meta.last_log_id;
         received.membership = meta.last_membership.clone();
         self.save(&received).await?;

@@ -18,12 +18,12 @@ pub const VIRTUAL_NODES: u32 = 200;
 /// The maximum number of points per node. More would cost memory without improving the order of preference.
 const MAX_POINTS: u64 = 4000;
 
-/// The ring of one set of nodes and weights.
+/// A consistent-hash ring of weighted nodes, which gives each partition an order of preference over them.
 pub struct Ring {
     ring: HashRing<Point, StableHash>,
     /// The owner of each point in ring order, as an index into `nodes`.
     owners: Vec<u32>,
-    /// The points' hashes, in the same order.
+    /// The hash of each point on the ring, in ascending order.
     hashes: Vec<u64>,
     /// The node ids, in ascending order.
     nodes: Vec<NodeId>,

@@ -41,9 +41,9 @@ pub struct NodeInfo {
     pub resp: Endpoint,
     /// The gRPC address.
     pub grpc: Endpoint,
-    /// Its zone, unique within its region; empty when zones are not used.
+    /// The node's zone, whose name is unique within its region; empty when zones are not used.
     pub zone: String,
-    /// Its region; empty when regions are not used.
+    /// The node's region; empty when regions are not used.
     pub region: String,
     /// Whether the cluster metadata lists the node as up.
     pub up: bool,
@@ -69,7 +69,7 @@ pub enum Route {
     Primary {
         /// The partition that contains the slot.
         partition: PartitionId,
-        /// Its primary.
+        /// The partition's primary.
         node: NodeId,
         /// The partition's epoch.
         epoch: Epoch,

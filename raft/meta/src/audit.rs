@@ -10,13 +10,13 @@ use std::collections::VecDeque;
 /// The maximum number of audit entries. The oldest is dropped first.
 pub const MAX_AUDIT_ENTRIES: usize = 1000;
 
-/// One accepted command.
+/// The audit log's record of one accepted metadata command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AuditEntry {
     /// The command's index in the Raft log.
     pub index: u64,
-    /// When it was proposed, in milliseconds since the Unix epoch, by the proposer's clock.
+    /// When the command was proposed, in milliseconds since the Unix epoch, by the proposer's clock.
     pub at_ms: u64,
     /// The user or node that requested the change.
     pub actor: String,

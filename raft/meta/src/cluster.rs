@@ -15,7 +15,7 @@ pub struct ClusterInfo {
     pub partitions: PartitionCount,
     /// The replication factor, including the primary: 1 to `MAX_COPIES`.
     pub copies: u8,
-    /// The key of the hash that orders keys within a partition, the same on every node so that a scan
-    /// position survives a change of primary.
+    /// The seed of the hash function that orders keys within a partition. It is the same on every node, so that a SCAN cursor
+    /// survives a change of primary.
     pub hash_key: [u64; 2],
 }

@@ -64,7 +64,7 @@ pub enum Action {
     },
     /// Adds a member and allocates its node id. The member counts as down until its first [`Action::Boot`].
     IssueNode {
-        /// The node, with the state's `next_node_id` as its id.
+        /// The joining node. Its id must equal [`crate::ClusterState::next_node_id`].
         member: NewMember,
     },
     /// Records a new incarnation (run) of a node. Its previous run loses its primary roles and leaves all in-sync sets.
@@ -91,8 +91,8 @@ pub enum Action {
         /// The boot counter of the run that died. The command is rejected if the node has restarted since.
         incarnation: Incarnation,
     },
-    /// Announces a graceful shutdown. The node keeps its roles until it is down. Its partitions then wait longer for it to return
-    /// than after a crash.
+    /// Announces a graceful shutdown. The node stays a primary or replica until it is declared down. Its partitions then wait
+    /// longer for it to return than after a crash.
     Stopping {
         /// The node.
         node: NodeId,
@@ -149,7 +149,7 @@ pub enum Action {
     },
     /// Creates a tenant.
     CreateTenant {
-        /// The tenant, with the state's `next_tenant_id` as its id.
+        /// The tenant to create. Its id must equal [`crate::ClusterState::next_tenant_id`].
         tenant: NewTenant,
     },
     /// Replaces a tenant's settings.
@@ -224,7 +224,7 @@ pub enum Action {
     /// Acquires the lease on a job that only one node may run at a time, such as training eviction models. Renews the lease if
     /// `holder` and `token` match the current one.
     AcquireRole {
-        /// The role's name.
+        /// The name of the job whose lease is requested.
         role: String,
         /// The requesting node and its boot counter. The node must be up, and must not have restarted since.
         holder: Replica,
@@ -235,11 +235,11 @@ pub enum Action {
     },
     /// Releases a lease taken with [`Action::AcquireRole`], so that another node can take over the job.
     ReleaseRole {
-        /// The role's name.
+        /// The name of the job whose lease is released.
         role: String,
         /// The lease's current holder.
         holder: Replica,
-        /// The lease's token.
+        /// The fencing token with which the lease was acquired.
         token: u64,
     },
     /// Stores a model for the `learned` eviction policy. It is not used until [`Action::TryModel`] starts an experiment.
@@ -256,7 +256,7 @@ pub enum Action {
     },
     /// Starts an A/B test in which a candidate model decides evictions for some keys, or updates its share and deadline.
     TryModel {
-        /// The model.
+        /// The id of the eviction model to test.
         id: String,
         /// The share of keys on which the model is tested: 1 to 5000 of every 10,000.
         share: u16,
@@ -267,23 +267,23 @@ pub enum Action {
     },
     /// Promotes a model from its experiment to production, where it applies to all of the tenant's keys.
     PromoteModel {
-        /// The model.
+        /// The id of the eviction model to promote.
         id: String,
-        /// The reason, in up to 200 characters.
+        /// Why the model is promoted, in up to 200 characters.
         reason: String,
     },
     /// Rejects a candidate model, and ends its experiment if it has one.
     RefuseModel {
-        /// The model.
+        /// The id of the eviction model to reject.
         id: String,
-        /// The reason, in up to 200 characters.
+        /// Why the model is rejected, in up to 200 characters.
         reason: String,
     },
     /// Withdraws the eviction model that is in production. The previous model takes over if its content is still stored.
     RollBackModel {
-        /// The model.
+        /// The id of the eviction model to withdraw.
         id: String,
-        /// The reason, in up to 200 characters.
+        /// Why the model is withdrawn, in up to 200 characters.
         reason: String,
     },
     /// Loads, replaces and removes libraries of functions.
@@ -319,7 +319,7 @@ pub struct InSyncChange {
     pub epoch: Epoch,
     /// The expected current version of the in-sync set.
     pub version: u64,
-    /// The new set. It must include the primary. Each entry must name the current run of an assigned node that is up.
+    /// The new in-sync set, including the primary. Each entry must be an assigned node that is up, with its current boot counter.
     pub in_sync: BTreeSet<Replica>,
 }
 
@@ -335,7 +335,7 @@ pub struct PlacementChange {
     pub version: u64,
     /// All assigned replicas after the change: distinct members, primary first. An unassigned replica leaves the in-sync set.
     pub replicas: Vec<NodeId>,
-    /// The effect on the primary.
+    /// Whether and how the partition's primary changes.
     pub kind: PlacementKind,
 }
 
@@ -359,7 +359,7 @@ pub enum PlacementKind {
         /// The new primary.
         to: Replica,
     },
-    /// Like `Restart`, but the new primary continues from data that it still has in memory or on disk, so no loss is counted.
+    /// Gives a partition without in-sync replicas a primary that still has its data in memory or on disk. No loss is counted.
     Resume {
         /// The new primary.
         to: Replica,
@@ -367,7 +367,7 @@ pub enum PlacementKind {
     /// Transfers an empty partition, which its primary has stopped serving, to a node that need not be in sync. It occurs only
     /// in old logs: a partition that may have keys changes its primary with `Promote`.
     HandOver {
-        /// The primary.
+        /// The current primary, which gives up the partition.
         from: Replica,
         /// The new primary.
         to: Replica,

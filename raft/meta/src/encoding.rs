@@ -27,7 +27,7 @@ pub enum DecodeError {
          this node"
     )]
     TooNew {
-        /// The version in the envelope.
+        /// The metadata version that the data declares.
         found: u32,
         /// The newest version this code reads.
         newest: u32,
@@ -38,7 +38,7 @@ pub enum DecodeError {
     /// The data does not match the schema of its version.
     #[error("malformed version {version}: {source}")]
     Malformed {
-        /// The version in the envelope.
+        /// The metadata version that the data declares.
         version: u32,
         /// The parse error, with its position.
         source: serde_json::Error,
@@ -55,7 +55,7 @@ pub enum DecodeError {
      upgrade them"
 )]
 pub struct VersionTooOld {
-    /// The feature that the version cannot represent.
+    /// The feature that the requested metadata version cannot represent.
     pub what: &'static str,
     /// The requested metadata version.
     pub level: u32,

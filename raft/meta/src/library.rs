@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The libraries of one tenant.
+/// One tenant's Redis function libraries (FUNCTION LOAD).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Libraries {
-    /// The number of changes so far, which is used for compare-and-set.
+    /// How many times the tenant's libraries have changed. An update must name the current value, as a compare-and-set.
     pub version: u64,
     /// The source code by library name.
     pub texts: BTreeMap<String, String>,

@@ -53,7 +53,7 @@ pub const MAX_SHARE: u16 = 5_000;
 /// The longest address, in bytes: a DNS name, a colon, a port.
 pub const MAX_ADDRESS_BYTES: usize = 261;
 
-/// The greatest weight of a member.
+/// The maximum weight of a member. The weight sets the member's relative share of the partitions.
 pub const MAX_WEIGHT: u32 = 10_000;
 
 /// The most changes one placement command may carry, so that its encoding stays below 128 KiB.

@@ -25,11 +25,11 @@ pub struct Addresses {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// It may hold partitions.
+    /// The member may hold partitions.
     Active,
-    /// Its partitions are to be moved away; it stays a member.
+    /// The member's partitions are to be moved to other nodes, but it stays in the cluster.
     Draining,
-    /// Its partitions are to be moved away, then it is to be removed.
+    /// The member's partitions are to be moved to other nodes, and it is then removed from the cluster.
     Leaving,
 }
 
@@ -65,17 +65,17 @@ impl fmt::Display for Status {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
-    /// Its id, never used again after it leaves.
+    /// The member's id, which is never reused after it leaves.
     pub id: NodeId,
-    /// Its name, unique among members that are up.
+    /// The member's name, unique among members that are up.
     pub name: String,
     /// The advertised addresses.
     pub addrs: Addresses,
-    /// The failure zone it runs in; empty if none is configured.
+    /// The member's failure zone; empty if none is configured.
     pub zone: String,
-    /// The region it runs in; empty if none is configured.
+    /// The member's region; empty if none is configured.
     pub region: String,
-    /// Its share of the partitions relative to other members: 1 to 10000.
+    /// The member's share of the partitions relative to other members: 1 to 10000.
     pub weight: u32,
     /// Whether the member is active, draining or leaving.
     pub mode: Mode,
@@ -85,14 +85,14 @@ pub struct Member {
     pub incarnation: Incarnation,
     /// The newest metadata format version that the node supports, as reported at its latest start or else when it joined.
     pub metadata_version: u32,
-    /// When its id was issued, in milliseconds since the Unix epoch.
+    /// When the member joined and was given its id, in milliseconds since the Unix epoch.
     pub joined_at_ms: u64,
-    /// When mode, status or weight last changed, or it last booted, in milliseconds since the Unix epoch.
+    /// When the member last booted or changed its mode, status or weight, in milliseconds since the Unix epoch.
     pub changed_at_ms: u64,
     /// Whether the node has announced a graceful shutdown. The flag stays set until the node starts again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopping: bool,
-    /// Whether the node has reported in its latest run that it cannot write to its disk. It stays set while the node is down.
+    /// Whether the node has reported failing disk writes since it last started. The flag stays set while the node is down.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_failing: bool,
 }
@@ -108,15 +108,15 @@ impl Member {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewMember {
-    /// The id it gets: the state's `next_node_id`.
+    /// The new member's id, which must equal [`crate::ClusterState::next_node_id`].
     pub id: NodeId,
     /// The name: 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
     pub name: String,
     /// The advertised addresses.
     pub addrs: Addresses,
-    /// Its failure zone, a name or empty.
+    /// The node's failure zone; empty if none is configured.
     pub zone: String,
-    /// Its region, a name or empty.
+    /// The node's region; empty if none is configured.
     pub region: String,
     /// The placement weight, from 1 to 10000. The default is [`DEFAULT_WEIGHT`].
     pub weight: u32,

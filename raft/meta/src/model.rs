@@ -39,7 +39,7 @@ pub struct Trial {
     pub salt: u64,
     /// The start time, in Unix milliseconds.
     pub began_at_ms: u64,
-    /// The deadline in Unix milliseconds, which applies even if the result is inconclusive.
+    /// The experiment's deadline in Unix milliseconds, which applies even if its result is inconclusive.
     pub ends_at_ms: u64,
 }
 
@@ -61,8 +61,8 @@ pub struct Model {
     /// before [`crate::MODEL_SOURCE_VERSION`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub source: String,
-    /// When it was added, in milliseconds since the Unix epoch.
+    /// When the model was added, in milliseconds since the Unix epoch.
     pub added_at_ms: u64,
-    /// When its status last changed, in milliseconds since the Unix epoch.
+    /// When the model's status last changed, in milliseconds since the Unix epoch.
     pub changed_at_ms: u64,
 }

@@ -13,7 +13,7 @@ pub enum Outcome {
     Done,
     /// A node id was issued.
     NodeIssued {
-        /// The id.
+        /// The new member's id.
         node: NodeId,
     },
     /// A node was removed from in-sync sets, because it restarted, was declared dead or was deposed as a primary.
@@ -26,7 +26,7 @@ pub enum Outcome {
     },
     /// Assigned replicas or primaries were changed.
     Placed {
-        /// Partitions that were started empty after having been served, ascending.
+        /// Partitions that lost their data because the command restarted them empty, ascending.
         lost: Vec<PartitionId>,
     },
     /// In-sync sets were replaced.
@@ -36,10 +36,10 @@ pub enum Outcome {
     },
     /// A tenant was created.
     TenantCreated {
-        /// Its id.
+        /// The new tenant's id.
         tenant: TenantId,
     },
-    /// A role lease was acquired or renewed.
+    /// The lease on a job that only one node may run at a time was acquired or renewed.
     RoleHeld {
         /// The lease's fencing token.
         token: u64,

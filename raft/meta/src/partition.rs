@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionState {
-    /// A counter that increases by one when `primary` changes, including to or from `None`, or is promoted again.
+    /// A counter that increases by one when `primary` changes, including to or from `None`, or the same primary is re-promoted.
     pub epoch: Epoch,
     /// The replica that may serve the partition while it has a lease. It is `None` until a lost primary is replaced.
     pub primary: Option<Replica>,
@@ -29,8 +29,8 @@ pub struct PartitionState {
     pub lost: u64,
     /// The time of the last data loss, in Unix milliseconds.
     pub lost_at_ms: Option<u64>,
-    /// The replicas that may still have all data of a partition without a primary: the last primary, and all that have left the
-    /// in-sync set since. Nothing is committed without a primary, so each had every committed write. A new primary clears it.
+    /// While the partition has no primary: its last primary, and the replicas that have left the in-sync set since. Nothing is
+    /// committed without a primary, so each may still have every committed write. The set is empty while there is a primary.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub last_holders: BTreeSet<Replica>,
     /// The nodes that dropped out of the in-sync set and have not rejoined it. Each may still have the data, possibly out of
@@ -71,7 +71,7 @@ impl PartitionState {
     }
 }
 
-/// Whether partitions record `last_holders` and `former_replicas`.
+/// Whether partitions record which replicas have left their in-sync sets, in `last_holders` and `former_replicas`.
 #[derive(Clone, Copy)]
 pub(crate) enum History {
     /// Some member runs a release that cannot read `last_holders` and `former_replicas`, so they stay empty.

@@ -31,7 +31,7 @@ pub struct ClusterState {
     pub(crate) libraries: BTreeMap<TenantId, Libraries>,
     pub(crate) audit: VecDeque<AuditEntry>,
     pub(crate) applied_index: u64,
-    /// The node that owns this instance. It is not replicated, so the encoding and the digest omit it.
+    /// The node on which this copy of the metadata is kept. The field is not replicated, so the encoding and the digest omit it.
     #[serde(skip)]
     pub(crate) local_node: Option<NodeId>,
 }
@@ -154,7 +154,7 @@ impl ClusterState {
         &self.roles
     }
 
-    /// Returns the fencing token that the next role lease will get.
+    /// Returns the fencing token for the next new lease taken with [`crate::Action::AcquireRole`].
     pub fn next_fencing_token(&self) -> u64 {
         self.next_fencing_token
     }
@@ -203,7 +203,7 @@ impl ClusterState {
         self.applied_index
     }
 
-    /// Records which node owns this instance. The value is neither replicated nor encoded.
+    /// Records on which node this copy of the metadata is kept. The value is neither replicated nor encoded.
     pub fn set_local_node(&mut self, node: Option<NodeId>) {
         self.local_node = node;
     }

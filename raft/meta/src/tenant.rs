@@ -19,9 +19,9 @@ string_enum! {
 string_enum! {
     /// When a write is acknowledged.
     Ack: "ack" {
-        /// As soon as the primary executed it.
+        /// A write is acknowledged as soon as the primary has executed it.
         Async = "async",
-        /// Once every in-sync replica has it.
+        /// A write is acknowledged once every in-sync replica has it.
         Quorum = "quorum",
     }
 }
@@ -30,7 +30,7 @@ string_enum! {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TenantSettings {
-    /// When its writes are acknowledged.
+    /// Whether the tenant's writes wait for the in-sync replicas before they are acknowledged.
     pub ack: Ack,
     /// The lower-case name of the eviction policy.
     pub policy: String,
@@ -54,15 +54,15 @@ impl TenantSettings {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tenant {
-    /// Its id, never used again after it is removed.
+    /// The tenant's id, which is never reused after it is removed.
     pub id: TenantId,
-    /// Its name, unique in the cluster.
+    /// The tenant's name, unique in the cluster.
     pub name: String,
-    /// How its keys are distributed over partitions.
+    /// How the tenant's keys are distributed over partitions.
     pub placement: TenantPlacement,
     /// The mutable settings.
     pub settings: TenantSettings,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// When the tenant was created, in milliseconds since the Unix epoch.
     pub created_at_ms: u64,
     /// Whether the tenant's writes have caused evictions, and it has not been well below its memory budget since. Such a tenant
     /// has no free memory, so nodes may evict its keys to make space for replicas after a failure or during an upgrade.
@@ -74,11 +74,11 @@ pub struct Tenant {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewTenant {
-    /// The id it gets: the state's `next_tenant_id`, 0 for the default tenant of a new cluster.
+    /// The new tenant's id, which must equal [`crate::ClusterState::next_tenant_id`]. A new cluster's default tenant has id 0.
     pub id: TenantId,
     /// The name: 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
     pub name: String,
-    /// How its keys are distributed over partitions.
+    /// How the tenant's keys are distributed over partitions.
     pub placement: TenantPlacement,
     /// The initial settings.
     pub settings: TenantSettings,

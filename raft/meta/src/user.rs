@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 string_enum! {
     /// A user's permissions.
     UserRole: "role" {
-        /// Read keys.
+        /// The user may read keys.
         ReadOnly = "read_only",
-        /// Read and write keys.
+        /// The user may read and write keys.
         ReadWrite = "read_write",
-        /// Also inspect and tune the running cluster.
+        /// The user may read and write keys, and inspect and tune the running cluster.
         Operator = "operator",
-        /// Also manage users and their access.
+        /// The user has an operator's permissions, and may also manage users and their access.
         Admin = "admin",
     }
 }
@@ -24,11 +24,11 @@ string_enum! {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Token {
-    /// A name that is not secret, unique among the user's tokens.
+    /// The token's name, which is not secret and is unique among the user's tokens.
     pub id: String,
     /// SHA-256 of the token, 64 lower-case hexadecimal digits, unique in the cluster.
     pub hash: String,
-    /// When it was added, in milliseconds since the Unix epoch.
+    /// When the token was added, in milliseconds since the Unix epoch.
     pub created_at_ms: u64,
     /// The expiry time in Unix milliseconds, or `None` if the token never expires.
     pub expires_at_ms: Option<u64>,
@@ -38,7 +38,7 @@ pub struct Token {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct User {
-    /// Its name, unique in the cluster.
+    /// The user's name, unique in the cluster.
     pub name: String,
     /// The tenant whose keys the user accesses.
     pub tenant: TenantId,
@@ -48,7 +48,7 @@ pub struct User {
     pub enabled: bool,
     /// The user's tokens, oldest first. Any of them authenticates the user.
     pub tokens: Vec<Token>,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// When the user was created, in milliseconds since the Unix epoch.
     pub created_at_ms: u64,
 }
 
@@ -56,7 +56,7 @@ pub struct User {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewToken {
-    /// The name: 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
+    /// The token's name: 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
     pub id: String,
     /// SHA-256 of the token, 64 lower-case hexadecimal digits, not used by any other token.
     pub hash: String,
@@ -70,7 +70,7 @@ pub struct NewToken {
 pub struct NewUser {
     /// The name: 1 to 64 bytes of letters, digits, `.`, `_`, `-`.
     pub name: String,
-    /// Its tenant.
+    /// The tenant whose keys the user accesses.
     pub tenant: TenantId,
     /// The user's permissions.
     pub role: UserRole,

@@ -28,10 +28,10 @@ use crate::{Action, ClusterState, MetaCommand, VersionTooOld};
 use chain::{Downgrade, Unsupported, Versioned};
 use v7::V7;
 
-/// The newest version this code writes. It reads this one and all before it.
+/// The newest metadata format version that this release writes. It reads this version and all earlier ones.
 pub const VERSION: u32 = 8;
 
-/// The oldest version this code writes, for members that read no newer one.
+/// The oldest metadata format version that this release can write, for members that have not been upgraded.
 pub const OLDEST_WRITTEN: u32 = 4;
 
 /// The first version that records [`crate::PartitionState::last_holders`] and [`Action::Stopping`].

@@ -25,7 +25,7 @@ pub(super) struct Backend(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     storage: Box<dyn StorageBackend>,
-    /// The file behind `storage`, unless a test simulates it.
+    /// The file that `storage` writes to, for preallocating disk space. It is `None` if a test simulates the storage.
     file: Option<File>,
     queue: Mutex<VecDeque<Operation>>,
 }
@@ -39,8 +39,8 @@ enum Operation {
 
 impl Backend {
     pub(super) fn of_file(file: File) -> io::Result<Backend> {
-        // Linux keeps the pages of a failed sync in its cache, although the disk lacks them. Dropping the cached pages
-        // reveals what is durable, whether or not this sync succeeds.
+        // After a failed sync, Linux keeps pages in its cache that never reached the disk. Drop the cached pages, even if this
+        // sync fails, so that reads see only durable data.
         let _ = file.sync_data();
         fadvise(&file, 0, None, Advice::DontNeed)?;
         let backend = Backend::new(FileBackend::new(file.try_clone()?), Some(file));
@@ -52,7 +52,7 @@ impl Backend {
         Backend(Arc::new(Shared { storage: Box::new(storage), file, queue: Mutex::default() }))
     }
 
-    /// Retries the operations that were queued because the disk was full. A commit is durable only once this succeeds after it.
+    /// Retries the operations that a full disk left queued. A redb commit is durable only once a later `drain` has succeeded.
     pub(super) fn drain(&self) -> io::Result<()> {
         let mut queue = lock(&self.0.queue);
         while let Some(operation) = queue.front() {
@@ -85,7 +85,7 @@ impl Backend {
         }
     }
 
-    /// Preallocates disk blocks for `len` bytes plus [`RESERVE_BYTES`]. Errors are ignored, because the database works without.
+    /// Preallocates disk blocks for `len` bytes plus [`RESERVE_BYTES`]. Errors are ignored, because preallocation is optional.
     fn reserve(&self, len: u64) {
         if let Some(file) = &self.0.file {
             let _ = fallocate(file, FallocateFlags::KEEP_SIZE, 0, len + RESERVE_BYTES);

@@ -24,7 +24,7 @@ const CACHE_BYTES: usize = 1 << 20;
 
 type Table = TableDefinition<'static, &'static [u8], &'static [u8]>;
 
-/// A data directory.
+/// The [`Disk`] that stores Raft's log, vote and snapshot in a node's data directory.
 #[derive(Clone)]
 pub struct FileDisk {
     inner: Arc<Inner>,
@@ -49,7 +49,7 @@ impl FileDisk {
         if !path.exists() {
             let legacy = sled::read(&folder)?;
             let new = folder.join("log.new");
-            // An interrupted attempt may have left this file behind.
+            // An interrupted attempt to create the database may have left `log.new` behind.
             ignore_not_found(fs::remove_file(&new))?;
             let disk =
                 FileDisk::with_backend(directory, new.clone(), Backend::of_file(File::create_new(&new)?)?)?;
@@ -126,7 +126,7 @@ impl Inner {
         result().map_err(|error| database_error(&self.path, error))
     }
 
-    /// Makes all earlier commits durable, by following them with a durable one.
+    /// Makes all earlier redb commits durable, by following them with a commit that syncs the file.
     fn sync(&self) -> io::Result<()> {
         let drain = || self.backend.drain().map_err(|error| in_file(&self.path, &error));
         // First retry the writes that a full disk left queued. Otherwise each failed sync would queue another commit.
@@ -330,7 +330,7 @@ mod tests {
         let file = file.after_power_loss();
         file.0.lock().unwrap().full = true;
         let disk = file.disk().unwrap();
-        // This is more than the cache holds, so reads depend on the queue.
+        // This overflows redb's page cache, so reads must find the data among the writes that the full disk left queued.
         (1..40).for_each(|key| put(&disk, key, 100_000).unwrap());
         assert_eq!(disk.sync().await.unwrap_err().kind(), io::ErrorKind::StorageFull);
         assert_eq!(keys(&disk).len(), 40);

@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-/// How often an operation that has found no space is repeated.
+/// The interval between retries of an operation that failed because the disk is full.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A disk wrapper that handles a full disk by waiting for space or, in a single-node cluster, by deferring writes in memory.
@@ -28,7 +28,7 @@ pub struct MetadataDisk {
     disk: Arc<dyn Disk>,
     may_defer: AtomicBool,
     is_closed: AtomicBool,
-    /// The error of the sync that is waiting for space.
+    /// The out-of-space error, for as long as a sync is waiting for free disk space.
     stall: Mutex<Option<String>>,
     deferred: Mutex<Option<Deferred>>,
     /// Held while the writes buffered in memory are written to the disk, so that only one flush runs at a time.
@@ -48,7 +48,7 @@ enum Write {
 }
 
 impl MetadataDisk {
-    /// Wraps a disk. Operations wait for space until [`MetadataDisk::set_sole_member`] is called.
+    /// Wraps a disk. While it is full, writes wait for space, unless [`MetadataDisk::set_sole_member`] allows buffering them.
     pub fn new(disk: Arc<dyn Disk>) -> Arc<MetadataDisk> {
         Arc::new(MetadataDisk {
             disk,
@@ -65,7 +65,7 @@ impl MetadataDisk {
         self.may_defer.store(is_sole_member, SeqCst);
     }
 
-    /// Returns true while Raft waits for space, and therefore cannot follow the cluster.
+    /// Returns true while Raft waits for free disk space, and therefore cannot store log entries or votes.
     pub fn is_stalled(&self) -> bool {
         lock(&self.stall).is_some()
     }
@@ -76,7 +76,7 @@ impl MetadataDisk {
         stall.or_else(|| lock(&self.deferred).as_ref().map(|deferred| deferred.error.clone()))
     }
 
-    /// Makes operations fail instead of waiting, so that the node can stop.
+    /// Makes operations fail instead of waiting for free disk space, so that the node can stop.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, SeqCst);
     }
@@ -111,14 +111,14 @@ impl MetadataDisk {
                     break;
                 }
             }
-            // The write stays in the queue until now, so that reads always find it.
+            // Dequeue the write only now that the disk has it, so that reads always find it in one of the two places.
             let flushed = lock(&self.deferred).as_mut().and_then(|deferred| deferred.writes.pop_front());
             debug_assert!(flushed.is_some(), "a deferred write must stay queued until the disk has it");
         }
         Ok(())
     }
 
-    /// Stores `file`, or syncs if it is `None`. On a full disk, a cluster's only member buffers the write, and others wait.
+    /// Stores `file`, or syncs if it is `None`. On a full disk, it waits for space or, in a single-node cluster, buffers writes.
     async fn persist(&self, file: Option<(&str, Vec<u8>)>) -> io::Result<()> {
         let mut has_waited = false;
         loop {
@@ -145,7 +145,7 @@ impl MetadataDisk {
             if !std::mem::replace(&mut has_waited, true) {
                 tracing::error!(error, "waiting for disk space to store the cluster metadata");
             }
-            // Only a blocked sync counts as a stall, because Raft writes its snapshot file in the background.
+            // Waiting to store a file does not stall Raft, which writes its snapshots in the background. Waiting to sync does.
             if file.is_none() {
                 *lock(&self.stall) = Some(error);
             }

@@ -30,7 +30,7 @@ pub(crate) struct AddressHints(Mutex<BTreeMap<u64, Hint>>);
 #[derive(Debug)]
 struct Hint {
     addr: String,
-    /// The member's committed address at the time of the announcement.
+    /// The member's address in the cluster metadata when it announced `addr`. Once that changes, the announcement is obsolete.
     overrides: Option<String>,
 }
 
@@ -67,7 +67,7 @@ impl MetaRaft {
             if !self.leadership().is_me && self.last_leader_contact().elapsed() >= ANNOUNCE_INTERVAL {
                 let mut addresses = self.candidate_addresses();
                 let others = join_all(addresses.iter().map(|addr| self.announce_to(addr, timeout))).await;
-                // Contact the addresses that the replies list. Each is recorded only if the member there reports it itself.
+                // Also contact the addresses that the replies list. They are second-hand, so they are not recorded directly.
                 addresses.insert(self.addr.to_string());
                 let others: BTreeSet<String> = others.into_iter().flatten().collect();
                 join_all(others.difference(&addresses).map(|addr| self.announce_to(addr, timeout))).await;
@@ -100,7 +100,7 @@ impl MetaRaft {
             .call(addr, timeout, |channel| async move { RaftClient::new(channel).knock(request).await });
         // Errors can be ignored. The only useful one says that a recovery excluded this member, and `Channels` records that.
         let Ok(KnockReply { node, addr, others }) = call.await else { return Vec::new() };
-        // Record the address in the reply. The dialled name may resolve to several members, or differently on other hosts.
+        // Record the peer's own address, not the dialled name, which may resolve to several members or differ between hosts.
         self.record_address(node, addr);
         others
     }

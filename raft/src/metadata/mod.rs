@@ -64,7 +64,7 @@ pub struct MetaRaft {
     raft: Raft,
     node: NodeId,
     cluster: ClusterId,
-    /// The shortest timeout of a message to another member.
+    /// The minimum time to wait for another member's reply.
     reply_timeout: Duration,
     published: watch::Receiver<Published>,
     channels: Arc<Channels>,

@@ -23,7 +23,7 @@ pub(super) enum ReadFault {
     Hole = 2,
 }
 
-/// A memory disk with a switch for read faults; clones share both.
+/// An in-memory disk whose log reads can be made to fail. Clones share the data and the fault setting.
 #[derive(Clone, Default)]
 pub(super) struct FaultyDisk {
     pub(super) disk: MemoryDisk,

@@ -48,12 +48,12 @@ impl Probe for TestNetwork {
 }
 
 impl TestNetwork {
-    /// Delays everything that `name` sends on the connections that are opened to it from now on.
+    /// Delays the replies of the member at address `name`, on connections that are opened from now on.
     pub(super) fn slow_down(&self, name: &str, delay: Duration) {
         self.slow.lock().unwrap().insert(name.to_owned(), delay);
     }
 
-    /// Refuses connections to a name from now on, or allows them again.
+    /// Refuses new connections to the address `name` if `cut` is true, and otherwise allows them again.
     pub(super) fn cut(&self, name: &str, cut: bool) {
         let mut cuts = self.cut.lock().unwrap();
         if cut {

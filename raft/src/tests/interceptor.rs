@@ -37,7 +37,7 @@ impl Connector for InterceptedNetwork {
     }
 }
 
-/// Proposes a setting in a call with these faults. Returns the call's result and the interceptor.
+/// Proposes a change of a cluster setting, and injects `faults` into the call. Returns the call's result and the interceptor.
 async fn propose(
     group: &Group,
     faults: CallFaults,

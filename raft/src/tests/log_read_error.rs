@@ -18,7 +18,7 @@ async fn leader_fails_to_read(fault: ReadFault) {
     for round in 0..10 {
         group.members[0].propose(&set("round", &round.to_string()), TIMEOUT).await.unwrap();
     }
-    // The follower comes back, and the leader must read what it missed.
+    // Make the leader's log reads fail. Then reconnect the follower, so that the leader must read old entries for it.
     group.disks[0].set(fault);
     group.network.cut(&name(3), false);
     let failed = tokio::time::timeout(TIMEOUT, group.members[0].failed()).await;

@@ -10,7 +10,7 @@ use predis_meta::{Action, Addresses, NewMember, VERSION};
 use predis_types::{Incarnation, NodeId};
 use std::{collections::BTreeSet, time::Duration};
 
-/// A period that is longer than an election in these tests.
+/// How long members must be without a leader before a majority recovery may start. It is longer than an election in these tests.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
 fn ids(members: &[usize]) -> BTreeSet<NodeId> {
@@ -77,8 +77,8 @@ async fn try_recover(group: &Group, member: usize, lost: &[usize]) -> Result<Nod
     group.members[member].recover_majority(&survey, &ids(lost), &decision(), TIMEOUT).await
 }
 
-/// Runs a majority recovery through `member`, retrying until the quiet period has passed. An interrupted recovery is also
-/// retried, because its election may time out on a busy machine.
+/// Runs a majority recovery that `member` coordinates, and retries while it is rejected because a leader was active recently. An
+/// interrupted recovery is also retried, because its election may time out on a busy machine.
 async fn recover(group: &Group, member: usize, lost: &[usize]) -> Result<NodeId, RecoverError> {
     let before = group.members[member].generation().number();
     let member = &group.members[member];
@@ -192,7 +192,7 @@ async fn lost_members_that_return_as_a_majority_are_fenced_off() {
         .await
         .expect("the old leader learns of its exclusion");
     assert_eq!(generation, group.members[3].generation());
-    // Wait until leader stickiness no longer protects the survivors' leader.
+    // Voters deny votes for a while after a heartbeat. Wait longer, to give the excluded members a chance to depose the leader.
     tokio::time::sleep(QUIET_PERIOD).await;
     for member in [3, 4] {
         let read = group.members[member].read(TIMEOUT).await.unwrap();

@@ -97,12 +97,12 @@ async fn a_restarted_leader_does_not_resume_its_term() {
         group.members[0].shutdown().await;
         group.disks[0].disk.crash(0);
         group.members[0] = group.member(1, &group.disks[0]).await;
-        // The entries that it had not synced may include some that were committed in its term.
+        // A new term is required, because the crash may have lost unsynced entries that were committed in the old one.
         let all: Vec<usize> = (0..group.members.len()).collect();
         let next = group.leader_among(&all).await;
         assert!(group.members[next].leadership().term > before.term, "of {count}");
         let committed = group.members[next].propose(&set("led", "by-now"), TIMEOUT).await.unwrap();
-        // Until the restarted member has received that entry, it may not know the leader.
+        // The restarted member may not know the leader until it has received the entry that was just committed.
         group.members[0].watch().wait_for(|published| published.index >= committed.index).await.unwrap();
         group.members[0].propose(&set("led", "again"), TIMEOUT).await.unwrap();
     }
@@ -117,7 +117,7 @@ async fn elections_stay_fast_after_repeated_leader_restarts() {
         let died = Instant::now();
         let survivors = [(leader + 1) % 3, (leader + 2) % 3];
         let next = group.leader_among(&survivors).await;
-        // The voters stay loyal to the dead leader for 400 ms, and then one campaigns within another 400 ms.
+        // Voters deny votes for 400 ms after the dead leader's last heartbeat, and then one campaigns within another 400 ms.
         let took = died.elapsed();
         assert!(took < Duration::from_millis(1000), "death {death}: {took:?}");
         let committed =
@@ -180,7 +180,7 @@ async fn replies_slower_than_the_heartbeat_interval_still_count() {
     group.members[0].channels().forget_all();
     for round in 0..3 {
         group.members[0].propose(&set("round", &round.to_string()), TIMEOUT).await.unwrap();
-        // Each confirmation needs a new round of heartbeats, which must get the longer timeout too.
+        // Confirming leadership sends separate heartbeats, whose timeout must also adapt to the slow follower.
         group.members[0].confirm_leadership().await.unwrap();
     }
     assert_eq!(group.members[0].leadership(), before, "nobody else was elected");
@@ -200,7 +200,7 @@ async fn a_read_outlasts_one_late_round_of_heartbeats() {
 async fn a_removed_leader_steps_down_and_can_rejoin_as_a_learner() {
     let group = Group::start(3).await;
     let before = group.members[0].leadership();
-    // A leader continues as a learner, and steps down once it is removed. On a busy machine, the leader may change in between.
+    // A leader demoted to learner keeps leading until it is removed. Retry both steps, as a busy machine may cause an election.
     while group.members[group.leader_among(&[0, 1, 2]).await]
         .set_voters(&[2].map(NodeId).into())
         .await
@@ -226,7 +226,7 @@ async fn a_removed_leader_steps_down_and_can_rejoin_as_a_learner() {
 async fn leadership_is_transferred_in_one_election() {
     let group = Group::start(3).await;
     group.wait_until_leader(0).await;
-    // A newly elected leader denies votes for as long as its followers do.
+    // Wait out the 400 ms for which a newly elected leader denies votes, so that it can vote for its successor.
     tokio::time::sleep(std::time::Duration::from_millis(450)).await;
     let before = group.members[0].leadership();
     let began = std::time::Instant::now();
@@ -257,7 +257,7 @@ async fn leadership_is_transferred_among_five_voters() {
     let group = Group::start(5).await;
     let leader = &group.members[group.leader_among(&[0, 1, 2, 3, 4]).await];
     tokio::time::sleep(std::time::Duration::from_millis(450)).await;
-    // This timeout is shorter than the 400 ms of leader stickiness, which the transfer must add to it.
+    // Followers deny votes for 400 ms after a heartbeat, so 390 ms is enough only if the transfer extends its timeout.
     assert!(leader.transfer_leadership(std::time::Duration::from_millis(390)).await);
 }
 
@@ -273,7 +273,7 @@ async fn a_member_that_restarts_at_a_new_address_is_found() {
     group.members[2].propose(&set("moved", "heard"), TIMEOUT).await.unwrap();
 }
 
-/// Restarts all members at new addresses, knowing only that of the first, and checks that they can commit a command.
+/// Restarts all members at new addresses, gives each only node 1's new address, and checks that they can commit a command.
 async fn restart_all_at_new_addresses(mut group: Group) {
     for member in &group.members {
         member.shutdown().await;

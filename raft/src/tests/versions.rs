@@ -78,7 +78,7 @@ impl Group {
         (log, versions_in(&snapshot).collect())
     }
 
-    /// Commits settings until every member's log and snapshot contain only `version`. Returns the last index.
+    /// Commits commands until every member's log and snapshot use only metadata format `version`. Returns the last log index.
     async fn write_until_only_version(&self, version: u32) -> u64 {
         for round in 0..1000 {
             let index =

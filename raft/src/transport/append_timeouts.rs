@@ -16,7 +16,7 @@ use tokio::time::Instant;
 /// follower starts an election, which happens after slightly more than this time.
 pub(crate) const MAX_APPEND_TIMEOUT: Duration = Duration::from_millis(1000);
 
-/// How long a slow reply keeps the timeout raised.
+/// How long one slow reply keeps a member's AppendEntries timeout raised.
 const RETENTION: Duration = Duration::from_secs(60);
 
 /// The slowest recent reply of each member, by node id.

@@ -68,7 +68,7 @@ pub struct Channels {
     fence: Option<Arc<Fence>>,
     open: Mutex<BTreeMap<String, PeerChannel>>,
     round_trips: Arc<RoundTrips>,
-    /// The runtime on which connections run. With `None`, each runs on that of its first caller.
+    /// The tokio runtime that drives all connections. With `None`, each connection runs on the runtime of its first caller.
     runtime: Option<Handle>,
 }
 
@@ -165,8 +165,8 @@ impl Channels {
         self.finish_call(addr, timeout, tokio::time::timeout(timeout, reply).await)
     }
 
-    /// Like [`Channels::call`], but after `timeout` a background task keeps waiting, until `late_timeout` after the start. A late
-    /// reply shows that the connection works, so it returns to the pool, and `on_late_reply` receives the latency.
+    /// Like [`Channels::call`], but after `timeout` a background task keeps waiting, until `late_timeout` after the call began.
+    /// If a reply then arrives, the connection works: it is put back in the pool, and `on_late_reply` receives the latency.
     ///
     /// # Errors
     /// See [`CallError`].

@@ -43,7 +43,7 @@ impl PeerChannel {
 
 /// The pending reply to a call.
 pub enum ReplyFuture {
-    /// The call went directly to the channel.
+    /// The call went directly to the gRPC channel, without fault injection.
     Direct(ResponseFuture),
     /// The call goes through the interceptor, which injects faults in tests and simulations.
     Intercepted(Pin<Box<dyn Future<Output = Result<Response<Body>, Error>> + Send>>),

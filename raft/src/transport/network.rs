@@ -32,7 +32,7 @@ pub(crate) struct SnapshotMessage {
     pub(crate) data: String,
 }
 
-/// Creates a [`Link`] for each target. The links share the channels.
+/// openraft's network factory, which creates a [`Link`] to each other member. All links share one pool of gRPC channels.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) me: NodeId,
@@ -51,7 +51,7 @@ pub(crate) struct Link {
     target: u64,
     // The target's address in the Raft membership. The cluster metadata may have a newer one.
     addr: String,
-    /// Whether the target rejected a request that omitted the entries of earlier terms, so that they must be sent from now on.
+    /// Whether the follower turned out to lack entries of earlier terms, so that AppendEntries requests must no longer omit them.
     is_behind: bool,
 }
 

@@ -21,9 +21,9 @@ pub struct RoundTrips(Mutex<BTreeMap<String, MinLatency>>);
 #[derive(Clone, Copy)]
 struct MinLatency {
     started: Instant,
-    /// The minimum in the current window.
+    /// The lowest call latency in the current [`WINDOW`].
     current: Duration,
-    /// The minimum in the previous window.
+    /// The lowest call latency in the previous [`WINDOW`].
     previous: Option<Duration>,
 }
 
@@ -80,7 +80,7 @@ mod tests {
         }
         trips.record_at("b", ms(1), started);
         assert_eq!(of_a(ms(20)), Some(ms(31)));
-        // A higher latency shows only after a whole window without a faster reply.
+        // The round-trip estimate rises only after a whole window without a faster reply.
         trips.record_at("a", ms(80), started + WINDOW);
         assert_eq!(of_a(WINDOW), Some(ms(31)));
         trips.record_at("a", ms(85), started + 2 * WINDOW);

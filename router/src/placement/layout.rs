@@ -1,4 +1,4 @@
-//! The fixed inputs of a placement: the eligible nodes by index, with their zones, regions and bounds.
+//! The fixed inputs of a placement: the eligible nodes, their zones and regions, and how many replicas each should hold.
 
 use super::PlacementNode;
 use super::quota::{self, Bounds};
@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 pub(super) struct Member {
     pub(super) id: NodeId,
     pub(super) weight: u32,
-    /// Index of its (region, zone).
+    /// The index of the node's zone. Zones with the same name in different regions have different indexes.
     pub(super) zone: usize,
-    /// Index of its region.
+    /// The index of the node's region.
     pub(super) region: usize,
 }
 
@@ -75,8 +75,8 @@ impl Layout {
         self.nodes.binary_search_by_key(&id, |node| node.id).ok()
     }
 
-    /// Returns the number of required zones and regions that a partition would still lack if its missing replicas were added to
-    /// `assigned` in the best way. Zero means that no replica has to be dropped.
+    /// Returns how many required zones and regions a partition on the `assigned` nodes would lack, even if each replica still to
+    /// be added brought a new zone and region. Zero means that no replica has to be dropped.
     pub(super) fn shortfall(&self, assigned: impl Iterator<Item = usize> + Clone) -> usize {
         let size = assigned.clone().count();
         let lacking = |required: usize, distinct: usize| {

@@ -81,7 +81,7 @@ pub struct Moves {
 }
 
 impl Moves {
-    /// Counts the changes.
+    /// Counts the replicas and primaries that move between two placements. Each lists every partition's nodes, primary first.
     pub fn between(before: &[Vec<NodeId>], after: &[Vec<NodeId>]) -> Moves {
         let mut moves = Moves::default();
         for (old, new) in before.iter().zip(after) {

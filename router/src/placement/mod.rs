@@ -39,9 +39,9 @@ pub struct PlacementNode {
     pub id: NodeId,
     /// The node's relative share of the partitions. The default is 100, and a node of weight 0 gets no replicas.
     pub weight: u32,
-    /// Its zone, unique within its region. Nodes that do not use zones all name the same one.
+    /// The node's zone, whose name is unique within its region. If zones are not used, all nodes have the same value.
     pub zone: String,
-    /// Its region.
+    /// The node's region.
     pub region: String,
     /// Whether the node may hold replicas. It is false for a node that is draining, leaving or dead.
     pub eligible: bool,

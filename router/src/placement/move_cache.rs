@@ -12,7 +12,7 @@ use std::collections::BinaryHeap;
 /// The possible moves from one node to another, cheapest first.
 type Heap = BinaryHeap<Reverse<Cost>>;
 
-/// The possible partition moves away from each node searched so far. The caller reinserts moves whose cost may have changed.
+/// A cache of the possible partition moves between nodes, filled per source node. Callers reinsert moves whose cost may change.
 pub(super) struct MoveCache {
     nodes: usize,
     classes: usize,
@@ -21,8 +21,8 @@ pub(super) struct MoveCache {
 }
 
 impl MoveCache {
-    /// Creates an empty cache for `classes` kinds of move, such as of primaries and of other replicas. Each kind has its own
-    /// heaps, which are ordered by the cost at insertion.
+    /// Creates an empty cache. `classes` is the number of kinds of move that are kept apart, such as moves of primaries and moves
+    /// of other replicas. Within a kind, moves are ordered by their cost at insertion.
     pub(super) fn new(nodes: usize, classes: usize) -> MoveCache {
         MoveCache { nodes, classes, heaps: vec![None; nodes] }
     }
@@ -42,14 +42,14 @@ impl MoveCache {
         self.heaps.fill(None);
     }
 
-    /// Caches a move, unless [`MoveCache::track`] has not been called for `from`. The last field of `cost` is the partition.
+    /// Caches a move if [`MoveCache::track`] has been called for `from`. The last field of `cost` is the partition that moves.
     pub(super) fn insert(&mut self, from: usize, to: usize, class: usize, cost: Cost) {
         if let Some(heaps) = &mut self.heaps[from] {
             heaps[to * self.classes + class].push(Reverse(cost));
         }
     }
 
-    /// Returns the cheapest move of a class, skipping the partitions in `used`. Discards moves that fail `is_current`.
+    /// Returns the cheapest cached move of kind `class`, skipping partitions in `used`. Discards moves that fail `is_current`.
     pub(super) fn best(
         &mut self,
         from: usize,

@@ -11,9 +11,12 @@ use super::quota::Bounds;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The cost of a move, compared lexicographically; lower is better. The fields are: +1 for leaving the previous placement or -1
-/// for returning to it, a penalty for the effect on the primary role, whether two replicas would share a region, the target's
-/// rank in the partition's order of preference, and the partition's index.
+/// The cost of moving a partition to another node. Lower is better, and the fields are compared in order:
+/// 1. +1 if the move departs from the previous placement, -1 if it restores it, and otherwise 0.
+/// 2. A penalty for the move's effect on the choice of primary.
+/// 3. Whether two replicas would share a region.
+/// 4. The destination's rank in the partition's order of preference.
+/// 5. The partition's index.
 pub(super) type Cost = (i8, i8, bool, u16, usize);
 
 /// A move of a partition's replica or primary role from one node to another.
@@ -26,7 +29,7 @@ pub(super) struct Step {
 
 /// The graph of possible moves between nodes.
 pub(super) trait MoveGraph {
-    /// Returns the cheapest move from `from` to each node marked in `wanted` that has one, excluding the partitions in `used`.
+    /// For each node marked in `wanted`, returns the cheapest move to it from `from`, if any. Skips the partitions in `used`.
     fn best_moves(&mut self, from: usize, wanted: &[bool], used: &[usize]) -> BTreeMap<usize, Cost>;
 }
 
@@ -92,7 +95,8 @@ pub(super) fn cheapest(graph: &mut impl MoveGraph, sources: &[usize], targets: &
     reached.min().map(|(_, node)| walk_back(&incoming, node))
 }
 
-/// Uses `search` to find the next path that brings nodes closer to their bounds. Tries these in order, fullest source first:
+/// Uses `search` to find a chain of moves that brings the nodes' partition `counts` closer to their `bounds`. It tries these
+/// kinds in order, starting from the most overloaded node:
 ///
 /// 1. From a node above its maximum to one below its minimum.
 /// 2. From a node above its maximum to one below its maximum.

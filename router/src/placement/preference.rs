@@ -10,7 +10,7 @@ use predis_types::PartitionId;
 
 const RUNS_PER_NODE: usize = 2;
 
-/// Returns the preference ranks, indexed by partition and then by node. Rank 0 is the first choice.
+/// Returns how each partition ranks the nodes as its hosts, indexed by partition and then by node. Rank 0 is the first choice.
 pub(super) fn ranks(layout: &Layout, partitions: usize) -> Vec<Vec<u16>> {
     let ring = Ring::new(layout.nodes.iter().map(|node| (node.id, node.weight)));
     let runs = partitions.min(RUNS_PER_NODE * layout.nodes.len());

@@ -20,8 +20,8 @@ pub(super) struct Primaries<'a> {
 }
 
 impl<'a> Primaries<'a> {
-    /// Starts from the primaries that `replicas` has kept or moved. For a partition without one, it prefers a node below its
-    /// maximum number of primaries, and then a node that already has the data.
+    /// Starts from the provisional primaries in `replicas`. For a partition without one, it prefers a node below its maximum
+    /// number of primaries, and then a node that already has the data.
     pub(super) fn new(
         layout: &'a Layout,
         ranks: &'a [Vec<u16>],
@@ -46,7 +46,7 @@ impl<'a> Primaries<'a> {
         primaries
     }
 
-    /// Changes as few primaries as possible until every node is within its bounds.
+    /// Changes as few primaries as possible until each node's number of primaries is its weighted share, rounded down or up.
     pub(super) fn balance(&mut self) {
         while let Some(path) = self.next_path() {
             for Step { partition, from, to } in path {
@@ -95,8 +95,8 @@ impl<'a> Primaries<'a> {
         let best = replicas.iter().enumerate().min_by_key(|&(order, &node)| {
             let count = self.by_node[node].len();
             let bounds = self.layout.primaries[node];
-            // Treat all full nodes as equally full. Otherwise adjacent partitions would alternate between them, which would split
-            // the slots into many small ranges.
+            // Rank all nodes at or above their maximum number of primaries equally. Otherwise adjacent partitions would alternate
+            // between them, which would split the slots into many small ranges.
             let is_full = count >= bounds.max;
             let new = !self.replicas.was_assigned(partition, node);
             (
@@ -117,7 +117,7 @@ impl MoveGraph for Primaries<'_> {
             let partitions: Vec<usize> = self.by_node[from].iter().copied().collect();
             partitions.into_iter().for_each(|partition| self.cache_moves(partition, from));
         }
-        // Assignments do not change here, so a cached move is valid as long as `from` is the partition's primary.
+        // Choosing primaries moves no replicas, so a cached move is valid as long as `from` is the partition's primary.
         let chosen = &self.chosen;
         let move_cache = &mut self.move_cache;
         let mut best = |to| move_cache.best(from, to, 0, used, |(.., partition)| chosen[partition] == from);

@@ -79,7 +79,7 @@ pub(super) fn spread_fits(shares: &[f64], replication_factor: usize, partitions:
     })
 }
 
-/// Finds by bisection the level in `0..=full` at which the non-decreasing function `total_at` reaches `total`.
+/// Finds by bisection the argument in `0..=full` at which the non-decreasing function `total_at` reaches `total`.
 fn find_level(full: f64, total: f64, total_at: impl Fn(f64) -> f64) -> f64 {
     let mut low = 0.0;
     let mut high = full;

@@ -20,7 +20,7 @@ pub(super) struct Replicas<'a> {
     by_node: Vec<BTreeSet<usize>>,
     /// Each partition's provisional primary: the previous one while it stays assigned, or the node that its role has moved to.
     primaries: Vec<Option<usize>>,
-    /// The number of partitions for which `primaries` names each node.
+    /// For each node, the number of partitions of which it is the provisional primary.
     primary_counts: Vec<usize>,
     /// Whether only newly assigned replicas may move. They have no data yet, so moving them is free.
     only_new: bool,
@@ -120,7 +120,7 @@ impl<'a> Replicas<'a> {
         }
     }
 
-    /// Moves as few replicas as possible until every node is within its bounds. Newly assigned replicas move first.
+    /// Moves as few replicas as possible until each node has its share, rounded down or up. Newly assigned replicas move first.
     pub(super) fn balance(&mut self) {
         for only_new in [true, false] {
             self.only_new = only_new;
@@ -180,7 +180,7 @@ impl<'a> Replicas<'a> {
         found
     }
 
-    /// Returns true if a cached move is still allowed, and still has the same class and cost.
+    /// Returns true if a cached move is still allowed, and its cost and kind (of a primary or another replica) are unchanged.
     fn is_current(&self, cost: Cost, from: usize, to: usize, class: usize) -> bool {
         let partition = cost.4;
         self.assigned[partition].contains(&from)
@@ -198,7 +198,7 @@ impl<'a> Replicas<'a> {
         }
     }
 
-    /// Returns true if `from` is above its minimum number of primaries and `to` is below its own.
+    /// Returns true if `from` has more than its minimum number of primaries, and `to` has fewer than its minimum.
     fn should_move_primary(&self, from: usize, to: usize) -> bool {
         let bounds = &self.layout.primaries;
         self.primary_counts[from] > bounds[from].min && self.primary_counts[to] < bounds[to].min
@@ -213,8 +213,8 @@ impl<'a> Replicas<'a> {
         let shortfall = self.layout.shortfall(replicas.iter().copied().chain([node]));
         let count = self.by_node[node].len();
         let bounds = self.layout.replicas[node];
-        // Treat all full nodes as equally full. Otherwise adjacent partitions would alternate between them, which would split the
-        // slots into many small ranges.
+        // Rank all nodes at or above their maximum number of replicas equally. Otherwise adjacent partitions would alternate
+        // between them, which would split the slots into many small ranges.
         let fullness = u8::from(count >= bounds.min) + u8::from(count >= bounds.max);
         (shortfall, fullness, self.shares_region(replicas.iter().copied(), node), self.ranks[partition][node])
     }

@@ -53,7 +53,7 @@ fn validate(state: &ClusterState, change: &InSyncChange) -> Result<(), Rejected>
     Ok(())
 }
 
-/// Applies a validated change.
+/// Stores a partition's new in-sync set, which the caller has validated. If the set differs, its version increases.
 fn commit(state: &mut ClusterState, change: &InSyncChange, history: History) {
     if let Some(partition) = state.partitions.get_mut(usize::from(change.partition.0))
         && partition.in_sync != change.in_sync

@@ -141,7 +141,7 @@ pub(super) fn remove(state: &mut ClusterState, node: NodeId) -> Result<Outcome, 
     Ok(Outcome::Done)
 }
 
-/// Takes a node out of the in-sync set of every affected partition. Where it is the primary, a new epoch begins.
+/// Removes `node` from the in-sync set of each partition that `is_affected` selects. If it was the primary, a new epoch begins.
 fn vacate(state: &mut ClusterState, node: NodeId, is_affected: impl Fn(&PartitionState) -> bool) -> Outcome {
     let mut without_primary = Vec::new();
     let mut without_survivor = Vec::new();

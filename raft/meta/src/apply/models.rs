@@ -44,7 +44,7 @@ pub(super) fn add(
     Ok(Outcome::Done)
 }
 
-/// If the model limit is reached, removes the least recently changed record of a model whose content was already discarded.
+/// At [`MAX_MODELS`], makes room by removing the least recently changed model that has no `document`. Fails if there is none.
 fn prune_if_full(state: &mut ClusterState) -> Result<(), Rejected> {
     if state.models.len() < MAX_MODELS {
         return Ok(());
@@ -68,7 +68,7 @@ pub(super) fn start_experiment(
     limits::share(share)?;
     ensure(ends_at_ms > at_ms, "ends_at_ms", ends_at_ms, "must be after at_ms")?;
     let model = find(state, id)?;
-    // A running experiment keeps its salt when its share changes, so that the test and control keys are not reshuffled.
+    // A running experiment keeps its hash salt, so that changing its share of keys does not reshuffle test and control keys.
     let (began_at_ms, salt) = match (&model.trial, model.status) {
         (Some(trial), _) => (trial.began_at_ms, trial.salt),
         (None, Candidate) => (at_ms, salt),

@@ -118,7 +118,7 @@ fn ensure_not_primary(partition: &PartitionState, id: PartitionId, to: Replica) 
     Ok(())
 }
 
-/// Applies a validated change.
+/// Updates a partition's primary, replicas and counters according to `change`, which the caller has validated.
 fn commit(partition: &mut PartitionState, at_ms: u64, change: &PlacementChange, history: History) {
     let still_in_sync: BTreeSet<Replica> =
         partition.in_sync.iter().filter(|replica| change.replicas.contains(&replica.node)).copied().collect();
@@ -134,7 +134,7 @@ fn commit(partition: &mut PartitionState, at_ms: u64, change: &PlacementChange, 
         partition.lost_at_ms = Some(at_ms);
         partition.former_replicas.clear();
     }
-    // Promoting the current primary also starts a new epoch, so that proposals still in flight from the old one are rejected.
+    // Re-promoting the current primary also starts a new epoch, so that proposals still in flight from the old epoch fail.
     if partition.primary != primary || matches!(change.kind, PlacementKind::Promote { .. }) {
         partition.epoch = Epoch(partition.epoch.0.saturating_add(1));
         partition.primary = primary;

@@ -26,7 +26,7 @@ pub(crate) trait Downgrade: Versioned + Serialize {
 /// A feature that the previous version cannot represent.
 pub(crate) struct Unsupported(pub(crate) &'static str);
 
-/// An uninhabited type that precedes the first version, and so ends the chain.
+/// An uninhabited type that serves as the predecessor of a stored type's first version.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Nothing {}
 

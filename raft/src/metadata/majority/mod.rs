@@ -36,12 +36,12 @@ use tonic::{Code, Status};
 /// How long to wait for a change of leadership before checking for a leader again.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// An operator's decision to run a majority recovery.
+/// An operator's decision to recover the cluster from the permanent loss of its Raft majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryDecision {
     /// The user who requested the recovery, for the audit log.
     pub actor: String,
-    /// The time of the decision, in milliseconds since the Unix epoch.
+    /// When the operator requested the recovery, in milliseconds since the Unix epoch.
     pub at_ms: u64,
     /// How long every survivor must have been without a leader: long enough for an election to finish and for leases to expire.
     pub quiet_period: Duration,
@@ -158,7 +158,7 @@ impl MetaRaft {
             .ok_or(RecoverError::Interrupted { node: most_advanced, reason })
     }
 
-    /// Waits for a leader to commit an entry after the recovery `generation`. Returns that leader, or `None` after `timeout`.
+    /// Waits for a working leader after the recovery with id `generation`. Returns that leader, or `None` after `timeout`.
     async fn wait_for_leader(&self, generation: Generation, timeout: Duration) -> Option<NodeId> {
         let work = async {
             loop {

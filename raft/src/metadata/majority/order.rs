@@ -27,7 +27,7 @@ pub const GENERATION: &str = "generation";
 /// The leader id of the entries that a recovery appends without an election. No node has this id.
 const RECOVERY_LEADER_ID: u64 = 0;
 
-/// How many times a forced append is attempted. Concurrent elections can make it retry with a higher term.
+/// How many times a majority recovery tries to append its log entries. A concurrent election forces a retry with a higher term.
 const MAX_APPEND_ATTEMPTS: usize = 8;
 
 /// A request from the member that coordinates a recovery to a survivor. The names are part of the wire format.
@@ -39,13 +39,13 @@ pub(crate) enum Order {
     /// Moves the member to `generation`, this recovery's identifier, so that it rejects calls from members outside the recovery.
     /// Fails if a leader was active in the last `patience_ms`.
     Begin { generation: Generation, survivors: BTreeSet<NodeId>, patience_ms: u64 },
-    /// Cancels `Begin` by restoring the member's previous generation from `before`. Does nothing unless it is in `generation`.
+    /// Cancels `Begin` for the recovery with id `generation`, if the member is in it. `before` has each member's previous id.
     Undo { generation: Generation, before: BTreeMap<NodeId, Generation> },
     /// Appends a Raft membership that contains only the survivors, and starts an election.
     GoOn(RecoveryPlan),
 }
 
-/// The instructions for the survivor with the most up-to-date log.
+/// What the surviving member with the most up-to-date log needs in order to append a majority recovery's log entries.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RecoveryPlan {
     /// The identifier of this recovery, which every survivor has stored in the `Begin` step.
@@ -158,7 +158,7 @@ impl MetaRaft {
         let addresses = preview.addresses();
         let last = preview.last;
         let next = last.map_or(0, |last| last.index + 1);
-        // Index `next` is reserved for the membership entry, which depends on the state after these commands.
+        // Leave index `next` for the membership entry. It is built last, because the voters depend on the commands' effects.
         let mut payloads = Vec::new();
         for action in recovery_actions(&preview.state, plan) {
             let command = MetaCommand { at_ms: plan.at_ms, actor: plan.actor.clone(), action };

@@ -14,7 +14,7 @@ use std::{
 pub struct MemberStatus {
     /// The identifier of the latest majority recovery that the member has joined, or 0 if there was none.
     pub generation: Generation,
-    /// Whether the member knows that the recovery in `generation` is committed, which excludes all members that missed it.
+    /// Whether the member knows that Raft committed its latest majority recovery. If so, members that missed it are excluded.
     pub(crate) settled: bool,
     pub(crate) term: u64,
     pub(crate) last: Option<LogId>,
@@ -57,14 +57,14 @@ impl MemberStatus {
 pub struct MemberSurvey {
     /// The status of each member that replied.
     pub statuses: BTreeMap<NodeId, MemberStatus>,
-    /// The addresses at which they replied.
+    /// The gRPC address of each member that replied to the status request.
     pub(super) addresses: BTreeMap<NodeId, String>,
-    /// The members that did not reply.
+    /// The members that did not reply to the status request.
     pub unreachable: BTreeSet<NodeId>,
 }
 
 impl MemberSurvey {
-    /// Returns the members that replied.
+    /// Returns the members that replied to the status request.
     pub fn survivors(&self) -> BTreeSet<NodeId> {
         self.statuses.keys().copied().collect()
     }
@@ -108,8 +108,8 @@ impl MemberSurvey {
         if let Some(node) = self.electable(same) {
             return Err(RecoverError::Electable { node });
         }
-        // The survivors may be a majority whose members reject each other only because some joined an unfinished recovery. A new
-        // recovery would reunite them, and they would elect a leader while it forces entries into another member's log.
+        // An unfinished recovery may have split survivors that together are a majority. Starting another would be unsafe: it
+        // would reunite them, so they could elect a leader while the recovery forces entries into another member's log.
         match self.electable(|_, _| true) {
             Some(_) => Err(RecoverError::Unfinished(in_unfinished_recovery)),
             None => Ok(()),
