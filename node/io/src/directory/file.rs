@@ -125,6 +125,17 @@ impl Directory for FileDirectory {
         })
     }
 
+    fn names(&self) -> FileOperation<Vec<String>> {
+        self.run("", |_, path| {
+            let mut names = Vec::new();
+            for entry in if_found(fs::read_dir(path))?.into_iter().flatten() {
+                names.push(entry?.file_name().to_string_lossy().into_owned());
+            }
+            names.sort();
+            Ok(names)
+        })
+    }
+
     fn read(&self, name: &str, offset: u64, len: u64) -> FileOperation<Bytes> {
         self.run(name, move |_, path| {
             let mut file = File::open(path)?;

@@ -49,6 +49,12 @@ pub trait Directory: Send + Sync + 'static {
     /// Returns the size of each file. A directory that does not exist is empty.
     fn list(&self) -> FileOperation<BTreeMap<String, u64>>;
 
+    /// Returns the names of the files, sorted. Unlike [`Directory::list`], it does not fail because one file is inaccessible.
+    fn names(&self) -> FileOperation<Vec<String>> {
+        let list = self.list();
+        Box::pin(async { Ok(list.await?.into_keys().collect()) })
+    }
+
     /// Reads `len` bytes, or fewer if the file ends first. A bad sector is [`io::ErrorKind::InvalidData`].
     fn read(&self, name: &str, offset: u64, len: u64) -> FileOperation<Bytes>;
 

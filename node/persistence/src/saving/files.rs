@@ -63,13 +63,13 @@ impl Index {
     /// Reads the index in `directory`. Returns an empty index if nothing has been saved there.
     pub(super) async fn read(directory: &dyn Directory) -> io::Result<Index> {
         let Some(text) = directory.read_all(INDEX).await? else {
-            let has_segments =
-                directory.list().await?.iter().any(|(name, size_bytes)| is_segment(name) && *size_bytes > 0);
-            return if has_segments {
-                Err(damaged(directory, INDEX, "is missing"))
-            } else {
-                Ok(Index::default())
-            };
+            for name in directory.names().await?.into_iter().filter(|name| is_segment(name)) {
+                let is_empty = directory.read(&name, 0, 1).await.is_ok_and(|start| start.is_empty());
+                if !is_empty {
+                    return Err(damaged(directory, INDEX, "is missing"));
+                }
+            }
+            return Ok(Index::default());
         };
         Index::decode(&text).ok_or_else(|| {
             damaged(directory, INDEX, &format!("is corrupt, or does not have format {FORMAT}"))
@@ -105,7 +105,7 @@ impl Index {
             .flat_map(|(id, _)| self.segments_of(*id))
             .map(|segment| self.name(segment))
             .collect();
-        for name in directory.list().await?.into_keys() {
+        for name in directory.names().await? {
             if is_segment(name.trim_end_matches(".tmp")) && !used.contains(&name) {
                 directory.remove(&name).await?;
             }
@@ -158,12 +158,12 @@ impl Index {
 
 /// Preserves the files of a damaged save in a new folder, and returns the folder's path.
 pub(super) async fn set_aside(directory: &dyn Directory, now_s: u64) -> io::Result<String> {
-    let files = directory.list().await?;
+    let files = directory.names().await?;
     let mut folders = (now_s..).map(|time_s| format!("{SET_ASIDE_PREFIX}{time_s}"));
     let folder = folders
-        .find(|folder| !files.keys().any(|name| name.starts_with(folder)))
+        .find(|folder| !files.iter().any(|name| name.starts_with(folder)))
         .expect("the range is endless");
-    for name in files.keys().filter(|name| *name == INDEX || is_segment(name)) {
+    for name in files.iter().filter(|name| *name == INDEX || is_segment(name)) {
         directory.preserve(name, &folder).await?;
     }
     Ok(directory.path_of(&folder))
@@ -238,11 +238,11 @@ impl<'d> Writer<'d> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use predis_io::MemoryDisk;
+    use predis_io::{FileDirectory, MemoryDisk};
 
     const ID: PartitionId = PartitionId(3);
 
-    async fn save(directory: &MemoryDisk, index: &mut Index, change: &[u8]) -> io::Result<()> {
+    async fn save(directory: &dyn Directory, index: &mut Index, change: &[u8]) -> io::Result<()> {
         let mut writer = Writer::begin(index, directory).await?;
         writer.index.copies.push((ID, SavedReplica::default()));
         let written = writer.add(ID, change).await;
@@ -275,6 +275,17 @@ mod tests {
             save(&directory, &mut index, b"b").await.unwrap_err();
             assert_eq!(directory.files(), before);
         }
+    }
+
+    #[tokio::test]
+    async fn an_inaccessible_file_of_another_program_does_not_fail_a_save() {
+        let root = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink("loop", root.path().join("loop")).unwrap();
+        let directory = FileDirectory::new(root.path().to_owned());
+        let mut index = Index::read(&directory).await.unwrap();
+        save(&directory, &mut index, b"a").await.unwrap();
+        set_aside(&directory, 1).await.unwrap();
+        assert_eq!(directory.names().await.unwrap(), ["damaged-1", "keys", "keys-1-0", "loop"]);
     }
 
     #[tokio::test]
