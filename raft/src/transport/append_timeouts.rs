@@ -1,8 +1,7 @@
-//! Adapts the timeout of AppendEntries requests to each member's latency. Pure.
+//! Adapts the timeout of AppendEntries requests to each follower's measured latency, which includes replies that came too late.
 //!
-//! openraft gives a follower one heartbeat interval to reply. If a follower that the majority needs took longer, because of a
-//! slow link or disk, the same entries would be resent forever. Nothing would be committed, yet no election would start. Replies
-//! that arrive after their timeout are measured too.
+//! openraft gives a follower only one heartbeat interval to reply, so it would resend the same entries forever over a slow link.
+//! If the majority depended on that follower, nothing would be committed, yet no election would start.
 
 use predis_types::lock;
 use std::{

@@ -3,8 +3,8 @@
 //! ```text
 //! switch primaries over -> transfer Raft leadership -> commit that the node is down
 //! ```
-//! The whole cluster may be stopping. So a stopping node sets a flag in its replication replies, which keeps primaries from
-//! switching over to it, and it avoids waiting for a majority that is already gone.
+//! Other nodes may be stopping at the same time. So a stopping node flags its replication replies, which keeps primaries from
+//! choosing it as their successor. The node also gives up on commits once the Raft majority is gone.
 
 use super::switchover::propose_switchovers;
 use crate::NodeState;
