@@ -97,6 +97,8 @@ class Process:
     def paused(self):
         self.process.send_signal(signal.SIGSTOP)
         try:
+            # On a busy machine, threads keep serving for a moment after the signal was sent.
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
             yield
         finally:
             self.process.send_signal(signal.SIGCONT)
