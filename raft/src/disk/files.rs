@@ -9,6 +9,7 @@
 use super::{backend::Backend, sled};
 use predis_io::{
     Directory, Disk, FileDirectory, Pending,
+    directory::{if_found, sync_directory},
     disk::{Change, Pair, Space, check_sizes},
 };
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
@@ -50,7 +51,7 @@ impl FileDisk {
             let legacy = sled::read(&folder)?;
             let new = folder.join("log.new");
             // An interrupted attempt to create the database may have left `log.new` behind.
-            ignore_not_found(fs::remove_file(&new))?;
+            if_found(fs::remove_file(&new))?;
             let disk =
                 FileDisk::with_backend(directory, new.clone(), Backend::of_file(File::create_new(&new)?)?)?;
             for (space, pairs) in legacy {
@@ -148,15 +149,6 @@ fn database_error(path: &Path, error: impl Into<redb::Error>) -> io::Error {
         error => (io::ErrorKind::Other, error.to_string()),
     };
     io::Error::new(kind, format!("file {}: {cause}", path.display()))
-}
-
-/// Treats the removal of a missing file as a success.
-pub(super) fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
-    removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
-}
-
-fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
 }
 
 impl Disk for FileDisk {

@@ -1,7 +1,9 @@
 //! Migration from the sled database of the previous release, which is read once and then removed.
 
-use super::files::ignore_not_found;
-use predis_io::disk::{Pair, Space};
+use predis_io::{
+    directory::if_found,
+    disk::{Pair, Space},
+};
 use std::{fs, io, path::Path};
 
 /// The name of the sled tree for each key space.
@@ -31,12 +33,13 @@ pub(super) fn read(folder: &Path) -> io::Result<Vec<(Space, Vec<Pair>)>> {
 pub(super) fn remove(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        match entry.file_name().to_string_lossy().as_ref() {
-            "db" | "conf" => ignore_not_found(fs::remove_file(entry.path()))?,
-            "blobs" => ignore_not_found(fs::remove_dir_all(entry.path()))?,
-            name if name.starts_with("snap.") => ignore_not_found(fs::remove_file(entry.path()))?,
-            _ => {}
-        }
+        let removed = match entry.file_name().to_string_lossy().as_ref() {
+            "db" | "conf" => fs::remove_file(entry.path()),
+            "blobs" => fs::remove_dir_all(entry.path()),
+            name if name.starts_with("snap.") => fs::remove_file(entry.path()),
+            _ => continue,
+        };
+        if_found(removed)?;
     }
     Ok(())
 }

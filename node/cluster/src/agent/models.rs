@@ -16,7 +16,7 @@ use std::{
 use predis_engine::{ModelExperiment, Models, NamedModel};
 
 /// Returns true if `signers`, the value of `model-signers`, accepts the models that `signer` has signed.
-pub fn is_trusted(signers: Option<&String>, signer: &str) -> bool {
+pub fn is_trusted(signers: Option<&str>, signer: &str) -> bool {
     signers.is_none_or(|keys| keys == ANY_SIGNER || keys.split(',').any(|key| key.trim() == signer))
 }
 
@@ -33,7 +33,7 @@ impl ModelCache {
         let find = |tenant: TenantId, status: ModelStatus| {
             let (id, model) = state.model_of(tenant, status)?;
             let (verified, signer) = self.verify(id, model.document.as_ref()?)?;
-            let is_trusted = is_trusted(state.config().get(MODEL_SIGNERS.name), &signer);
+            let is_trusted = is_trusted(MODEL_SIGNERS.stored(state), &signer);
             is_trusted.then(|| (NamedModel { id: id.to_owned(), model: verified }, model))
         };
         let own = find(tenant, ModelStatus::Production);
@@ -133,9 +133,8 @@ mod tests {
             cache.prune(&cluster_with(&[]));
             assert!(cache.0.lock().unwrap().is_empty());
         }
-        let signers = |text: &str| Some(text.to_owned());
-        assert!(is_trusted(None, &signer) && is_trusted(signers("any").as_ref(), &signer));
-        assert!(is_trusted(signers(&format!("00, {signer}")).as_ref(), &signer));
-        assert!(!is_trusted(signers("00").as_ref(), &signer));
+        assert!(is_trusted(None, &signer) && is_trusted(Some("any"), &signer));
+        assert!(is_trusted(Some(&format!("00, {signer}")), &signer));
+        assert!(!is_trusted(Some("00"), &signer));
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn reply(
     };
     let (summary, sample) =
         running.serving.engine.memory.read_traffic_sample(tenant, copy).unwrap_or_default();
-    let signers = state.config().get(MODEL_SIGNERS.name).filter(|signers| *signers != ANY_SIGNER);
+    let signers = MODEL_SIGNERS.stored(state).filter(|signers| *signers != ANY_SIGNER);
     Ok(TrafficSampleReply {
         accesses: summary.accesses,
         total_accesses: summary.total_accesses,

@@ -80,7 +80,11 @@ fn with_path(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(kind, format!("{}: {error}", path.display()))
 }
 
-fn sync_directory(path: &Path) -> io::Result<()> {
+/// Makes the creation, renaming and removal of the files in a directory durable.
+///
+/// # Errors
+/// Fails if the directory cannot be opened or synced.
+pub fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 

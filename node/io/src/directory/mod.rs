@@ -8,7 +8,7 @@ mod memory;
 #[cfg(test)]
 mod tests;
 
-pub use file::FileDirectory;
+pub use file::{FileDirectory, sync_directory};
 pub use memory::MemoryDirectory;
 
 use crate::Pending;
@@ -96,7 +96,10 @@ pub trait Directory: Send + Sync + 'static {
 }
 
 /// Turns the error for a missing file into `None`.
-fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+///
+/// # Errors
+/// Returns every other error unchanged.
+pub fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),

@@ -19,7 +19,7 @@ pub(super) async fn wait_until_off(shared: &Shared) -> io::Result<()> {
         match save_keys(shared).await {
             _ if shared.log.settings().is_enabled => {}
             Ok(()) => return Ok(()),
-            Err(SnapshotError::Directory(error)) => return Err(error),
+            Err(SnapshotError::Disk(error)) => return Err(error),
             Err(SnapshotError::Unreadable(_)) => {}
         }
     }

@@ -42,7 +42,7 @@ pub async fn prepare_stop(serving: &NodeStorage, mode: ShutdownMode) -> io::Resu
         Ok(()) if pause.is_some() => _ = gate.set(ReadOnlyReason::Stopping, true),
         // If the keys were unreadable because the partition's role has changed, `at_stop` saves them later.
         Ok(()) | Err(SnapshotError::Unreadable(_)) => {}
-        Err(SnapshotError::Directory(error)) => {
+        Err(SnapshotError::Disk(error)) => {
             tracing::error!(%error, "keys cannot be saved before stopping: fix the disk and try again, or use SHUTDOWN NOSAVE");
             return Err(error);
         }

@@ -30,7 +30,7 @@ const LOG_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 pub enum SnapshotError {
     /// The files cannot be written.
     #[error(transparent)]
-    Directory(#[from] io::Error),
+    Disk(#[from] io::Error),
     /// The keys cannot be read at the moment, for example during a failover.
     #[error("{0}")]
     Unreadable(String),
@@ -70,7 +70,7 @@ pub(super) async fn take_snapshot(
             saves.full_syncs_at_last_save.store(full_syncs, Relaxed);
             *lock(&saves.disk_error) = None;
         }
-        Err(SnapshotError::Directory(error)) => *lock(&saves.disk_error) = Some(error.to_string()),
+        Err(SnapshotError::Disk(error)) => *lock(&saves.disk_error) = Some(error.to_string()),
         Err(SnapshotError::Unreadable(_)) => {}
     }
     rules::update_write_gate(serving);
