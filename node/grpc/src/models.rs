@@ -168,7 +168,7 @@ impl models_server::Models for Models {
         let parsed =
             Document::read(&document).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let added = self.commit(&permit, token, |state, _| {
-            if !is_trusted(MODEL_SIGNERS.stored(&state), &parsed.signer) {
+            if !is_trusted(MODEL_SIGNERS.stored(state), &parsed.signer) {
                 let message =
                     format!("the signer of this model is not listed in {MODEL_SIGNERS}: {}", parsed.signer);
                 return Err(Status::permission_denied(message));
