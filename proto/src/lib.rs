@@ -7,6 +7,8 @@
 #![allow(missing_docs, unreachable_pub, clippy::pedantic)]
 
 #[warn(missing_docs)]
+mod regions;
+#[warn(missing_docs)]
 mod view;
 
 /// Raft messages between members.
@@ -28,6 +30,7 @@ pub mod replica {
 pub mod admin {
     include!("generated/predis.admin.v1.rs");
 
+    pub use crate::regions::Region;
     pub use crate::view::{
         Ack, Mode, ModelStatus, NodeStatus, Placement, RaftRole, RolloutPhase, UserRole, WaitReason,
     };

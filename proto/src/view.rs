@@ -104,6 +104,8 @@ wire_enum! {
         Loading = "loading",
         /// They wait for an operator's decision, because only out-of-date replicas hold keys of quorum tenants.
         Operator = "operator",
+        /// They wait for an operator to recover them from asynchronous replicas in another region.
+        Recovery = "recovery",
     }
 }
 
@@ -269,7 +271,7 @@ mod tests {
         check!(Mode, "active draining leaving");
         check!(RaftRole, "leader voter learner");
         check!(UserRole, "read_only read_write operator admin");
-        check!(WaitReason, "holder loading operator");
+        check!(WaitReason, "holder loading operator recovery");
         check!(RolloutPhase, "running paused returning returned done");
         check!(ModelStatus, "candidate trial production retired refused rolled_back");
         check!(Ack, "async quorum");

@@ -14,8 +14,8 @@ use super::{
     recover, view,
 };
 use futures_util::stream::BoxStream;
-use predis_leader::{damping::has_failure_history, regions};
-use predis_meta::{Action, ClusterState, Member, Mode, Rejected};
+use predis_leader::{damping::has_failure_history, placement::release_remote, regions};
+use predis_meta::{Action, ClusterState, Member, Mode, Rejected, limits::CHANGES_PER_COMMAND};
 use predis_proto::{
     admin::{
         AcceptLossReply, AcceptLossRequest, Event, ForgetReply, ForgetRequest, InsightsReply,
@@ -57,7 +57,9 @@ impl cluster_server::Cluster for Cluster {
             (shared.meta.published(), HeardReply::default())
         } else {
             let read = shared.meta.read(shared.timeout).await.map_err(|error| {
-                Status::unavailable(format!("{error}; use --stale to read this node's local metadata"))
+                let hint = recover::hint_without_majority(&shared.meta.published().state, shared.node);
+                let hint = hint.map_or_else(String::new, |hint| format!("; {hint}"));
+                Status::unavailable(format!("{error}; use --stale to read this node's local metadata{hint}"))
             })?;
             (read, fetch_leader_report(shared, shared.timeout / 4).await)
         };
@@ -155,6 +157,16 @@ impl cluster_server::Cluster for Cluster {
     async fn forget(&self, request: Request<ForgetRequest>) -> Result<Response<ForgetReply>, Status> {
         let permit = Permit::of(&request)?;
         let node = NodeId(request.into_inner().node_id);
+        let state = self.admin.read_for(&permit).await?.state;
+        for _ in release_remote(&state, find(&state, node)?).chunks(CHANGES_PER_COMMAND) {
+            // Each chunk is computed again from the latest metadata, because one stale change would get it rejected.
+            let released = self.admin.change(&permit, |state, _| {
+                let mut changes = release_remote(state, find(state, node)?);
+                changes.truncate(CHANGES_PER_COMMAND);
+                Ok((!changes.is_empty()).then_some(Action::Place { changes }))
+            });
+            released.await?;
+        }
         let changed = self.admin.change(&permit, |state, _| {
             find(state, node)?;
             Ok(Some(Action::RemoveNode { node }))

@@ -5,6 +5,7 @@
 mod accept_loss;
 mod audit;
 mod backup;
+mod best_replicas;
 mod change;
 mod cluster;
 mod codes;

@@ -1,35 +1,34 @@
 //! `Cluster.Recover`: promotes asynchronous replicas in another region when no in-sync replica is left, accepting data loss.
 //!
 //! 1. The operator names the members of the home region that are down.
-//! 2. The replicas in the target region report their positions, and the decision is recorded for the audit log.
-//! 3. Each partition's most advanced replica becomes its primary, through the Raft command `Restart`.
+//! 2. The members in the target region report their replicas, and load those that they have only on disk.
+//! 3. Each partition's most advanced replica becomes its primary, through the Raft command `Restart`, and the decision is recorded
+//!    for the audit log.
 //! 4. The target becomes the home region if no member of the old one is up. Otherwise rebalancing returns the partitions there.
 //!
 //! `Restart` normally empties a partition. So the command's timestamp is first committed to a list of recoveries, which tells the
 //! new primary to keep its data. Only the other replicas drop theirs.
 
-use super::{change::Admin, codes, guard::Permit};
-use predis_cluster::supervisor::query_positions;
+use super::{
+    best_replicas::{self, BestReplicas},
+    change::Admin,
+    codes,
+    guard::Permit,
+};
+use predis_cluster::{agent::min_in_sync, supervisor::query_positions};
 use predis_leader::{
     regions::{self, DECISIONS, RECOVERIES, async_holders},
-    survey::{SurveyPosition, SurveyResult, most_advanced},
+    vacancy::{Resumption, resumption},
 };
 use predis_meta::{
-    Action, ClusterState, Expect, Member, MetaCommand, PartitionState, PlacementChange, PlacementKind,
+    Ack, Action, ClusterState, Expect, Member, MetaCommand, Mode, PlacementChange, PlacementKind,
     limits::{CHANGES_PER_COMMAND, MAX_ASSIGNED_REPLICAS},
 };
 use predis_proto::admin::{RecoverReply, RecoverRequest};
-use predis_raft::Published;
 use predis_settings::HOME_REGION;
 use predis_types::{NodeId, PartitionId, Replica};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
-
-/// The most advanced replica of each recoverable partition, with its replication position.
-type BestReplicas = BTreeMap<PartitionId, (Replica, SurveyPosition)>;
 
 /// Recovers the lost partitions that have a replica in the requested region.
 pub(super) async fn recover(
@@ -41,18 +40,24 @@ pub(super) async fn recover(
         let rule = "confirm: must be true to run the recovery; set dry_run to preview what would be lost";
         return Err(Status::invalid_argument(rule));
     }
-    let read = admin.read_for(permit).await?;
-    let lost_members = validate_request(&read.state, request)?;
-    let vacant = (0..).map(PartitionId).zip(read.state.partitions());
-    let vacant = vacant.filter(|(_, partition)| is_lost(partition)).count();
-    let best_replicas = find_best_replicas(admin, &read, &request.region).await?;
-    let lost_entries =
-        best_replicas.values().map(|(_, position)| position.primary_last.saturating_sub(position.last)).sum();
-    let without_copy = vacant.saturating_sub(best_replicas.len());
+    validate_request(&admin.read_for(permit).await?.state, request)?;
+    let found = best_replicas::find(admin, permit, Some(&request.region), request.dry_run).await?;
+    // Loading takes time, in which a member that the operator has named may have returned.
+    let lost_members = validate_request(&found.read.state, request)?;
+    let mut primaries = Vec::new();
+    for (id, best) in &found.choices {
+        if let Some(Resumption::At(node, kind)) = best.as_ref().map(resumption) {
+            primaries.push((*id, node, kind));
+        }
+    }
+    let recovered = found.choices.values().flatten().count();
+    let without_copy = found.choices.len() - recovered;
+    let lost_entries = count_lost_changes(admin, &found).await;
     let reply = RecoverReply {
-        recovered: u32::try_from(best_replicas.len()).unwrap_or(u32::MAX),
+        recovered: u32::try_from(recovered).unwrap_or(u32::MAX),
         without_copy: u32::try_from(without_copy).unwrap_or(u32::MAX),
         lost_entries,
+        warnings: warnings(&found, &request.region),
     };
     if request.dry_run {
         return Ok(reply);
@@ -63,25 +68,64 @@ pub(super) async fn recover(
         request.region, reply.recovered,
     );
     tracing::warn!(decision, "recovering partitions from asynchronous replicas");
-    record_decision(admin, permit, &decision).await?;
-    if !best_replicas.is_empty() {
-        let restarts =
-            best_replicas.iter().map(|(&id, &(to, _))| (id, to.node, PlacementKind::Restart { to }));
-        assign_primaries(admin, permit, &read.state, restarts.collect()).await?;
+    if !primaries.is_empty() {
+        assign_primaries(admin, permit, &found.read.state, primaries).await?;
     }
+    // Once the decision is recorded, the Raft leader stops waiting and could restart partitions itself.
+    record_decision(admin, permit, &decision).await?;
     update_home_region(admin, permit, &request.region).await?;
     Ok(reply)
 }
 
-/// Returns true if the partition once had a primary, but now has neither a primary nor an in-sync replica.
-fn is_lost(partition: &PartitionState) -> bool {
-    partition.is_vacant() && partition.epoch.0 > 0
+/// Returns what the operator should know before recovering in `region`.
+fn warnings(found: &BestReplicas, region: &str) -> Vec<String> {
+    let state = &found.read.state;
+    let mut warnings = Vec::new();
+    if found.is_loading {
+        warnings
+            .push(format!("nodes in {region} are still loading replicas from disk, so more may be found"));
+    }
+    let holders = state.partitions().iter().flat_map(|partition| async_holders(state, partition));
+    let absent = holders.filter(|member| member.region == region && !member.is_up());
+    for name in absent.map(|member| &member.name).collect::<BTreeSet<_>>() {
+        warnings
+            .push(format!("{name} is down and may have more advanced replicas: restart it first if you can"));
+    }
+    let home = next_home(state, region);
+    let is_usable = |member: &&Member| member.region == home && member.is_up() && member.mode == Mode::Active;
+    let usable = state.nodes().values().filter(is_usable).count();
+    let needed = min_in_sync(state);
+    if usable < needed && state.tenants().values().any(|tenant| tenant.settings.ack == Ack::Quorum) {
+        warnings.push(format!(
+            "quorum writes will be rejected: they need {needed} active nodes in {home}, which has {usable}; add a \
+             node there, or run `predis ctl config set min-in-sync {}`",
+            usable.max(1)
+        ));
+    }
+    warnings
 }
 
-/// Returns the regions in which the partitions that await recovery last had a primary, or else the home region.
+/// Returns the home region after a recovery in `region`. The current one stays if any of its members is up.
+fn next_home<'a>(state: &'a ClusterState, region: &'a str) -> &'a str {
+    regions::home(state).filter(|_| !regions::is_home_down(state)).unwrap_or(region)
+}
+
+/// Returns advice for an operator whose `node` reaches no Raft majority, if it is outside the home region.
+pub(super) fn hint_without_majority(state: &ClusterState, node: NodeId) -> Option<String> {
+    let home = regions::home(state)?;
+    state.node(node).filter(|member| member.region != home)?;
+    Some(format!(
+        "if the home region {home} is gone for good, run `predis ctl cluster recover-majority` and then \
+         `predis ctl cluster recover`"
+    ))
+}
+
+/// Returns the regions in which the partitions without an in-sync replica last had a primary, or else the home region.
 fn failed_regions(state: &ClusterState) -> BTreeSet<&str> {
+    let has_standby = regions::home(state).is_some() || regions::awaiting_recovery(state).next().is_some();
+    let vacant = state.partitions().iter().filter(|partition| has_standby && partition.is_vacant());
     let lost: BTreeSet<&str> =
-        regions::awaiting_recovery(state).filter_map(|p| regions::last_region(state, p)).collect();
+        vacant.filter_map(|partition| regions::last_region(state, partition)).collect();
     if lost.is_empty() { regions::home(state).into_iter().collect() } else { lost }
 }
 
@@ -96,13 +140,8 @@ fn validate_request(state: &ClusterState, request: &RecoverRequest) -> Result<St
         );
     }
     let region: String = request.region.chars().take(80).collect();
-    let is_in_region = |node: NodeId| state.node(node).is_some_and(|member| member.region == region);
-    // Recovering into the home region is allowed if it became the home during the failure, and so has asynchronous replicas.
-    let has_replicas = || {
-        regions::awaiting_recovery(state)
-            .any(|p| async_holders(state, p).any(|holder| is_in_region(holder.node)))
-    };
-    if regions::home(state) == Some(region.as_str()) && !has_replicas() {
+    // Recovering into the home region is allowed if it became the home after the failure, and so has asynchronous replicas.
+    if regions::home(state) == Some(region.as_str()) && homes.iter().all(|failed| *failed == region) {
         return invalid(format!("region: must not be the home region, got {region:?}"));
     }
     if !state.nodes().values().any(|member| member.region == region && member.is_up()) {
@@ -123,35 +162,17 @@ fn validate_request(state: &ClusterState, request: &RecoverRequest) -> Result<St
     Ok(listed)
 }
 
-/// Finds the most advanced replica of each lost partition in the region. Fails if a node that may have one does not reply,
-/// because its replica could be the most advanced.
-async fn find_best_replicas(admin: &Admin, read: &Published, region: &str) -> Result<BestReplicas, Status> {
-    let state = &read.state;
+/// Counts the changes that the chosen replicas know of, but have not received. A replica forgets them when its node rejoins.
+async fn count_lost_changes(admin: &Admin, found: &BestReplicas) -> u64 {
     let mut queries: BTreeMap<Replica, Vec<PartitionId>> = BTreeMap::new();
-    for (id, partition) in (0..).map(PartitionId).zip(state.partitions()).filter(|(_, p)| is_lost(p)) {
-        let in_region = |holder: &Replica| state.node(holder.node).is_some_and(|m| m.region == region);
-        for holder in async_holders(state, partition).filter(in_region) {
-            queries.entry(holder).or_default().push(id);
+    for (id, best) in &found.choices {
+        if let Some(best) = best {
+            queries.entry(best.holder).or_default().push(*id);
         }
     }
-    let timeout = admin.shared.timeout.max(Duration::from_secs(2));
-    let mut candidates: BTreeMap<PartitionId, Vec<(Replica, SurveyPosition)>> = BTreeMap::new();
-    for SurveyResult { holder, partition, position } in
-        query_positions(&admin.shared.meta, read, queries, timeout).await
-    {
-        let Some(position) = position else {
-            return Err(Status::unavailable(format!("node {} did not report its replicas", holder.node)));
-        };
-        // A replica that has received no changes has nothing to recover.
-        candidates
-            .entry(partition)
-            .or_default()
-            .extend(position.filter(|position| position.last > 0).map(|position| (holder, position)));
-    }
-    Ok(candidates
-        .into_iter()
-        .filter_map(|(id, candidates)| Some((id, most_advanced(&candidates)?)))
-        .collect())
+    let results = query_positions(&admin.shared.meta, &found.read, queries, admin.shared.timeout).await;
+    let positions = results.iter().filter_map(|result| result.position.flatten());
+    positions.map(|position| position.primary_last.saturating_sub(position.last)).sum()
 }
 
 /// Stores the operator's decision in the cluster metadata, so that the audit log can show it.
@@ -208,8 +229,7 @@ pub(super) async fn assign_primaries(
 /// Makes `region` the home region, unless a member of the current home region is up.
 async fn update_home_region(admin: &Admin, permit: &Permit, region: &str) -> Result<(), Status> {
     let changed = admin.change(permit, |state, _| {
-        let home = regions::home(state);
-        if state.nodes().values().any(|member| member.is_up() && Some(member.region.as_str()) == home) {
+        if regions::home(state) == Some(next_home(state, region)) {
             return Ok(None);
         }
         let expect = state.config().get(HOME_REGION.name).cloned().map_or(Expect::Absent, Expect::Value);

@@ -2,7 +2,7 @@
 
 use super::Shared;
 use predis_cluster::{links, supervisor::placement_progress};
-use predis_leader::{damping::quarantined_nodes, placement::PlacementProgress};
+use predis_leader::{damping::quarantined_nodes, placement::PlacementProgress, regions};
 use predis_meta::{ClusterState, Member, PartitionState, Tenant, node_actor};
 use predis_proto::{
     admin::{self, StatusReply},
@@ -51,6 +51,7 @@ pub(super) fn reply(shared: &Shared, published: &Published, report: &HeardReply)
         partitions_in_place: Some(in_place as u32),
         copies_due: copies_due as u32,
         waits: report.waits.iter().filter_map(|report| wait(state, report)).collect(),
+        home_region: regions::home(state).unwrap_or_default().to_owned(),
     })
 }
 

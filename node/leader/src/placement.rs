@@ -17,7 +17,10 @@ use predis_meta::{
 };
 use predis_rollout::{Rollout, members_of, serving_group};
 use predis_router::{PlacementNode, place};
-use predis_types::{NodeId, PartitionId, Replica};
+use predis_types::{
+    NodeId, PartitionId, Replica,
+    planted::{self, Bug},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A switchover that the leader requests from a partition's primary.
@@ -236,7 +239,35 @@ fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> V
             );
         }
     }
+    // A remote member that is down stays assigned, so that the metadata records where a partition may survive its home region.
+    let may_return = |member: &&Member| {
+        regions::is_remote(region, member)
+            && !member.is_up()
+            && member.mode == Mode::Active
+            && serving.contains(&member.id)
+            && !regions::is_abandoned(state, member)
+    };
+    for member in state.nodes().values().filter(may_return).filter(|_| per_region > 0) {
+        for (target, partition) in targets.iter_mut().zip(state.partitions()) {
+            target.extra.extend(partition.is_assigned(member.id).then_some(member.id));
+        }
+    }
     targets
+}
+
+/// Returns the changes that take the replicas from a remote member that is down, so that it can be forgotten. Partitions without
+/// a primary keep theirs, because they may need them.
+pub fn release_remote(state: &ClusterState, member: &Member) -> Vec<PlacementChange> {
+    if member.is_up() || !regions::is_remote(regions::home(state), member) {
+        return Vec::new();
+    }
+    let release = |id| {
+        let partition = state.partition(id).filter(|partition| partition.primary.is_some())?;
+        let PartitionState { epoch, version, .. } = *partition;
+        let replicas = partition.replicas.iter().copied().filter(|node| *node != member.id).collect();
+        Some(PlacementChange { partition: id, epoch, version, replicas, kind: PlacementKind::Seats })
+    };
+    state.assigned_partitions(member.id).filter_map(release).collect()
 }
 
 /// The progress towards the target placement.
@@ -328,19 +359,20 @@ fn next_change(
     if !partition.is_vacant() {
         return None;
     }
-    let async_only = survey.async_only.contains(&id);
     match survey.resumptions.get(&id) {
-        Some(Resumption::Wait(_) | Resumption::Load(_)) => return None,
-        Some(&Resumption::At(node, kind)) if !async_only || matches!(kind, PlacementKind::Resume { .. }) => {
-            return Some((kind, assignment(partition, node, target)));
+        Some(Resumption::Wait(_) | Resumption::Load(_)) => None,
+        Some(&Resumption::At(node, kind)) => {
+            assert!(
+                !regions::is_async(state, partition, state.node(node)?)
+                    || planted::active(Bug::StandbyPromoted),
+                "only an operator may promote an asynchronous replica"
+            );
+            Some((kind, assignment(partition, node, target)))
         }
-        _ => {}
+        None => {
+            let node = state.node(*target.home.first()?)?;
+            let to = Replica { node: node.id, incarnation: node.incarnation };
+            Some((PlacementKind::Restart { to }, target.assigned()))
+        }
     }
-    if async_only {
-        // An asynchronous replica may have data, so an operator must choose between recovering it and restarting empty.
-        return None;
-    }
-    let node = state.node(*target.home.first()?)?;
-    let to = Replica { node: node.id, incarnation: node.incarnation };
-    Some((PlacementKind::Restart { to }, target.assigned()))
 }

@@ -3,9 +3,8 @@
 //! If a home region is set, it holds all primaries and in-sync replicas. Members of the other, *remote* regions hold
 //! asynchronous replicas, for which no write waits.
 
-use predis_meta::{ClusterState, Member, PartitionState, limits::MAX_CONFIG_VALUE_BYTES};
+use predis_meta::{ClusterState, Member, Mode, PartitionState, limits::MAX_CONFIG_VALUE_BYTES};
 use predis_settings::{HOME_REGION, MAX_REGION_COPIES, NO_HOME, REGION_COPIES};
-use predis_types::Replica;
 
 /// An internal setting with the times of the latest recoveries. In a recovery, an operator restarts lost partitions from
 /// asynchronous replicas.
@@ -101,20 +100,33 @@ pub fn last_region<'a>(state: &'a ClusterState, partition: &PartitionState) -> O
     partition.replicas.first().and_then(|node| state.node(*node)).map(|member| member.region.as_str())
 }
 
-/// Returns the live nodes that may have an asynchronous replica of a partition with no in-sync replica: its assigned nodes
-/// outside the home region, or outside its last primary's region. Both are checked, as `home-region` may just have changed.
+/// Returns true if any replica that `member` has of a partition with no in-sync replica is asynchronous, so that only an operator
+/// may promote it. That holds outside the home region and, as `home-region` may just have changed, outside the region of the last
+/// primary. A node that was in sync to the end is exempt wherever it is.
+pub fn is_async(state: &ClusterState, partition: &PartitionState, member: &Member) -> bool {
+    let was_in_sync = partition.is_last_holder(member.id) || partition.replicas.first() == Some(&member.id);
+    !was_in_sync
+        && may_have_async_replicas(state)
+        && (is_remote(home(state), member) || is_remote(last_region(state, partition), member))
+}
+
+/// Returns the members that are assigned an asynchronous replica of a partition with no in-sync replica. Members that are down
+/// count too, unless an operator has told them to leave: they may only be cut off, or have the replica on disk.
 pub fn async_holders<'a>(
     state: &'a ClusterState,
     partition: &'a PartitionState,
-) -> impl Iterator<Item = Replica> + 'a {
+) -> impl Iterator<Item = &'a Member> + 'a {
     let was_served = partition.is_vacant() && partition.epoch.0 > 0;
-    let holders = (was_served && may_have_async_replicas(state)).then(|| {
-        let home = home(state);
-        let last = last_region(state, partition);
-        let assigned = partition.replicas.iter().filter_map(|node| state.node(*node));
-        assigned.filter(move |m| m.is_up() && (is_remote(home, m) || is_remote(last, m)))
-    });
-    holders.into_iter().flatten().map(|member| Replica { node: member.id, incarnation: member.incarnation })
+    let assigned = partition.replicas.iter().filter(move |_| was_served).filter_map(|node| state.node(*node));
+    assigned.filter(|member| {
+        (member.is_up() || member.mode != Mode::Leaving) && is_async(state, partition, member)
+    })
+}
+
+/// Returns true if there is a home region, and none of its members is up.
+pub fn is_home_down(state: &ClusterState) -> bool {
+    home(state)
+        .is_some_and(|home| !state.nodes().values().any(|member| member.is_up() && member.region == home))
 }
 
 /// Returns the partitions that have no in-sync replica, but may have an asynchronous one. They wait for an operator's decision.

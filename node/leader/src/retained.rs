@@ -63,6 +63,14 @@ pub struct Candidate {
     rank: (u64, Epoch, Sequence),
 }
 
+impl Candidate {
+    /// Returns true if this replica has received changes, and is more advanced than `other`, if there is one.
+    pub(crate) fn is_ahead_of(&self, other: Option<&Candidate>) -> bool {
+        let (_, _, last) = self.rank;
+        last > Sequence(0) && other.is_none_or(|other| self.rank > other.rank)
+    }
+}
+
 /// Returns a key that orders a partition's replicas from least to most advanced. It uses the epoch of the last change, because
 /// a replica may know of a later epoch without having any of its changes.
 pub fn rank_of(replica: &ReportedReplica) -> (u64, Epoch, Sequence) {

@@ -1,24 +1,19 @@
 //! Evaluates a survey, in which the leader queries the replicas of partitions without a primary before it fails them over.
 //!
 //! Every in-sync replica has all committed writes. Writes of async tenants are acknowledged earlier, and may have reached only
-//! one replica, so the most advanced one is promoted. If none is in sync, asynchronous replicas in other regions may still have
-//! data. A replica that replies to a survey accepts no more changes from the old primary.
+//! one replica, so the most advanced one is promoted. A replica that replies to a survey accepts no more changes from the old
+//! primary.
 
-use crate::{regions::async_holders, vacancy::Resumption};
+use crate::vacancy::Resumption;
 use predis_meta::{ClusterState, PartitionState};
 use predis_types::{NodeId, PartitionId, Replica};
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{cmp::Reverse, collections::BTreeMap};
 
 /// What the leader has learned about the partitions without a primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
     /// For each partition with several in-sync replicas, the most advanced one that replied.
     pub most_advanced: BTreeMap<PartitionId, NodeId>,
-    /// The partitions with no in-sync replica that have, or may have, data on an asynchronous replica in another region.
-    pub async_only: BTreeSet<PartitionId>,
     /// Whether each partition with no in-sync replica waits or resumes. Those that restart empty now are omitted.
     pub resumptions: BTreeMap<PartitionId, Resumption>,
     /// Whether any partition lacks a primary, so that the survey must be repeated soon.
@@ -32,9 +27,8 @@ impl Survey {
         results: Vec<SurveyResult>,
         resumptions: BTreeMap<PartitionId, Resumption>,
     ) -> Survey {
-        let is_vacant = |id: PartitionId| state.partition(id).is_some_and(PartitionState::is_vacant);
         let needs_retry = state.partitions().iter().any(|partition| partition.primary.is_none());
-        Survey { needs_retry, resumptions, ..evaluate(results, is_vacant) }
+        Survey { needs_retry, resumptions, most_advanced: evaluate(results) }
     }
 }
 
@@ -44,41 +38,26 @@ pub fn targets(state: &ClusterState) -> BTreeMap<Replica, Vec<PartitionId>> {
     let mut targets: BTreeMap<Replica, Vec<PartitionId>> = BTreeMap::new();
     for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
         let survivors = partition.in_sync.iter().copied().filter(|_| contested(partition));
-        for holder in survivors.chain(async_holders(state, partition)) {
+        for holder in survivors {
             targets.entry(holder).or_default().push(id);
         }
     }
     targets
 }
 
-/// Finds each partition's most advanced in-sync replica, and the partitions that may survive only on asynchronous replicas.
-fn evaluate(results: Vec<SurveyResult>, is_vacant: impl Fn(PartitionId) -> bool) -> Survey {
-    let mut survey = Survey::default();
+/// Finds each partition's most advanced in-sync replica.
+fn evaluate(results: Vec<SurveyResult>) -> BTreeMap<PartitionId, NodeId> {
     let mut survivors: BTreeMap<PartitionId, Vec<(Replica, SurveyPosition)>> = BTreeMap::new();
     for SurveyResult { holder, partition, position } in results {
-        if !is_vacant(partition) {
-            survivors
-                .entry(partition)
-                .or_default()
-                .extend(position.flatten().map(|position| (holder, position)));
-            continue;
-        }
-        // A node that did not reply may have data. Only a reply can rule that out.
-        survey.needs_retry |= position.is_none();
-        if position.is_none_or(|position| position.is_some_and(|position| position.last > 0)) {
-            survey.async_only.insert(partition);
-        }
+        survivors.entry(partition).or_default().extend(position.flatten().map(|position| (holder, position)));
     }
-    let best =
-        survivors.into_iter().filter_map(|(id, replicas)| Some((id, most_advanced(&replicas)?.0.node)));
-    survey.most_advanced = best.collect();
-    survey
+    survivors.into_iter().filter_map(|(id, replicas)| Some((id, most_advanced(&replicas)?.0.node))).collect()
 }
 
 /// Returns the most advanced replica of a partition. As in Raft, the epoch of the last change counts first, because an earlier
 /// primary's surplus changes were discarded, and then the sequence number. Ties go to the lowest node id, so that the order of
 /// the replies does not matter.
-pub fn most_advanced(replicas: &[(Replica, SurveyPosition)]) -> Option<(Replica, SurveyPosition)> {
+fn most_advanced(replicas: &[(Replica, SurveyPosition)]) -> Option<(Replica, SurveyPosition)> {
     let rank = |(holder, position): &(Replica, SurveyPosition)| {
         (position.last_epoch, position.last, Reverse(holder.node))
     };
@@ -126,22 +105,5 @@ mod tests {
         assert_eq!(best_node(&[replica_at(1, 3, 9), replica_at(2, 4, 7)]), 2);
         assert_eq!(best_node(&[replica_at(1, 4, 6), replica_at(2, 4, 7), replica_at(3, 3, 9)]), 2);
         assert_eq!(best_node(&[replica_at(2, 4, 7), replica_at(1, 4, 7)]), 1);
-    }
-
-    #[test]
-    fn an_asynchronous_replica_counts_until_a_reply_rules_it_out() {
-        let (holder, position) = replica_at(1, 4, 7);
-        let evaluate =
-            |position| evaluate(vec![SurveyResult { holder, partition: PartitionId(3), position }], |_| true);
-        let async_only =
-            |needs_retry| Survey { async_only: [PartitionId(3)].into(), needs_retry, ..Survey::default() };
-        assert_eq!(evaluate(Some(Some(position))), async_only(false));
-        assert_eq!(evaluate(None), async_only(true));
-        assert_eq!(evaluate(Some(None)), Survey::default(), "the replica is incomplete");
-        assert_eq!(
-            evaluate(Some(Some(SurveyPosition { last: 0, ..position }))),
-            Survey::default(),
-            "the replica is empty"
-        );
     }
 }

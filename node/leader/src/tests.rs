@@ -3,6 +3,7 @@
 mod damping;
 mod failover;
 mod failure_detector;
+mod standby;
 mod vacancy;
 
 use crate::regions::{
@@ -257,36 +258,6 @@ fn moving_the_home_region_takes_one_switchover_and_loses_nothing() {
 }
 
 #[test]
-fn an_asynchronous_replica_is_never_promoted_automatically() {
-    let mut fixture = Fixture::new(2, &["a", "a", "b"]);
-    fixture.set(HOME_REGION.name, "a");
-    fixture.set(REGION_COPIES.name, "1");
-    fixture.settle();
-    fixture.down(1);
-    fixture.settle();
-    let partitions = fixture.state.partitions();
-    assert!(partitions.iter().all(|p| p.primary.is_some_and(|primary| primary.node == NodeId(2))));
-    fixture.down(2);
-    let async_only: BTreeSet<PartitionId> = (0..PARTITIONS).map(PartitionId).collect();
-    for (id, partition) in (0..).map(PartitionId).zip(fixture.state.partitions()) {
-        let holders: Vec<NodeId> = async_holders(&fixture.state, partition).map(|r| r.node).collect();
-        assert_eq!(holders, [NodeId(3)], "{id}");
-    }
-    fixture.planner.survey.async_only = async_only;
-    fixture.settle();
-    assert!(fixture.state.partitions().iter().all(|partition| partition.primary.is_none()));
-    // A node of the home region returns empty, but the partitions still wait for an operator.
-    fixture.boot(1, "a");
-    fixture.settle();
-    assert!(fixture.state.partitions().iter().all(|partition| partition.primary.is_none()));
-    fixture.planner.survey.async_only.clear();
-    fixture.settle();
-    assert!(
-        fixture.state.partitions().iter().all(|partition| partition.primary.is_some() && partition.lost == 1)
-    );
-}
-
-#[test]
 fn asynchronous_replicas_are_found_after_the_home_region_changes() {
     for (home, copies) in [("a", "1"), ("b", "1"), ("none", "1"), ("b", "0"), ("none", "0")] {
         let mut fixture = Fixture::new(2, &["a", "a", "b"]);
@@ -302,33 +273,16 @@ fn asynchronous_replicas_are_found_after_the_home_region_changes() {
         let may_have_async_replicas = (home, copies) != ("none", "0");
         let async_only = if may_have_async_replicas { vec![NodeId(3)] } else { vec![] };
         for partition in fixture.state.partitions() {
-            let holders: Vec<NodeId> = async_holders(&fixture.state, partition).map(|r| r.node).collect();
-            assert_eq!(holders, async_only, "{home} {copies}");
+            // Node 1 counts too if it fell out of sync before the primary failed, and is now outside the home region.
+            let is_outdated_remote = home == "b" && !partition.is_last_holder(NodeId(1));
+            let outdated = is_outdated_remote.then_some(NodeId(1));
+            let expected: Vec<NodeId> = outdated.into_iter().chain(async_only.clone()).collect();
+            let holders: Vec<NodeId> =
+                async_holders(&fixture.state, partition).map(|member| member.id).collect();
+            assert_eq!(holders, expected, "{home} {copies}");
         }
         assert_eq!(awaiting_recovery(&fixture.state).count(), async_only.len() * usize::from(PARTITIONS));
     }
-}
-
-#[test]
-fn a_lagging_replica_in_the_home_region_does_not_block_a_restart() {
-    let mut fixture = Fixture::new(2, &["a", "a", "b"]);
-    fixture.set(HOME_REGION.name, "a");
-    fixture.set(REGION_COPIES.name, "1");
-    fixture.settle();
-    let mut changes = Vec::new();
-    for (id, partition) in (0..).map(PartitionId).zip(fixture.state.partitions()) {
-        let in_sync: BTreeSet<Replica> = partition.primary.into_iter().collect();
-        let PartitionState { epoch, version, .. } = *partition;
-        changes.push(InSyncChange { partition: id, epoch, version, in_sync });
-    }
-    fixture.apply(Action::ChangeInSync { changes });
-    fixture.down(3);
-    fixture.down(1);
-    let lost = fixture.state.partitions().iter().filter(|partition| partition.is_vacant()).count();
-    assert_eq!((lost, awaiting_recovery(&fixture.state).count()), (usize::from(PARTITIONS) / 2, 0));
-    fixture.settle();
-    assert!(fixture.state.partitions().iter().all(|partition| partition.primary.is_some()));
-    assert_eq!(fixture.state.partitions().iter().map(|partition| partition.lost).sum::<u64>(), lost as u64);
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! ```text
 //! a last holder has its replica ........................ resume from it: nothing committed is lost
 //! a last holder has a log that may lack its tail ....... restart from the best such log; quorum tenants wait for the primary
+//! another region has, or may have, the best replica .... wait for an operator to recover from it
 //! a last holder or a former replica may still return ... wait: `lost-after`, or without limit under quorum or with a log
 //! only out-of-date replicas with quorum keys ........... wait for an operator
 //! otherwise ............................................ restart from the most advanced replica, or empty
@@ -15,7 +16,7 @@ use crate::{
     regions,
     retained::{self, Candidate, Reports},
 };
-use predis_meta::{Ack, ClusterState, Member, PartitionState, PlacementKind, Tenant, TenantPlacement};
+use predis_meta::{Ack, ClusterState, Member, Mode, PartitionState, PlacementKind, Tenant, TenantPlacement};
 use predis_router::colocated_partition;
 use predis_settings::LOST_AFTER;
 use predis_types::{
@@ -61,6 +62,8 @@ pub enum Reason {
     Loading,
     /// The partition waits for an operator's decision to resume from an out-of-date replica.
     Operator,
+    /// The partition waits for an operator to recover it from an asynchronous replica in another region.
+    Recovery,
 }
 
 impl Reason {
@@ -70,6 +73,7 @@ impl Reason {
             Reason::Holder => "holder",
             Reason::Loading => "loading",
             Reason::Operator => "operator",
+            Reason::Recovery => "recovery",
         }
     }
 }
@@ -92,7 +96,10 @@ impl Vacancy<'_> {
             self.partition.is_vacant(),
             "a partition with an in-sync replica must fail over instead"
         );
-        let candidates = retained::candidates(self.reports, self.id, self.partition);
+        let (remote, candidates): (Vec<Candidate>, Vec<Candidate>) =
+            retained::candidates(self.reports, self.id, self.partition)
+                .into_iter()
+                .partition(|candidate| self.is_async(candidate.holder.node));
         let best = candidates.first();
         if let Some(complete) = best.filter(|best| best.is_complete) {
             return Some(self.wait_for_primary().map_or_else(|| resumption(complete), Resumption::Wait));
@@ -100,7 +107,15 @@ impl Vacancy<'_> {
         if let Some(logged) = best.filter(|best| best.is_holders_log) {
             return Some(self.wait_for_other_holders().map_or_else(|| resumption(logged), Resumption::Wait));
         }
-        if let Some(wait) = self.wait_for_running().or_else(|| self.wait_for_absent()) {
+        if let Some(standby) = remote.first().filter(|_| planted::active(Bug::StandbyPromoted)) {
+            return Some(resumption(standby));
+        }
+        let awaited = self
+            .wait_for_loading()
+            .or_else(|| self.wait_for_recovery(&remote, best))
+            .or_else(|| self.wait_for_running())
+            .or_else(|| self.wait_for_absent());
+        if let Some(wait) = awaited {
             return Some(Resumption::Wait(wait));
         }
         let with_quorum_keys: BTreeSet<NodeId> = candidates
@@ -153,9 +168,36 @@ impl Vacancy<'_> {
             .or_else(|| self.wait_up_to(unresponsive, self.settings.lost_after))
     }
 
+    /// Decides whether to wait for members that are loading replicas from disk.
+    fn wait_for_loading(&self) -> Option<Wait> {
+        let loading = self.reports.iter().filter(|(_, report)| report.is_loading).map(|(node, _)| *node);
+        wait(Reason::Loading, loading.collect(), None)
+    }
+
+    /// Decides whether to wait for an operator, because a restart from `best_at_home` would discard a better `remote` replica.
+    fn wait_for_recovery(&self, remote: &[Candidate], best_at_home: Option<&Candidate>) -> Option<Wait> {
+        let is_home_down = regions::is_home_down(self.state);
+        // What a witness has saved before it was drained must not hold up the home region.
+        let is_standby = |node: NodeId| {
+            self.partition.is_assigned(node)
+                || regions::replicas_per_remote_region(self.state) > 0
+                    && self.state.node(node).is_some_and(|member| member.mode == Mode::Active)
+        };
+        let better = remote.iter().filter(|candidate| {
+            is_standby(candidate.holder.node)
+                && (candidate.is_ahead_of(best_at_home) || is_home_down && best_at_home.is_none())
+        });
+        let better: BTreeSet<NodeId> = better.map(|candidate| candidate.holder.node).collect();
+        // Only a reply can rule out a replica. But a home region that has one of its own does not depend on an absent region.
+        let silent = regions::async_holders(self.state, self.partition)
+            .map(|member| member.id)
+            .filter(|node| best_at_home.is_none() && !self.reports.contains_key(node));
+        wait(Reason::Recovery, better.into_iter().collect(), None)
+            .or_else(|| wait(Reason::Recovery, silent.collect(), None))
+    }
+
     /// Decides whether to wait for members that are up, but have not reported their replicas yet.
     fn wait_for_running(&self) -> Option<Wait> {
-        let loading = self.reports.iter().filter(|(_, report)| report.is_loading).map(|(node, _)| *node);
         let unresponsive = || {
             self.state
                 .nodes()
@@ -165,8 +207,7 @@ impl Vacancy<'_> {
         let unresponsive_holders = unresponsive()
             .map(|member| member.id)
             .filter(|node| self.is_holder(*node) || self.is_former_replica(*node));
-        wait(Reason::Loading, loading.collect(), None)
-            .or_else(|| wait(Reason::Holder, unresponsive_holders.collect(), None))
+        wait(Reason::Holder, unresponsive_holders.collect(), None)
             .or_else(|| self.wait_up_to(unresponsive().map(|member| member.id).collect(), STARTUP_WAIT))
     }
 
@@ -213,6 +254,10 @@ impl Vacancy<'_> {
         let assigned =
             if last_holders.is_empty() { &replicas[..] } else { &replicas[..replicas.len().min(1)] };
         assigned.contains(&node) || self.partition.is_last_holder(node)
+    }
+
+    fn is_async(&self, node: NodeId) -> bool {
+        self.state.node(node).is_some_and(|member| regions::is_async(self.state, self.partition, member))
     }
 
     fn is_former_replica(&self, node: NodeId) -> bool {

@@ -69,6 +69,9 @@ pub struct StatusReply {
     /// Why partitions have no primary, according to the Raft leader. Empty if `stale` was set.
     #[prost(message, repeated, tag = "20")]
     pub waits: ::prost::alloc::vec::Vec<Wait>,
+    /// The region that holds the primaries. Empty if there is none, or if the node runs a release that does not report it.
+    #[prost(string, tag = "21")]
+    pub home_region: ::prost::alloc::string::String,
 }
 /// A set of partitions that have no in-sync replica and wait for the same reason.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -76,8 +79,8 @@ pub struct Wait {
     #[prost(uint32, repeated, tag = "1")]
     pub partitions: ::prost::alloc::vec::Vec<u32>,
     /// `holder` if the partitions wait for nodes that may still have their data, `loading` if they wait for nodes to load
-    /// saved keys, or `operator` if they wait for a decision because the nodes have only out-of-date replicas with keys of
-    /// quorum tenants.
+    /// saved keys, `operator` if they wait for a decision because the nodes have only out-of-date replicas with keys of
+    /// quorum tenants, or `recovery` if they wait for `Recover` because the nodes have, or may have, asynchronous replicas.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
     /// The ids of the nodes that `reason` refers to.
@@ -322,7 +325,7 @@ pub struct RecoverRequest {
     #[prost(bool, tag = "4")]
     pub confirm: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverReply {
     /// The number of partitions that resume from an asynchronous replica.
     #[prost(uint32, tag = "1")]
@@ -334,6 +337,9 @@ pub struct RecoverReply {
     /// A lower bound on the number of lost changes: those that the replicas know of but have not received.
     #[prost(uint64, tag = "3")]
     pub lost_entries: u64,
+    /// Consequences that the operator should know before confirming, such as that quorum writes will be rejected.
+    #[prost(string, repeated, tag = "4")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverMajorityRequest {

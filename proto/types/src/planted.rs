@@ -112,11 +112,15 @@ pub enum Bug {
     ResyncDiscardsLog,
     /// A panic only ends its task, and the node keeps serving the partially modified partition.
     PanicIgnored,
+    /// A partition restarts from an asynchronous replica without an operator.
+    StandbyPromoted,
+    /// A Raft leader outside the home region keeps its leadership.
+    LeaderStaysRemote,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 53] = [
+    pub const ALL: [Bug; 55] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -170,6 +174,8 @@ impl Bug {
         Bug::BadDiskKeepsPartitions,
         Bug::ResyncDiscardsLog,
         Bug::PanicIgnored,
+        Bug::StandbyPromoted,
+        Bug::LeaderStaysRemote,
     ];
 }
 

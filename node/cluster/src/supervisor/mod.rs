@@ -68,8 +68,6 @@ pub struct Supervisor {
     vacancies: vacancies::Vacancies,
     // The Raft index at which placement last needed no changes, and the time in microseconds at which to plan again anyway.
     settled: Option<(u64, u64)>,
-    // The last count of partitions with only asynchronous replicas, so that only changes are logged.
-    async_only: usize,
     worker: Arc<dyn Worker>,
     pending_plan: Option<PendingPlan>,
 }
@@ -104,7 +102,6 @@ impl Supervisor {
             planner: Planner::default(),
             vacancies: vacancies::Vacancies::default(),
             settled: None,
-            async_only: 0,
             worker,
             pending_plan: None,
         }
@@ -127,7 +124,6 @@ impl Supervisor {
                 self.planner = Planner::default();
                 self.vacancies = vacancies::Vacancies::default();
                 self.settled = None;
-                self.async_only = 0;
                 self.pending_plan = None;
             }
             if leadership.is_me {
@@ -266,7 +262,6 @@ impl Supervisor {
             survey::survey(&self.meta, published, &mut self.vacancies, now_us, timeout).await;
         self.leases.set_waits(self.vacancies.report(&self.planner.survey.resumptions));
         self.planner.alive = Some(self.leases.alive());
-        self.warn_of_async_only();
         self.update_quarantines(published);
         self.planner.settings = leader_settings(&published.state);
         let mut planner = std::mem::take(&mut self.planner);
@@ -337,18 +332,6 @@ impl Supervisor {
             }
         }
         self.planner.quarantined = quarantined;
-    }
-
-    /// Warns about partitions that have only asynchronous replicas, whenever their number changes.
-    fn warn_of_async_only(&mut self) {
-        let async_only = self.planner.survey.async_only.len();
-        if std::mem::replace(&mut self.async_only, async_only) != async_only && async_only > 0 {
-            tracing::warn!(
-                partitions = async_only,
-                "partitions have only asynchronous replicas left: run predis ctl cluster recover to resume \
-                 from them"
-            );
-        }
     }
 
     /// Proposes `action` once, and returns the number of partitions that it records as lost. It takes effect only in this

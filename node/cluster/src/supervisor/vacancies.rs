@@ -2,6 +2,7 @@
 
 use super::leader_settings;
 use predis_leader::{
+    regions,
     vacancies::VacancyTracker,
     vacancy::{Reason, Resumption, Wait},
 };
@@ -30,8 +31,10 @@ impl Vacancies {
         timeout: Duration,
     ) -> BTreeMap<PartitionId, Resumption> {
         let state = &published.state;
-        // Members below this metadata version cannot report saved replicas.
-        if !self.tracker.observe(state, now_us) || state.metadata_version() < Kind::METADATA_VERSION {
+        // Members below this metadata version cannot report saved replicas. Asynchronous ones are waited for all the same.
+        let has_nothing_to_find = state.metadata_version() < Kind::METADATA_VERSION
+            && regions::awaiting_recovery(state).next().is_none();
+        if !self.tracker.observe(state, now_us) || has_nothing_to_find {
             return BTreeMap::new();
         }
         let reports = ReplicaReports::query(meta, published, self.tracker.loads(), timeout).await;
@@ -71,6 +74,12 @@ impl Vacancies {
                     ?nodes,
                     wait.remaining_ms,
                     "partitions wait for nodes that may still have their data"
+                ),
+                Reason::Recovery => tracing::warn!(
+                    partitions,
+                    ?nodes,
+                    "partitions have only asynchronous replicas left: run predis ctl cluster recover to resume \
+                     from them"
                 ),
                 Reason::Operator => tracing::warn!(
                     partitions,

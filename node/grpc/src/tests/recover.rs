@@ -5,7 +5,7 @@ use super::{
     changes::{error_of, failure},
 };
 use predis_meta::{Action, Expect, PlacementChange, PlacementKind};
-use predis_proto::admin::{ListAuditRequest, RecoverRequest, SetConfigRequest};
+use predis_proto::admin::{ForgetRequest, ListAuditRequest, RecoverRequest, SetConfigRequest};
 use predis_types::{Incarnation, NodeId, PartitionId, Replica};
 use tonic::{Code, Status};
 
@@ -112,7 +112,10 @@ async fn region_settings_cannot_change_while_partitions_await_recovery() {
 #[tokio::test]
 async fn recovery_can_target_a_region_that_already_became_the_home() {
     let rig = awaiting_recovery().await;
-    let no_reply = failure(Code::Unavailable, "node 3 did not report its replicas");
+    let no_reply = failure(
+        Code::Unavailable,
+        "node 3 node-3 is up but did not report its replicas: try again, or stop it",
+    );
     assert_eq!(error_of(rig.cluster().recover(request_for("us", &[2])).await), no_reply);
     let key = "home-region".to_owned();
     let value = Some("us".to_owned());
@@ -120,4 +123,24 @@ async fn recovery_can_target_a_region_that_already_became_the_home() {
     assert_eq!(error_of(rig.cluster().recover(request_for("us", &[2])).await), no_reply);
     let unnamed = error_of(rig.cluster().recover(request_for("us", &[])).await);
     assert_eq!(unnamed.1, "lost: must name the members of the home region eu that are down: 2 node-2");
+}
+
+#[tokio::test]
+async fn a_standby_that_is_down_can_be_forgotten_unless_a_partition_waits_for_it() {
+    let rig = awaiting_recovery().await;
+    rig.commit(Action::NodeDown { node: NodeId(3), incarnation: Incarnation(1) }).await;
+    let forget = ForgetRequest { node_id: 3 };
+    assert_eq!(error_of(rig.cluster().forget(forget).await).0, Code::FailedPrecondition);
+    rig.join_in(4, "eu").await;
+    let partition = rig.state().partitions()[0].clone();
+    let change = PlacementChange {
+        partition: PartitionId(0),
+        epoch: partition.epoch,
+        version: partition.version,
+        replicas: vec![NodeId(4), NodeId(3)],
+        kind: PlacementKind::Restart { to: Replica { node: NodeId(4), incarnation: Incarnation(1) } },
+    };
+    rig.commit(Action::Place { changes: vec![change] }).await;
+    rig.cluster().forget(forget).await.unwrap();
+    assert!(rig.state().node(NodeId(3)).is_none());
 }

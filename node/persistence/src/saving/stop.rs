@@ -12,6 +12,7 @@ use super::{
 };
 use crate::NodeStorage;
 use predis_engine::{ReadOnlyReason, SavedReplica};
+use predis_leader::regions;
 use predis_meta::PartitionState;
 use predis_replica::Cursor;
 use predis_server::{snapshots::Snapshots, standalone::ShutdownMode};
@@ -79,8 +80,11 @@ async fn save_retained(
     }
     let index = &mut *saves.files.lock().await;
     prepare_file_changes(serving).await?;
+    // An asynchronous replica becomes the last one if the home region is lost while this node is down.
+    let is_remote =
+        state.node(serving.node()).is_some_and(|member| regions::is_remote(regions::home(&state), member));
     let may_be_last = |partition: &PartitionState| {
-        partition.primary.is_none() || partition.in_sync.contains(&serving.identity)
+        is_remote || partition.primary.is_none() || partition.in_sync.contains(&serving.identity)
     };
     let mut to_save = serving.engine.replicas.retained();
     to_save.retain(|(id, _)| {

@@ -1,0 +1,79 @@
+//! Finds the replicas, in memory or on disk, from which an operator can resume the partitions that have no in-sync replica.
+
+use super::{change::Admin, guard::Permit};
+use predis_leader::retained::Candidate;
+use predis_meta::Member;
+use predis_persistence::ReplicaReports;
+use predis_raft::Published;
+use predis_types::{NodeId, PartitionId};
+use std::{collections::BTreeMap, time::Duration};
+use tonic::Status;
+
+/// How often to poll while nodes load replicas from disk.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The result of a search.
+pub(super) struct BestReplicas {
+    /// The metadata on which the search is based.
+    pub(super) read: Published,
+    /// Each partition without an in-sync replica, and its best remaining replica if it has one.
+    pub(super) choices: BTreeMap<PartitionId, Option<Candidate>>,
+    /// Whether a member is still loading from disk, and may turn out to have more.
+    pub(super) is_loading: bool,
+}
+
+/// Searches the members in `region`, or all of them. Unless this is a dry run, waits until the chosen replicas are in memory.
+pub(super) async fn find(
+    admin: &Admin,
+    permit: &Permit,
+    region: Option<&str>,
+    is_dry_run: bool,
+) -> Result<BestReplicas, Status> {
+    let mut loads: Vec<(NodeId, PartitionId)> = Vec::new();
+    loop {
+        let found = query(admin, admin.read_for(permit).await?, region, &loads).await?;
+        let on_disk = |(id, best): (&PartitionId, &Option<Candidate>)| {
+            best.filter(|best| !best.is_loaded).map(|best| (best.holder.node, *id))
+        };
+        loads = found.choices.iter().filter_map(on_disk).collect();
+        if is_dry_run || loads.is_empty() && !found.is_loading {
+            return Ok(found);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Queries the members once. Fails if one that is up does not reply, because its replicas could be the most advanced.
+async fn query(
+    admin: &Admin,
+    read: Published,
+    region: Option<&str>,
+    loads: &[(NodeId, PartitionId)],
+) -> Result<BestReplicas, Status> {
+    let state = read.state.clone();
+    let partitions = (0..).map(PartitionId).zip(state.partitions());
+    let vacant: Vec<_> = partitions.filter(|(_, partition)| partition.is_vacant()).collect();
+    if vacant.is_empty() {
+        return Ok(BestReplicas { read, choices: BTreeMap::new(), is_loading: false });
+    }
+    let replies = ReplicaReports::query(&admin.shared.meta, &read, loads, admin.shared.timeout).await;
+    let is_searched = |member: &Member| member.is_up() && region.is_none_or(|region| member.region == region);
+    let mut is_loading = false;
+    for Member { id, name, .. } in state.nodes().values().filter(|member| is_searched(member)) {
+        let report = replies.0.get(id).ok_or_else(|| {
+            Status::unavailable(format!(
+                "node {id} {name} is up but did not report its replicas: try again, or stop it"
+            ))
+        })?;
+        is_loading |= report.is_loading;
+    }
+    // A replica with every committed write loses nothing, so it is used wherever it is.
+    let is_usable = |candidate: &Candidate| {
+        candidate.is_complete || state.node(candidate.holder.node).is_some_and(is_searched)
+    };
+    let choices = vacant
+        .into_iter()
+        .map(|(id, partition)| (id, replies.candidates(id, partition).into_iter().find(is_usable)))
+        .collect();
+    Ok(BestReplicas { read, choices, is_loading })
+}
