@@ -72,13 +72,13 @@ class Cluster:
 
 
 def at_home(cluster):
-    """Whether all partitions are in sync in eu alone, and us has copies and a vote."""
+    """Whether all partitions are in sync in eu alone, and us has copies and no vote."""
     state = lab.status(cluster.args.predis, cluster.nodes[0].grpc)
     regions = {node["id"]: node["region"] for node in state["nodes"]}
     votes = [node["region"] for node in state["nodes"] if node["role"] in ("leader", "voter")]
     homes = [sorted(regions[node] for node in partition["in_sync"]) for partition in state["partitions"]]
     apart = [sum(regions[node] == "us" for node in partition["replicas"]) for partition in state["partitions"]]
-    return set(sum(homes, [])) == {"eu"} and min(map(len, homes)) == 2 and min(apart) == 1 and sorted(votes) == ["eu", "eu", "us"]
+    return set(sum(homes, [])) == {"eu"} and min(map(len, homes)) == 2 and min(apart) == 1 and sorted(votes) == ["eu", "eu", "eu"]
 
 
 def is_up(cluster, node):

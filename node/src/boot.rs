@@ -175,7 +175,7 @@ fn spawn_tasks(
     tasks.spawn_on(infallible(lease_manager.detect_pauses()), control);
     tasks.spawn_on(infallible(links::watch(meta.clone(), round_trip_ms)), control);
     tasks.spawn(infallible(access.follow(meta.watch())));
-    tasks.spawn(infallible(warn_if_excluded(meta.clone(), profile.propose)));
+    tasks.spawn(infallible(run_raft_tasks(meta.clone(), profile.propose)));
     tasks.spawn(infallible(drive_rollouts(meta, io.clock.clone(), profile, gate_log)));
     tasks
 }
@@ -206,9 +206,9 @@ async fn start_raft(
     MetaRaft::start(options).await.map_err(|error| BootError::Raft(Box::new(error)))
 }
 
-/// Announces this node's address while it knows no Raft leader, and warns if `recover-majority` has excluded it. An excluded node
-/// keeps running, because it may have the only copy of its data if the recovery was a mistake. Never returns.
-async fn warn_if_excluded(meta: MetaRaft, timeout: Duration) {
+/// Runs the Raft member's background work, and warns if `recover-majority` has excluded it. An excluded node keeps running,
+/// because it may have the only copy of its data if the recovery was a mistake. Never returns.
+async fn run_raft_tasks(meta: MetaRaft, timeout: Duration) {
     let warn = async {
         let generation = meta.wait_until_excluded().await;
         tracing::warn!(
@@ -216,7 +216,7 @@ async fn warn_if_excluded(meta: MetaRaft, timeout: Duration) {
             "a majority recovery excluded this node: stop the nodes that should not continue as the cluster"
         );
     };
-    tokio::join!(warn, meta.announce_address(timeout));
+    tokio::join!(warn, meta.announce_address(timeout), meta.guard_elections());
 }
 
 /// Waits until Raft or the GPU fails, and returns the error.

@@ -38,7 +38,7 @@ pub use runtime::seeded;
 pub use snapshot::FILE as SNAPSHOT_FILE;
 pub use state_machine::Published;
 pub use transport::{Accepted, CallError, Channels, MAX_MESSAGE_BYTES, PeerChannel, RoundTrips};
-pub use voters::{Candidate, choose as choose_voters};
+pub use voters::{Candidate, choose as choose_voters, target as voters_for};
 
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,7 @@
 use crate::{
     clocks::ClockMonitor,
     members::members_up,
+    regions,
     step_down::{StepDownAttempts, is_unreachable},
 };
 use predis_meta::ClusterState;
@@ -126,6 +127,13 @@ impl FailureDetector {
             self.starting_us.get(node).is_some_and(|at_us| now < at_us + self.config.lease_us)
         };
         suspects.retain(|node| !self.clocks.was_recently_denied(*node, now) && !is_starting(node));
+        // A leader at home stays as long as the home region reaches it. A remote successor could not serve that region.
+        let home = regions::home(state);
+        let is_remote =
+            |node: &NodeId| state.node(*node).is_some_and(|member| regions::is_remote(home, member));
+        if home.is_some() && !is_remote(&leader) && suspects.iter().all(is_remote) {
+            return false;
+        }
         is_unreachable(leader, voters, &members_up(state), &suspects) && self.step_downs.try_again()
     }
 

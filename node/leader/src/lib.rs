@@ -5,6 +5,7 @@
 //! replica positions -> survey ---------------------------+
 //! retained replicas -> vacancies (vacancy, retained) ----+-> placement -> changes to commit, and switchovers
 //! cluster metadata -> damping, regions ------------------+
+//! tests of links -> succession -> voters -> the Raft voters, and the next leader
 //! ```
 //! The supervisor in `node/cluster/src/supervisor` collects the inputs, executes the decisions and logs them.
 
@@ -16,11 +17,13 @@ pub mod placement;
 pub mod regions;
 pub mod retained;
 mod step_down;
+pub mod succession;
 pub mod survey;
 #[cfg(test)]
 mod tests;
 pub mod vacancies;
 pub mod vacancy;
+pub mod voters;
 
 use predis_settings::LOST_AFTER;
 use std::time::Duration;

@@ -5,6 +5,7 @@ mod failover;
 mod failure_detector;
 mod standby;
 mod vacancy;
+mod voters;
 
 use crate::regions::{
     DECISIONS, RECOVERIES, async_holders, awaiting_recovery, decision, is_recovery, with_decision,

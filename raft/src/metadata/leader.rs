@@ -73,7 +73,7 @@ impl MetaRaft {
         for _ in 0..READ_RETRIES {
             let started = Instant::now();
             let result = self.read_index_or_forward(timeout).await;
-            if result.is_ok() || started.elapsed() < self.reply_timeout {
+            if result.is_ok() || started.elapsed() < self.timing.reply_timeout {
                 return result;
             }
         }

@@ -7,7 +7,9 @@ mod address_hints;
 mod fencing;
 mod leader;
 mod majority;
+mod pre_vote;
 mod succession;
+mod trace;
 
 pub(crate) use address_hints::AddressHints;
 pub(crate) use leader::LeaderResult;
@@ -19,7 +21,7 @@ use crate::{
     error::{ProposeError, StartError},
     generation::{Fence, Generation},
     log_store::LogStore,
-    options::Options,
+    options::{Options, Timing},
     state_machine::{Published, StateMachine},
     transport::{Channels, MAX_MESSAGE_BYTES, Network, Service},
     types::{Proposal, Raft, Response},
@@ -64,8 +66,7 @@ pub struct MetaRaft {
     raft: Raft,
     node: NodeId,
     cluster: ClusterId,
-    /// The minimum time to wait for another member's reply.
-    reply_timeout: Duration,
+    timing: Timing,
     published: watch::Receiver<Published>,
     channels: Arc<Channels>,
     seeds: Arc<BTreeMap<u64, String>>,
@@ -117,7 +118,7 @@ impl MetaRaft {
             raft,
             node: options.node,
             cluster: options.cluster,
-            reply_timeout: options.timing.reply_timeout,
+            timing: options.timing,
             published,
             channels,
             seeds: Arc::new(options.seeds),

@@ -20,19 +20,18 @@ impl MetaRaft {
 
     /// Asks a voter that has the whole log to start an election. Returns true if another member becomes the leader within
     /// `timeout`, plus one election timeout if there are more than three voters. Otherwise the voters elect one as after a
-    /// leader's crash. Proposals are rejected meanwhile.
-    pub async fn transfer_leadership(&self, timeout: Duration) -> bool {
+    /// leader's crash. Proposals are rejected meanwhile. `to` names the voter, if it must be a particular one.
+    pub async fn transfer_leadership(&self, to: Option<NodeId>, timeout: Duration) -> bool {
         // Followers deny votes for this long after they last heard from a leader (leader stickiness). The leader itself does not,
         // so among three voters, it and its successor form a majority without waiting.
-        let stickiness = (self.members().0.len() > 3)
-            .then(|| Duration::from_millis(self.raft.config().election_timeout_max));
+        let stickiness = (self.members().0.len() > 3).then_some(self.timing.election_max);
         let transfer = async {
             let seen = self.leadership();
             let _guard = YieldGuard::new(self, stickiness.is_none());
             if let Some(stickiness) = stickiness {
                 tokio::time::sleep(stickiness).await;
             }
-            let successor = self.successor().await;
+            let successor = self.successor(to).await;
             if !self.request_campaign(successor, seen.term, timeout).await {
                 return false;
             }
@@ -46,8 +45,8 @@ impl MetaRaft {
         self.leadership().is_me && tokio::time::timeout(timeout, transfer).await.unwrap_or(false)
     }
 
-    /// Waits until another voter has this leader's whole log, and returns it.
-    async fn successor(&self) -> NodeId {
+    /// Waits until the `wanted` voter, or else any other, has this leader's whole log, and returns it.
+    async fn successor(&self, wanted: Option<NodeId>) -> NodeId {
         let mut metrics = self.raft.metrics();
         loop {
             {
@@ -56,7 +55,8 @@ impl MetaRaft {
                 let replicated = metrics.replication.as_ref();
                 let is_caught_up = |node: &u64| {
                     let matched = replicated.and_then(|replicated| replicated.get(node)).copied().flatten();
-                    *node != self.node.0 && matched.map(|id| id.index) >= metrics.last_log_index
+                    wanted.map_or(*node != self.node.0, |wanted| *node == wanted.0)
+                        && matched.map(|id| id.index) >= metrics.last_log_index
                 };
                 if let Some(node) = voters.find(is_caught_up) {
                     return NodeId(node);

@@ -230,7 +230,7 @@ async fn leadership_is_transferred_in_one_election() {
     tokio::time::sleep(std::time::Duration::from_millis(450)).await;
     let before = group.members[0].leadership();
     let began = std::time::Instant::now();
-    assert!(group.members[0].transfer_leadership(TIMEOUT).await);
+    assert!(group.members[0].transfer_leadership(None, TIMEOUT).await);
     println!("passed on after {:?}", began.elapsed());
     let after = group.members[0].leadership();
     assert_eq!((after.term, after.is_me), (before.term + 1, false), "by the first election");
@@ -246,7 +246,7 @@ async fn a_new_leader_does_not_resend_the_entries_that_its_followers_have() {
     }
     tokio::time::sleep(TIMEOUT).await;
     group.network.sent_bytes.lock().unwrap().clear();
-    assert!(group.members[0].transfer_leadership(TIMEOUT).await);
+    assert!(group.members[0].transfer_leadership(None, TIMEOUT).await);
     group.members[1].propose(&set("led", "on"), TIMEOUT).await.unwrap();
     let sent_bytes = group.network.sent_bytes.lock().unwrap();
     assert!(sent_bytes.iter().all(|bytes| *bytes < 1000), "{sent_bytes:?}");
@@ -258,7 +258,7 @@ async fn leadership_is_transferred_among_five_voters() {
     let leader = &group.members[group.leader_among(&[0, 1, 2, 3, 4]).await];
     tokio::time::sleep(std::time::Duration::from_millis(450)).await;
     // Followers deny votes for 400 ms after a heartbeat, so 390 ms is enough only if the transfer extends its timeout.
-    assert!(leader.transfer_leadership(std::time::Duration::from_millis(390)).await);
+    assert!(leader.transfer_leadership(None, std::time::Duration::from_millis(390)).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -319,4 +319,29 @@ async fn members_that_swapped_addresses_find_each_other() {
     }
     let leader = group.leader_among(&[1, 2]).await;
     group.members[leader].propose(&set("changed", "places"), TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_trace_fails_at_the_first_broken_link() {
+    let group = Group::start(3).await;
+    // The leader keeps its open connections, but the followers have none to each other yet.
+    group.network.cut(&name(3), true);
+    let leader = &group.members[0];
+    assert!(leader.trace(&[3, 2, 1].map(NodeId)).await);
+    assert!(!leader.trace(&[3, 2, 3].map(NodeId)).await);
+    assert!(!leader.trace(&[NodeId(9)]).await, "no such member");
+    assert!(!leader.trace(&[2, 1, 2, 1].map(NodeId)).await, "too long");
+}
+
+#[tokio::test(start_paused = true)]
+async fn pre_votes_are_granted_only_without_a_working_leader() {
+    for survivor in [0, 1] {
+        let group = Group::start(3).await;
+        tokio::time::sleep(TIMEOUT).await;
+        assert!(group.members.iter().all(|member| !member.grants_pre_vote()));
+        group.members[2].shutdown().await;
+        group.members[1 - survivor].shutdown().await;
+        tokio::time::sleep(TIMEOUT).await;
+        assert!(group.members[survivor].grants_pre_vote());
+    }
 }

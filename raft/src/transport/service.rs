@@ -8,9 +8,11 @@ use crate::{
 };
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use predis_proto::raft::{
-    Committed, Envelope, KnockReply, KnockRequest, NotLeader, ProposeReply, ProposeRequest, ReadIndexReply,
-    ReadIndexRequest, StandReply, StandRequest, propose_reply, raft_server, read_index_reply,
+    Committed, Envelope, KnockReply, KnockRequest, NotLeader, PreVoteReply, PreVoteRequest, ProposeReply,
+    ProposeRequest, ReadIndexReply, ReadIndexRequest, StandReply, StandRequest, TraceReply, TraceRequest,
+    propose_reply, raft_server, read_index_reply,
 };
+use predis_types::NodeId;
 use std::io::Cursor;
 use tonic::{Request, Response, Status};
 
@@ -133,6 +135,21 @@ impl raft_server::Raft for Service {
         self.metadata.check_generation(&request)?;
         self.metadata.campaign(message.term).await;
         Ok(Response::new(StandReply {}))
+    }
+
+    async fn pre_vote(&self, request: Request<PreVoteRequest>) -> Result<Response<PreVoteReply>, Status> {
+        self.check_cluster(&request.get_ref().cluster)?;
+        self.check_receiver(request.get_ref().to)?;
+        self.metadata.check_generation(&request)?;
+        Ok(Response::new(PreVoteReply { is_granted: self.metadata.grants_pre_vote() }))
+    }
+
+    async fn trace(&self, request: Request<TraceRequest>) -> Result<Response<TraceReply>, Status> {
+        self.check_cluster(&request.get_ref().cluster)?;
+        self.check_receiver(request.get_ref().to)?;
+        self.metadata.check_generation(&request)?;
+        let route: Vec<NodeId> = request.into_inner().route.into_iter().map(NodeId).collect();
+        Ok(Response::new(TraceReply { is_complete: self.metadata.trace(&route).await }))
     }
 
     async fn knock(&self, request: Request<KnockRequest>) -> Result<Response<KnockReply>, Status> {

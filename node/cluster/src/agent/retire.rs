@@ -71,7 +71,7 @@ async fn transfer_leadership(node: &NodeState) {
         |state: &ClusterState| state.partitions().iter().all(|partition| !awaits_promotion(partition));
     let mut published = node.meta.watch();
     let _ = tokio::time::timeout(STEP_TIMEOUT, published.wait_for(|now| served(&now.state))).await;
-    if !node.meta.transfer_leadership(STEP_TIMEOUT + 8 * node.round_trip).await {
+    if !node.meta.transfer_leadership(None, STEP_TIMEOUT + 8 * node.round_trip).await {
         tracing::info!("no other member has taken over Raft leadership yet");
     }
 }

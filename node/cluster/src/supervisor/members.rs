@@ -4,9 +4,12 @@
 //! then removes itself, which causes an election. The next leader adds it back as a learner until it has learned of its removal
 //! from the cluster.
 
-use predis_leader::members::{declared_itself_down, is_departing};
+use predis_leader::{
+    members::{declared_itself_down, is_departing},
+    voters::Electorate,
+};
 use predis_meta::{ClusterState, Member, Mode};
-use predis_raft::{Candidate, MetaRaft, Published, choose_voters};
+use predis_raft::{Candidate, MetaRaft, Published, choose_voters, voters_for};
 use predis_types::NodeId;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -69,8 +72,16 @@ impl RaftMembership {
         self.previous_index = None;
     }
 
-    /// Makes at most one change of Raft's membership.
-    pub(super) async fn reconcile(&mut self, meta: &MetaRaft, published: &Published, now_us: u64) {
+    /// Makes at most one change of Raft's membership. The members in `alive` have renewed their leases recently, and `successor` is
+    /// about to take over the leadership.
+    pub(super) async fn reconcile(
+        &mut self,
+        meta: &MetaRaft,
+        published: &Published,
+        alive: &BTreeSet<NodeId>,
+        successor: Option<NodeId>,
+        now_us: u64,
+    ) {
         let nodes = published.state.nodes();
         self.down_since_us.retain(|node, _| nodes.get(node).is_some_and(|member| !member.is_up()));
         for member in nodes.values().filter(|member| !member.is_up()) {
@@ -107,7 +118,17 @@ impl RaftMembership {
             if let Some((node, _)) = removed.find(|(_, removed)| removed.can_be_dropped(now_us)) {
                 return meta.remove_learner(*node).await;
             }
-            let wanted = self.wanted_voters(&published.state, &voters, me, now_us);
+            let state = &published.state;
+            let candidates = self.candidates(state, &voters, now_us);
+            let eligible = candidates.iter().filter(|candidate| candidate.is_eligible);
+            let eligible = eligible.map(|candidate| candidate.node).collect();
+            let electorate =
+                Electorate { state, leader: me, voters: &voters, eligible: &eligible, alive, voters_for };
+            let wanted = match electorate.choose(successor) {
+                Some(wanted) if wanted == voters || electorate.can_change_to(&wanted) => wanted,
+                Some(_) => return Ok(()),
+                None => choose_without_shares(state, &voters, &candidates, me),
+            };
             if wanted == voters && !meta.is_joint() {
                 if !voters.contains(&me) && nodes.get(&me).is_some_and(|m| is_departing(&published.state, m))
                 {
@@ -128,15 +149,9 @@ impl RaftMembership {
         }
     }
 
-    fn wanted_voters(
-        &self,
-        state: &ClusterState,
-        voters: &BTreeSet<NodeId>,
-        leader: NodeId,
-        now_us: u64,
-    ) -> BTreeSet<NodeId> {
+    fn candidates(&self, state: &ClusterState, voters: &BTreeSet<NodeId>, now_us: u64) -> Vec<Candidate> {
         let staying = state.nodes().values().filter(|member| !is_departing(state, member));
-        let candidates: Vec<Candidate> = staying
+        staying
             .map(|member| {
                 // A voter keeps its vote through a short outage, but a learner that is down is never promoted.
                 let down_us =
@@ -151,18 +166,27 @@ impl RaftMembership {
                     zone: member.zone.clone(),
                 }
             })
-            .collect();
-        let stays = |node: &NodeId| candidates.iter().any(|candidate| candidate.node == *node);
-        if stays(&leader) {
-            return choose_voters(voters, &candidates, leader);
-        }
-        // The leader is leaving, so choose the voters as if another live member, preferably a current voter, were the leader.
-        let up = |node: &NodeId| state.node(*node).is_some_and(Member::is_up);
-        let mut successors: Vec<NodeId> =
-            candidates.iter().filter(|c| c.is_eligible).map(|c| c.node).filter(up).collect();
-        successors.sort_by_key(|node| (!voters.contains(node), *node));
-        successors.first().map_or_else(|| voters.clone(), |next| choose_voters(voters, &candidates, *next))
+            .collect()
     }
+}
+
+/// Chooses the voters of a cluster whose regions have no fixed shares of them.
+fn choose_without_shares(
+    state: &ClusterState,
+    voters: &BTreeSet<NodeId>,
+    candidates: &[Candidate],
+    leader: NodeId,
+) -> BTreeSet<NodeId> {
+    let stays = |node: &NodeId| candidates.iter().any(|candidate| candidate.node == *node);
+    if stays(&leader) {
+        return choose_voters(voters, candidates, leader);
+    }
+    // The leader is leaving, so choose the voters as if another live member, preferably a current voter, were the leader.
+    let up = |node: &NodeId| state.node(*node).is_some_and(Member::is_up);
+    let mut successors: Vec<NodeId> =
+        candidates.iter().filter(|c| c.is_eligible).map(|c| c.node).filter(up).collect();
+    successors.sort_by_key(|node| (!voters.contains(node), *node));
+    successors.first().map_or_else(|| voters.clone(), |next| choose_voters(voters, candidates, *next))
 }
 
 #[cfg(test)]

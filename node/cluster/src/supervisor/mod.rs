@@ -4,6 +4,7 @@
 //! lease renewals -> LeaseManager -> expired leases -> NodeDown commands
 //! cluster metadata, survey -> plan -> Place commands, and switchover requests that are sent with the leases
 //! cluster metadata -> members -> Raft membership changes
+//! tests of links -> succession -> leadership transfers towards the home region
 //! ```
 //! The supervisor runs on every member, but acts only on the leader. Its commands contain the results of its decisions, so the
 //! members that apply them compute nothing.
@@ -12,6 +13,7 @@ mod lease_manager;
 mod members;
 mod read_index;
 mod rollout;
+mod succession;
 mod survey;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -29,6 +31,7 @@ use predis_leader::{
     members::is_departing,
     placement::{self, PlacementProgress, Plan, Planner},
     regions,
+    succession::{Successor, is_failing_over},
 };
 use predis_meta::{
     Action, ClusterState, DEPOSE_VERSION, MetaCommand, PlacementChange, limits::CHANGES_PER_COMMAND,
@@ -62,6 +65,7 @@ pub struct Supervisor {
     clock: Arc<dyn Clock>,
     profile: Profile,
     members: members::RaftMembership,
+    succession: succession::Succession,
     // The Raft term to which all proposals are restricted.
     term: u64,
     planner: Planner,
@@ -98,6 +102,7 @@ impl Supervisor {
             clock,
             profile,
             members,
+            succession: succession::Succession::default(),
             term: 0,
             planner: Planner::default(),
             vacancies: vacancies::Vacancies::default(),
@@ -121,6 +126,7 @@ impl Supervisor {
                 }
                 self.term = leadership.term;
                 self.members.reset();
+                self.succession.reset();
                 self.planner = Planner::default();
                 self.vacancies = vacancies::Vacancies::default();
                 self.settled = None;
@@ -151,7 +157,9 @@ impl Supervisor {
             self.step_down().await;
             return;
         }
-        self.members.reconcile(&self.meta, &published, self.clock.mono_us()).await;
+        if self.update_raft_group(&published).await {
+            return;
+        }
         self.remove_departed().await;
         // Placement waits until failure detection is active, because the leader does not know before then which nodes are
         // alive.
@@ -162,6 +170,31 @@ impl Supervisor {
         {
             self.place(&published).await;
         }
+    }
+
+    /// Takes one step towards the wanted voters and leader. Returns true if this member has tried to transfer its leadership.
+    async fn update_raft_group(&mut self, published: &Published) -> bool {
+        let alive = self.leases.alive().iter().map(|replica| replica.node).collect();
+        let round_trip = self.profile.round_trip;
+        let successor = match self.succession.poll(&self.meta, &alive) {
+            Some(Successor::Bridge(node)) => {
+                return self.succession.transfer(&self.meta, node, round_trip).await;
+            }
+            Some(Successor::Home(node)) => Some(node),
+            None => None,
+        };
+        let (voters, _) = self.meta.members();
+        // The home region is being served, so the transfer can wait until placement has nothing to commit.
+        if let Some(node) = successor.filter(|node| voters.contains(node) && voters.len() <= 3)
+            && !self.meta.is_joint()
+            && self.settled.is_some_and(|(index, _)| index == published.index)
+            && !is_failing_over(&self.meta.published().state, &alive)
+            && self.succession.transfer(&self.meta, node, round_trip).await
+        {
+            return true;
+        }
+        self.members.reconcile(&self.meta, published, &alive, successor, self.clock.mono_us()).await;
+        false
     }
 
     /// Steps down, so that a reachable member can be elected. If none is, this leader grants leases again as if newly elected.

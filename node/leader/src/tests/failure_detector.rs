@@ -99,3 +99,13 @@ fn a_denial_is_final_only_once_the_failure_is_committed() {
         LeaseDenial::DeclaredDead
     );
 }
+
+#[test]
+fn a_leader_at_home_does_not_step_down_for_remote_regions() {
+    for (home, expected) in [("a", false), ("b", true)] {
+        let (_, mut detector) = elected();
+        let mut fixture = Fixture::new(2, &["a", "b", "c"]);
+        fixture.set(HOME_REGION.name, home);
+        assert_eq!(steps_down(&fixture, &mut detector, LEASE_US), expected);
+    }
+}
