@@ -29,6 +29,10 @@ pub(crate) fn wait(status: &StatusReply, wait: &Wait) -> [String; 2] {
             format!("{count} for a decision: only out-of-date replicas are left, on {nodes}"),
             format!("{accept} resumes from them"),
         ],
+        (WaitReason::Recovery, _) => [
+            format!("{count} for a decision: only asynchronous replicas may be left, on {nodes}"),
+            status.recovery_advice(wait),
+        ],
         (_, Some(ms)) => [
             format!("{count} for {nodes}, which may still have the data; {} s left", ms.div_ceil(1000)),
             format!("restart the nodes that are down, or end the wait now with {accept}"),
@@ -42,6 +46,13 @@ pub(crate) fn wait(status: &StatusReply, wait: &Wait) -> [String; 2] {
 
 /// Returns advice for an operator who cannot forget `node` because partitions wait for its data. `None` if none do.
 pub(crate) fn forget_hint(status: &StatusReply, node: u64) -> Option<String> {
+    let is_assigned = |id: &u32| {
+        status.partitions.get(*id as usize).is_some_and(|partition| partition.replicas.contains(&node))
+    };
+    let mut recoveries = status.waits.iter().filter(|wait| wait.reason() == WaitReason::Recovery);
+    if let Some(recovery) = recoveries.find(|wait| wait.partitions.iter().any(is_assigned)) {
+        return Some(format!("waiting: {}", wait(status, recovery).join("; ")));
+    }
     let waits =
         status.waits.iter().filter(|wait| wait.reason() == WaitReason::Holder && wait.nodes.contains(&node));
     let count: usize = waits.map(|wait| wait.partitions.len()).sum();

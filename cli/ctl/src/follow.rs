@@ -7,9 +7,9 @@
 
 use super::{port::Unanswered, session::Session};
 use predis_cli_common::failure::Failure;
-use predis_client::AdminChannel;
+use predis_client::{AdminChannel, Metrics};
 use predis_proto::admin::{Event, StatusReply, StatusRequest, WatchRequest, cluster_client::ClusterClient};
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 use tonic::Streaming;
 
 /// The longest interval between polls. Some state, such as sync progress, changes without a metadata event.
@@ -61,6 +61,11 @@ impl<'a> Follow<'a> {
             let words = format!("no node responded for {SILENCE_LIMIT:?}");
             Failure::failed(Unanswered { addr: self.session.target.addr.clone(), words })
         })?
+    }
+
+    /// Returns the metrics of the nodes that reply, by node id.
+    pub(crate) async fn metrics(&self) -> BTreeMap<u64, Metrics> {
+        Metrics::of_cluster(self.channel.clone()).await.unwrap_or_default()
     }
 
     /// Waits for the next metadata change, but at most for the poll interval.

@@ -28,18 +28,29 @@ pub(crate) async fn run(session: &Session, args: &RecoverArgs) -> Result<Answer,
     let nodes = session.status(false).await?.nodes;
     let lost: Result<Vec<u64>, Failure> =
         args.lost.iter().map(|node| find(&nodes, node).map(|node| node.id)).collect();
-    let request =
-        RecoverRequest { region: args.region.clone(), lost: lost?, dry_run: !args.yes, confirm: args.yes };
-    let recovered = ClusterClient::new(session.channel.clone()).recover(request).await;
-    let reply = recovered.map_err(|status| session.failure(&status))?.into_inner();
-    let (verb, more) = if args.yes { ("resumed", "") } else { ("would resume", "\nadd --yes to proceed") };
+    let request = RecoverRequest { region: args.region.clone(), lost: lost?, dry_run: true, confirm: false };
+    let call = async |request: RecoverRequest| {
+        let recovered = ClusterClient::new(session.channel.clone()).recover(request).await;
+        recovered.map(tonic::Response::into_inner).map_err(|status| session.failure(&status))
+    };
+    // The dry run always comes first, so that its warnings appear before anything changes.
+    let mut reply = call(request.clone()).await?;
+    let warnings =
+        reply.warnings.iter().map(|warning| format!("warning: {warning}\n")).collect::<Vec<_>>().concat();
+    let (verb, more) = if args.yes {
+        eprint!("{warnings}");
+        reply = call(RecoverRequest { dry_run: false, confirm: true, ..request }).await?;
+        ("resumed", String::new())
+    } else {
+        ("would resume", format!("\n{warnings}add --yes to proceed"))
+    };
     let text = format!(
         "{} partitions {verb} from replicas in {}, {} have no usable replica there; changes lost: at least {}{more}",
         reply.recovered, args.region, reply.without_copy, reply.lost_entries,
     );
     let json = json!({
         "region": args.region, "recovered": reply.recovered, "without_copy": reply.without_copy,
-        "lost_entries": reply.lost_entries, "done": args.yes,
+        "lost_entries": reply.lost_entries, "warnings": reply.warnings, "done": args.yes,
     });
     Ok(Answer::new(text, json))
 }

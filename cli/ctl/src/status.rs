@@ -11,7 +11,7 @@ use clap::Args;
 use indicatif::HumanBytes;
 use predis_cli_common::failure::Failure;
 use predis_client::Metrics;
-use predis_proto::admin::{Node, StatusReply, StatusRequest};
+use predis_proto::admin::{Node, Region, StatusReply, StatusRequest};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -91,6 +91,7 @@ fn text(reply: &StatusReply, memory: Option<Memory>, partitions: bool) -> String
     for (label, [what, remedy]) in waits.chain(blocked::moves(reply).map(|lines| ("blocked", lines))) {
         out += &format!("{label:12}{what}\n{:12}{remedy}\n", "");
     }
+    out += &regions(reply);
     out += &round_trips(reply);
     out += &clocks(&reply.nodes);
     for tenant in &reply.tenants {
@@ -102,6 +103,39 @@ fn text(reply: &StatusReply, memory: Option<Memory>, partitions: bool) -> String
         out += &format!("\n\n{}", partitions::table(&reply.partitions));
     }
     out
+}
+
+/// Shows the regions, and those whose loss would stop the cluster. Empty for a cluster in one region.
+fn regions(reply: &StatusReply) -> String {
+    let regions = reply.regions();
+    if regions.len() < 2 {
+        return String::new();
+    }
+    let voters: usize = regions.iter().map(|region| region.voters).sum();
+    let line = |region: &Region<'_>| {
+        let loss = match region {
+            Region { members_up: 0, .. } => "",
+            Region { is_critical: true, .. } => "; its loss would stop the cluster",
+            Region { is_home: true, .. } => "; its loss would stop writes until an operator acts",
+            _ => "; its loss would leave a majority",
+        };
+        format!(
+            "region      {}{}: {} of {} nodes up, {} of {voters} voters{loss}\n",
+            region.name,
+            if region.is_home { " (home)" } else { "" },
+            region.members_up,
+            region.members,
+            region.voters,
+        )
+    };
+    regions.iter().map(line).collect()
+}
+
+fn region_json(region: &Region<'_>) -> Value {
+    json!({
+        "name": region.name, "is_home": region.is_home, "members": region.members,
+        "members_up": region.members_up, "voters": region.voters, "is_critical": region.is_critical,
+    })
 }
 
 /// Shows the round-trip time that failure detection assumes, the longest one measured, and a fix if they disagree.
@@ -151,6 +185,7 @@ fn json(reply: &StatusReply) -> Value {
         "round_trip_ms": reply.round_trip_ms, "advised_round_trip_ms": known(reply.advised_round_trip_ms.into()),
         "partitions_in_place": reply.partitions_in_place, "copies_due": reply.copies_due,
         "waits": reply.waits.iter().map(blocked::wait_json).collect::<Vec<_>>(),
+        "regions": reply.regions().iter().map(region_json).collect::<Vec<_>>(),
         "nodes": reply.nodes.iter().map(nodes::json).collect::<Vec<_>>(),
         "partitions": reply.partitions.iter().map(partitions::json).collect::<Vec<_>>(),
         "tenants": reply.tenants.iter().map(tenants::json).collect::<Vec<_>>(),

@@ -1,15 +1,21 @@
 //! `predis ctl cluster wait`: waits until every partition is on its intended nodes with all replicas in sync.
 //!
 //! The result comes from the cluster metadata, which takes about a second to reflect a node that has just died.
+//! Asynchronous replicas are never in an in-sync set. They count as in sync once they have every write from before the wait.
 
 use super::{answer::Answer, bar::Steps, blocked, follow::Follow, session::Session, time::parse_duration};
 use anyhow::anyhow;
 use clap::Args;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::stop::Signals;
-use predis_proto::admin::StatusReply;
+use predis_client::Metrics;
+use predis_proto::admin::{Node, StatusReply};
 use serde_json::json;
-use std::{fmt, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    time::{Duration, Instant},
+};
 
 /// The arguments of `cluster wait`.
 #[derive(Debug, Args)]
@@ -22,6 +28,7 @@ pub(crate) struct WaitArgs {
 /// Waits until the cluster has settled, the timeout expires or a signal arrives.
 pub(crate) async fn run(session: &Session, args: &WaitArgs) -> Result<Answer, Failure> {
     let mut signals = Signals::install().map_err(Failure::failed)?;
+    let began = Instant::now();
     let status = session.status(false).await?;
     let addrs = status.up_nodes().map(|node| node.grpc_addr.clone());
     let mut follow = Follow::new(session, addrs.collect(), true);
@@ -31,7 +38,12 @@ pub(crate) async fn run(session: &Session, args: &WaitArgs) -> Result<Answer, Fa
     let limit = args.timeout.unwrap_or(Duration::MAX);
     let waiting = async {
         while !progress.is_settled() {
-            progress = Progress::of(&follow.poll().await?)?;
+            let status = follow.poll().await?;
+            progress = Progress::of(&status)?;
+            if progress.remote_due > 0 {
+                let waited = began.elapsed();
+                progress.remote_due = count_remote_due(&status, &follow.metrics().await, waited);
+            }
             steps.show(progress.in_place.into(), progress.to_string());
             if !progress.is_settled() {
                 follow.change().await;
@@ -52,10 +64,29 @@ pub(crate) async fn run(session: &Session, args: &WaitArgs) -> Result<Answer, Fa
     }
     let json = json!({
         "partitions": progress.partitions, "partitions_in_place": progress.in_place,
-        "copies_due": progress.copies_due,
+        "copies_due": progress.copies_due, "remote_nodes_down": progress.remote_down,
     });
-    let text = format!("all {} partitions are in place, with every replica in sync", progress.partitions);
+    let mut text = format!("all {} partitions are in place, ", progress.partitions);
+    if progress.remote_down.is_empty() {
+        text += "with every replica in sync";
+    } else {
+        text += &format!("but the asynchronous replicas on {} are down", progress.remote_down.join(", "));
+    }
     Ok(Answer::new(text, json))
+}
+
+/// Counts the replicas on running remote nodes that may lack a write from before the wait, which began `waited` ago.
+fn count_remote_due(status: &StatusReply, metrics: &BTreeMap<u64, Metrics>, waited: Duration) -> u32 {
+    let current = |node: &Node| {
+        let metrics = metrics.get(&node.id)?;
+        metrics.sum("predis_replica_staleness_seconds").filter(|stale_s| *stale_s <= waited.as_secs_f64())?;
+        Some(
+            metrics.named("predis_replica_copies").find(|sample| sample.label("readable") == "yes")?.value
+                as u32,
+        )
+    };
+    let remote = status.up_nodes().filter(|node| status.is_remote(node));
+    remote.map(|node| node.seats.saturating_sub(current(node).unwrap_or(0))).sum()
 }
 
 /// The progress of rebalancing.
@@ -64,6 +95,10 @@ struct Progress {
     partitions: u32,
     in_place: u32,
     copies_due: u32,
+    /// The number of asynchronous replicas that are not known to have caught up.
+    remote_due: u32,
+    /// The names of the nodes that have asynchronous replicas, and are not waited for because they are down.
+    remote_down: Vec<String>,
     /// The number of running full syncs, and the sum of their completed fractions.
     copying: (usize, f64),
     /// Descriptions of whatever blocks progress.
@@ -86,19 +121,28 @@ impl Progress {
         let waits =
             status.waits.iter().map(|wait| format!("waiting: {}", blocked::wait(status, wait).join("; ")));
         let obstacles = waits.chain(blocked::moves(status).map(|lines| lines.join("; "))).collect();
-        Ok(Progress { partitions, in_place, copies_due, copying, obstacles })
+        let remote_due = count_remote_due(status, &BTreeMap::new(), Duration::ZERO);
+        let absent =
+            status.nodes.iter().filter(|node| status.is_remote(node) && node.is_down() && node.seats > 0);
+        let remote_down = absent.map(|node| node.name.clone()).collect();
+        Ok(Progress { partitions, in_place, copies_due, remote_due, remote_down, copying, obstacles })
     }
 
     fn is_settled(&self) -> bool {
-        self.in_place == self.partitions
+        self.in_place == self.partitions && self.remote_due == 0
     }
 }
 
 impl fmt::Display for Progress {
     /// Formats as `12 of 16 partitions in place, 4 replicas to sync, 2 syncing (31% done)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Progress { partitions, in_place, copies_due, copying: (count, there), obstacles } = self;
+        let Progress {
+            partitions, in_place, copies_due, remote_due, copying: (count, there), obstacles, ..
+        } = self;
         write!(f, "{in_place} of {partitions} partitions in place, {copies_due} replicas to sync")?;
+        if *remote_due > 0 {
+            write!(f, ", {remote_due} asynchronous replicas to catch up")?;
+        }
         if *count > 0 {
             write!(f, ", {count} syncing ({:.0}% done)", 100.0 * there / *count as f64)?;
         }
@@ -110,6 +154,22 @@ impl fmt::Display for Progress {
 mod tests {
     use super::*;
     use predis_proto::admin::{Copying, Partition};
+
+    #[test]
+    fn remote_replicas_must_be_complete_and_have_the_writes_from_before_the_wait() {
+        let standby = Node { id: 2, region: "us".into(), status: "up".into(), seats: 16, ..Node::default() };
+        let status = StatusReply { home_region: "eu".into(), nodes: vec![standby], ..StatusReply::default() };
+        for (readable, stale_s, due) in [(16, 1, 0), (10, 1, 6), (16, 3, 16)] {
+            let page = format!(
+                "predis_replica_copies{{readable=\"yes\"}} {readable}\npredis_replica_staleness_seconds {stale_s}"
+            );
+            assert_eq!(
+                count_remote_due(&status, &[(2, Metrics::parse(&page))].into(), Duration::from_secs(2)),
+                due
+            );
+        }
+        assert_eq!(count_remote_due(&status, &BTreeMap::new(), Duration::MAX), 16, "the node does not reply");
+    }
 
     #[test]
     fn a_cluster_says_how_far_it_is() {

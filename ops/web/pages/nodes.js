@@ -89,6 +89,7 @@ function nodeTable(page, nodes) {
       },
       { title: "State", cell: stateBadge, sortBy: (node) => node.status + node.mode },
       { title: "Raft", cell: (node) => node.role, sortBy: (node) => node.role, isOptional: true },
+      textColumn("Region", (node) => node.region),
       textColumn("Zone", (node) => node.zone),
       textColumn("Group", (node) => node.group),
       numberColumn("Primaries", "count", (node) => node.primaries, { isOptional: true }),

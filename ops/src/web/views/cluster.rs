@@ -139,7 +139,12 @@ pub(super) async fn overview(
         at: snapshot.at,
         signals: poll.signals.clone(),
         nodes: status.nodes.iter().map(|node| NodeView::new(node, &poll)).collect(),
-        partitions: status.partitions.iter().take(MAX_PARTITIONS).map(PartitionView::from).collect(),
+        partitions: status
+            .partitions
+            .iter()
+            .take(MAX_PARTITIONS)
+            .map(|partition| PartitionView::new(partition, status))
+            .collect(),
         served: status.partitions_served,
         partition_count: status.partition_count,
         in_place: status.partitions_in_place,

@@ -9,10 +9,10 @@ use crate::{
     web::{Console, access::Viewer},
 };
 use axum::{Json, extract::State};
-use predis_proto::admin::{Mode, StatusReply};
+use predis_proto::admin::{Mode, StatusReply, WaitReason};
 use predis_types::lock;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -108,6 +108,8 @@ fn assess(poll: &Poll, incidents: &[IncidentSummary]) -> (Health, Vec<Finding>) 
     let is_unavailable = outage.is_some();
     findings
         .splice(0..0, outage.map(|text| Finding { tone: Tone::Bad, text, link: Some("/nodes".to_owned()) }));
+    findings.extend(recovery_findings(&poll.snapshot));
+    findings.extend(critical_regions_finding(status));
     findings.extend(node_findings(status, incidents));
     findings.extend(replica_finding(status));
     findings.extend(blocked_finding(&poll.snapshot));
@@ -121,6 +123,43 @@ fn assess(poll: &Poll, incidents: &[IncidentSummary]) -> (Health, Vec<Finding>) 
         Health::Healthy
     };
     (health, findings)
+}
+
+/// Says how to continue in another region when the home region is gone.
+fn recovery_findings(snapshot: &Snapshot) -> Vec<Finding> {
+    let status = &snapshot.status;
+    let waits = status.waits.iter().filter(|wait| wait.reason() == WaitReason::Recovery);
+    let mut texts: BTreeSet<String> = waits
+        .map(|wait| {
+            format!("Partitions have only asynchronous replicas left: {}.", status.recovery_advice(wait))
+        })
+        .collect();
+    let mut at_home = status.nodes.iter().filter(|node| !status.is_remote(node));
+    let is_home_silent =
+        !status.home_region.is_empty() && at_home.all(|node| !snapshot.metrics.contains_key(&node.id));
+    if is_home_silent && !snapshot.has_lease() {
+        texts.insert(format!(
+            "If the home region {} is gone for good, run `predis ctl cluster recover-majority` and then \
+             `predis ctl cluster recover`.",
+            status.home_region
+        ));
+    }
+    texts.into_iter().map(|text| Finding { tone: Tone::Bad, text, link: Some("/nodes".to_owned()) }).collect()
+}
+
+/// Names the regions without which a cluster in several regions would have no Raft majority.
+fn critical_regions_finding(status: &StatusReply) -> Option<Finding> {
+    let regions = status.regions();
+    let critical: Vec<&str> =
+        regions.iter().filter(|region| region.is_critical).map(|region| region.name).collect();
+    (regions.len() > 1 && !critical.is_empty()).then(|| Finding {
+        tone: Tone::Info,
+        text: format!(
+            "The loss of region {} would stop the cluster, because no majority of the Raft voters would be left.",
+            critical.join(" or ")
+        ),
+        link: Some("/nodes".to_owned()),
+    })
 }
 
 /// Describes the nodes that are down or draining, unless an incident names them already.
@@ -151,13 +190,10 @@ fn node_findings(status: &StatusReply, incidents: &[IncidentSummary]) -> Vec<Fin
 
 /// Describes the partitions that have fewer in-sync replicas than they could, or that are moving.
 fn replica_finding(status: &StatusReply) -> Option<Finding> {
-    let is_short = |in_sync: usize, assigned: usize| in_sync < assigned.min(status.copies as usize);
     let served = status.partitions.iter().filter(|partition| partition.primary != 0);
-    let short = served
-        .clone()
-        .filter(|partition| is_short(partition.in_sync.len(), partition.replicas.len()))
-        .count();
-    let moving = served.filter(|partition| partition.in_sync.len() < partition.replicas.len()).count();
+    let pending = served.filter(|partition| status.pending_replicas(partition) > 0);
+    let short = pending.clone().filter(|partition| partition.in_sync.len() < status.copies as usize).count();
+    let moving = pending.count();
     let count = status.partition_count;
     let (tone, text) = match (short, moving) {
         (0, 0) => return None,
@@ -186,7 +222,7 @@ fn blocked_finding(snapshot: &Snapshot) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use predis_proto::admin::{Node, NodeMetrics, Partition};
+    use predis_proto::admin::{Node, NodeMetrics, Partition, Wait};
 
     /// Assesses a healthy cluster of two nodes and one partition after `change` has been applied to it.
     fn assess_after(change: impl FnOnce(&mut Snapshot)) -> (Health, Vec<String>) {
@@ -248,6 +284,34 @@ mod tests {
         let (health, findings) = assess_after(|snapshot| snapshot.blocked_moves.push(vec![2]));
         assert_eq!(health, Health::Degraded);
         assert!(findings[0].contains("not enough free memory on node-2. Add memory"), "{findings:?}");
+    }
+
+    fn spread_over_regions(snapshot: &mut Snapshot) {
+        let status = &mut snapshot.status;
+        status.home_region = "eu".into();
+        status.nodes[0].region = "us".into();
+        status.nodes[1].region = "eu".into();
+        status.nodes[1].role = "leader".into();
+        status.partitions[0] =
+            Partition { primary: 2, replicas: vec![2, 1], in_sync: vec![2], ..Partition::default() };
+    }
+
+    #[test]
+    fn an_asynchronous_replica_is_healthy_and_a_critical_region_is_named() {
+        let (health, findings) = assess_after(spread_over_regions);
+        assert_eq!((health, findings.len()), (Health::Healthy, 1));
+        assert!(findings[0].starts_with("The loss of region eu would stop the cluster"), "{findings:?}");
+    }
+
+    #[test]
+    fn the_loss_of_the_home_region_comes_with_the_command_that_recovers() {
+        let (_, findings) = assess_after(|snapshot| {
+            spread_over_regions(snapshot);
+            snapshot.status.nodes[1].status = "down".into();
+            snapshot.status.partitions[0].in_sync.clear();
+            snapshot.status.waits.push(Wait { reason: "recovery".into(), nodes: vec![1], ..Wait::default() });
+        });
+        assert!(findings[0].contains("`predis ctl cluster recover us --lost node-2`"), "{findings:?}");
     }
 
     #[test]

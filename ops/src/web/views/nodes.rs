@@ -140,12 +140,12 @@ pub(super) struct PartitionView {
     primary: u64,
     replicas: Vec<u64>,
     in_sync: Vec<u64>,
-    /// Whether an assigned replica is not in sync.
+    /// Whether an assigned replica has yet to join the in-sync set.
     is_moving: bool,
 }
 
-impl From<&admin::Partition> for PartitionView {
-    fn from(partition: &admin::Partition) -> PartitionView {
+impl PartitionView {
+    pub(super) fn new(partition: &admin::Partition, status: &admin::StatusReply) -> PartitionView {
         PartitionView {
             id: partition.id,
             first_slot: partition.first_slot,
@@ -153,7 +153,7 @@ impl From<&admin::Partition> for PartitionView {
             primary: partition.primary,
             replicas: partition.replicas.clone(),
             in_sync: partition.in_sync.clone(),
-            is_moving: partition.in_sync.len() < partition.replicas.len(),
+            is_moving: status.pending_replicas(partition) > 0,
         }
     }
 }
@@ -164,7 +164,7 @@ pub(super) async fn partitions(State(console): State<Console>, _: Viewer) -> Jso
     let status = &poll.snapshot.status;
     Json(PartitionsView {
         nodes: status.nodes.iter().map(|node| (node.id, node.name.clone())).collect(),
-        partitions: status.partitions.iter().map(PartitionView::from).collect(),
+        partitions: status.partitions.iter().map(|partition| PartitionView::new(partition, status)).collect(),
     })
 }
 
