@@ -1,6 +1,10 @@
 //! Handles [cluster bus](crate::cluster_bus) messages, whether they come from another node or from this one.
 
-use crate::{Server, append_log, cluster_bus::bus_message, session::pending_writes::Goal};
+use crate::{
+    Server, append_log,
+    cluster_bus::{Scope, bus_message},
+    session::pending_writes::Goal,
+};
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_resp::parse_integer;
 use predis_types::TenantId;
@@ -40,11 +44,9 @@ impl Server {
             (Topic::TrackPrefixes, _) => {
                 context.tracking.remote.register(tenant, &message.args, context.clock.mono_us());
                 // The sender compares these with the previous reply to detect invalidations that it may have missed.
-                reply.counts.extend([
-                    context.node().0,
-                    context.identity.incarnation.0,
-                    channels.bus.dropped(),
-                ]);
+                let dropped = channels.bus.dropped();
+                reply.counts.extend([context.node().0, context.identity.incarnation.0, dropped]);
+                reply.counts.extend(Some(channels.bus.dropped_in_region()).filter(|count| *count != dropped));
             }
             (Topic::Invalidate, _) => context.tracking.on_remote_change(tenant, &message.args),
 
@@ -76,25 +78,33 @@ impl Server {
         reply
     }
 
-    /// Executes a message on this node and then on all others. Returns the replies that arrive, with this node's first.
-    pub(crate) async fn query_all_nodes(&self, message: &Note) -> Vec<NoteAnswer> {
-        [vec![self.handle_bus_message(message).await], self.context.channels.bus.query(message).await]
-            .concat()
+    /// Executes a message on this node and then on the others in [`Scope::Serving`]. Returns the replies that arrive, with
+    /// this node's first.
+    pub(crate) async fn query_serving_nodes(&self, message: &Note) -> Vec<NoteAnswer> {
+        let own = self.handle_bus_message(message).await;
+        [vec![own], self.context.channels.bus.query(message, Scope::Serving).await].concat()
     }
 
-    /// Returns true if `replies` has a reply with counts from every other node that is up. A node whose release does not
-    /// know the topic replies without counts.
-    pub(crate) fn all_peers_replied(&self, replies: &[NoteAnswer]) -> bool {
+    /// Returns true if `replies` has a reply with counts from every other node in `scope` that is up. A node whose release
+    /// does not know the topic replies without counts.
+    pub(crate) fn all_peers_replied(&self, replies: &[NoteAnswer], scope: Scope) -> bool {
         let topology = self.context.topology.load();
-        let peers = topology.nodes.iter().filter(|(id, node)| node.up && **id != self.context.node()).count();
+        let state = self.context.meta.published().state;
+        let me = self.context.node();
+        let is_peer = |id| id != me && Scope::of_member(&state, me, id) <= scope;
+        let peers = topology.nodes.iter().filter(|(id, node)| node.up && is_peer(**id)).count();
         replies.iter().filter(|reply| !reply.counts.is_empty()).count() >= peers
     }
 
-    /// Waits until all nodes have applied the cluster metadata up to `index`. This is best effort: each node waits for at
-    /// most [`CATCH_UP_TIMEOUT`].
-    pub(crate) async fn wait_until_applied_by_all(&self, index: u64) {
-        self.query_all_nodes(&bus_message(TenantId::default(), Topic::CatchUp, &[index.to_string().into()]))
-            .await;
+    /// Waits until the nodes in [`Scope::Serving`] have applied the cluster metadata up to `index`. This is best effort:
+    /// each node waits for at most [`CATCH_UP_TIMEOUT`].
+    pub(crate) async fn wait_until_applied(&self, index: u64) {
+        self.query_serving_nodes(&bus_message(
+            TenantId::default(),
+            Topic::CatchUp,
+            &[index.to_string().into()],
+        ))
+        .await;
     }
 }
 

@@ -5,9 +5,12 @@
 //! ```
 //! A node's messages arrive in order and at most once. Messages for a member that is unreachable or too slow are dropped
 //! and counted. The type of a message is [`Note`]. This module only transports messages; `bus_handler` interprets them.
+//!
+//! A sender that waits for replies names a [`Scope`], so that a command waits for another region only if it has to.
 
 use crate::{channels, context::NodeContext};
 use bytes::Bytes;
+use predis_meta::ClusterState;
 use predis_proto::replica::{Note, NoteAnswer, RelayRequest, Topic, replica_client::ReplicaClient};
 use predis_shard::Kind;
 use predis_types::{NodeId, Replica, TenantId, limits::MAX_MESSAGE_BYTES, lock};
@@ -33,10 +36,42 @@ const MAX_QUEUE_BYTES: usize = 32 << 20;
 /// The timeout of one call, not including the allowance for round trips.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A call to another region gets extra time to transfer its messages at this rate. No publisher slows down for such a link, so a
+/// fixed timeout would drop every large burst.
+const SLOW_LINK_BYTES_PER_MS: usize = 500;
+
+/// The members for whose replies a sender waits. Each scope includes those before it, and within one region all are the same.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Scope {
+    /// The members in this node's region.
+    #[default]
+    Region,
+    /// Also the members that execute commands on keys, or would after a failover. In the home region, this adds none.
+    Serving,
+    /// All members.
+    Cluster,
+}
+
+impl Scope {
+    /// Returns the narrowest scope of the node `sender` that includes `member`.
+    pub(crate) fn of_member(state: &ClusterState, sender: NodeId, member: NodeId) -> Scope {
+        let region = |node: NodeId| state.node(node).map(|member| &member.region);
+        let mut in_sync = state.partitions().iter().flat_map(|partition| &partition.in_sync);
+        if region(sender) == region(member) {
+            Scope::Region
+        } else if in_sync.any(|replica| replica.node == member) {
+            Scope::Serving
+        } else {
+            Scope::Cluster
+        }
+    }
+}
+
 /// The members to which a message is sent.
 #[derive(Clone, Copy)]
 enum Recipients {
     All,
+    Within(Scope),
     Only(NodeId),
 }
 
@@ -52,8 +87,25 @@ struct QueuedMessage {
 struct Queue {
     messages: Vec<QueuedMessage>,
     size_bytes: usize,
+    /// The narrowest scope that includes the member.
+    scope: Scope,
     /// Wakes the member's sender task when a message is added.
     wakeup: Arc<Notify>,
+}
+
+impl Queue {
+    /// Removes and returns the queued messages.
+    fn take(&mut self) -> Queue {
+        let empty = Queue { scope: self.scope, wakeup: self.wakeup.clone(), ..Queue::default() };
+        std::mem::replace(self, empty)
+    }
+
+    /// Returns the timeout of a call that sends the queued messages.
+    fn call_timeout(&self, round_trip: Duration) -> Duration {
+        let transfer_ms =
+            if self.scope == Scope::Region { 0 } else { self.size_bytes / SLOW_LINK_BYTES_PER_MS };
+        CALL_TIMEOUT + 4 * round_trip + Duration::from_millis(transfer_ms as u64)
+    }
 }
 
 /// The outgoing message queues of one incarnation of a node.
@@ -61,6 +113,8 @@ struct Queue {
 pub struct ClusterBus {
     queues: Mutex<BTreeMap<NodeId, Queue>>,
     dropped: AtomicU64,
+    /// The part of `dropped` that was meant for members in this node's region.
+    dropped_in_region: AtomicU64,
     /// This node's id and incarnation. It is set before the first queue is created.
     identity: OnceLock<Replica>,
     /// The members that have a queue, with their current incarnations.
@@ -75,28 +129,52 @@ pub fn bus_message(tenant: TenantId, topic: Topic, args: &[Bytes]) -> Note {
 impl ClusterBus {
     /// Queues a message for all other members, without waiting.
     pub fn broadcast(&self, message: &Note) {
-        self.enqueue(message, Recipients::All, false);
+        self.enqueue(message, Recipients::All, None);
     }
 
-    /// Sends a message to all other members and returns their replies. Members that fail to reply are omitted.
-    pub async fn query(&self, message: &Note) -> Vec<NoteAnswer> {
-        let receivers = self.enqueue(message, Recipients::All, true);
-        futures_util::future::join_all(receivers).await.into_iter().flatten().collect()
+    /// Sends a message to all other members, and returns the replies of those in `scope`. Members that fail to reply are
+    /// omitted.
+    pub(crate) async fn broadcast_and_wait(&self, message: &Note, scope: Scope) -> Vec<NoteAnswer> {
+        collect_replies(self.enqueue(message, Recipients::All, Some(scope))).await
+    }
+
+    /// Sends a message to the other members in `scope`, and returns their replies. Members that fail to reply are omitted.
+    pub(crate) async fn query(&self, message: &Note, scope: Scope) -> Vec<NoteAnswer> {
+        collect_replies(self.enqueue(message, Recipients::Within(scope), Some(scope))).await
     }
 
     /// Sends a message to one other member and returns its reply, or `None` if it is down or fails to reply.
     pub(crate) async fn query_member(&self, node: NodeId, message: &Note) -> Option<NoteAnswer> {
-        self.enqueue(message, Recipients::Only(node), true).pop()?.await.ok()
+        self.enqueue(message, Recipients::Only(node), Some(Scope::Cluster)).pop()?.await.ok()
     }
 
-    /// Returns true if some member's queue is so large that publishers should wait.
+    /// Returns true if the queue of a member in this region is so large that publishers should wait.
     pub fn is_congested(&self) -> bool {
-        lock(&self.queues).values().any(|queue| queue.size_bytes > BACKPRESSURE_BYTES)
+        lock(&self.queues)
+            .values()
+            .any(|queue| queue.scope == Scope::Region && queue.size_bytes > BACKPRESSURE_BYTES)
+    }
+
+    /// Returns true if `node` is up and in another region.
+    pub(crate) fn is_in_other_region(&self, node: NodeId) -> bool {
+        lock(&self.queues).get(&node).is_some_and(|queue| queue.scope != Scope::Region)
     }
 
     /// Returns the number of messages that may not have reached a member.
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Relaxed)
+    }
+
+    /// Returns the number of messages that may not have reached a member in this node's region.
+    pub(crate) fn dropped_in_region(&self) -> u64 {
+        self.dropped_in_region.load(Relaxed)
+    }
+
+    fn count_dropped(&self, scope: Scope, messages: u64) {
+        self.dropped.fetch_add(messages, Relaxed);
+        if scope == Scope::Region {
+            self.dropped_in_region.fetch_add(messages, Relaxed);
+        }
     }
 
     /// Returns this node's id and incarnation, or `None` if there is no other member to send a message to.
@@ -109,23 +187,29 @@ impl ClusterBus {
         self.peers.subscribe()
     }
 
-    /// Adds a message to each recipient's queue that is not full. If `wants_reply` is true, returns a receiver for each
-    /// such queue.
+    /// Adds a message to each recipient's queue that is not full. Returns a receiver for each such queue whose member is in
+    /// the `awaited` scope.
     fn enqueue(
         &self,
         message: &Note,
         recipients: Recipients,
-        wants_reply: bool,
+        awaited: Option<Scope>,
     ) -> Vec<oneshot::Receiver<NoteAnswer>> {
         let mut receivers = Vec::new();
         for (node, queue) in lock(&self.queues).iter_mut() {
-            if matches!(recipients, Recipients::Only(recipient) if recipient != *node) {
+            let is_recipient = match recipients {
+                Recipients::All => true,
+                Recipients::Within(scope) => queue.scope <= scope,
+                Recipients::Only(recipient) => recipient == *node,
+            };
+            if !is_recipient {
                 continue;
             }
             if queue.size_bytes > MAX_QUEUE_BYTES {
-                self.dropped.fetch_add(1, Relaxed);
+                self.count_dropped(queue.scope, 1);
                 continue;
             }
+            let wants_reply = awaited.is_some_and(|scope| queue.scope <= scope);
             let (reply_to, receiver) = wants_reply.then(oneshot::channel).unzip();
             receivers.extend(receiver);
             let args_bytes: usize = message.args.iter().map(|arg| size_of::<Bytes>() + arg.len()).sum();
@@ -135,6 +219,10 @@ impl ClusterBus {
         }
         receivers
     }
+}
+
+async fn collect_replies(receivers: Vec<oneshot::Receiver<NoteAnswer>>) -> Vec<NoteAnswer> {
+    futures_util::future::join_all(receivers).await.into_iter().flatten().collect()
 }
 
 /// Maintains a queue and a sender task for every other member that is up and whose release supports the cluster bus.
@@ -164,6 +252,8 @@ pub async fn run(context: Arc<NodeContext>) -> String {
             is_kept
         });
         for node in state.nodes().keys().copied().filter(|node| is_recipient(*node)) {
+            let scope = Scope::of_member(&state, context.node(), node);
+            lock(&bus.queues).entry(node).or_default().scope = scope;
             senders.entry(node).or_insert_with(|| {
                 let wakeup = lock(&bus.queues).entry(node).or_default().wakeup.clone();
                 tasks.spawn(send_to_member(context.clone(), node, wakeup))
@@ -190,20 +280,18 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
     let meta = &context.meta;
     loop {
         wakeup.notified().await;
-        let queue = lock(&bus.queues)
-            .get_mut(&node)
-            .map(|queue| std::mem::replace(queue, Queue { wakeup: wakeup.clone(), ..Queue::default() }));
-        let (messages, reply_senders): (Vec<Note>, Vec<_>) = queue
-            .into_iter()
-            .flat_map(|queue| queue.messages)
-            .map(|queued| (queued.message, queued.reply_to))
-            .unzip();
+        let queue = lock(&bus.queues).get_mut(&node).map(Queue::take);
+        let Some(queue) = queue else { continue };
+        let scope = queue.scope;
+        let timeout = queue.call_timeout(context.round_trip);
+        let (messages, reply_senders): (Vec<Note>, Vec<_>) =
+            queue.messages.into_iter().map(|queued| (queued.message, queued.reply_to)).unzip();
         let Some(addr) = meta.address(node).filter(|_| !messages.is_empty()) else { continue };
         let request = RelayRequest { cluster: context.topology.load().cluster.to_string(), notes: messages };
         let call = |channel| async move {
             ReplicaClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).relay(request).await
         };
-        match meta.channels().call(&addr, CALL_TIMEOUT + 4 * context.round_trip, call).await {
+        match meta.channels().call(&addr, timeout, call).await {
             Ok(response) => {
                 for (reply_to, reply) in reply_senders.into_iter().zip(response.answers) {
                     if let Some(reply_to) = reply_to {
@@ -213,9 +301,52 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
                 }
             }
             // The messages may have arrived, so a retry could deliver them twice.
-            Err(_) => {
-                bus.dropped.fetch_add(reply_senders.len() as u64, Relaxed);
-            }
+            Err(_) => bus.count_dropped(scope, reply_senders.len() as u64),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    fn bus_with(scopes: &[Scope]) -> ClusterBus {
+        let bus = ClusterBus::default();
+        for (node, scope) in (0..).map(NodeId).zip(scopes) {
+            lock(&bus.queues).entry(node).or_default().scope = *scope;
+        }
+        bus
+    }
+
+    fn publish(size_bytes: usize) -> Note {
+        bus_message(TenantId::default(), Topic::Publish, &["news".into(), vec![0u8; size_bytes].into()])
+    }
+
+    fn queue_lengths(bus: &ClusterBus) -> Vec<usize> {
+        lock(&bus.queues).values().map(|queue| queue.messages.len()).collect()
+    }
+
+    #[test]
+    fn a_sender_waits_only_for_the_members_in_its_scope() {
+        let bus = bus_with(&[Scope::Serving, Scope::Cluster]);
+        assert!(bus.broadcast_and_wait(&publish(1), Scope::Region).now_or_never().is_some());
+        assert_eq!(queue_lengths(&bus), [1, 1]);
+        assert!(bus.query(&publish(1), Scope::Region).now_or_never().is_some());
+        assert!(bus.query(&publish(1), Scope::Serving).now_or_never().is_none());
+        assert_eq!(queue_lengths(&bus), [2, 1]);
+    }
+
+    #[test]
+    fn only_a_full_queue_in_the_own_region_slows_publishers_down() {
+        for (scope, is_in_region) in [(Scope::Region, true), (Scope::Cluster, false)] {
+            let bus = bus_with(&[scope]);
+            bus.broadcast(&publish(MAX_QUEUE_BYTES));
+            bus.broadcast(&publish(1));
+            assert_eq!(bus.is_congested(), is_in_region);
+            assert_eq!((bus.dropped(), bus.dropped_in_region()), (1, u64::from(is_in_region)));
+            let timeout = lock(&bus.queues)[&NodeId(0)].call_timeout(Duration::ZERO);
+            assert_eq!(timeout == CALL_TIMEOUT, is_in_region);
         }
     }
 }

@@ -11,7 +11,12 @@
 //! ```
 
 use super::{Channels, SubscriptionKind};
-use crate::{cadence, cluster_bus::bus_message, context::NodeContext, session::Session};
+use crate::{
+    cadence,
+    cluster_bus::{Scope, bus_message},
+    context::NodeContext,
+    session::Session,
+};
 use bytes::{Buf, BufMut, Bytes};
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_types::{Incarnation, NodeId, Replica, TenantId, lock};
@@ -120,18 +125,19 @@ impl Channels {
         }
     }
 
-    /// Waits briefly until the other nodes have received this node's announcements. A connection calls it before it sends the
-    /// confirmation of a subscription, so that scripts on any node count the subscriber from then on.
+    /// Waits briefly until the nodes of this region have received this node's announcements. A connection calls it before it
+    /// sends the confirmation of a subscription, so that scripts on those nodes count the subscriber from then on.
     pub(crate) async fn wait_until_announced(&self) {
-        if let Ok(replies) = tokio::time::timeout(CONFIRMATION_TIMEOUT, self.check_version()).await
+        if let Ok(replies) =
+            tokio::time::timeout(CONFIRMATION_TIMEOUT, self.check_version(Scope::Region)).await
             && any_is_behind(&replies)
         {
             self.announcer.needs_repair.notify_one();
         }
     }
 
-    /// Asks the other nodes whether they have the current version, and returns their replies.
-    async fn check_version(&self) -> Vec<NoteAnswer> {
+    /// Asks the other nodes in `scope` whether they have the current version, and returns their replies.
+    async fn check_version(&self, scope: Scope) -> Vec<NoteAnswer> {
         let Some(sender) = self.bus.sender() else { return Vec::new() };
         // The lock ensures that the announcement of this version is queued already.
         let version = {
@@ -139,7 +145,7 @@ impl Channels {
             self.announcer.version.load(Relaxed)
         };
         let announcement = Announcement { sender, base_version: version, version, counts: Vec::new() };
-        self.bus.query(&announcement.encode(Topic::SubscriptionChanges)).await
+        self.bus.query(&announcement.encode(Topic::SubscriptionChanges), scope).await
     }
 
     /// Sends all of this node's counts to the other nodes.
@@ -167,10 +173,10 @@ impl Channels {
         if self.announcer.version.load(Relaxed) == 0 {
             return true;
         }
-        let mut replies = self.check_version().await;
+        let mut replies = self.check_version(Scope::Cluster).await;
         if any_is_behind(&replies) {
             self.announce_all();
-            replies = self.check_version().await;
+            replies = self.check_version(Scope::Cluster).await;
         }
         replies.len() >= peer_count && !any_is_behind(&replies)
     }

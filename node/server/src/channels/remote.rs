@@ -7,7 +7,7 @@ use super::{
 };
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_shard::glob_matches;
-use predis_types::{Replica, TenantId, lock};
+use predis_types::{NodeId, Replica, TenantId, lock};
 use std::{collections::BTreeMap, sync::Mutex};
 
 /// The subscriptions of all other nodes, by node and incarnation.
@@ -58,10 +58,17 @@ impl RemoteSubscriptions {
 
     /// Returns how often the other nodes deliver a published message, whose first argument is the channel.
     pub(crate) fn receiver_count(&self, message: &Note) -> u64 {
+        self.receiver_count_on(message, |_| true)
+    }
+
+    /// Like [`RemoteSubscriptions::receiver_count`], for the nodes that `is_included` accepts.
+    pub(crate) fn receiver_count_on(&self, message: &Note, is_included: impl Fn(NodeId) -> bool) -> u64 {
         let Some(channel) = message.args.first() else { return 0 };
         let tenant = TenantId(message.tenant);
         let mut receivers = 0;
-        for NodeSubscriptions { counts, .. } in lock(&self.0).values() {
+        for (_, NodeSubscriptions { counts, .. }) in
+            lock(&self.0).iter().filter(|(sender, _)| is_included(sender.node))
+        {
             let channels = counts.get(&(tenant, SubscriptionKind::of_message(message)));
             receivers += channels.and_then(|by_name| by_name.get(channel)).unwrap_or(&0);
             // Patterns do not apply to sharded channels.
@@ -73,9 +80,13 @@ impl RemoteSubscriptions {
         receivers
     }
 
-    /// Returns the replies that the other nodes would give to the cluster bus message of a PUBSUB subcommand.
-    pub(crate) fn inspect(&self, query: &Note) -> Vec<NoteAnswer> {
-        lock(&self.0).values().map(|node| inspect(&node.counts, query, |count| *count)).collect()
+    /// Returns the replies that the nodes that `is_included` accepts would give to the cluster bus message of a PUBSUB subcommand.
+    pub(crate) fn inspect(&self, query: &Note, is_included: impl Fn(NodeId) -> bool) -> Vec<NoteAnswer> {
+        lock(&self.0)
+            .iter()
+            .filter(|(sender, _)| is_included(sender.node))
+            .map(|(_, node)| inspect(&node.counts, query, |count| *count))
+            .collect()
     }
 }
 
@@ -84,7 +95,7 @@ mod tests {
     use super::*;
     use crate::cluster_bus::bus_message;
     use SubscriptionKind::{Channel, Pattern, Sharded};
-    use predis_types::{Incarnation, NodeId};
+    use predis_types::Incarnation;
     use std::ops::Range;
 
     const TENANT: TenantId = TenantId(3);
@@ -124,6 +135,7 @@ mod tests {
         assert_eq!(remote.receiver_count(&publish(TENANT, "news")), 13);
         assert_eq!(remote.receiver_count(&Note { is_sharded: true, ..publish(TENANT, "news") }), 100);
         assert_eq!(remote.receiver_count(&publish(TenantId(4), "news")), 0);
+        assert_eq!(remote.receiver_count_on(&publish(TENANT, "news"), |node| node == NodeId(1)), 12);
         remote.retain(|sender| sender.node == NodeId(2));
         assert_eq!(remote.receiver_count(&publish(TENANT, "news")), 1);
     }

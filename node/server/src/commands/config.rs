@@ -8,7 +8,7 @@ use super::parameters::{self, Change, IMMUTABLE};
 use super::{Request, is_keyword};
 use crate::Server;
 use crate::append_log;
-use crate::cluster_bus::bus_message;
+use crate::cluster_bus::{self, bus_message};
 use crate::error::{Error, quoted};
 use crate::glob;
 use crate::notifications;
@@ -185,15 +185,18 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     Ok(Reply::ok())
 }
 
-/// Applies assignments on all other nodes that are up.
+/// Applies assignments on all other nodes that are up. It waits for every region, because nothing would repair a lost
+/// assignment, which may be a new password.
 async fn send_to_peers(request: &Request<'_>, assignments: &[Assignment]) -> Result<(), Error> {
     let args: Vec<Bytes> = assignments
         .iter()
         .flat_map(|assignment| [assignment.name.into(), assignment.value.clone()])
         .collect();
     let message = bus_message(TenantId::default(), Topic::Configure, &args);
-    let replies = request.server.context.channels.bus.query(&message).await;
-    if request.server.all_peers_replied(&replies) && replies.iter().all(|reply| reply.counts == [1]) {
+    let replies = request.server.context.channels.bus.query(&message, cluster_bus::Scope::Cluster).await;
+    if request.server.all_peers_replied(&replies, cluster_bus::Scope::Cluster)
+        && replies.iter().all(|reply| reply.counts == [1])
+    {
         return Ok(());
     }
     Err(request.failure(&"this node was changed, but another one did not reply or is not in standalone mode"))

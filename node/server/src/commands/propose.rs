@@ -40,7 +40,7 @@ impl Request<'_> {
                 .map_err(|reason| self.failure(&reason))?;
             match context.meta.propose(&command, context.propose_limit).await {
                 Ok(committed) => {
-                    self.server.wait_until_applied_by_all(committed.index).await;
+                    self.server.wait_until_applied(committed.index).await;
                     return Ok(true);
                 }
                 // A concurrent change was committed first. Rebuild the action on top of that change instead of

@@ -1,10 +1,11 @@
 //! PUBLISH, SPUBLISH and PUBSUB, and the classification of the commands that subscribe and unsubscribe.
 //!
 //! Messages reach every node. As in Redis Cluster, the counts and channel names in replies cover only this node; on the
-//! proxy listener and in scripts they cover all nodes.
+//! proxy listener and in scripts they cover all nodes. No command waits for another region: its subscribers are counted
+//! from what its nodes have announced.
 
 use super::Request;
-use crate::cluster_bus::bus_message;
+use crate::cluster_bus::{Scope, bus_message};
 use crate::{
     Server, bus_handler::sum_counts, channels::SubscriptionKind, error::Error, session::ListenerKind,
 };
@@ -19,11 +20,23 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
     let message = to_message(session.tenant(), spec, args)?;
     let mut replies = vec![server.handle_bus_message(&message).await];
     let bus = &server.context.channels.bus;
+    let announced = &server.context.channels.remote;
+    let is_in_other_region = |node| bus.is_in_other_region(node);
     match (session.listener, message.topic()) {
-        (ListenerKind::Proxy, _) => replies.extend(bus.query(&message).await),
+        (ListenerKind::Proxy, Topic::Publish) => {
+            replies.extend(bus.broadcast_and_wait(&message, Scope::Region).await);
+            let elsewhere = announced.receiver_count_on(&message, is_in_other_region);
+            return Ok(Reply::Integer(sum_counts(&replies, 0) + elsewhere as i64));
+        }
+        (ListenerKind::Proxy, _) => {
+            replies.extend(bus.query(&message, Scope::Region).await);
+            replies.extend(announced.inspect(&message, is_in_other_region));
+        }
         // When the cluster bus is congested, wait for delivery. This slows the publisher down before messages have to
         // be dropped.
-        (_, Topic::Publish) if bus.is_congested() => drop(bus.query(&message).await),
+        (_, Topic::Publish) if bus.is_congested() => {
+            drop(bus.broadcast_and_wait(&message, Scope::Region).await)
+        }
         (_, Topic::Publish) => bus.broadcast(&message),
         _ => {}
     }
@@ -39,7 +52,7 @@ pub(crate) fn inspect_without_waiting(
 ) -> Result<Reply, Error> {
     let channels = &server.context.channels;
     let message = to_message(tenant, spec, args)?;
-    let mut replies = channels.remote.inspect(&message);
+    let mut replies = channels.remote.inspect(&message, |_| true);
     replies.push(channels.inspect(&message));
     Ok(merge_replies(&message, &replies))
 }

@@ -1,7 +1,7 @@
 //! SCRIPT LOAD, EXISTS, FLUSH and KILL, and FUNCTION KILL. Each applies to all nodes, by way of the cluster bus.
 
 use super::{Request, is_keyword};
-use crate::cluster_bus::bus_message;
+use crate::cluster_bus::{Scope, bus_message};
 use crate::{bus_handler::sum_counts, error::Error};
 use predis_proto::replica::Topic;
 use predis_resp::{CommandId, Reply};
@@ -29,7 +29,9 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
             Err(Error::Message("SCRIPT FLUSH only support SYNC|ASYNC option"))
         }
         CommandId::ScriptFlush => {
-            server.query_all_nodes(&bus_message(tenant, Topic::FlushScripts, &[])).await;
+            let message = bus_message(tenant, Topic::FlushScripts, &[]);
+            server.handle_bus_message(&message).await;
+            server.context.channels.bus.broadcast_and_wait(&message, Scope::Serving).await;
             Ok(Reply::ok())
         }
         // SCRIPT KILL stops only scripts, and FUNCTION KILL only functions. Neither stops one that has written.
@@ -40,7 +42,7 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
                 ("script", "FUNCTION")
             };
             let replies =
-                server.query_all_nodes(&bus_message(tenant, Topic::KillScripts, &[kind.into()])).await;
+                server.query_serving_nodes(&bus_message(tenant, Topic::KillScripts, &[kind.into()])).await;
             let killed = sum_counts(&replies, 0);
             let unkillable = sum_counts(&replies, 1);
             let of_other_kind = sum_counts(&replies, 2);

@@ -2,7 +2,7 @@
 //! for server commands that Predis does not support.
 
 use super::{Request, is_keyword, verbatim};
-use crate::cluster_bus::bus_message;
+use crate::cluster_bus::{Scope, bus_message};
 use crate::standalone::{ShutdownMode, Standalone};
 use crate::{ListenerKind, bus_handler::sum_counts, error::Error};
 use crate::{append_log, snapshots};
@@ -138,11 +138,12 @@ async fn compact_log(request: &Request<'_>) -> Result<Reply, Error> {
     Ok(Reply::simple("Background append only file rewriting started"))
 }
 
-/// Sends a message without arguments to all other nodes that are up. Fails unless all of them reply.
+/// Sends a message without arguments to all other nodes that are up. Fails unless those in [`Scope::Serving`], which have
+/// every key between them, all reply.
 async fn ask_others(request: &Request<'_>, topic: Topic) -> Result<Vec<NoteAnswer>, Error> {
     let message = bus_message(request.session.tenant(), topic, &[]);
-    let replies = request.server.context.channels.bus.query(&message).await;
-    if !request.server.all_peers_replied(&replies) {
+    let replies = request.server.context.channels.bus.broadcast_and_wait(&message, Scope::Serving).await;
+    if !request.server.all_peers_replied(&replies, Scope::Serving) {
         return Err(request.failure(&"another node did not reply, or runs an older version"));
     }
     Ok(replies)

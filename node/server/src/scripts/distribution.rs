@@ -10,7 +10,10 @@ use super::{
     SHA_DIGITS,
     cache::{MAX_LOADED_BYTES, ScriptCache},
 };
-use crate::{Server, cluster_bus::bus_message};
+use crate::{
+    Server,
+    cluster_bus::{Scope, bus_message},
+};
 use bytes::Bytes;
 use predis_proto::replica::{NoteAnswer, Topic};
 use predis_script::Script;
@@ -56,7 +59,7 @@ impl Server {
         // The client relies on a new script once it has the reply, even if this node dies right afterwards. Some clients load
         // the same script before every call, and they should not wait for other nodes each time.
         if is_new {
-            bus.query(&message).await;
+            bus.broadcast_and_wait(&message, Scope::Serving).await;
         } else {
             bus.broadcast(&message);
         }
@@ -100,19 +103,23 @@ impl Server {
             .with_cache(tenant, |cache| cache.loaded().map(|script| script.sha.clone().into()).collect())
     }
 
-    /// Returns the script with this SHA-1 digest. If it is not cached here, asks the other nodes and caches it.
+    /// Returns the script with this SHA-1 digest. If it is not cached here, asks the nodes for which SCRIPT LOAD waits,
+    /// and caches it.
     pub(crate) async fn find_script(&self, tenant: TenantId, sha: &Bytes) -> Option<Arc<Script>> {
         match self.scripts.get(tenant, sha) {
             Some(cached) => Some(cached),
             // An overlong argument is truncated to a length at which it still matches no script.
-            None => self.fetch_script(tenant, sha.slice(..sha.len().min(SHA_DIGITS + 1))).await,
+            None => {
+                self.fetch_script(tenant, sha.slice(..sha.len().min(SHA_DIGITS + 1)), Scope::Serving).await
+            }
         }
     }
 
-    /// Asks the other nodes for a script and caches it. It is evictable here only if it is evictable on all of them.
-    async fn fetch_script(&self, tenant: TenantId, sha: Bytes) -> Option<Arc<Script>> {
+    /// Asks the nodes in `scope` for a script and caches it. It is evictable here only if it is evictable on all of them.
+    async fn fetch_script(&self, tenant: TenantId, sha: Bytes, scope: Scope) -> Option<Arc<Script>> {
         let flushes = self.scripts.flush_count(tenant);
-        let replies = self.context.channels.bus.query(&bus_message(tenant, Topic::FindScript, &[sha])).await;
+        let replies =
+            self.context.channels.bus.query(&bus_message(tenant, Topic::FindScript, &[sha]), scope).await;
         let source = replies.iter().find_map(|reply| reply.texts.first())?;
         // A reply that crossed a SCRIPT FLUSH must not bring the script back.
         if self.scripts.flush_count(tenant) != flushes {
@@ -145,13 +152,19 @@ impl Server {
 
     /// Copies a tenant's loaded scripts from the other nodes. Returns true if all of them replied, and every script arrived.
     async fn copy_tenant_scripts(&self, tenant: TenantId, peer_count: usize) -> bool {
-        let replies = self.context.channels.bus.query(&bus_message(tenant, Topic::ListScripts, &[])).await;
+        let replies = self
+            .context
+            .channels
+            .bus
+            .query(&bus_message(tenant, Topic::ListScripts, &[]), Scope::Cluster)
+            .await;
         let mut is_complete = replies.len() >= peer_count;
         let known: BTreeSet<Bytes> = self.loaded_digests(tenant).into_iter().collect();
         let listed: BTreeSet<Bytes> = replies.into_iter().flat_map(|reply| reply.texts).collect();
         let missing: Vec<Bytes> = listed.difference(&known).cloned().collect();
         for batch in missing.chunks(FETCH_BATCH) {
-            let fetches: Vec<_> = batch.iter().map(|sha| self.fetch_script(tenant, sha.clone())).collect();
+            let fetches: Vec<_> =
+                batch.iter().map(|sha| self.fetch_script(tenant, sha.clone(), Scope::Cluster)).collect();
             is_complete &= futures_util::future::join_all(fetches).await.iter().all(Option::is_some);
         }
         is_complete

@@ -9,13 +9,13 @@
 //! are invalidated.
 
 use super::{Tracking, TrackingClient};
-use crate::cluster_bus::bus_message;
+use crate::cluster_bus::{Scope, bus_message};
 use crate::{ListenerKind, Server};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_shard::Effects;
-use predis_types::{Database, TenantId, lock};
+use predis_types::{Database, NodeId, TenantId, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{
     Arc, Mutex,
@@ -144,18 +144,34 @@ impl Tracking {
     }
 }
 
+/// Reduces a reply to [`Topic::TrackPrefixes`] to one count of dropped messages. A node that has dropped messages for other regions
+/// also sends the count for its own, so that a broken link does not empty the caches of that region's clients.
+fn keep_relevant_drops(reply: &mut NoteAnswer, is_in_other_region: impl Fn(NodeId) -> bool) {
+    if let [node, incarnation, total, in_region] = reply.counts[..] {
+        let dropped = if is_in_other_region(NodeId(node)) { total } else { in_region };
+        reply.counts = vec![node, incarnation, dropped];
+    }
+}
+
 impl Server {
     /// Registers the BCAST prefixes of a tenant's proxy clients with all other nodes.
     pub(crate) async fn register_broadcast_prefixes(&self, tenant: TenantId) {
         let tracking = &self.context.tracking;
         let prefixes: Vec<Bytes> =
             tracking.proxy_client_prefixes().remove(&tenant).into_iter().flatten().collect();
-        let replies =
-            self.context.channels.bus.query(&bus_message(tenant, Topic::TrackPrefixes, &prefixes)).await;
+        let bus = &self.context.channels.bus;
+        // Only primaries send invalidations, so the replies of asynchronous replicas do not matter.
+        let message = bus_message(tenant, Topic::TrackPrefixes, &prefixes);
+        let mut replies = bus.broadcast_and_wait(&message, Scope::Serving).await;
+        for reply in &mut replies {
+            keep_relevant_drops(reply, |node| bus.is_in_other_region(node));
+        }
         // Each reply holds the node's id, its incarnation and its count of dropped messages. If a reply is missing or
         // differs from the previous one, an invalidation may have been lost.
         let previous = lock(&tracking.remote.last_replies).insert(tenant, replies.clone());
-        if !self.all_peers_replied(&replies) || previous.is_some_and(|previous| previous != replies) {
+        if !self.all_peers_replied(&replies, Scope::Serving)
+            || previous.is_some_and(|previous| previous != replies)
+        {
             tracking.on_remote_change(tenant, &[]);
         }
     }
@@ -176,6 +192,15 @@ impl Server {
 mod tests {
     use super::*;
     use predis_shard::Effect;
+
+    #[test]
+    fn messages_lost_between_regions_do_not_count_within_one() {
+        for (is_in_other_region, dropped) in [(false, 3), (true, 50)] {
+            let mut reply = NoteAnswer { counts: vec![2, 1, 50, 3], ..NoteAnswer::default() };
+            keep_relevant_drops(&mut reply, |_| is_in_other_region);
+            assert_eq!(reply.counts, [2, 1, dropped]);
+        }
+    }
 
     #[test]
     fn other_nodes_are_notified_about_their_prefixes_until_those_expire() {
