@@ -11,7 +11,7 @@ use arc_swap::ArcSwapOption;
 use predis_router::{NodeInfo, Route};
 use predis_types::{NodeId, PartitionId, lock};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -32,7 +32,7 @@ struct Home {
 pub(crate) struct Routing {
     pub(crate) view: Arc<View>,
     homes: Box<[Home]>,
-    /// Nodes that are up, those of the client's zone first, and how many of them those are.
+    /// Nodes that are up, those that are best for a command without keys first, and how many of them those are.
     up: Vec<Arc<Upstream>>,
     near: usize,
 }
@@ -46,8 +46,22 @@ impl Routing {
         let settings = &upstreams.reach.settings;
         let home = |partition| home(&view, partition, &reached, settings);
         let homes = topology.partitions.iter().map(home).collect();
-        let (near, far): (Vec<_>, Vec<_>) =
-            topology.nodes.iter().filter(|(_, info)| info.up).partition(|(_, info)| is_near(info, settings));
+        let primaries = topology.owners.iter().filter_map(|owner| topology.node(owner.primary?));
+        let primary_regions: BTreeSet<&str> = primaries.map(|info| info.region.as_str()).collect();
+        // A client that does not know its own region stays in those to which it sends its other commands.
+        let preference = |info: &NodeInfo| {
+            (
+                is_near(info, settings),
+                is_in_region(info, settings),
+                primary_regions.contains(info.region.as_str()),
+            )
+        };
+        let best = topology.nodes.values().filter(|info| info.up).map(preference).max();
+        let (near, far): (Vec<_>, Vec<_>) = topology
+            .nodes
+            .iter()
+            .filter(|(_, info)| info.up)
+            .partition(|(_, info)| Some(preference(info)) == best);
         let up = near.iter().chain(&far).map(|(id, _)| reached[id].clone()).collect();
         Routing { homes, up, near: near.len(), view }
     }
@@ -66,7 +80,8 @@ impl Routing {
         }
     }
 
-    /// A node that is up: of the client's zone when there are any, `turn` says which of them. Later turns reach all.
+    /// A node that is up: in the client's zone, or else its region, or else a region with primaries. `turn` says which of
+    /// them. Later attempts reach all.
     pub(crate) fn any(&self, turn: usize, attempt: usize) -> Option<Arc<Upstream>> {
         let among = if attempt == 0 && self.near > 0 { self.near } else { self.up.len() };
         self.up.get(turn.wrapping_add(attempt) % among.max(1)).cloned()

@@ -168,3 +168,22 @@ async fn several_commands_go_to_one_node_as_they_are() {
     assert_eq!(replies[1], Ok(Reply::Integer(1)));
     assert!(matches!(replies[2], Err(CallError::Ambiguous { .. })), "{replies:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn commands_without_keys_stay_in_the_clients_region_or_that_of_the_primaries() {
+    for (region, expected) in [("", 0), ("us", 1)] {
+        let mut view = view_of(1, 2, |_| 1);
+        for (info, region) in view.topology.nodes.values_mut().zip(["eu", "us"]) {
+            info.region = region.into();
+        }
+        let mut rig = Rig::with(Settings { region: region.into(), ..Settings::default() }, view);
+        let calls = [rig.call("PUBLISH news x"), rig.call("PUBLISH news x")];
+        let mut node = rig.nodes[expected].accept().await;
+        node.answer("PUBLISH news x", ":0\r\n").await;
+        node.answer("PUBLISH news x", ":0\r\n").await;
+        for call in calls {
+            assert_eq!(call.await.unwrap(), Ok(Reply::Integer(0)));
+        }
+        assert!(rig.nodes[1 - expected].is_idle());
+    }
+}
