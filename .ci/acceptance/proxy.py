@@ -268,12 +268,13 @@ def strangers(checks, raw, proxy):
         "CLUSTER NODES",
         "CLUSTER INFO",
         "CLUSTER MYID",
-        "READONLY",
-        "READWRITE",
         "ASKING",
     ):
         reply = raw.call(*words.split())
         checks.that(reply == NO_CLUSTER, f"{words}: {reply!r}")
+    for word in ("READONLY", "READWRITE"):
+        reply = raw.call(word)
+        checks.that(reply == "OK", f"{word}: {reply!r}")
     info = raw.call("INFO").decode()
     for line in ("redis_mode:standalone", "cluster_enabled:0", "redis_version:7.4.0"):
         checks.that(f"{line}\r\n" in info, f"INFO has no {line}")

@@ -230,19 +230,26 @@ impl<'p> Pipeline<'p> {
         let session = &self.connection.session;
         let identity = session.identity();
         let identity = identity.as_deref();
-        let is_readonly = session.is_readonly();
+        let is_readonly = self.connection.reads_from_replicas();
         let mut batch = context.engine.executor.batch(session.caller_as(identity), now_us);
 
         // At the cluster port every command goes to the engine, which rejects it with MOVED if need be. The proxy batches only
         // commands on its own partitions. Under quorum or `appendfsync always`, a sharded tenant's commands go to
-        // `proxy::execute_pipeline` instead, which waits for the commits of all partitions concurrently.
+        // `proxy::execute_pipeline` instead, which waits for the commits of all partitions concurrently. Reads from this node's
+        // replicas wait for nothing, so they are always batched.
         let partitions = context.engine.partitions.count();
         let colocated = identity.and_then(|identity| identity.tenant_state.colocated);
         let listener = session.listener;
         let proxy_topology = (listener == ListenerKind::Proxy).then(|| context.topology.load());
-        let local_partition = |batch: &Batch<'_>, slot| {
+        let local_partition = |batch: &Batch<'_>, spec: &CommandSpec, slot| {
             let partition = colocated.unwrap_or_else(|| partitions.partition_of(slot));
             let Some(topology) = &proxy_topology else { return Some(partition) };
+            if is_readonly
+                && proxy::is_replica_read(spec)
+                && proxy::holds_replica(topology, partition, context.node())
+            {
+                return Some(partition);
+            }
             let may_batch = colocated.is_some() || !batch.waits_for_commits();
             (may_batch && topology.primary(partition) == Some(context.node())).then_some(partition)
         };
@@ -257,7 +264,7 @@ impl<'p> Pipeline<'p> {
             let planned =
                 requests.range(self.next..self.end.min(self.next + PREFETCH_GROUP)).try_for_each(|args| {
                     let (spec, slot) = dispatch::plan_on_keys(listener, identity, args)?;
-                    let partition = local_partition(&batch, slot).ok_or_else(|| {
+                    let partition = local_partition(&batch, spec, slot).ok_or_else(|| {
                         Box::new(if spec.runs_script() {
                             Plan::Unbatched(spec, Some(slot))
                         } else {
@@ -329,10 +336,7 @@ impl<'p> Pipeline<'p> {
             partition,
             request: Request { command: spec, args, owned: self.requests.owned, hash },
             tracked_reader: session.tracked_reader(),
-            // Only primaries send invalidations, so a client that uses CLIENT TRACKING must not read from a replica.
-            may_use_replica: is_readonly
-                && spec.flags.contains(Flag::Readonly)
-                && session.tracking_id().is_none(),
+            may_use_replica: is_readonly && spec.flags.contains(Flag::Readonly),
         };
         let start = connection.output.bytes.len();
         let result = batch.execute_keeping(kept, &command, &mut connection.output);

@@ -304,6 +304,7 @@ impl Server {
             self.collector.expire(now_us);
             self.context.tracking.remote.expire(now_us);
             self.expire_pauses();
+            self.proxy.refresh_settings();
             let clients = self.clients.all();
             self.revalidate_users(&clients, &mut access_version);
             self.enforce_memory_limits(&clients, now_us);

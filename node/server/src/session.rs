@@ -129,6 +129,8 @@ pub struct Session {
     /// While the client is blocked, the channel through which CLIENT UNBLOCK sends the reply.
     unblock: Mutex<Option<oneshot::Sender<Reply>>>,
     readonly: AtomicBool,
+    /// Whether the client has sent READONLY or READWRITE, which take precedence over `proxy-replica-reads`.
+    has_chosen_reads: AtomicBool,
     no_evict: AtomicBool,
     /// Whether CLIENT NO-TOUCH is on.
     pub(crate) no_touch: AtomicBool,
@@ -224,6 +226,7 @@ impl Session {
             input_watch: OnceLock::new(),
             unblock: Mutex::default(),
             readonly: AtomicBool::new(false),
+            has_chosen_reads: AtomicBool::new(false),
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
             is_shared: AtomicBool::new(false),
@@ -263,7 +266,8 @@ impl Session {
     pub(crate) fn reset(&self, anonymous: Option<Arc<Identity>>, now_us: u64) -> Result<(), OverQuota> {
         self.set_protocol(Protocol::Resp2);
         self.select(Database::FIRST);
-        self.set_readonly(false);
+        self.readonly.store(false, Relaxed);
+        self.has_chosen_reads.store(false, Relaxed);
         self.set_no_evict(false);
         self.no_touch.store(false, Relaxed);
         self.labels().name = Bytes::new();
@@ -439,14 +443,15 @@ impl Session {
         self.resp3.store(protocol == Protocol::Resp3, Relaxed);
     }
 
-    /// Returns true if the client accepts reads from replicas, which may be stale.
-    pub(crate) fn is_readonly(&self) -> bool {
-        self.readonly.load(Relaxed)
+    /// Returns whether the client accepts reads from replicas, which may be stale, or `None` if it has not chosen.
+    pub(crate) fn readonly(&self) -> Option<bool> {
+        self.has_chosen_reads.load(Relaxed).then(|| self.readonly.load(Relaxed))
     }
 
     /// Allows or forbids reads from replicas (READONLY, READWRITE).
     pub(crate) fn set_readonly(&self, readonly: bool) {
         self.readonly.store(readonly, Relaxed);
+        self.has_chosen_reads.store(true, Relaxed);
     }
 
     /// Sets the CLIENT NO-EVICT flag.

@@ -102,6 +102,11 @@ impl TransactionState {
         self.queue.is_some()
     }
 
+    /// Returns true if the connection watches any key.
+    pub(crate) fn is_watching(&self) -> bool {
+        !self.watched.is_empty()
+    }
+
     /// Iterates over the queued commands.
     pub(crate) fn commands(&self) -> impl Iterator<Item = &OwnedCommand> {
         self.queue.iter().flat_map(|queue| &queue.commands).map(|queued| &queued.command)

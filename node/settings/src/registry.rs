@@ -251,6 +251,10 @@ crate::declare::settings! {
     /// the default is yes.
     PROXY_DISCONNECT =
         cluster(Switch).named("proxy-disconnect").default("no").ctl("yes or no").standalone_default("yes");
+    /// Whether connections to the proxy endpoint read from their region's replicas without sending READONLY; remote does so
+    /// only outside the home region.
+    PROXY_REPLICA_READS =
+        cluster(Choice(&["no", "remote", "yes"])).named("proxy-replica-reads").default("no").ctl("no, remote or yes");
     /// The number of asynchronous replicas of each partition in every region other than the home region.
     REGION_COPIES = cluster(Integer(0, MAX_REGION_COPIES as i64)).named("region-copies").default("0").ctl("0 to 2");
 

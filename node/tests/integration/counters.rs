@@ -74,7 +74,7 @@ impl Scraper<'_> {
     }
 }
 
-async fn propose(member: &Member, action: Action) {
+pub(crate) async fn propose(member: &Member, action: Action) {
     let command = MetaCommand { at_ms: SystemClock.wall_ms(), actor: "test".to_owned(), action };
     member.node.meta().propose(&command, TIMEOUT).await.unwrap();
 }

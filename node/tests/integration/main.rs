@@ -8,5 +8,6 @@ mod endpoints;
 mod lifecycle;
 mod metrics;
 mod proxy;
+mod regions;
 mod resp;
 mod tls;

@@ -20,7 +20,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    async fn start(directory: &Path, name: &str, start: Start) -> Member {
+    pub(crate) async fn start(directory: &Path, name: &str, region: &str, start: Start) -> Member {
         let any = || "127.0.0.1:0".to_owned();
         let proxy = std::net::TcpListener::bind(any()).unwrap().local_addr().unwrap().to_string();
         let config = NodeConfig {
@@ -32,7 +32,7 @@ impl Member {
             advertise: Default::default(),
             group: predis_node::config::DEFAULT_GROUP.to_owned(),
             zone: String::new(),
-            region: String::new(),
+            region: region.to_owned(),
             weight: 100,
             memory_bytes: None,
             host_memory_bytes: None,
@@ -61,7 +61,7 @@ impl Member {
     }
 
     /// Returns the number of commands that this node's proxy has forwarded.
-    fn forwarded(&self) -> u64 {
+    pub(crate) fn forwarded(&self) -> u64 {
         self.node.status().running().unwrap().server.stats().forwarded()
     }
 
@@ -86,9 +86,9 @@ pub(crate) async fn two_nodes(directory: &Path, placement: TenantPlacement) -> [
         placement,
         ..BootstrapConfig::default()
     };
-    let first = Member::start(directory, "first", Start::Bootstrap(bootstrap)).await;
+    let first = Member::start(directory, "first", "", Start::Bootstrap(bootstrap)).await;
     let second =
-        Member::start(directory, "second", Start::Join(vec![first.node.addresses().grpc.clone()])).await;
+        Member::start(directory, "second", "", Start::Join(vec![first.node.addresses().grpc.clone()])).await;
     until(|| first.is_settled() && second.is_settled()).await;
     [first, second]
 }
@@ -141,7 +141,7 @@ impl Client {
 }
 
 /// Makes the node's partitions unavailable to other nodes' proxies, without failing the node.
-async fn pause(member: &Member) {
+pub(crate) async fn pause(member: &Member) {
     let reply = Client::connect(&member.node.addresses().resp).await.call("CLIENT PAUSE 60000").await;
     assert_eq!(reply, Reply::ok());
 }

@@ -16,9 +16,10 @@ use crate::{
     pieces,
     pipeline::Pipeline,
     plan::{Plan, plan},
+    redirect::{Told, told},
     settings::{Config, Settings},
     tls::Tls,
-    upstream::Reach,
+    upstream::{Mode, Reach},
     view::View,
 };
 use bytes::Bytes;
@@ -226,7 +227,25 @@ impl Client {
         commands: &[Vec<Bytes>],
         limit: Duration,
     ) -> Result<Vec<Result<Reply, CallError>>, CallError> {
-        self.inner.core.call_many_on(node, commands, limit).await
+        self.inner.core.call_many_on(node, Mode::Primary, commands, limit).await
+    }
+
+    /// Sends read-only commands to one node on a READONLY connection, without retrying. Returns each command's reply, or `None`
+    /// if it has to be sent elsewhere because the node cannot serve it or does not reply within `limit`.
+    pub async fn read_from_replica(
+        &self,
+        node: NodeId,
+        commands: &[Vec<Bytes>],
+        limit: Duration,
+    ) -> Vec<Option<Reply>> {
+        let served = |result: Result<Reply, CallError>| match told(result.ok()?) {
+            Told::Reply(reply) => Some(reply),
+            _ => None,
+        };
+        match self.inner.core.call_many_on(node, Mode::Replica, commands, limit).await {
+            Ok(results) => results.into_iter().map(served).collect(),
+            Err(_) => vec![None; commands.len()],
+        }
     }
 
     /// Returns a connection to one node that no other call shares, for commands that keep state on their connection.

@@ -39,6 +39,7 @@ impl Core {
     pub(crate) async fn call_many_on(
         &self,
         node: NodeId,
+        mode: Mode,
         commands: &[Vec<Bytes>],
         limit: Duration,
     ) -> Result<Vec<Result<Reply, CallError>>, CallError> {
@@ -50,7 +51,7 @@ impl Core {
             commands.iter().map(|args| args.iter().map(AsRef::as_ref).collect()).collect();
         let sending = async {
             let connection =
-                upstream.connection(Mode::Primary, 0).await.map_err(|reason| reason.into_error(&upstream))?;
+                upstream.connection(mode, 0).await.map_err(|reason| reason.into_error(&upstream))?;
             let answers = connection.send_run(&commands, deadline).await;
             let answers = answers.map_err(|_| CallError::Unavailable { cause: lost() })?;
             Ok::<_, CallError>((answers, connection))

@@ -26,14 +26,14 @@ use super::{
 };
 use crate::{
     memory::{Memory, TenantTable, is_over_budget},
-    partitions::{Caller, Checkout, LockedPartition, LongScript, SlotScope, Timestamp},
+    partitions::{Caller, Checkout, LocalReplica, LockedPartition, LongScript, SlotScope, Timestamp},
     replication::{ChangeOrigin, EffectBuffer, EffectForms},
 };
 use arc_swap::Guard;
 use bytes::BytesMut;
 use predis_replica::{Decision, Hold, Phase, ReadDecision, Switchover, decide};
-use predis_resp::{CommandId, CommandSpec};
-use predis_shard::PendingRecord;
+use predis_resp::{CommandId, CommandSpec, Reply};
+use predis_shard::{PendingRecord, Request};
 use predis_types::{Epoch, PartitionId};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -154,7 +154,7 @@ impl<'e> Batch<'e> {
         command: &KeyCommand<'_>,
         replies: &mut ReplyBuffer,
     ) -> Result<(), Rejection> {
-        if command.may_use_replica && command.request.command.id != CommandId::SortRo {
+        if command.may_use_replica {
             kept.release();
             if let Some(result) = self.read_from_replica(command, &mut replies.bytes) {
                 return result;
@@ -453,27 +453,46 @@ impl<'e> Batch<'e> {
         command: &KeyCommand<'_>,
         out: &mut BytesMut,
     ) -> Option<Result<(), Rejection>> {
-        let partitions = &self.executor.partitions;
-        let mut locked = partitions.get(command.partition)?.lock();
+        let protocol = self.caller.protocol;
+        let request = &command.request;
+        let result = self.replica_reply(command.partition, request)?;
+        Some(
+            result.map(|reply| {
+                request.command.shape(request.args.len(), reply, protocol).encode(protocol, out)
+            }),
+        )
+    }
+
+    /// Like [`Batch::read_from_replica`], but returns the reply instead of encoding it.
+    pub(super) fn replica_reply(
+        &mut self,
+        id: PartitionId,
+        request: &Request<'_>,
+    ) -> Option<Result<Reply, Rejection>> {
+        if request.command.id == CommandId::SortRo {
+            return None;
+        }
+        let executor = self.executor;
+        let partitions = &executor.partitions;
+        let mut locked = partitions.get(id)?.lock();
         self.refresh_tenants();
         let decision = decide(&partitions.local_state_with_lease(&locked, self.lease_valid), &locked.owner);
-        match self.executor.decide_replica_read(&locked, decision) {
+        match executor.decide_replica_read(&locked, decision) {
             ReadDecision::FromReplica => {}
             ReadDecision::TooStale => return Some(Err(Rejection::Stale)),
             ReadDecision::Regular(_) => return None,
         }
         let rng = locked.random();
-        let replica = locked.replica.as_mut()?;
-        let Caller { tenant, database, protocol, .. } = self.caller;
-        let Some(pool) = Memory::pool_of(replica, &self.tenants, tenant) else {
-            return Some(Err(Rejection::TryAgain));
+        let Caller { tenant, database, .. } = self.caller;
+        let read = |replica: &mut LocalReplica, tenants: &TenantTable| {
+            let Some(pool) = Memory::pool_of(replica, tenants, tenant) else {
+                return Some(Err(Rejection::TryAgain));
+            };
+            let (shard, cx) = replica.shard_and_context(tenant, pool, self.now, rng);
+            executor
+                .in_database(database, request, |request| shard.read(&cx, request.command, request.args))
+                .map(Ok)
         };
-        let (shard, cx) = replica.shard_and_context(tenant, pool, self.now, rng);
-        let request = &command.request;
-        let reply = self
-            .executor
-            .in_database(database, request, |request| shard.read(&cx, request.command, request.args))?;
-        request.command.shape(request.args.len(), reply, protocol).encode(protocol, out);
-        Some(Ok(()))
+        read(locked.replica.as_mut()?, &self.tenants)
     }
 }

@@ -3,9 +3,12 @@
 //! This module measures how stale a replica may be. `predis_replica` then decides whether the replica may serve a read,
 //! given the cluster's limit on staleness. The decision does not depend on the command.
 
-use super::Executor;
-use crate::partitions::{LockedPartition, ReplicaRole, ReplicaState};
+use super::{Executor, OwnedCommand, operation};
+use crate::partitions::{Caller, LockedPartition, ReplicaRole, ReplicaState};
 use predis_replica::{Decision, ReadDecision, decide_read};
+use predis_resp::Reply;
+use predis_shard::Request;
+use predis_types::PartitionId;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A summary of the replicas on this node. While the node has no lease, its primaries count as replicas too.
@@ -23,6 +26,22 @@ impl Executor {
     /// Sets how stale a replica may be and still serve reads, in microseconds. `None` removes the limit.
     pub fn set_max_staleness_us(&self, bound_us: Option<u64>) {
         self.max_stale_us.store(bound_us.unwrap_or(u64::MAX), Relaxed);
+    }
+
+    /// Executes a read-only command on this node's replica of a partition. Returns `None` if no replica here may serve it, or if
+    /// this node is serving as the primary.
+    pub fn read_from_replica(
+        &self,
+        caller: Caller,
+        partition: PartitionId,
+        command: &OwnedCommand,
+    ) -> Option<Reply> {
+        let OwnedCommand { spec, args: owned } = command;
+        let args = operation::borrowed(owned);
+        // A replica shows only committed changes and needs no lease, so the reply does not wait at the barrier.
+        let mut batch = self.batch(caller, self.partitions.clock.mono_us());
+        let request = Request { command: spec, args: &args, owned, hash: batch.hash_of(spec, &args) };
+        batch.replica_reply(partition, &request)?.ok()
     }
 
     /// Returns how many replicas this node has, how many of them are readable, and how stale those may be.

@@ -15,6 +15,10 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 /// Executes the commands of this module that do not read keys.
 pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
+    if matches!(request.spec.id, CommandId::Readonly | CommandId::Readwrite) {
+        request.session.set_readonly(request.spec.id == CommandId::Readonly);
+        return Ok(Reply::ok());
+    }
     require_cluster_listener(request)?;
     let topology = tenant_topology(request);
     match request.spec.id {
@@ -28,10 +32,6 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             config_epoch(request),
         ))),
         CommandId::ClusterKeyslot => Ok(Reply::Integer(key_slot(&request.args[2]).number().into())),
-        CommandId::Readonly | CommandId::Readwrite => {
-            request.session.set_readonly(request.spec.id == CommandId::Readonly);
-            Ok(Reply::ok())
-        }
         // Slots are never migrated key by key, so ASKING has nothing to allow.
         CommandId::Asking => Ok(Reply::ok()),
         _ => Err(Error::Unsupported(request.spec.name)),

@@ -5,9 +5,12 @@
 //! ```
 //! Consecutive commands on keys form a segment. Within a segment, the commands of one partition run in order, and different
 //! partitions run concurrently. The whole segment takes one round trip to the other nodes. Any other request ends the segment.
-//! Replies always come in the order of the requests.
+//! Replies always come in the order of the requests. [Local reads](super::local_reads) run before the segment's other commands.
 
-use super::Upstream;
+use super::{
+    Upstream,
+    local_reads::{LocalReader, ReplicaRead, is_replica_read},
+};
 use crate::{
     Server, Session,
     connection::Connection,
@@ -159,7 +162,18 @@ fn suppressed_error(command: &OwnedCommand) -> Error {
 /// Executes one command through the cluster client, which splits it across nodes if it has to, and buffers the reply.
 pub(crate) async fn forward(connection: &mut Connection, command: OwnedCommand) -> io::Result<()> {
     connection.record_forwarded_writes(std::slice::from_ref(&command));
+    let is_local_read = connection.reads_from_replicas()
+        && is_replica_read(command.spec)
+        && command.spec.is_splittable(&command.args)
+        && connection.session.colocated_partition().is_none();
     let outcome = match connection.server.proxy.upstream(&connection.session) {
+        Ok(upstream) if is_local_read => {
+            let caller = connection.session.caller();
+            let reader = LocalReader { context: &connection.server.context, upstream: &upstream, caller };
+            Outcome::Forwarded(
+                with_trace(connection.trace, Box::pin(reader.read_across_slots(&command))).await,
+            )
+        }
         Ok(upstream) => Outcome::Forwarded(with_trace(connection.trace, upstream.call(&command.args)).await),
         Err(error) => Outcome::Rejected(error),
     };
@@ -206,6 +220,7 @@ async fn execute_segment(connection: &mut Connection, segment: Segment) -> io::R
         }
         return Ok(());
     };
+    let reads_from_replicas = connection.reads_from_replicas();
     let router = &Router {
         server: &connection.server,
         session: &connection.session,
@@ -217,7 +232,11 @@ async fn execute_segment(connection: &mut Connection, segment: Segment) -> io::R
     };
     let groups = segment.partitions.into_iter().map(
         |(partition, PartitionCommands { commands, positions })| async move {
-            let outcomes = router.execute(partition, &commands).await;
+            let outcomes = if reads_from_replicas {
+                Box::pin(router.execute_with_replicas(partition, &commands)).await
+            } else {
+                router.execute(partition, &commands).await
+            };
             let finished =
                 commands.into_iter().zip(outcomes).map(|(command, outcome)| Finished { command, outcome });
             positions.into_iter().zip(finished)
@@ -242,6 +261,38 @@ struct Router<'a> {
 }
 
 impl Router<'_> {
+    /// Executes the reads that this region's replicas can serve, and then the other commands in order on the primary.
+    async fn execute_with_replicas(&self, partition: PartitionId, commands: &[OwnedCommand]) -> Vec<Outcome> {
+        let reader =
+            LocalReader { context: &self.server.context, upstream: self.upstream, caller: self.caller };
+        let reads = with_trace(self.trace, reader.read(partition, commands)).await;
+        let rest: Vec<OwnedCommand> = commands
+            .iter()
+            .zip(&reads)
+            .filter(|(_, read)| read.is_none())
+            .map(|(command, _)| command.clone())
+            .collect();
+        let mut from_primary = self.execute(partition, &rest).await.into_iter();
+        let outcomes = commands.iter().zip(reads).filter_map(|(command, read)| match read {
+            Some(ReplicaRead::Own(reply)) => Some(self.complete_own_read(command, reply)),
+            Some(ReplicaRead::Peer(reply)) => Some(Outcome::Forwarded(reply)),
+            None => from_primary.next(),
+        });
+        outcomes.collect()
+    }
+
+    /// Charges a read from this node's replica to the rate limit, and encodes its reply. Charging it earlier would count a read
+    /// twice that another node turns out to serve.
+    fn complete_own_read(&self, command: &OwnedCommand, reply: Reply) -> Outcome {
+        if let Err(exceeded) = self.identity.tenant_state.admit(self.now_us) {
+            return Outcome::Rejected(Error::OverQuota(exceeded));
+        }
+        let protocol = self.caller.protocol;
+        let mut encoded = ReplyBuffer::default();
+        encoded.push(&command.spec.shape(command.args.len(), reply, protocol), protocol);
+        Outcome::Local(encoded)
+    }
+
     /// Executes commands on one partition in order, on whichever node is its primary.
     async fn execute(&self, partition: PartitionId, commands: &[OwnedCommand]) -> Vec<Outcome> {
         let context = &self.server.context;

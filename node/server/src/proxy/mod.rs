@@ -11,11 +11,13 @@
 mod disconnect;
 mod failover;
 mod forward;
+mod local_reads;
 mod upstream;
 
 pub(crate) use disconnect::disconnect_on_failover_error;
 pub use failover::Failovers;
 pub(crate) use forward::{execute_pipeline, forward, record_forwarded, retry_elsewhere};
+pub(crate) use local_reads::{holds_replica, is_replica_read};
 pub(crate) use upstream::Upstream;
 
 use super::error::Error;
@@ -26,6 +28,7 @@ use predis_client::{Connector, Credentials};
 use predis_types::{Database, Secret, lock};
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 
 /// The cluster clients through which the proxy reaches other nodes.
@@ -33,11 +36,19 @@ pub(super) struct Proxy {
     context: Arc<NodeContext>,
     /// Keyed by the user's name and token digest, which are empty for anonymous clients, and by database.
     upstreams: Mutex<BTreeMap<(String, Database), Weak<Upstream>>>,
+    /// Whether `proxy-replica-reads` applies to this node. It is cached because every batch needs it.
+    reads_from_replicas: AtomicBool,
 }
 
 impl Proxy {
     pub(super) fn new(context: Arc<NodeContext>) -> Proxy {
-        Proxy { context, upstreams: Mutex::default() }
+        let reads_from_replicas = AtomicBool::new(local_reads::is_default(&context));
+        Proxy { context, upstreams: Mutex::default(), reads_from_replicas }
+    }
+
+    /// Applies changes of the cluster settings, also to the connections that are open.
+    pub(super) fn refresh_settings(&self) {
+        self.reads_from_replicas.store(local_reads::is_default(&self.context), Relaxed);
     }
 
     /// Returns the cluster client that acts for a session, and caches it in the session.
@@ -87,7 +98,9 @@ struct MemberConnector {
 impl Connector for MemberConnector {
     fn connect(&self, addr: &str) -> predis_client::Connecting {
         let state = self.meta.published().state;
-        let member = state.nodes().values().find(|member| member.is_up() && member.addrs.resp == addr);
+        // A member that is down may still serve reads from its replicas, unless another one has taken its address.
+        let at_addr = state.nodes().values().filter(|member| member.addrs.resp == addr);
+        let member = at_addr.min_by_key(|member| !member.is_up());
         let inner = member.and_then(|member| predis_rollout::Labels::of(&state, member.id).inner_resp);
         let connecting = self.connector.connect(inner.as_deref().unwrap_or(addr));
         Box::pin(async move {

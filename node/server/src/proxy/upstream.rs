@@ -21,6 +21,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a forwarded script.
 const SCRIPT_TIMEOUT: Duration = TIMEOUT.saturating_add(Duration::from_micros(SCRIPT_LIMIT_US));
 
+/// How long a read waits for a replica in this node's region before it is sent elsewhere.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A client of this node's own cluster, authenticated as one user.
 pub(crate) struct Upstream(Client);
 
@@ -81,6 +84,11 @@ impl Upstream {
     /// Sends a command to one node, without retrying. Returns `None` if there is no reply within `timeout`.
     pub(crate) async fn call_on(&self, node: NodeId, args: Vec<Bytes>, timeout: Duration) -> Option<Reply> {
         self.0.call_many_on(node, &[args], timeout).await.ok()?.pop()?.ok()
+    }
+
+    /// Sends reads to one node's replicas. A read that the node does not serve gets `None`.
+    pub(super) async fn read_from_replica(&self, node: NodeId, reads: &[Vec<Bytes>]) -> Vec<Option<Reply>> {
+        self.0.read_from_replica(node, reads, REPLICA_TIMEOUT).await
     }
 
     /// Returns a connection to one node that no other client shares.

@@ -1,0 +1,185 @@
+//! Serves the reads of proxy clients from replicas in this node's region, after READONLY or under `proxy-replica-reads`.
+//!
+//! ```text
+//! a read --> this node's replica --> the other replicas in this region --> the primary
+//! ```
+//! The node that has a replica decides whether it is complete and within `max-staleness-ms`. No rejection is remembered, so reads
+//! return to a replica as soon as it has caught up.
+
+use super::Upstream;
+use crate::{connection::Connection, context::NodeContext, session::ListenerKind};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use predis_client::split::{Piece, merge, split};
+use predis_engine::{Caller, OwnedCommand};
+use predis_resp::{CommandSpec, Flag, Reply};
+use predis_router::Topology;
+use predis_settings::{HOME_REGION, NO_HOME, PROXY_REPLICA_READS};
+use predis_types::{NodeId, PartitionId};
+use std::sync::atomic::Ordering::Relaxed;
+
+impl Connection {
+    /// Returns true if replicas may serve the connection's reads at present.
+    #[inline]
+    pub(crate) fn reads_from_replicas(&self) -> bool {
+        let is_proxy = self.session.listener == ListenerKind::Proxy;
+        let by_default = || is_proxy && self.server.proxy.reads_from_replicas.load(Relaxed);
+        // Only primaries send invalidations. And WATCH would miss a change that precedes it, but that the replica still lacks.
+        self.session.readonly().unwrap_or_else(by_default)
+            && self.session.tracking_id().is_none()
+            && !(is_proxy && self.transaction.is_watching())
+    }
+}
+
+/// Returns true if `proxy-replica-reads` applies to this node.
+pub(super) fn is_default(context: &NodeContext) -> bool {
+    let state = context.meta.published().state;
+    match PROXY_REPLICA_READS.value(&state) {
+        "yes" => true,
+        "remote" => {
+            // As in placement, a home region without members counts as none.
+            let home = HOME_REGION.value(&state);
+            home != NO_HOME
+                && state.nodes().values().any(|member| member.region == home)
+                && state.node(context.node()).is_some_and(|member| member.region != home)
+        }
+        _ => false,
+    }
+}
+
+/// Returns true if a command is one that a replica may serve.
+pub(crate) fn is_replica_read(spec: &CommandSpec) -> bool {
+    spec.flags.contains(Flag::Readonly) && !spec.runs_script()
+}
+
+/// Returns true if `node` is an assigned replica of a partition, other than its primary.
+pub(crate) fn holds_replica(topology: &Topology, partition: PartitionId, node: NodeId) -> bool {
+    topology
+        .owner(partition)
+        .is_some_and(|owner| owner.replicas.contains(&node) || owner.others.contains(&node))
+}
+
+fn is_same_region(topology: &Topology, first: NodeId, second: NodeId) -> bool {
+    topology.node(first).map(|info| &info.region) == topology.node(second).map(|info| &info.region)
+}
+
+/// Returns the other nodes in the region of `me` that may have a partition's data, in the order in which to ask them.
+///
+/// While a region rejoins, the data can be on a node that still counts as down, or whose partition has been assigned to a
+/// neighbour. Such nodes come last.
+fn candidates(topology: &Topology, partition: PartitionId, me: NodeId) -> Vec<NodeId> {
+    let is_assigned =
+        |node: NodeId| topology.primary(partition) == Some(node) || holds_replica(topology, partition, node);
+    let mut nodes: Vec<NodeId> =
+        topology.nodes.keys().copied().filter(|node| is_same_region(topology, me, *node)).collect();
+    if !nodes.iter().any(|node| is_assigned(*node)) {
+        return Vec::new();
+    }
+    nodes.retain(|node| *node != me);
+    nodes.sort_by_key(|node| (!is_assigned(*node), !topology.nodes[node].up));
+    nodes
+}
+
+/// The reply of a replica.
+pub(super) enum ReplicaRead {
+    /// From this node's own replica.
+    Own(Reply),
+    /// From another node in this region.
+    Peer(Reply),
+}
+
+/// Reads from this region's replicas for one client.
+pub(super) struct LocalReader<'a> {
+    pub(super) context: &'a NodeContext,
+    pub(super) upstream: &'a Upstream,
+    pub(super) caller: Caller,
+}
+
+impl LocalReader<'_> {
+    /// Executes the reads among some commands on one partition. Returns `None` for each command that is left to the primary.
+    pub(super) async fn read(
+        &self,
+        partition: PartitionId,
+        commands: &[OwnedCommand],
+    ) -> Vec<Option<ReplicaRead>> {
+        let context = self.context;
+        let topology = context.topology.load_full();
+        let mut replies: Vec<Option<ReplicaRead>> = commands.iter().map(|_| None).collect();
+        // A primary in this region is as near as a replica. Without a lease, the region may be cut off, and then it cannot serve.
+        if context.lease.is_valid()
+            && topology
+                .primary(partition)
+                .is_some_and(|primary| is_same_region(&topology, context.node(), primary))
+        {
+            return replies;
+        }
+
+        let mut unserved = Vec::new();
+        for (index, command) in commands.iter().enumerate() {
+            if is_replica_read(command.spec) {
+                match context.engine.executor.read_from_replica(self.caller, partition, command) {
+                    Some(reply) => replies[index] = Some(ReplicaRead::Own(reply)),
+                    None => unserved.push(index),
+                }
+            }
+        }
+        for node in candidates(&topology, partition, context.node()) {
+            if unserved.is_empty() {
+                break;
+            }
+            let reads: Vec<Vec<Bytes>> = unserved.iter().map(|index| commands[*index].args.clone()).collect();
+            let served = self.upstream.read_from_replica(node, &reads).await;
+            for (index, reply) in unserved.iter().zip(served) {
+                replies[*index] = reply.map(ReplicaRead::Peer);
+            }
+            unserved.retain(|index| replies[*index].is_none());
+        }
+        replies
+    }
+
+    /// Executes a read whose keys are in several slots, such as MGET. Each slot falls back to its primary separately.
+    pub(super) async fn read_across_slots(&self, command: &OwnedCommand) -> Reply {
+        let spec = command.spec;
+        let args: Vec<&[u8]> = command.args.iter().map(|arg| &arg[..]).collect();
+        let pieces = split(spec, &args);
+        let reads: Vec<_> = pieces.iter().map(|piece| self.read_piece(spec, piece)).collect();
+        let replies = join_all(reads).await;
+        merge(spec, &pieces, replies)
+            .unwrap_or_else(|| Reply::error("ERR proxy: a node sent an unexpected reply"))
+    }
+
+    async fn read_piece(&self, spec: &'static CommandSpec, piece: &Piece<'_>) -> Reply {
+        let partition = self.context.engine.partitions.count().partition_of(piece.slot);
+        let command =
+            OwnedCommand { spec, args: piece.args().into_iter().map(Bytes::copy_from_slice).collect() };
+        let served = self.read(partition, std::slice::from_ref(&command)).await.pop().flatten();
+        match served {
+            Some(ReplicaRead::Own(reply) | ReplicaRead::Peer(reply)) => reply,
+            None => self.upstream.call(&command.args).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use predis_router::{NodeInfo, Owner};
+    use predis_types::{ClusterId, PartitionCount};
+
+    #[test]
+    fn assigned_replicas_that_are_up_are_asked_first_and_other_regions_never() {
+        let mut topology = Topology::empty(ClusterId(1), PartitionCount::new(1).unwrap());
+        for (id, region) in (1..).zip(["eu", "us", "us", "us", "us", "ap", "ap"]) {
+            topology
+                .nodes
+                .insert(NodeId(id), NodeInfo { region: region.into(), up: id != 4, ..NodeInfo::default() });
+        }
+        topology.owners.push(Owner {
+            primary: Some(NodeId(1)),
+            others: vec![NodeId(4), NodeId(5)],
+            ..Owner::default()
+        });
+        assert_eq!(candidates(&topology, PartitionId(0), NodeId(2)), [5, 4, 3].map(NodeId));
+        assert!(candidates(&topology, PartitionId(0), NodeId(6)).is_empty(), "the region has no replica");
+    }
+}
