@@ -195,6 +195,9 @@ impl Lifecycle {
         };
         let node =
             self.new_state(identity, &published, saves, previous.as_ref().map(|previous| &*previous.engine))?;
+        if previous.is_some() && spans_regions(&published) {
+            node.engine.replicas.serve_retained(&node.engine.replicas);
+        }
         if previous.is_none() && self.log.exists().await? {
             // The append-only log is loaded first. Saved keys are loaded afterwards, for the partitions that it does not have.
             node.engine.log.begin_loading(self.io.clock.wall_ms() / 1000);
@@ -406,6 +409,14 @@ fn exclusion_error(node: NodeId, generation: Generation) -> String {
         "a majority recovery excluded node {node} from the cluster (generation {generation}): to rejoin as \
          a new node, use --join with an empty directory"
     )
+}
+
+/// Returns true if the members are in several regions. A node then serves READONLY reads while it rejoins, because its clients
+/// may have no other replica nearby.
+fn spans_regions(published: &Published) -> bool {
+    let mut regions = published.state.nodes().values().map(|member| &member.region);
+    let first = regions.next();
+    regions.any(|region| Some(region) != first)
 }
 
 /// Returns a node's incarnation according to the metadata, or `None` if it is not a member.

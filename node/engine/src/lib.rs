@@ -155,20 +155,22 @@ impl Engine {
             memory_bytes,
             previous.map(|previous| &*previous.memory),
         ));
+        let replicas = Replicas::new(
+            partitions.clone(),
+            replication.clone(),
+            memory.clone(),
+            switchover,
+            previous.map(|previous| &previous.replicas),
+        );
         Engine {
-            replicas: Replicas::new(
-                partitions.clone(),
-                replication.clone(),
-                memory.clone(),
-                switchover,
-                previous.map(|previous| &previous.replicas),
-            ),
             executor: Executor::new(
                 partitions.clone(),
                 replication.clone(),
                 memory.clone(),
+                replicas.retained_reads.clone(),
                 switchover.hold_us,
             ),
+            replicas,
             tiers: Tiers::new(memory.clone(), previous.map(|previous| &previous.tiers)),
             backup: Backup::new(partitions.clone(), &replication),
             log: partitions.log.clone(),

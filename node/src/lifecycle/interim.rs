@@ -1,9 +1,11 @@
-//! Serves clients while the node starts or rejoins. They can authenticate and read the topology, but cannot access keys here.
+//! Serves clients while the node starts or rejoins. They can authenticate and read the topology, but cannot access keys here,
+//! except for READONLY reads of the retained replicas in a cluster that spans regions.
 
-use super::Lifecycle;
+use super::{Lifecycle, spans_regions};
 use crate::standalone::delay_then_reject;
 use predis_access as access;
 use predis_cluster::agent;
+use predis_engine::Engine;
 use predis_io::SharedListener;
 use predis_server::ListenerKind;
 use predis_types::{Incarnation, Replica};
@@ -11,18 +13,26 @@ use std::{convert::Infallible, future::pending, sync::Arc};
 use tokio::{sync::watch, task::JoinSet};
 
 impl Lifecycle {
-    /// Serves clients until the future is dropped, which closes their connections. The node has no lease and so serves no keys,
+    /// Serves clients until the future is dropped, which closes their connections. The node has no lease and so is no primary,
     /// but its topology leads clients to the other nodes.
     pub(super) async fn serve_interim(&self, incarnation: Incarnation) -> Infallible {
         let proxies: Vec<SharedListener> = self.proxy.iter().chain(&self.io.unixsocket).cloned().collect();
-        if self.config.standalone.is_none() {
-            return self.serve_without_keys(incarnation, &proxies).await;
+        let previous = self.status.latest.load_full().filter(|_| spans_regions(&self.meta.published()));
+        let readable = previous.as_ref().map(|previous| &*previous.engine);
+        if self.config.standalone.is_none() || readable.is_some() {
+            return self.serve_without_lease(incarnation, &proxies, readable).await;
         }
-        tokio::join!(self.serve_without_keys(incarnation, &[]), delay_then_reject(proxies)).0
+        tokio::join!(self.serve_without_lease(incarnation, &[], None), delay_then_reject(proxies)).0
     }
 
-    /// Serves the cluster port and `proxies` as a node that is the primary of no partition.
-    async fn serve_without_keys(&self, incarnation: Incarnation, proxies: &[SharedListener]) -> Infallible {
+    /// Serves the cluster port and `proxies` as a node that is the primary of no partition. READONLY clients can read the
+    /// replicas that `readable` has retained.
+    async fn serve_without_lease(
+        &self,
+        incarnation: Incarnation,
+        proxies: &[SharedListener],
+        readable: Option<&Engine>,
+    ) -> Infallible {
         let listeners = || [std::slice::from_ref(&self.resp), proxies].concat();
         let rejecting = predis_server::reject_all_commands(listeners());
         let mut published = self.meta.watch();
@@ -43,6 +53,11 @@ impl Lifecycle {
         let Ok(node) = node else {
             return predis_server::reject_all_commands(listeners()).await;
         };
+        if let Some(previous) = readable {
+            node.engine.replicas.serve_retained(&previous.replicas);
+            // Clients are already waiting to be accepted, and no replica is readable until metadata has been applied.
+            agent::apply(&node, &self.meta.published());
+        }
         let server = node.new_server(predis_server::InheritedCounters::default());
         // The stop signal is never sent. The listeners stop when this future is dropped.
         let (_stop, stopped) = watch::channel(false);

@@ -477,7 +477,8 @@ impl<'e> Batch<'e> {
         let mut locked = partitions.get(id)?.lock();
         self.refresh_tenants();
         let decision = decide(&partitions.local_state_with_lease(&locked, self.lease_valid), &locked.owner);
-        match executor.decide_replica_read(&locked, decision) {
+        let retained_us = executor.retained_stale_us(id, &locked);
+        match executor.decide_replica_read(&locked, retained_us, decision) {
             ReadDecision::FromReplica => {}
             ReadDecision::TooStale => return Some(Err(Rejection::Stale)),
             ReadDecision::Regular(_) => return None,
@@ -493,6 +494,9 @@ impl<'e> Batch<'e> {
                 .in_database(database, request, |request| shard.read(&cx, request.command, request.args))
                 .map(Ok)
         };
+        if retained_us.is_some() {
+            return executor.retained_reads.read(id, &locked, self.now.mono_us, read);
+        }
         read(locked.replica.as_mut()?, &self.tenants)
     }
 }

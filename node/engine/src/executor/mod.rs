@@ -41,6 +41,7 @@ pub use transaction::{Transaction, TransactionCommand, TransactionReplies};
 use crate::{
     memory::Memory,
     partitions::{Caller, Partitions},
+    replicas::RetainedReads,
     replication::Replication,
 };
 use predis_script::Machine;
@@ -59,6 +60,7 @@ pub struct Executor {
     partitions: Arc<Partitions>,
     replication: Arc<Replication>,
     memory: Arc<Memory>,
+    retained_reads: Arc<RetainedReads>,
     /// How long a request may wait for a switchover of its partition, in microseconds.
     hold_us: u64,
     /// How far a replica may lag and still serve READONLY reads, in microseconds.
@@ -75,12 +77,14 @@ impl Executor {
         partitions: Arc<Partitions>,
         replication: Arc<Replication>,
         memory: Arc<Memory>,
+        retained_reads: Arc<RetainedReads>,
         hold_us: u64,
     ) -> Executor {
         Executor {
             partitions,
             replication,
             memory,
+            retained_reads,
             hold_us,
             max_stale_us: AtomicU64::new(u64::MAX),
             metadata_version: AtomicU32::new(Kind::METADATA_VERSION),

@@ -50,11 +50,12 @@ impl Executor {
         let has_lease = self.partitions.lease.is_valid();
         for partition in self.partitions.all() {
             let locked = partition.lock();
-            if locked.replica.is_none() || has_lease && locked.primary().is_some() {
+            let retained_us = self.retained_stale_us(partition.id, &locked);
+            if locked.replica.is_none() && retained_us.is_none() || has_lease && locked.primary().is_some() {
                 continue;
             }
             readiness.total += 1;
-            if let Some(stale_us) = self.stale_us(&locked) {
+            if let Some(stale_us) = retained_us.or_else(|| self.stale_us(&locked)) {
                 readiness.readable += 1;
                 readiness.stale_us = readiness.stale_us.max(Some(stale_us));
             }
@@ -63,8 +64,19 @@ impl Executor {
     }
 
     /// Decides how to handle a read that a replica may serve. `decision` is the decision for requests that need the primary.
-    pub(super) fn decide_replica_read(&self, locked: &LockedPartition, decision: Decision) -> ReadDecision {
-        decide_read(decision, self.stale_us(locked), self.max_stale_us.load(Relaxed))
+    /// `retained_us` is the result of [`Executor::retained_stale_us`].
+    pub(super) fn decide_replica_read(
+        &self,
+        locked: &LockedPartition,
+        retained_us: Option<u64>,
+        decision: Decision,
+    ) -> ReadDecision {
+        decide_read(decision, retained_us.or_else(|| self.stale_us(locked)), self.max_stale_us.load(Relaxed))
+    }
+
+    /// Returns the staleness bound of a partition's retained replica in microseconds, if reads go to that replica.
+    pub(super) fn retained_stale_us(&self, id: PartitionId, locked: &LockedPartition) -> Option<u64> {
+        self.retained_reads.stale_us(id, locked, self.partitions.clock.mono_us())
     }
 
     /// Returns an upper bound on the staleness of the local replica, in microseconds. Returns `None` if the replica must not

@@ -48,6 +48,8 @@ pub struct LongScript {
 pub(crate) struct LockedPartition {
     /// The partition's primary and epoch, according to the cluster metadata that was applied last.
     pub(crate) owner: Ownership,
+    /// How many times the partition has been lost according to that metadata, or `None` until any has been applied.
+    pub(crate) lost: Option<u64>,
     /// This node's replica of the partition, if it holds one.
     pub(crate) replica: Option<LocalReplica>,
     /// The switchover in progress. It is removed when it finishes.
@@ -174,6 +176,7 @@ impl Partition {
         let state = LockedPartition {
             owner: Ownership::default(),
             replica: None,
+            lost: None,
             switchover: None,
             script: None,
             checkout: None,

@@ -6,6 +6,7 @@
 //! | `receive.rs` | applies the replication messages that primaries send |
 //! | `switchover.rs` | transfers the primary role to another node |
 //! | `retained.rs` | keeps replicas across incarnations |
+//! | `retained_reads.rs` | lets READONLY clients read them meanwhile |
 //! | `persistence.rs` | saves and loads retained replicas |
 //! | `logging.rs`, `log_loader.rs` | write replicas to the append-only log, and rebuild them from it |
 //!
@@ -20,12 +21,14 @@ mod logging;
 mod persistence;
 mod receive;
 mod retained;
+mod retained_reads;
 mod switchover;
 mod update;
 
 pub use log_loader::LogLoader;
 pub use logging::{LogSurvey, SnapshotStep};
 pub use retained::SavedReplica;
+pub(crate) use retained_reads::RetainedReads;
 pub use switchover::SwitchoverAction;
 pub use update::Assignment;
 
@@ -58,6 +61,8 @@ pub struct Replicas {
     update_lock: Mutex<()>,
     /// The retained replicas, which all incarnations share. Take this lock after a partition's lock, never before.
     retained: Arc<Mutex<BTreeMap<PartitionId, Retained>>>,
+    /// The executor's access to retained replicas.
+    pub(crate) retained_reads: Arc<RetainedReads>,
 }
 
 /// The position of a complete replica in its partition's replication stream.
@@ -89,6 +94,7 @@ impl Replicas {
             metadata_index: watch::Sender::default(),
             update_lock: Mutex::new(()),
             retained: previous.map(|previous| previous.retained.clone()).unwrap_or_default(),
+            retained_reads: Arc::default(),
         }
     }
 

@@ -6,7 +6,8 @@
 //!                         |-- a primary's first message ---------------> becomes a replica that catches up
 //!                         '-- no longer needed ------------------------> freed
 //! ```
-//! Retained replicas are stored outside their partitions, so no client can read them. They count against the memory budget.
+//! Retained replicas are stored outside their partitions, so clients reach them only through `retained_reads.rs`.
+//! They count against the memory budget.
 
 use super::Replicas;
 use crate::partitions::{Admission, LocalReplica, LockedPartition, PrimaryState, ReplicaRole, ReplicaState};
@@ -332,7 +333,13 @@ impl Replicas {
         }
         let mut replica = retained.remove(&id)?.replica;
         if let ReplicaRole::Replica(ReplicaState { stream: follow, freshness, .. }) = replica.role {
-            let freshness = Freshness::committed_up_to(freshness.committed().min(follow.applied()));
+            let committed = freshness.committed().min(follow.applied());
+            // A replica that served reads while it was retained must not stop until it has caught up.
+            let freshness = if self.retained_reads.is_enabled() {
+                freshness.into_next_epoch(committed)
+            } else {
+                Freshness::committed_up_to(committed)
+            };
             replica.role =
                 ReplicaRole::Replica(ReplicaState::complete(follow.into_epoch(probe.epoch), freshness, lost));
         }

@@ -103,6 +103,7 @@ impl Replicas {
         if std::mem::replace(&mut locked.owner, owner) != owner {
             locked.waiters.clear();
         }
+        locked.lost = Some(members.lost);
         partition.refresh_switchover(&mut locked);
 
         let drops_data = matches!(

@@ -232,3 +232,45 @@ fn what_a_copy_received_is_there_when_a_partition_goes_on_from_it() {
         assert_eq!(pair.replica.call("GET k"), text("w"));
     }
 }
+
+/// Returns a pair whose replica has the key `k`, and has been retained.
+fn retained_pair() -> Pair {
+    let pair = Pair::new();
+    assert_eq!(pair.primary.call("SET k v"), ok());
+    (0..3).for_each(|_| _ = pair.call());
+    assert!(pair.replica.engine.replicas.retain_all());
+    pair
+}
+
+#[test]
+fn a_retained_replica_is_read_within_the_bound_and_while_it_catches_up() {
+    let pair = retained_pair();
+    let engine = &pair.replica.engine;
+    assert_eq!(pair.read("GET k"), Came::Refused(Rejection::Moved(ME.node)));
+    engine.replicas.serve_retained(&engine.replicas);
+    pair.replica.clock.advance_ms(30);
+    assert_eq!((pair.read("GET k"), pair.stale_ms()), (text("v"), Some(30)));
+    engine.executor.set_max_staleness_us(Some(29_000));
+    assert_eq!(pair.read("GET k"), Came::Refused(Rejection::Moved(ME.node)));
+    engine.executor.set_max_staleness_us(None);
+
+    pair.agree(Some(ME), 3, &[ME]);
+    assert_eq!(pair.read("GET k"), text("v"), "the new replica is still empty");
+    // The first message of a connection says nothing about staleness.
+    pair.answered_us.set(0);
+    assert!(pair.call());
+    assert!(engine.replicas.retained().is_empty(), "the replica was adopted");
+    assert_eq!((pair.read("GET k"), pair.stale_ms()), (text("v"), Some(30)));
+}
+
+#[test]
+fn another_engine_reads_a_retained_replica_until_its_partition_is_lost() {
+    let pair = retained_pair();
+    let interim = Rig::of(OTHER);
+    interim.engine.replicas.serve_retained(&pair.replica.engine.replicas);
+    assert_eq!(read(&interim, "GET k"), Came::Refused(Rejection::ClusterDown), "there is no metadata yet");
+    interim.hold(0, Some(ME), 2, Members { lost: 7, ..members(2, &[ME]) });
+    assert_eq!(read(&interim, "GET k"), text("v"));
+    interim.hold(0, Some(ME), 3, Members { lost: 8, ..members(3, &[ME]) });
+    assert_eq!(read(&interim, "GET k"), Came::Refused(Rejection::Moved(ME.node)));
+}
