@@ -99,16 +99,18 @@ impl Snapshot {
         let mut models = ModelsClient::new(channel.clone()).max_decoding_message_size(MAX_REPLY_BYTES);
 
         let began = crate::now();
-        let status =
+        let mut status =
             with_timeout(cluster.status(admin::StatusRequest { stale: true, copying: false })).await?;
         let at = crate::now();
-        let (blocked_moves, metrics, insights, rollout, models) = tokio::join!(
+        let (waits, blocked_moves, metrics, insights, rollout, models) = tokio::join!(
+            waits(cluster.clone(), &status),
             blocked_moves(cluster.clone(), &status),
             with_timeout(metrics_client.metrics(admin::MetricsRequest {})),
             with_timeout(cluster.insights(admin::InsightsRequest { take_spans })),
             with_timeout(rollouts.get(admin::GetRolloutRequest {})),
             with_timeout(models.list(admin::ListModelsRequest {})),
         );
+        status.waits = waits;
         if let (true, Err(error)) = (take_spans, &insights) {
             tracing::warn!("cannot fetch trace spans, some may be lost: {}", error.message());
         }
@@ -189,6 +191,14 @@ impl Snapshot {
     pub(crate) fn has_lease(&self) -> bool {
         self.node_sum(self.status.answered_by, "predis_lease_valid") == Some(1.0)
     }
+}
+
+/// Returns what partitions wait for. Only the Raft leader knows, so it is asked only while a home region may need a recovery.
+async fn waits(mut cluster: ClusterClient<AdminChannel>, status: &admin::StatusReply) -> Vec<admin::Wait> {
+    if status.home_region.is_empty() || status.partitions_served == status.partition_count {
+        return Vec::new();
+    }
+    with_timeout(cluster.status(admin::StatusRequest::default())).await.unwrap_or_default().waits
 }
 
 /// Returns [`Snapshot::blocked_moves`]. The node has to ask all primaries for that, so it is only done while partitions move.

@@ -95,11 +95,7 @@ impl Replica for Replication {
     async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayReply>, Status> {
         self.shared.meta.check_generation(&request)?;
         let running = self.running_in(&request.get_ref().cluster)?;
-        let mut replies = Vec::new();
-        for message in request.into_inner().notes {
-            replies.push(running.server.handle_bus_message(&message).await);
-            tokio::task::coop::consume_budget().await;
-        }
+        let replies = running.server.handle_bus_call(request.get_ref()).await;
         Ok(Response::new(RelayReply { answers: replies }))
     }
 

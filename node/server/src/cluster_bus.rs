@@ -119,6 +119,10 @@ pub struct ClusterBus {
     identity: OnceLock<Replica>,
     /// The members that have a queue, with their current incarnations.
     peers: watch::Sender<Vec<Replica>>,
+    /// The sequence number of the last call to another region.
+    last_sent: AtomicU64,
+    /// The incarnation and sequence number of the latest call from each node in another region.
+    last_received: Mutex<BTreeMap<NodeId, (u64, u64)>>,
 }
 
 /// Builds a cluster bus message that does not refer to a sharded channel.
@@ -153,6 +157,19 @@ impl ClusterBus {
         lock(&self.queues)
             .values()
             .any(|queue| queue.scope == Scope::Region && queue.size_bytes > BACKPRESSURE_BYTES)
+    }
+
+    /// Records an incoming call, and returns false if a later one from its sender has arrived. A link that heals can still
+    /// deliver a call that has timed out, whose messages would then be out of order.
+    pub(crate) fn accept(&self, call: &RelayRequest) -> bool {
+        if call.sequence == 0 {
+            return true;
+        }
+        let position = (call.incarnation, call.sequence);
+        let mut last_received = lock(&self.last_received);
+        let latest = last_received.entry(NodeId(call.node)).or_default();
+        *latest = position.max(*latest);
+        *latest == position
     }
 
     /// Returns true if `node` is up and in another region.
@@ -287,7 +304,16 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         let (messages, reply_senders): (Vec<Note>, Vec<_>) =
             queue.messages.into_iter().map(|queued| (queued.message, queued.reply_to)).unzip();
         let Some(addr) = meta.address(node).filter(|_| !messages.is_empty()) else { continue };
-        let request = RelayRequest { cluster: context.topology.load().cluster.to_string(), notes: messages };
+        let mut request = RelayRequest {
+            cluster: context.topology.load().cluster.to_string(),
+            notes: messages,
+            ..RelayRequest::default()
+        };
+        if scope != Scope::Region {
+            request.node = context.node().0;
+            request.incarnation = context.identity.incarnation.0;
+            request.sequence = bus.last_sent.fetch_add(1, Relaxed) + 1;
+        }
         let call = |channel| async move {
             ReplicaClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).relay(request).await
         };
@@ -325,6 +351,20 @@ mod tests {
 
     fn queue_lengths(bus: &ClusterBus) -> Vec<usize> {
         lock(&bus.queues).values().map(|queue| queue.messages.len()).collect()
+    }
+
+    #[test]
+    fn a_call_that_was_overtaken_is_dropped() {
+        let bus = ClusterBus::default();
+        let accept = |node, incarnation, sequence| {
+            bus.accept(&RelayRequest { node, incarnation, sequence, ..RelayRequest::default() })
+        };
+        assert!(accept(1, 1, 5));
+        assert!(!accept(1, 1, 4));
+        assert!(accept(2, 1, 1), "senders are independent");
+        assert!(accept(1, 2, 1), "a new incarnation counts from the start");
+        assert!(!accept(1, 1, 6));
+        assert!(accept(0, 0, 0), "older releases do not number their calls");
     }
 
     #[test]

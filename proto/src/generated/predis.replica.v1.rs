@@ -345,6 +345,15 @@ pub struct RelayRequest {
     /// The messages, in the order in which they were sent.
     #[prost(message, repeated, tag = "2")]
     pub notes: ::prost::alloc::vec::Vec<Note>,
+    /// The sending node. This and the following fields are set only between regions.
+    #[prost(uint64, tag = "3")]
+    pub node: u64,
+    /// The sender's incarnation.
+    #[prost(uint64, tag = "4")]
+    pub incarnation: u64,
+    /// Increases with each call of that incarnation, starting at 1. A call that a later one has overtaken is dropped.
+    #[prost(uint64, tag = "5")]
+    pub sequence: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RelayReply {
