@@ -146,13 +146,17 @@ impl Run {
     fn play(&mut self, scenario: Scenario, seed: u64, length: Duration) -> Result<(), Violation> {
         scenario::begin(&mut self.world, scenario.nodes);
         if scenario.nodes.layout.log.is_on() {
-            self.wait_for_logs()?;
+            self.wait_until_ready("log-starts", World::check_logs_ready)?;
         }
+        if scenario.nodes.layout.is_drawn() {
+            self.wait_until_ready("regions-start", World::check_regions_ready)?;
+        }
+        let node_count = self.world.hosts().len() as u64;
         let mut rng = SplitMix64::new(mix64(seed ^ 0x7363_7269_7074));
         let trouble = length.saturating_sub(REST);
         loop {
             let began = self.world.elapsed();
-            let mut script = (scenario.script)(&mut rng, scenario.nodes.count);
+            let mut script = (scenario.script)(&mut rng, node_count);
             script.sort_by_key(|(time, _)| *time);
             for (time, action) in script {
                 self.until(began + time)?;
@@ -169,11 +173,15 @@ impl Run {
         self.settle()
     }
 
-    /// Runs without faults until the guarantees of the append-only log apply.
-    fn wait_for_logs(&mut self) -> Result<(), Violation> {
-        while let Err(missing) = self.world.check_logs_ready() {
-            if self.world.elapsed() >= SETTLE {
-                return Err(self.violation("log-starts", missing));
+    /// Runs without faults until `check` passes. A timeout is reported as a violation of `name`.
+    fn wait_until_ready(
+        &mut self,
+        name: &str,
+        check: fn(&World) -> Result<(), String>,
+    ) -> Result<(), Violation> {
+        while let Err(missing) = check(&self.world) {
+            if self.world.elapsed() >= SETTLE + TRIPS * self.world.round_trip() {
+                return Err(self.violation(name, missing));
             }
             self.until(self.world.elapsed() + Duration::from_millis(ASK_EVERY_TICKS))?;
         }

@@ -28,6 +28,7 @@ mod partition;
 mod pause;
 mod power_loss;
 mod region;
+mod region_link;
 mod reorder;
 mod saved_keys;
 mod slow_disk;
@@ -71,6 +72,7 @@ impl Fault {
     }
 }
 
+pub(crate) use region_link::LinkState;
 pub use slow_node::Slowness;
 
 /// A command blocks the data plane for seconds.
@@ -170,6 +172,7 @@ pub const KINDS: &[&str] = &[
     "power-loss-in-compaction",
     "power-loss-in-recovery",
     "recover",
+    "region-link",
     "release",
     "reorder",
     "restart",

@@ -8,6 +8,13 @@ impl World {
         self.hosts.keys().copied().filter(|node| self.map.region(*node) == region).collect()
     }
 
+    /// Applies a fault to every node of a region.
+    pub(crate) fn for_each_in(&mut self, region: &str, fault: fn(&mut World, u64)) {
+        for node in self.nodes_in(region) {
+            fault(self, node);
+        }
+    }
+
     /// The links from a region to all others.
     fn links_of(&self, region: &str) -> Vec<(u64, u64)> {
         let is_inside = |node| self.map.region(node) == region;

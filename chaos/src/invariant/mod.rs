@@ -11,6 +11,7 @@ mod durable;
 mod expiry;
 mod fail_stop;
 mod failovers;
+mod home_serves;
 mod isolated;
 mod isolation;
 mod lease_fences;
@@ -25,6 +26,7 @@ mod needless_loss;
 mod no_lost_data;
 mod one_acknowledger;
 mod one_lease_holder;
+mod primaries_stay_home;
 mod queue;
 mod queued_writes;
 mod recovered;
@@ -34,6 +36,7 @@ mod rollouts;
 mod staleness;
 mod steps_aside;
 mod transactions;
+mod voters_spread;
 mod votes;
 
 use crate::{oracle::Entry, world::World};
@@ -112,5 +115,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(steps_aside::BadDiskStepsAside::default()),
         Box::new(log_keeps_replicas::LogKeepsReplicas::default()),
         Box::new(replica_resumes::ReplicaResumes::default()),
+        Box::new(primaries_stay_home::PrimariesStayHome::default()),
+        Box::new(voters_spread::VotersSpread),
+        Box::new(home_serves::HomeServes::default()),
     ]
 }

@@ -45,6 +45,7 @@ mod partition_and_heal;
 mod pause_primary;
 mod power_loss;
 mod region_cut_off;
+mod region_links;
 mod region_lost;
 mod restart_when_ready;
 mod rolling_restart;
@@ -87,7 +88,7 @@ pub struct Scenario {
 /// The nodes that a cluster begins with.
 #[derive(Clone, Copy, Debug)]
 pub struct Nodes {
-    /// How many there are.
+    /// How many there are, unless the layout is drawn.
     pub count: u64,
     /// Where they are.
     pub layout: Layout,
@@ -178,6 +179,9 @@ pub const ALL: &[Scenario] = &[
     panics::WITH_SNAPSHOTS,
     panics::WITH_LOG,
     full_memory::IDLE_RESTART,
+    region_links::ANY_ORDER,
+    region_links::HOME_RETURNS,
+    region_links::STALE_STANDBY,
 ];
 
 /// How many nodes most scenarios start with.
@@ -200,6 +204,8 @@ const REGIONS: Nodes = Nodes {
 const fn near(count: u64) -> Nodes {
     let layout = Layout {
         regions: &[],
+        region_choices: &[],
+        has_late_operator: false,
         round_trip_ms: (0, 0),
         partitions: None,
         copies: None,
@@ -257,6 +263,7 @@ pub fn begin(world: &mut World, nodes: impl Into<Nodes>) {
 pub fn begin_without_clients(world: &mut World, nodes: impl Into<Nodes>) {
     let Nodes { count, layout } = nodes.into();
     world.lay_out(layout);
+    let count = if layout.is_drawn() { world.layout().regions.len() as u64 } else { count };
     for node in numbers(count) {
         let join = if node == 1 { vec![] } else { vec![1] };
         let partitions = layout.partitions.unwrap_or(PARTITIONS);

@@ -10,6 +10,11 @@ use std::time::Duration;
 pub struct Layout {
     /// The regions: the first node is in the first of them, the one after the last in the first again.
     pub regions: &'static [&'static str],
+    /// If this is not empty, the seed chooses one entry to replace `regions`, and the cluster gets one node for each of its
+    /// elements. Faults then begin only after the cluster has settled.
+    pub region_choices: &'static [&'static [&'static str]],
+    /// Whether the operator makes no decision until all faults have healed and all nodes are back.
+    pub has_late_operator: bool,
     /// How long a message and its answer take between regions, in milliseconds: something from the one to the other.
     /// The cluster is founded for it.
     pub round_trip_ms: (u64, u64),
@@ -43,6 +48,13 @@ pub struct Layout {
     pub log: LogMode,
     /// The settings that an operator makes once the cluster is there.
     pub settings: &'static [(&'static str, &'static str)],
+}
+
+impl Layout {
+    /// Whether the seed chooses the regions.
+    pub fn is_drawn(&self) -> bool {
+        !self.region_choices.is_empty()
+    }
 }
 
 /// How clients use the tenant that has little memory.

@@ -21,6 +21,7 @@ mod orders;
 mod panics;
 mod process;
 mod program;
+mod regions;
 mod rolling;
 mod task_ids;
 
@@ -33,6 +34,7 @@ pub use layout::{CacheUse, Layout, LogMode, Transfers};
 pub(crate) use links::Cut;
 pub(crate) use log_disk::{LogDamage, OnDamage};
 pub(crate) use panics::{Panic, expect_panic};
+pub(crate) use regions::region_of;
 pub use task_ids::alone;
 
 use crate::{oracle::Oracle, workload};
@@ -132,7 +134,11 @@ impl World {
     }
 
     /// Says where nodes that are added from now on are.
-    pub fn lay_out(&mut self, layout: Layout) {
+    pub fn lay_out(&mut self, mut layout: Layout) {
+        if layout.is_drawn() {
+            layout.regions =
+                layout.region_choices[self.rng.below(layout.region_choices.len() as u64) as usize];
+        }
         let (least, most) = layout.round_trip_ms;
         let more = if most > least { self.rng.below(most - least + 1) } else { 0 };
         self.map = Map { layout, round_trip_ms: u32::try_from(least + more).unwrap_or_default() };

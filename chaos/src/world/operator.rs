@@ -4,6 +4,7 @@
 
 use super::{Host, World, orders::Order};
 use predis_meta::{ClusterState, Member, PartitionState};
+use predis_types::lock;
 use std::{collections::BTreeSet, time::Duration};
 
 /// How often the operator looks.
@@ -40,7 +41,7 @@ impl World {
         let leader = self.leader().and_then(|leader| self.hosts.get(&leader));
         let state = leader.and_then(|host| host.with(|node| node.meta().published().state));
         let Some((leader, state)) = leader.map(Host::node).zip(state) else { return };
-        if !state.partitions().iter().any(|partition| waits(&partition)) {
+        if self.is_operator_away(&state) || !state.partitions().iter().any(|partition| waits(&partition)) {
             self.operator.waiting = None;
             return;
         }
@@ -66,6 +67,12 @@ impl World {
     /// Whether the operator has ever given up the members of a region that were down.
     pub(crate) fn has_recovered(&self) -> bool {
         self.operator.decided > 0
+    }
+
+    /// Whether the layout leaves the cluster to itself for now.
+    fn is_operator_away(&self, state: &ClusterState) -> bool {
+        let has_healed = lock(&self.oracle).is_quiet();
+        self.layout().has_late_operator && !(has_healed && self.is_everyone_back(state))
     }
 
     /// Whether every member that still has a machine is up.
