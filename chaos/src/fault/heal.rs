@@ -10,6 +10,7 @@ impl World {
             self.mend(a, b);
             self.hasten(a, b);
         }
+        self.restore_bandwidth();
         self.restart_in_turn([]);
         self.drop_messages(0.0);
         self.set_odds(Odds::default());

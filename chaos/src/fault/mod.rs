@@ -3,6 +3,7 @@
 //! Every fault is counted by kind when it fires, and [`KINDS`] says which kinds there are: a long run in which one
 //! never fired has not shown what it claims. Knows nothing of what must hold meanwhile.
 
+mod bandwidth;
 mod blocked_thread;
 mod clock_jump;
 mod crash;
@@ -134,6 +135,7 @@ pub fn passing() -> Vec<Fault> {
 /// that stops because its disk failed it.
 pub const KINDS: &[&str] = &[
     "accept-loss",
+    "bandwidth",
     "blocked-thread",
     "clock-drift",
     "clock-jump",
@@ -154,6 +156,7 @@ pub const KINDS: &[&str] = &[
     "gone",
     "hold",
     "join",
+    "large-value",
     "leave",
     "left",
     "log-damage",

@@ -30,6 +30,7 @@ mod primaries_stay_home;
 mod queue;
 mod queued_writes;
 mod recovered;
+mod remote_catches_up;
 mod replica_resumes;
 mod replicas_equal;
 mod rollouts;
@@ -118,5 +119,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(primaries_stay_home::PrimariesStayHome::default()),
         Box::new(voters_spread::VotersSpread),
         Box::new(home_serves::HomeServes::default()),
+        Box::new(remote_catches_up::RemoteCatchesUp::default()),
     ]
 }

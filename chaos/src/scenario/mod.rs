@@ -44,6 +44,7 @@ mod panics;
 mod partition_and_heal;
 mod pause_primary;
 mod power_loss;
+mod region_bandwidth;
 mod region_cut_off;
 mod region_links;
 mod region_lost;
@@ -182,6 +183,7 @@ pub const ALL: &[Scenario] = &[
     region_links::ANY_ORDER,
     region_links::HOME_RETURNS,
     region_links::STALE_STANDBY,
+    region_bandwidth::SCENARIO,
 ];
 
 /// How many nodes most scenarios start with.
@@ -219,6 +221,7 @@ const fn near(count: u64) -> Nodes {
         is_only_busy: false,
         is_async_only: false,
         has_lists: false,
+        has_large_value: false,
         transfers: Transfers::None,
         log: LogMode::Off,
         settings: &[],

@@ -74,6 +74,10 @@ fn drain_witness() -> Script {
 fn any_order(rng: &mut SplitMix64, _: u64) -> Script {
     let mut script = drain_witness();
     let mut time = between(rng, 500, 2_000);
+    if rng.below(2) == 0 {
+        let bytes_per_second = 1_000_000 + rng.below(4_000_000);
+        script.push(at(time, move |world| world.limit_bandwidth(bytes_per_second)));
+    }
     for _ in 0..2 + rng.below(5) {
         time += between(rng, 0, 4_000);
         let state = any(rng, &[LinkState::Cut, LinkState::CutOneWay, LinkState::Healed]);

@@ -12,17 +12,19 @@
 //!         15..19 transfers: transactions across slots  default tenant, async     isolation
 //!         19, 20 lists: numbers appended once          default tenant, and q     log-durable, replicas-equal
 //!         21     journal: large keys in one partition  tenant q, quorum    durable, log-durable
+//!         22     large_value: one value of several MiB default tenant, async     remote-catches-up
 //! inside nodes   metadata, models; and one of them makes the tenants
 //! ```
 //! Clients 2, 5, 12 and 14 to 18 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
 //! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
 //! quorum tenants has the first three clients only. Clients 15 to 18 are there only in a layout with transfers,
-//! 19 and 20 only in one with lists, and 21 only in one with the append-only log.
+//! 19 and 20 only in one with lists, 21 only in one with the append-only log, and 22 only in one with a large value.
 
 mod copies;
 mod deadlines;
 mod journal;
 mod keys;
+mod large_value;
 mod lists;
 mod metadata;
 mod models;
@@ -54,9 +56,10 @@ use std::{
 /// The clients that there are.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
-    let count = if layout.is_async_only { 3 } else { 22 };
+    let count = if layout.is_async_only { 3 } else { 23 };
     let has_log = layout.log.is_on();
     let has_lists = layout.has_lists;
+    let has_large_value = layout.has_large_value;
     let has_transfers = layout.transfers != Transfers::None;
     (0..count).filter(move |client| match client {
         8 | 9 => has_regions,
@@ -64,6 +67,7 @@ pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
         15..19 => has_transfers,
         19 | 20 => has_lists,
         21 => has_log,
+        22 => has_large_value,
         _ => true,
     })
 }
@@ -91,7 +95,7 @@ pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64,
     let proxied = matches!(client, 2 | 5 | 12 | 14..19);
     let port = if proxied { PROXY_PORT } else { RESP_PORT };
     let login = match client {
-        0..3 | 15..20 => None,
+        0..3 | 15..20 | 22 => None,
         10 => Some(tenant::CACHE),
         13 | 14 if cache_use == CacheUse::Jobs => Some(tenant::CACHE),
         _ => Some(tenant::QUORUM),
@@ -115,6 +119,7 @@ pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64,
         15..19 => transfers::transfers(who, session, seed, oracle).await,
         19 | 20 => lists::lists(who, session, login, names, seed, oracle).await,
         21 => journal::journal(who, session, journal::LARGE, seed, oracle).await,
+        22 => large_value::write(session, seed, oracle).await,
         8 | 9 => copies::copies(who, session, names, seed, oracle).await,
         _ => registers::registers((who, client == 3), session, seed, oracle).await,
     }

@@ -5,7 +5,7 @@ use super::{
     courier::{Odds, SimCourier},
     io::SimNet,
     kernel::{self, Call, Egress},
-    layout::Map,
+    layout::{Layout, Map},
     log_disk::LogDisk,
     orders::{Order, Orders},
     process::{Exit, Process, Thread},
@@ -123,7 +123,7 @@ impl Host {
             disk,
             disk_latency,
             log_disk: LogDisk::new(seed, map.layout.log),
-            profile: profile(&mut rng),
+            profile: profile(&mut rng, &map.layout),
             clock: Arc::new(SimClock::new(time, drift_ppm, offset_us, wall_offset_ms)),
             egress: Egress::default(),
             courier,
@@ -312,6 +312,11 @@ impl Host {
         self.slow_disk(sync);
     }
 
+    /// Its outgoing traffic, for injecting a fault.
+    pub(crate) fn egress(&self) -> &Egress {
+        &self.egress
+    }
+
     /// Makes a sync take so much longer than it would.
     pub(crate) fn slow_disk(&self, more: Duration) {
         self.disk.slow(self.disk_latency + more);
@@ -401,8 +406,12 @@ impl Host {
 
 /// What a node keeps of its logs and how patient it is: what production has, or so little that what is rare there happens often.
 /// Nothing that is promised depends on it.
-fn profile(rng: &mut SplitMix64) -> Profile {
+fn profile(rng: &mut SplitMix64, layout: &Layout) -> Profile {
     let production = Profile::lan();
+    if layout.has_large_value {
+        // A tiny backlog would overflow behind the value, and make full syncs legitimate.
+        return Profile { damping: DAMPING, ..production };
+    }
     let mut either = |small: u64, usual: u64| if rng.below(2) == 0 { small } else { usual };
     let usual = production.stream;
     let stream = StreamConfig {

@@ -6,13 +6,15 @@
 //! It goes on when the process does not: what arrives for a process that stands still is accepted and waits. Knows
 //! nothing of what is sent.
 
+use super::Bottleneck;
 use bytes::{Bytes, BytesMut};
+use predis_types::lock;
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     io,
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -32,6 +34,9 @@ const SOCKET_BYTES: usize = 64 << 10;
 /// the date that hyper's answers bear.
 const SEGMENT_BYTES: usize = 32 << 10;
 
+/// How many bytes a connection sends over a limited link before others get to send.
+const PACKET_BYTES: usize = 8 << 10;
+
 /// A connection that was accepted, and where it comes from.
 pub(super) type Accepted = (DuplexStream, SocketAddr);
 
@@ -46,18 +51,49 @@ pub(super) enum Call {
     },
 }
 
-/// How late a machine sends what its process has written.
+/// How late and how fast a machine sends what its process has written.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Egress(Arc<AtomicU64>);
+pub(crate) struct Egress {
+    delay_ms: Arc<AtomicU64>,
+    /// The limited links, by the name of the host that they lead to.
+    bottlenecks: Arc<Mutex<BTreeMap<String, Arc<Bottleneck>>>>,
+    /// The host at the other end, for a connection that this machine has opened. Replies are never limited: their size depends
+    /// on the real date in their headers, so the run would not be deterministic.
+    peer: Option<String>,
+}
 
 impl Egress {
     /// Sets the delay of what is written from now on.
     pub(super) fn set(&self, delay: Duration) {
-        self.0.store(delay.as_millis() as u64, Ordering::Relaxed);
+        self.delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed);
     }
 
     fn delay(&self) -> Duration {
-        Duration::from_millis(self.0.load(Ordering::Relaxed))
+        Duration::from_millis(self.delay_ms.load(Ordering::Relaxed))
+    }
+
+    /// Sends all requests to `host` through `bottleneck`, also on open connections.
+    pub(crate) fn limit(&self, host: String, bottleneck: Arc<Bottleneck>) {
+        lock(&self.bottlenecks).insert(host, bottleneck);
+    }
+
+    /// Removes all bottlenecks.
+    pub(crate) fn lift_limits(&self) {
+        lock(&self.bottlenecks).clear();
+    }
+
+    /// Writes bytes as fast as the link to the peer allows.
+    async fn write(&self, socket: &mut OwnedWriteHalf, bytes: &[u8]) -> io::Result<()> {
+        let bottleneck = self.peer.as_ref().and_then(|peer| lock(&self.bottlenecks).get(peer).cloned());
+        let Some(bottleneck) = bottleneck else { return socket.write_all(bytes).await };
+        for packet in bytes.chunks(PACKET_BYTES) {
+            let wait = bottleneck.schedule(packet.len(), turmoil::sim_elapsed().unwrap_or_default());
+            if !wait.is_zero() {
+                tokio::time::sleep(wait).await;
+            }
+            socket.write_all(packet).await?;
+        }
+        Ok(())
     }
 }
 
@@ -73,6 +109,7 @@ pub(super) async fn run(mut calls: mpsc::UnboundedReceiver<Call>, egress: Egress
 }
 
 async fn connect(addr: String, mut answer: oneshot::Sender<io::Result<DuplexStream>>, egress: Egress) {
+    let egress = Egress { peer: addr.split_once(':').map(|(host, _)| host.to_owned()), ..egress };
     let connected = tokio::select! {
         biased;
         () = answer.closed() => return,
@@ -161,7 +198,7 @@ async fn send(mut from_process: ReadHalf<DuplexStream>, mut leaving: OwnedWriteH
             }
         };
         if let Some(bytes) = bytes
-            && leaving.write_all(&bytes).await.is_err()
+            && egress.write(&mut leaving, &bytes).await.is_err()
         {
             return;
         }

@@ -42,6 +42,8 @@ pub struct Layout {
     pub is_async_only: bool,
     /// Whether clients append to lists, which shows writes that were lost, repeated or applied in part.
     pub has_lists: bool,
+    /// Whether a client writes a large value once the bandwidth is limited. There must be no other fault.
+    pub has_large_value: bool,
     /// Whether clients transfer amounts between accounts in different slots.
     pub transfers: Transfers,
     /// Whether the append-only log is on, and when it syncs.

@@ -7,6 +7,7 @@
 //! ```
 //! What can go wrong with it is in [`crate::fault`], one file each.
 
+mod bottleneck;
 mod clock;
 mod courier;
 mod device;
@@ -25,6 +26,7 @@ mod regions;
 mod rolling;
 mod task_ids;
 
+pub(crate) use bottleneck::Bottleneck;
 pub use clock::{SimClock, WorldTime};
 pub use courier::Odds;
 pub(crate) use host::DAMPING;
