@@ -1,6 +1,5 @@
 """Runs nodes as real processes on loopback."""
 
-import http.client
 import json
 import os
 import re
@@ -8,6 +7,7 @@ import resource
 import signal
 import subprocess
 from contextlib import ExitStack, closing, contextmanager, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 
 import redis
@@ -137,8 +137,8 @@ class Process:
 class Node(Process):
     """One `predis standalone` or `predis server`."""
 
-    def __init__(self, lab, mode, flags, binary=None, directory=None):
-        super().__init__(lab, f"n{len(lab.nodes) + 1}", flags, binary)
+    def __init__(self, lab, mode, flags, binary=None, directory=None, name=None):
+        super().__init__(lab, name or f"n{len(lab.nodes) + 1}", flags, binary)
         self.mode = mode
         self.directory = directory or lab.directory / self.name
         # `port` is for plain clients: the client port in standalone mode, and the proxy endpoint otherwise.
@@ -178,9 +178,12 @@ class Node(Process):
         lines = self.http("/metrics")[1].splitlines()
         return [float(line.split()[-1]) for line in lines if line.startswith((f"{metric} ", f"{metric}{{"))]
 
+    def connect_http(self):
+        return HTTPConnection("127.0.0.1", self.metrics_port, timeout=30)
+
     def http(self, path):
         """Returns the status and the body of a page on the metrics port."""
-        with closing(http.client.HTTPConnection("127.0.0.1", self.metrics_port, timeout=30)) as connection:
+        with closing(self.connect_http()) as connection:
             connection.request("GET", path)
             response = connection.getresponse()
             return response.status, response.read().decode()
