@@ -1,0 +1,108 @@
+"""What each layout survives. `LAYOUTS` has one entry for each row of the table in docs/concepts/regions.md."""
+
+from dataclasses import dataclass
+
+import pytest
+
+from harness import assert_stays, missing_keys, wait_until
+
+from .clusters import KEYS, ONE_VOTER_EACH, filled
+
+
+@dataclass
+class Layout:
+    nodes: dict[str, int]
+    voters: dict[str, int]
+    survives_a_home_node: bool
+    needs_recover_majority: bool
+
+    def __str__(self):
+        return "+".join(map(str, self.nodes.values()))
+
+
+LAYOUTS = [
+    Layout({"eu": 1, "us": 1}, {"eu": 1}, survives_a_home_node=False, needs_recover_majority=True),
+    Layout({"eu": 2, "us": 2}, {"eu": 2, "us": 1}, survives_a_home_node=True, needs_recover_majority=True),
+    Layout({"eu": 3, "us": 2}, {"eu": 3}, survives_a_home_node=True, needs_recover_majority=True),
+    Layout({"eu": 2, "us": 1, "witness": 1}, ONE_VOTER_EACH, survives_a_home_node=True, needs_recover_majority=False),
+    Layout(
+        {"eu": 3, "us": 3, "witness": 1},
+        {"eu": 2, "us": 2, "witness": 1},
+        survives_a_home_node=True,
+        needs_recover_majority=False,
+    ),
+]
+
+
+def lose_remote_region(regions, name):
+    home = regions["eu"]
+    regions.network.cut(name, *regions.keys() - {name})
+    home.wait_sees(regions[name], "down")
+    home.wait_serving()
+    regions.network.heal()
+
+
+def lose_leader(regions):
+    home = regions["eu"]
+    leader = next(node for node in home if home.member(node)["role"] == "leader")
+    leader.kill()
+    home.wait_serving()
+    leader.start()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("layout", LAYOUTS, ids=str)
+def test_a_layout_survives_what_the_manual_says(lab, layout):
+    regions = filled(lab, layout.nodes)
+    home, standby = regions["eu"], regions["us"]
+
+    def wait_healthy():
+        regions.cluster.activate().settle()
+        home.wait_leading(layout.voters)
+        standby.wait_for_keys(KEYS)
+
+    wait_healthy()
+    critical = [region["name"] for region in home.status()["regions"] if region["is_critical"]]
+    assert critical == (["eu"] if layout.needs_recover_majority else [])
+
+    for name in sorted(regions.keys() - {"eu"}):
+        lose_remote_region(regions, name)
+        wait_healthy()
+    if layout.survives_a_home_node:
+        lose_leader(regions)
+        wait_healthy()
+
+    home.crash()
+    if layout.needs_recover_majority:
+        command = ["cluster", "recover-majority", "--lost", home.names(), "--yes"]
+        wait_until(lambda: standby[0].ctl(*command), "the majority is restored")
+    standby.recover(home)
+    assert missing_keys(standby[0].client, KEYS) == 0
+
+
+def test_the_majority_of_two_regions_moves_with_the_home(lab):
+    regions = filled(lab, {"eu": 2, "us": 2})
+    regions.configure("home-region", "us")
+    regions["us"].settle().wait_leading({"us": 2, "eu": 1})
+    regions["eu"].crash()
+    regions["us"].wait_sees(regions["eu"], "down")
+    regions["us"].wait_serving()
+    regions["us"].wait_for_keys(KEYS)
+
+
+@pytest.mark.parametrize("cut", ["both-ways", "to-the-leader", "from-the-leader"])
+def test_the_home_serves_with_a_majority_that_excludes_the_leader(lab, cut):
+    regions = filled(lab)
+    home, standby = regions["eu"], regions["us"]
+    regions.network.cut("eu", "us", "witness")
+    standby.wait_sees(home, "down")
+    leader = wait_until(standby.leader_region, "a remote node leads")
+    (third,) = regions.keys() - {"eu", leader}
+
+    regions.network.links["eu", leader].is_cut = cut != "from-the-leader"
+    regions.network.links[leader, "eu"].is_cut = cut != "to-the-leader"
+    regions.network.heal("eu", third)
+    home.wait_leading(ONE_VOTER_EACH)
+    home.wait_serving()
+    home.wait_for_keys(KEYS)
+    assert_stays(lambda: home.leader_region() == "eu", "the leader stays at home", 3)
