@@ -1,7 +1,8 @@
 //! The primary's record of one replica's progress, comparable to Raft's `matchIndex` and `nextIndex`.
 
-use super::{Ack, Cursor};
+use super::{Ack, Cursor, PageHead};
 use predis_types::Sequence;
+use std::collections::VecDeque;
 
 /// How a replica is being brought up to date.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -22,10 +23,44 @@ pub(super) struct FullSync {
     pub(super) id: u64,
     /// How many pages (batches of keys) the replica has acknowledged.
     pub(super) pages: u64,
-    /// The scan position at which the next batch of keys begins.
+    /// The scan position at which the first unacknowledged batch of keys begins.
     pub(super) from: Cursor,
-    /// The batch of keys that has been sent but not acknowledged, if any.
-    pub(super) in_flight: Option<InFlightPage>,
+    /// The batches of keys that have been sent but not acknowledged, oldest first.
+    pub(super) in_flight: VecDeque<InFlightPage>,
+}
+
+impl FullSync {
+    /// Returns true once a page has been sent. Until then the replica keeps its old data.
+    pub(super) fn has_begun(&self) -> bool {
+        self.pages > 0 || !self.in_flight.is_empty()
+    }
+
+    /// Returns the header of the next page, to be read at log position `at`, or `None` if the last page is in flight.
+    pub(super) fn next_page(&self, at: Sequence) -> Option<PageHead> {
+        let from = self.in_flight.back().map_or(Some(self.from), |page| page.next)?;
+        Some(PageHead { sync_id: self.id, index: self.pages + self.in_flight.len() as u64, at, from })
+    }
+
+    /// Records that the replica has `pages` pages and expects more. Returns false if that contradicts what was sent.
+    fn acknowledge(&mut self, pages: u64) -> bool {
+        while self.pages < pages {
+            let Some(next) = self.in_flight.pop_front().and_then(|page| page.next) else { return false };
+            self.pages += 1;
+            self.from = next;
+        }
+        self.pages == pages
+    }
+}
+
+/// The additional state of a replica to which several parts may be in flight.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Pipeline {
+    /// Whether the replica's position in this session is known, so that everything sent beyond it is still on its way.
+    pub(super) is_flowing: bool,
+    /// The size of the entries that were appended since the last poll.
+    pub(super) written_bytes: u64,
+    /// Whether the log has dropped unsent entries since the last poll.
+    pub(super) has_overrun: bool,
 }
 
 /// A full sync's batch of keys that has been sent but not acknowledged.
@@ -60,6 +95,8 @@ pub(super) struct Peer {
     pub(super) awaits_disk: bool,
     /// The time since which the primary has been waiting for an acknowledgement, in microseconds.
     pub(super) awaiting_ack_since: Option<u64>,
+    /// `None` if at most one part is in flight.
+    pub(super) pipeline: Option<Pipeline>,
 }
 
 impl Peer {
@@ -76,62 +113,90 @@ impl Peer {
             is_joining: false,
             awaits_disk: false,
             awaiting_ack_since: Some(now),
+            pipeline: None,
         }
     }
 
     /// Records an acknowledgement. Returns true if the replica needs a new full sync. The primary's log begins after `base`.
     pub(super) fn handle_ack(&mut self, ack: Ack, base: Sequence) -> bool {
         self.awaits_disk = false;
+        let is_flowing = self.is_flowing();
         match (&mut self.stage, ack.full_sync) {
             (Stage::FullSync(sync), Some((id, pages))) if id == sync.id => {
-                let ended = sync.in_flight.take().and_then(|page| page.next);
-                if pages == sync.pages + 1
-                    && let Some(next) = ended
-                {
-                    sync.pages = pages;
-                    sync.from = next;
-                } else if pages != sync.pages {
+                if !sync.acknowledge(pages) {
                     return true;
                 }
-                self.resume_from(ack.matched);
-                false
+                if !is_flowing {
+                    // The remaining pages were lost, and are read again.
+                    sync.in_flight.clear();
+                }
             }
             (Stage::FullSync(sync), None) => {
                 // The full sync is done only if the replica got the last batch of keys. Otherwise it is reporting its old data.
-                let last = sync.in_flight.take().filter(|page| page.next.is_none());
+                let last = sync.in_flight.pop_back().filter(|page| page.next.is_none());
                 if last.is_none_or(|page| ack.matched < page.at) {
                     return true;
                 }
                 self.stage = Stage::Streaming;
                 self.applied_early = Some(ack.matched);
-                self.resume_from(ack.matched);
-                false
+            }
+            // The log need not reach back to this acknowledgement, because the entries after it are in flight.
+            (Stage::Streaming, None) if is_flowing => {
+                if ack.matched < self.matched {
+                    return true;
+                }
             }
             (_, None) if ack.matched >= base => {
                 self.stage = Stage::Streaming;
                 // The replica may have applied uncommitted entries up to `ack.matched`, in a full sync that is no longer tracked.
                 self.applied_early.get_or_insert(ack.matched);
-                self.resume_from(ack.matched);
-                false
             }
-            _ => true,
+            _ => return true,
+        }
+        if is_flowing {
+            self.matched = ack.matched;
+            self.sent = self.sent.max(ack.matched);
+        } else {
+            self.resume_from(ack.matched);
+        }
+        false
+    }
+
+    fn is_flowing(&self) -> bool {
+        self.pipeline.is_some_and(|pipeline| pipeline.is_flowing)
+    }
+
+    /// Returns true if a full sync cannot continue until the replica has reported what it has received.
+    pub(super) fn awaits_sync_position(&self) -> bool {
+        match &self.stage {
+            Stage::FullSync(sync) if self.pipeline.is_some() => sync.has_begun() && !self.is_flowing(),
+            Stage::FullSync(sync) => !sync.in_flight.is_empty(),
+            _ => false,
         }
     }
 
-    fn resume_from(&mut self, matched: Sequence) {
+    /// Continues after entry `matched`, with nothing in flight.
+    pub(super) fn resume_from(&mut self, matched: Sequence) {
         self.matched = matched;
         self.sent = matched;
+        if let Some(pipeline) = &mut self.pipeline {
+            pipeline.is_flowing = true;
+        }
     }
 
     /// Starts full sync `id` at log position `at`.
     pub(super) fn start_full_sync(&mut self, id: u64, at: Sequence) {
-        self.stage = Stage::FullSync(FullSync { id, pages: 0, from: Cursor::default(), in_flight: None });
+        self.stage =
+            Stage::FullSync(FullSync { id, pages: 0, from: Cursor::default(), in_flight: VecDeque::new() });
         self.resume_from(at);
     }
 
     /// Restarts from the last acknowledged entry under a new session number, because the last message may have been lost.
     pub(super) fn start_session(&mut self, session: u64) {
         self.session = session;
+        if let Some(pipeline) = &mut self.pipeline {
+            pipeline.is_flowing = false;
+        }
         self.sent_to_end = false;
         self.is_joining = false;
         self.awaits_disk = false;

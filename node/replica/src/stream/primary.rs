@@ -4,16 +4,18 @@
 mod backlog;
 mod disk;
 mod in_sync;
+mod pipeline;
 mod progress;
 mod step_down;
 
 pub use in_sync::SetChange;
+pub use pipeline::PipelineStatus;
 pub use progress::ResponsiveLag;
 
 use super::{
     Ack, Cursor, Entries, EntryStore, Members, PageHead, Part, StreamConfig,
     log::Log,
-    peer::{FullSync, InFlightPage, Peer, Stage},
+    peer::{InFlightPage, Peer, Stage},
     replica::Tail,
 };
 use in_sync::PendingChange;
@@ -162,8 +164,12 @@ impl<R: EntryStore> PrimaryStream<R> {
         if !self.records_changes() {
             self.log.skip(self.epoch);
         } else {
+            let before_bytes = self.log.size_bytes();
             self.log.push(self.epoch, write);
             for peer in self.peers.values_mut() {
+                if let Some(pipeline) = &mut peer.pipeline {
+                    pipeline.written_bytes += self.log.size_bytes().saturating_sub(before_bytes) as u64;
+                }
                 peer.awaiting_ack_since.get_or_insert(now);
             }
             if self.log.size_bytes() > self.config.max_bytes / APPEND_TRIM_DIVISOR {
@@ -207,7 +213,7 @@ impl<R: EntryStore> PrimaryStream<R> {
 
     /// Returns the next message for a replica, with up to `max_bytes` of entries; the first entry may exceed that. Returns `None`
     /// if there is nothing to send or the replica is unknown. Report the outcome to [`PrimaryStream::handle_ack`] or
-    /// [`PrimaryStream::handle_failure`] before requesting another message.
+    /// [`PrimaryStream::handle_failure`] before requesting another message, unless the replica is pipelined.
     pub fn next_part(&mut self, to: Replica, max_bytes: usize) -> Option<Part<R>> {
         self.next_part_throttled(to, max_bytes, true)
     }
@@ -217,37 +223,43 @@ impl<R: EntryStore> PrimaryStream<R> {
         let last = self.log.last();
         let committed = self.committed;
         let epoch = self.epoch;
-        let may_full_sync = !self.may_be_in_sync(to);
         let peer = self.peers.get_mut(&to)?;
         let session = peer.session;
         let first = Sequence(0);
         let entries = Entries::default();
         let probe = Part { epoch, session, first, entries, committed, last, page: None, history: Vec::new() };
-        match &mut peer.stage {
+        if let Some(pipeline) = peer.pipeline
+            && matches!(&peer.stage, Stage::FullSync(sync) if !sync.has_begun())
+        {
+            // The caller must learn of an overrun before the first page erases the replica's data.
+            if !may_page || pipeline.has_overrun {
+                return None;
+            }
+            peer.resume_from(last);
+        }
+        if peer.awaits_sync_position() {
+            return Some(probe);
+        }
+        match &peer.stage {
             Stage::NeedsFullSync => None,
             Stage::Unknown => Some(Part { history: self.history(), ..probe }),
-            Stage::FullSync(FullSync { in_flight: Some(_), .. }) => Some(probe),
             Stage::Streaming | Stage::FullSync(_) if peer.sent < self.log.base() => {
                 // The next entry that the replica needs has been trimmed from the log.
-                if may_full_sync {
-                    self.last_sync_id += 1;
-                    peer.start_full_sync(self.last_sync_id, last);
-                    return self.next_part_throttled(to, max_bytes, may_page);
+                if let Some(pipeline) = &mut peer.pipeline {
+                    pipeline.has_overrun = true;
                 }
-                peer.stage = Stage::NeedsFullSync;
-                None
+                self.require_full_sync(to);
+                self.next_part_throttled(to, max_bytes, may_page)
             }
             // A replica cannot accept entries until the first batch of keys of its full sync has reset its log.
-            Stage::FullSync(FullSync { pages: 0, .. }) if !may_page => None,
+            Stage::FullSync(sync) if !sync.has_begun() && !may_page => None,
             stage => {
                 let first = peer.sent.next();
                 let entries = self.log.copy(first, last, max_bytes);
                 peer.sent = Sequence(peer.sent.0 + entries.len() as u64);
                 peer.sent_to_end = peer.sent == last;
                 let page = match stage {
-                    Stage::FullSync(sync) if may_page && peer.sent == last => {
-                        Some(PageHead { sync_id: sync.id, index: sync.pages, at: last, from: sync.from })
-                    }
+                    Stage::FullSync(sync) if may_page && peer.sent == last => sync.next_page(last),
                     _ => None,
                 };
                 if entries.is_empty() && page.is_none() && peer.sent_commit >= committed {
@@ -256,6 +268,23 @@ impl<R: EntryStore> PrimaryStream<R> {
                 peer.sent_commit = committed;
                 Some(Part { first, entries, page, ..probe })
             }
+        }
+    }
+
+    /// Starts a full sync, or records that the replica must leave the in-sync set first.
+    fn require_full_sync(&mut self, replica: Replica) {
+        let may_full_sync = !self.may_be_in_sync(replica);
+        let Some(peer) = self.peers.get_mut(&replica) else { return };
+        if peer.pipeline.is_some() {
+            // The replies to the parts in flight must not be taken for replies to the full sync.
+            self.last_session += 1;
+            peer.start_session(self.last_session);
+        }
+        if may_full_sync {
+            self.last_sync_id += 1;
+            peer.start_full_sync(self.last_sync_id, self.log.last());
+        } else {
+            peer.stage = Stage::NeedsFullSync;
         }
     }
 
@@ -286,7 +315,7 @@ impl<R: EntryStore> PrimaryStream<R> {
     /// Records where a full sync's scan continues after the batch of keys that is being sent. `next` is `None` at the end.
     pub fn record_page_end(&mut self, to: Replica, head: PageHead, next: Option<Cursor>) {
         if let Some(Peer { stage: Stage::FullSync(sync), .. }) = self.peers.get_mut(&to) {
-            sync.in_flight = Some(InFlightPage { at: head.at, next });
+            sync.in_flight.push_back(InFlightPage { at: head.at, next });
         }
     }
 
@@ -301,13 +330,9 @@ impl<R: EntryStore> PrimaryStream<R> {
             return false;
         }
         if peer.handle_ack(ack, base) {
-            if may_full_sync {
-                self.last_sync_id += 1;
-                peer.start_full_sync(self.last_sync_id, last);
-            } else {
-                peer.stage = Stage::NeedsFullSync;
-            }
+            self.require_full_sync(from);
         }
+        let Some(peer) = self.peers.get_mut(&from) else { return false };
         peer.awaiting_ack_since = (peer.matched < last || peer.stage == Stage::NeedsFullSync).then_some(now);
         let joins = may_full_sync && !self.members.asynchronous.contains(&from);
         peer.is_joining = joins && peer.sent_to_end && peer.stage == Stage::Streaming;
@@ -374,12 +399,15 @@ impl<R: EntryStore> PrimaryStream<R> {
 
     /// Drops the entries that no replica needs, and enforces the log's size limits.
     pub fn trim(&mut self, now: u64) {
-        // An unresponsive replica may never return, so entries are kept for it only while it may be in sync.
+        // An unresponsive nearby replica may never return, so entries are kept for it only while it may be in sync.
         let needs_log = |(replica, peer): &(&Replica, &Peer)| {
             let is_receiving =
                 peer.awaits_disk || matches!(peer.stage, Stage::Streaming | Stage::FullSync(_));
-            let is_responsive = is_receiving && !self.has_timed_out(peer, now);
-            peer.stage != Stage::NeedsFullSync && (is_responsive || self.may_be_in_sync(**replica))
+            let is_expected = match peer.pipeline {
+                Some(_) => self.may_continue_pipeline(peer, now),
+                None => is_receiving && !self.has_timed_out(peer, now),
+            };
+            peer.stage != Stage::NeedsFullSync && (is_expected || self.may_be_in_sync(**replica))
         };
         let needed = self.peers.iter().filter(needs_log).map(|(_, peer)| peer.matched);
         let unneeded = needed.min().unwrap_or(self.log.last()).min(self.committed);

@@ -1,6 +1,7 @@
 //! Step-by-step tests of replication between one primary and its replicas.
 
 mod joining;
+mod pipeline;
 
 use super::{
     Ack, Cursor, Entries, Members, PageHead, Part, PrimaryStream, ReplicaStream, Run, SetChange, StreamConfig,

@@ -37,7 +37,7 @@ impl<R: EntryStore> PrimaryStream<R> {
             let needs_log = match &peer.stage {
                 Stage::Streaming => can_continue,
                 // Keep entries for a full sync only once it has sent keys. Before that, restarting it costs nothing.
-                Stage::FullSync(sync) => can_continue && (sync.pages > 0 || sync.in_flight.is_some()),
+                Stage::FullSync(sync) => can_continue && sync.has_begun(),
                 Stage::Unknown => self.may_be_in_sync(**replica),
                 Stage::NeedsFullSync => false,
             };

@@ -22,6 +22,11 @@ impl<R: EntryStore> PrimaryStream<R> {
         self.peers.values().filter(|peer| peer.stage == Stage::Streaming && peer.matched >= at).count()
     }
 
+    /// Returns true if commits wait for `replica` because it is about to join the in-sync set.
+    pub fn is_joining(&self, replica: Replica) -> bool {
+        self.peers.get(&replica).is_some_and(|peer| peer.is_joining)
+    }
+
     /// Returns the number of entries that are not committed yet.
     pub fn lag(&self) -> u64 {
         self.last().0 - self.committed.0
@@ -53,6 +58,19 @@ impl<R: EntryStore> PrimaryStream<R> {
     /// Returns the size of the log, in bytes.
     pub fn log_bytes(&self) -> usize {
         self.log.size_bytes()
+    }
+
+    /// Returns the size of the log's largest entry if it is about 1 MiB or more, and 0 otherwise.
+    pub fn largest_entry_bytes(&self) -> usize {
+        self.log.largest_bytes()
+    }
+
+    /// Returns how many pages of its current full sync a replica has acknowledged.
+    pub fn acknowledged_pages(&self, replica: Replica) -> u64 {
+        match self.peers.get(&replica).map(|peer| &peer.stage) {
+            Some(Stage::FullSync(sync)) => sync.pages,
+            _ => 0,
+        }
     }
 
     /// Returns each replica that is in a full sync, with the scan position of the next batch of keys to send to it.

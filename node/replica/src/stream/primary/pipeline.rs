@@ -1,0 +1,54 @@
+//! Lets several parts be in flight to a distant replica.
+//!
+//! An acknowledgement then says nothing about later parts, so it never causes a resend. The caller must deliver parts and their
+//! replies in order, and report every part that was lost or ignored, which starts a new session.
+
+use super::{Peer, PrimaryStream, Stage};
+use crate::stream::EntryStore;
+use predis_types::Replica;
+use std::mem::take;
+
+/// What a sender needs to know about one partition to share a link between changes and full syncs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PipelineStatus {
+    /// The size of the entries that were appended since the last poll, whether or not they are sent.
+    pub written_bytes: u64,
+    /// Whether the log has dropped unsent entries since the last poll, so that the replica needs a full sync.
+    pub has_overrun: bool,
+    /// The index of the page that a full sync could send now. Page 0 erases the replica's data.
+    pub next_page: Option<u64>,
+}
+
+impl<R: EntryStore> PrimaryStream<R> {
+    /// Enables pipelining for a replica, and returns its status, or `None` if it is unknown. Call it before requesting parts.
+    pub fn poll_pipeline(&mut self, to: Replica) -> Option<PipelineStatus> {
+        let peer = self.peers.get_mut(&to)?;
+        let is_streaming = peer.stage == Stage::Streaming;
+        let pipeline = peer.pipeline.get_or_insert_default();
+        pipeline.is_flowing |= is_streaming;
+        let written_bytes = take(&mut pipeline.written_bytes);
+        let has_overrun = take(&mut pipeline.has_overrun);
+        let next_page = match &peer.stage {
+            Stage::FullSync(sync) if !peer.awaits_sync_position() => sync.next_page(self.log.last()),
+            _ => None,
+        };
+        Some(PipelineStatus { written_bytes, has_overrun, next_page: next_page.map(|head| head.index) })
+    }
+
+    /// Returns true if several parts may be in flight to `replica`.
+    pub fn is_pipelined(&self, replica: Replica) -> bool {
+        self.peers.get(&replica).is_some_and(|peer| peer.pipeline.is_some())
+    }
+
+    /// Returns true if a pipelined replica may still catch up from the log. Its silence does not count against it, because a
+    /// large value of any partition can occupy the link for minutes. Only the log's size limits give it up.
+    pub(super) fn may_continue_pipeline(&self, peer: &Peer, now: u64) -> bool {
+        let is_within_log = peer.sent >= self.log.base();
+        match &peer.stage {
+            Stage::Streaming => is_within_log,
+            Stage::FullSync(sync) => is_within_log && sync.has_begun(),
+            Stage::Unknown => is_within_log || !self.has_timed_out(peer, now),
+            Stage::NeedsFullSync => false,
+        }
+    }
+}
