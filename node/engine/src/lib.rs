@@ -49,7 +49,8 @@ pub use replicas::{
 };
 pub use replication::{
     AckCount, ChangePosition, EffectCounts, EffectSink, FullSyncProgress, InSyncAction, Page,
-    PartitionUpdate, ReplicaReply, Replication, ReplicationCounts, ReplicationProgress, SyncCount,
+    PartitionUpdate, RemoteMessage, ReplicaReply, Replication, ReplicationCounts, ReplicationProgress,
+    SyncCount,
 };
 
 pub use predis_shard::Request;

@@ -60,6 +60,11 @@ impl BufferLimits {
         (self.window_bytes() / 4).min(4 * MIB)
     }
 
+    /// Returns how much may be in flight to a replica in another region, if the node sends to `replica_count` replicas.
+    pub(crate) fn in_flight_bytes(&self, replica_count: usize) -> usize {
+        (self.share(16) / replica_count.max(1)).clamp(2 * MIB, 64 * MIB)
+    }
+
     /// Returns how far a backup or a snapshot may be behind before it fails. Only a stalled reader gets that far.
     pub(crate) fn capture_bytes(&self) -> usize {
         self.share(8).clamp(32 * MIB, 128 * MIB)

@@ -63,8 +63,8 @@ pub(crate) struct PrimaryState {
     /// When the in-sync set is next checked, in microseconds of the monotonic clock. `None` means that no check is
     /// scheduled; the next write, reply or metadata update schedules one if necessary.
     pub(crate) next_check_us: Option<u64>,
-    /// The remainders of large collections with which a page of a full sync starts. They are kept for the page in flight,
-    /// which may be lost and read again, and for the page after it.
+    /// The remainders of large collections with which a page of a full sync starts. They are kept for the pages in flight,
+    /// which may be lost and read again, and for the page after them.
     pub(crate) page_remainders: BTreeMap<PageId, Vec<Unread>>,
     /// Until when the backlog is kept for a replica that has dropped out, in microseconds of the monotonic clock.
     pub(crate) backlog_until_us: Option<u64>,

@@ -12,12 +12,14 @@ use std::sync::{
 pub(crate) struct LogTotals {
     log_bytes: AtomicUsize,
     lag_bytes: AtomicUsize,
+    /// The size of the one large change that does not count, or 0.
+    exempt_bytes: AtomicUsize,
 }
 
 impl LogTotals {
-    /// Returns the size of all logs.
+    /// Returns the size of all logs, without the [exempt](LogUsage::exempt) change.
     pub(crate) fn log_bytes(&self) -> usize {
-        self.log_bytes.load(Relaxed)
+        self.log_bytes.load(Relaxed).saturating_sub(self.exempt_bytes.load(Relaxed))
     }
 
     /// Returns the size of the changes that responsive in-sync replicas have not acknowledged.
@@ -32,6 +34,7 @@ pub(crate) struct LogUsage {
     totals: Option<Arc<LogTotals>>,
     log_bytes: usize,
     lag_bytes: usize,
+    exempt_bytes: usize,
 }
 
 impl LogUsage {
@@ -42,6 +45,16 @@ impl LogUsage {
         replace_part(&totals.lag_bytes, &mut self.lag_bytes, lag_bytes);
     }
 
+    /// Leaves `bytes` of the reported log out of the totals, unless another partition has the exemption. Zero gives it up.
+    pub(crate) fn exempt(&mut self, bytes: usize) {
+        if bytes != self.exempt_bytes
+            && let Some(totals) = &self.totals
+            && totals.exempt_bytes.compare_exchange(self.exempt_bytes, bytes, Relaxed, Relaxed).is_ok()
+        {
+            self.exempt_bytes = bytes;
+        }
+    }
+
     /// Returns true if the last report included a lag, or a log of more than `log_bytes`.
     pub(crate) fn has_lag_or_exceeds(&self, log_bytes: usize) -> bool {
         self.lag_bytes > 0 || self.log_bytes > log_bytes
@@ -50,6 +63,7 @@ impl LogUsage {
 
 impl Drop for LogUsage {
     fn drop(&mut self) {
+        self.exempt(0);
         if let Some(totals) = &self.totals {
             replace_part(&totals.log_bytes, &mut self.log_bytes, 0);
             replace_part(&totals.lag_bytes, &mut self.lag_bytes, 0);

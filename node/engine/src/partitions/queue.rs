@@ -85,6 +85,8 @@ pub struct ReplicationQueue {
     closed: AtomicBool,
     /// Whether the replica's node has reported that it is shutting down.
     stopping: AtomicBool,
+    /// Whether the link to the replica is too slow for the writes.
+    overloaded: AtomicBool,
     /// Until when the replica's acknowledgement timeout is suspended, in microseconds of the monotonic clock.
     timeout_suspended_until_us: AtomicU64,
 }
@@ -100,6 +102,7 @@ impl ReplicationQueue {
             state: AtomicU8::new(IDLE),
             closed: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
+            overloaded: AtomicBool::new(false),
             timeout_suspended_until_us: AtomicU64::new(0),
         }
     }
@@ -157,6 +160,15 @@ impl ReplicationQueue {
         self.stopping.load(Ordering::Relaxed)
     }
 
+    /// Records whether the link to the replica is too slow for the writes.
+    pub fn set_overloaded(&self, overloaded: bool) {
+        self.overloaded.store(overloaded, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.overloaded.load(Ordering::Relaxed)
+    }
+
     /// Closes the queue permanently and wakes the sender, so that [`ReplicationQueue::next`] returns `None`.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::Release);
@@ -164,7 +176,7 @@ impl ReplicationQueue {
     }
 
     /// Returns true if the queue has been closed.
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
 

@@ -87,6 +87,12 @@ impl Replication {
         let log_bytes = primary.stream.log_bytes();
         let lag_bytes = primary.stream.responsive_lag(now_us).in_sync_bytes;
         primary.log_usage.report(&self.log_totals, log_bytes, lag_bytes);
+        // One value may be larger than the limit of all logs. It must not cost the replicas in other regions a full sync.
+        let stream = &primary.stream;
+        let largest_bytes = stream.largest_entry_bytes();
+        let is_exempt = largest_bytes > self.partitions.buffer_limits.all_logs_bytes() / 4
+            && stream.replicas().any(|replica| stream.is_pipelined(replica));
+        primary.log_usage.exempt(if is_exempt { largest_bytes } else { 0 });
         primary.flow_control_above_bytes = (log_bytes + REPORT_STEP_BYTES).min(ALWAYS_CHECKED_BYTES);
     }
 
@@ -107,12 +113,20 @@ impl Replication {
 
     /// Gives up a partition's absent replicas if the node's logs exceed their limit.
     fn shed_if_full(&self, primary: &mut PrimaryState, now_us: u64) {
-        // A replica that is receiving a large value only seems to be absent.
-        if self.are_logs_full() && !primary.queues.iter().any(|queue| queue.is_timeout_suspended(now_us)) {
-            primary.backlog_until_us = None;
-            primary.stream.shed(now_us);
-            self.report_log(primary, now_us);
+        if !self.are_logs_full() {
+            return;
         }
+        // A replica that is receiving a large value only seems to be absent. A transfer to another region can take minutes, so
+        // the limit stays in force during it.
+        for queue in primary.queues.iter().filter(|queue| queue.is_timeout_suspended(now_us)) {
+            if !primary.stream.is_pipelined(queue.to) {
+                return;
+            }
+            primary.stream.restart_ack_timer(queue.to, now_us);
+        }
+        primary.backlog_until_us = None;
+        primary.stream.shed(now_us);
+        self.report_log(primary, now_us);
     }
 
     /// Returns true if the node's logs take too much memory, and an acknowledgement for this partition would free some.

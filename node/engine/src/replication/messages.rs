@@ -152,7 +152,8 @@ impl Replication {
         let lease_valid = self.partitions.lease.is_valid();
         while let Some(&(id, heartbeat_due)) = due.get(processed).filter(|_| remaining_bytes > 0) {
             processed += 1;
-            let Some(update) = self.build_update(id, queue, remaining_bytes, heartbeat_due, lease_valid)
+            let Some(update) =
+                self.build_update(id, queue, remaining_bytes, heartbeat_due, lease_valid, true)
             else {
                 continue;
             };
@@ -173,19 +174,20 @@ impl Replication {
 
     /// Builds one partition's part for the replica of `queue`, with about `max_bytes` of log entries at most. Returns `None`
     /// if there is nothing to send or this node is not the partition's primary.
-    fn build_update(
+    pub(super) fn build_update(
         &self,
         id: PartitionId,
         queue: &ReplicationQueue,
         max_bytes: usize,
         heartbeat_due: bool,
         lease_valid: bool,
+        with_page: bool,
     ) -> Option<PartitionUpdate> {
         let target = queue.to;
         let within_rate = self.full_sync_limiter.allows(|| self.partitions.clock.mono_us());
         let mut locked = self.partitions.get(id)?.lock();
         // No page can be read from an occupied partition: its shard is checked out, or holds a script's unreplicated writes.
-        let may_send_page = within_rate && !locked.is_occupied();
+        let may_send_page = with_page && within_rate && !locked.is_occupied();
         let local_state = self.partitions.local_state_with_lease(&locked, lease_valid);
         let is_serving = matches!(decide(&local_state, &locked.owner), Decision::Serve { .. });
         let replica = locked.replica.as_mut()?;
@@ -218,10 +220,14 @@ impl Replication {
         // Read the page under the same lock as the log entries, so that it shows the shard as of the last of those entries.
         let started_us = self.partitions.clock.mono_us();
         // A large collection spans several pages. The remainders with which this page starts are kept, because the page has
-        // to be read again if it is lost. The remainders of the replica's other pages are obsolete.
+        // to be read again if it is lost. So are those of the pages in flight, and the replica's others are obsolete.
+        let unacknowledged = replica.as_primary_mut()?.stream.acknowledged_pages(target)..=head.index;
         let page_id = PageId { replica: target, sync: head.sync_id, index: head.index };
         let saved_remainders = &mut replica.as_primary_mut()?.page_remainders;
-        saved_remainders.retain(|saved_id, _| saved_id.replica != target || *saved_id == page_id);
+        saved_remainders.retain(|saved_id, _| {
+            saved_id.replica != target
+                || saved_id.sync == head.sync_id && unacknowledged.contains(&saved_id.index)
+        });
         let mut remainders = saved_remainders.get(&page_id).cloned().unwrap_or_default();
         // There is one page in a message, so pages grow with the changes beside them. Otherwise a sync under heavy writes would
         // transfer the partition many times over as changes.
@@ -302,7 +308,8 @@ impl Replication {
             // The partition is not marked again: the next heartbeat retries.
             Some(ReplicaReply::OutOfMemory) => {
                 primary.out_of_memory.insert(queue.to);
-                false
+                // A pipelined stream resends an ignored part only in a new session.
+                stream.is_pipelined(queue.to) && stream.handle_failure(queue.to, now_us)
             }
             Some(ReplicaReply::Ack(ack)) => {
                 primary.out_of_memory.remove(&queue.to);

@@ -6,6 +6,7 @@
 //! primary.rs        Replication::deliver appends them to the log as one change, and marks each replica's queue
 //! flow_control.rs   the writer waits if a backup, a snapshot or a replica is far behind
 //! messages.rs       a sender task builds the next message for its replica, and passes the replica's reply back
+//! remote.rs         messages to another region carry changes first, and pages in the space that is left
 //! in_sync.rs        replies and timeouts determine which replicas should be in the in-sync set
 //! durability.rs     under `appendfsync always`, commits also wait for the append-only log
 //! ```
@@ -20,6 +21,7 @@ mod in_sync;
 mod messages;
 mod primary;
 mod rate_limit;
+mod remote;
 
 pub use durability::SyncCount;
 pub use effects::{EffectCounts, EffectSink};
@@ -28,6 +30,7 @@ pub use messages::{Page, PartitionUpdate, ReplicaReply};
 pub use primary::{
     AckCount, ChangePosition, FullSyncProgress, Replication, ReplicationCounts, ReplicationProgress,
 };
+pub use remote::RemoteMessage;
 
 pub(super) use effects::{ChangeOrigin, EffectBuffer, EffectForms};
 pub(super) use flow_control::WriteDelay;

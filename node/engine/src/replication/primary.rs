@@ -298,6 +298,11 @@ impl Replication {
         lock(&self.queues).get(&replica).cloned()
     }
 
+    /// Returns the number of replicas in other regions whose links are too slow for this node's writes.
+    pub fn overloaded_links(&self) -> usize {
+        lock(&self.queues).values().filter(|queue| queue.is_overloaded()).count()
+    }
+
     /// Has pending changes sent to all replicas without delay. Call it before waiting for their acknowledgements.
     pub fn request_flush(&self) {
         lock(&self.queues).values().for_each(|queue| queue.request_flush());

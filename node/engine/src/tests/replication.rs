@@ -460,3 +460,64 @@ fn pages_grow_during_a_long_full_sync_and_with_concurrent_changes() {
     assert!((33..70).contains(&pages_of_sync(1)), "{}", pages_of_sync(1));
     assert!((5..15).contains(&pages_of_sync(900_000)), "{}", pages_of_sync(900_000));
 }
+
+#[test]
+fn a_pipelined_full_sync_survives_writes_and_broken_streams() {
+    for seed in 0..10 {
+        let pair = Pair::new();
+        let mut rng = SplitMix64::new(seed);
+        let mut below = |bound: u64| predis_types::Rng::below(&mut rng, bound);
+        pair.first.hold(0, Some(ME), 2, Members { lost: 7, ..members(1, &[ME]) });
+        for n in 0..2000 {
+            pair.first.ask(0, commands(&[&format!("SET key-{n} {n}")]));
+        }
+        pair.agree(ME, 2, members(2, &[ME]));
+        let replication = &pair.first.engine.replication;
+        let queue = pair.queue();
+        let mut in_flight: Vec<crate::PartitionUpdate> = Vec::new();
+        let mut most_pages = 0;
+        for step in 0..300 {
+            if step < 100 {
+                pair.first.ask(0, commands(&[&format!("APPEND key-{} +{step}", below(2000))]));
+            }
+            let may_begin_syncs = step >= 20;
+            let message =
+                replication.build_remote_message(&queue, &[(PARTITION, false)], 1000, may_begin_syncs);
+            in_flight.extend(message.updates);
+            assert!(may_begin_syncs || replication.counts().pages.load(Relaxed) == 0);
+            most_pages = in_flight.iter().filter(|update| update.page.is_some()).count().max(most_pages);
+            let is_broken = (25..100).contains(&step) && below(8) == 0;
+            let remaining = if step < 200 { 6 } else { 0 };
+            while in_flight.len() > remaining {
+                let reply = pair.second.engine.replicas.receive(ME, [in_flight.remove(0)], None)[0];
+                if !is_broken {
+                    replication.handle_replies(&queue, [(PARTITION, Epoch(2), reply)]);
+                }
+            }
+            if is_broken {
+                in_flight.clear();
+                replication.handle_send_failure(&queue, PARTITION, Epoch(2));
+            }
+        }
+        assert!(most_pages > 1, "seed {seed}");
+        let values =
+            |rig: &Rig| Vec::from_iter((0..2000).map(|n| rig.ask(0, commands(&[&format!("GET key-{n}")]))));
+        let expected = values(&pair.first);
+        pair.fail_over();
+        assert_eq!(values(&pair.second), expected, "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_value_beyond_the_limit_of_all_logs_is_kept_for_another_region() {
+    let pair = small_node();
+    let replication = &pair.first.engine.replication;
+    let remote = Members { assigned: [ME, OTHER].into(), asynchronous: [OTHER].into(), ..members(2, &[ME]) };
+    pair.first.hold(0, Some(ME), 2, remote);
+    let build = || replication.build_remote_message(&pair.queue(), &[(PartitionId(0), false)], 1000, true);
+    build();
+    let write = commands(&[&format!("SET k {}", "v".repeat(5 << 20))]);
+    assert!(matches!(pair.first.submit(0, TENANT, write), Submitted::Ready(_)));
+    let update = build().updates.remove(0);
+    assert!(update.page.is_none() && update.size_bytes() > 5 << 20);
+}
