@@ -1,10 +1,11 @@
 //! The state that a node rebuilds whenever it starts or rejoins: the parts that the RESP server uses, and those that only the
 //! background tasks use.
 
-use crate::agent::ModelCache;
+use crate::{agent::ModelCache, replication::IncomingTransfers};
 use predis_leader::damping::Damping;
 use predis_persistence::{NodeStorage, saving::Saves};
 use predis_server::{InheritedCounters, NodeContext, Server};
+use predis_types::NodeId;
 use std::{
     ops::Deref,
     sync::{
@@ -25,6 +26,8 @@ pub struct NodeState {
     pub stopping: AtomicBool,
     /// When `watch_busy` last got through every partition's lock, in monotonic microseconds. An old value means a stuck node.
     pub scanned_us: AtomicU64,
+    /// The replication messages from other regions that have partly arrived.
+    pub(crate) transfers: IncomingTransfers,
 }
 
 impl NodeState {
@@ -36,7 +39,15 @@ impl NodeState {
             damping,
             model_cache: ModelCache::default(),
             stopping: AtomicBool::new(false),
+            transfers: IncomingTransfers::default(),
         }
+    }
+
+    /// Returns true if `other` is in this node's region.
+    pub(crate) fn shares_region_with(&self, other: NodeId) -> bool {
+        let topology = self.topology.load();
+        let region = |node| topology.node(node).map(|info| info.region.as_str());
+        region(other) == region(self.node())
     }
 
     /// Creates a RESP server on this state, whose statistics continue from `counters`.

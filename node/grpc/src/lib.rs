@@ -37,7 +37,7 @@ pub use membership::{join_request, join_through};
 
 use guard::Guarded;
 use predis_access::Access;
-use predis_cluster::supervisor::LeaseManager;
+use predis_cluster::{replication::receive_window_bytes, supervisor::LeaseManager};
 use predis_engine::steady::SteadyTime;
 use predis_io::{Incoming, Listener, Peer};
 use predis_leader::damping::Damping;
@@ -156,12 +156,17 @@ pub async fn serve(
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let status = shared.status.clone();
+    // HTTP/2's default window would limit a connection to a megabyte in each round trip.
+    let window_bytes =
+        (shared.round_trip_ms > 0).then(|| receive_window_bytes(status.tunables().memory_bytes()));
     let server = tonic::transport::Server::builder()
         .layer(tower::layer::layer_fn(|service| data_plane::OnDataPlane {
             service,
             data_runtime: data_runtime.clone(),
         }))
         .layer(tower::layer::layer_fn(|service| traced::Traced(service, status.clone())))
+        .initial_stream_window_size(window_bytes)
+        .initial_connection_window_size(window_bytes)
         .max_concurrent_streams(MAX_CONCURRENT_CALLS)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))

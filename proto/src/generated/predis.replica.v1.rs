@@ -35,6 +35,29 @@ pub struct ReplicateRequest {
     /// True if a client waits in WAITAOF, so that the receiver should sync its append-only log soon.
     #[prost(bool, tag = "9")]
     pub wants_sync: bool,
+    /// If set, the request has only this, `cluster` and `from`. The reply to the last segment of a request is the reply to
+    /// that request, and the replies to the others are empty.
+    #[prost(message, optional, tag = "10")]
+    pub segment: ::core::option::Option<Segment>,
+    /// Bytes that the receiver ignores. The sender measures the bandwidth of the link with them.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub padding: ::prost::bytes::Bytes,
+}
+/// Consecutive bytes of an encoded ReplicateRequest. A transfer can continue on another stream. If the receiver lacks
+/// the bytes before the segment, it fails with NOT_FOUND.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Segment {
+    /// Identifies the request. It increases with each request of the sender.
+    #[prost(uint64, tag = "1")]
+    pub transfer: u64,
+    /// The position of `data` in the encoded request.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    /// The length of the encoded request.
+    #[prost(uint64, tag = "3")]
+    pub total_bytes: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub data: ::prost::bytes::Bytes,
 }
 /// The update for one partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -150,6 +173,9 @@ pub struct ReplicateReply {
     /// True if the receiver accepts long parts in pieces.
     #[prost(bool, tag = "5")]
     pub takes_pieces: bool,
+    /// True if the receiver is in another region than the sender, and accepts segments.
+    #[prost(bool, tag = "6")]
+    pub takes_segments: bool,
 }
 /// The usage of one tenant's replica memory.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

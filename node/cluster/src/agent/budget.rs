@@ -38,6 +38,7 @@ pub async fn budget(node: Arc<NodeState>) -> String {
             () = &mut check => {
                 node.engine.memory.adjust_primary_caps();
                 node.engine.replication.trim_backlogs(node.tunables.host_limit_bytes());
+                node.transfers.drop_abandoned();
                 check.set(next_tick(&*node.clock, CHECK_INTERVAL));
             }
             () = next_tick(&*node.clock, DEVICE_INTERVAL), if follows_device => {}

@@ -43,6 +43,11 @@ impl ReplicaConnection {
         ReplicaConnection { channels, round_trip, open: None, is_unary_only: false }
     }
 
+    /// Returns the pool of connections, if the replica accepts streams.
+    pub(super) fn streaming_channels(&self) -> Option<Arc<Channels>> {
+        (!self.is_unary_only).then(|| self.channels.clone())
+    }
+
     /// Sends a message to `addr` and awaits the reply, reopening the stream if `addr` or `generation` has changed. `long_part` is
     /// empty, or an additional partition update with a large value, which is sent in pieces if the stream supports that.
     pub(super) async fn send(
@@ -141,11 +146,11 @@ impl ReplicaConnection {
     }
 }
 
-async fn next_reply(replies: &mut Streaming<ReplicateReply>) -> Result<ReplicateReply, Status> {
+pub(super) async fn next_reply(replies: &mut Streaming<ReplicateReply>) -> Result<ReplicateReply, Status> {
     replies.message().await?.ok_or_else(|| Status::unavailable("the replica ended the stream"))
 }
 
-fn client(channel: PeerChannel) -> ReplicaClient<PeerChannel> {
+pub(super) fn client(channel: PeerChannel) -> ReplicaClient<PeerChannel> {
     ReplicaClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES)

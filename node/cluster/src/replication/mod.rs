@@ -5,15 +5,19 @@
 //! in_sync    check_in_sync_sets -> Raft -> new metadata, or in_sync_change_failed
 //! receiver   node/grpc/src/replica.rs -> receive -> the engine applies the changes
 //! ```
-//! Only one message is in flight to each replica, so the changes that arrive in the meantime are batched into the next. A
-//! message has one *part* for each partition that it covers. Changes are opaque here, and `predis_replica` decides when they
+//! Within a region, only one message is in flight to each replica, so the changes that arrive in the meantime are batched into
+//! the next. For a replica in another region, `remote` takes over after the first reply, and keeps several in flight.
+//!
+//! A message has one *part* for each partition that it covers. Changes are opaque here, and `predis_replica` decides when they
 //! are committed.
 
 mod connection;
+mod exchange;
 mod in_sync;
 mod liveness;
 mod pieces;
 mod receiver;
+mod remote;
 mod schedule;
 mod sender;
 mod window;
@@ -23,6 +27,8 @@ pub use in_sync::keep_in_sync;
 pub use liveness::live_members;
 pub use pieces::PieceAssembler;
 pub use receiver::{full_sync_progress, receive, survey};
+pub(crate) use remote::IncomingTransfers;
+pub use remote::receive_window_bytes;
 pub use sender::send;
 
 /// The initial size limit of a message to a replica in the same region. It is approximate, and counts changes and full sync data.

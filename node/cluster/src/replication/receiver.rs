@@ -15,10 +15,16 @@ use tonic::Status;
 /// How long a request waits for this node to apply the metadata that the caller already has, on a local network.
 const METADATA_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Applies a primary's message, and returns an acknowledgement for each partition in it.
-pub async fn receive(node: &NodeState, request: ReplicateRequest) -> Result<ReplicateReply, Status> {
+/// Applies a primary's message, and returns an acknowledgement for each partition in it. A segment that does not
+/// complete its message gets an empty reply.
+pub async fn receive(node: &NodeState, mut request: ReplicateRequest) -> Result<ReplicateReply, Status> {
     let from = request.from.as_ref().map(wire::decode_replica);
     let from = from.ok_or_else(|| Status::invalid_argument("from: is required"))?;
+    if let Some(segment) = request.segment.take() {
+        check_cluster(node, &request.cluster)?;
+        let Some(complete) = node.transfers.add(from, segment)? else { return Ok(ReplicateReply::default()) };
+        request = complete;
+    }
     check_recipient(node, &request.cluster, request.to.as_ref(), request.metadata_index).await?;
     let sent_after_us = Some(request.answered_us).filter(|at| *at > 0);
     let updates: Option<Vec<_>> = request.parts.iter().map(wire::decode_part).collect();
@@ -42,7 +48,15 @@ pub async fn receive(node: &NodeState, request: ReplicateRequest) -> Result<Repl
     let full = node.engine.memory.replica_utilization().into_iter();
     let full = full.map(|(tenant, permille)| Full { tenant: tenant.0, permille }).collect();
     let stopping = node.stopping.load(Ordering::Relaxed);
-    Ok(ReplicateReply { acks, at_us: node.clock.mono_us(), full, stopping, takes_pieces: true })
+    let takes_segments = !node.shares_region_with(from.node);
+    Ok(ReplicateReply {
+        acks,
+        at_us: node.clock.mono_us(),
+        full,
+        stopping,
+        takes_pieces: true,
+        takes_segments,
+    })
 }
 
 /// Returns the positions of this node's replicas, for a failover. The node first applies the caller's metadata, so from then on

@@ -1,0 +1,128 @@
+//! The engine's side of the exchange with one replica, whatever the transport: which partitions are due, the requests for their
+//! updates, and the outcomes.
+
+use super::{schedule::Schedule, wire};
+use crate::NodeState;
+use bytes::Bytes;
+use predis_engine::{PartitionUpdate, ReplicationQueue};
+use predis_proto::replica::{ReplicateReply, ReplicateRequest};
+use predis_replica::EntryStore;
+use predis_types::{Epoch, PartitionId, Sequence, TenantId};
+use std::{sync::Arc, time::Duration};
+
+/// How often replicas get a heartbeat for each partition, even one without changes. They use it to bound how stale they are.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The delay before the next message after a failed send.
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// A part that awaits its outcome.
+pub(super) struct SentPart {
+    partition: PartitionId,
+    epoch: Epoch,
+    is_heartbeat: bool,
+}
+
+impl SentPart {
+    pub(super) fn of(update: &PartitionUpdate) -> SentPart {
+        SentPart { partition: update.partition, epoch: update.part.epoch, is_heartbeat: update.is_heartbeat }
+    }
+}
+
+/// The state that lasts from one message to the next.
+pub(super) struct Exchange {
+    pub(super) node: Arc<NodeState>,
+    pub(super) queue: Arc<ReplicationQueue>,
+    pub(super) schedule: Schedule,
+    last_heartbeat_us: u64,
+    /// When the replica sent its last reply, on its own clock, or 0 before the first. The next request echoes it.
+    last_reply_us: u64,
+    /// How many fsyncs this node had requested of its replicas at the last message. If the count grows, the next asks for one.
+    sync_requests: u64,
+}
+
+impl Exchange {
+    pub(super) fn new(node: Arc<NodeState>, queue: Arc<ReplicationQueue>) -> Exchange {
+        Exchange {
+            node,
+            queue,
+            schedule: Schedule::default(),
+            last_heartbeat_us: 0,
+            last_reply_us: 0,
+            sync_requests: 0,
+        }
+    }
+
+    /// Returns the partitions for the next message in sending order, each with whether it needs a heartbeat.
+    pub(super) fn due(&mut self, changed: Vec<PartitionId>) -> Vec<(PartitionId, bool)> {
+        let now_us = self.node.clock.mono_us();
+        if now_us.saturating_sub(self.last_heartbeat_us) >= HEARTBEAT_INTERVAL.as_micros() as u64 {
+            self.last_heartbeat_us = now_us;
+            self.schedule
+                .queue_heartbeats(self.node.engine.replication.partitions_replicated_to(self.queue.to));
+        }
+        self.schedule.due(changed)
+    }
+
+    /// Encodes `updates`, which must have been built after the last reply was handled. If the last one has a large value, it is
+    /// returned separately as consecutive buffers, so that the value is not copied.
+    pub(super) fn request(&mut self, mut updates: Vec<PartitionUpdate>) -> (ReplicateRequest, Vec<Bytes>) {
+        // A large value fills its message, so only the last partition's update can contain one.
+        let long_part = updates
+            .pop_if(|last| last.part.entries.payloads().largest_bytes() > 0)
+            .map(wire::encode_long_part);
+        let sync_requests = self.node.engine.log.replica_sync_requests();
+        let request = ReplicateRequest {
+            cluster: self.node.topology.load().cluster.to_string(),
+            from: Some(wire::encode_replica(self.node.identity)),
+            to: Some(wire::encode_replica(self.queue.to)),
+            metadata_index: self.node.engine.replicas.applying_index(),
+            parts: wire::encode_parts(updates),
+            answered_us: self.last_reply_us,
+            wants_sync: std::mem::replace(&mut self.sync_requests, sync_requests) != sync_requests,
+            ..Default::default()
+        };
+        (request, long_part.unwrap_or_default())
+    }
+
+    /// Passes the reply to the parts `sent` to the engine. Returns false if it is incomplete, which counts as a failure.
+    pub(super) fn handle_reply(&mut self, sent: &[SentPart], reply: &ReplicateReply) -> bool {
+        if reply.acks.len() != sent.len() {
+            self.handle_failure(sent, "the replica did not acknowledge every part");
+            return false;
+        }
+        let engine = &self.node.engine;
+        self.last_reply_us = reply.at_us;
+        self.queue.set_stopping(reply.stopping);
+        let full = reply.full.iter().map(|full| (TenantId(full.tenant), full.permille));
+        engine.memory.record_replica_utilization(&self.queue, full.collect());
+        for (part, ack) in sent.iter().zip(&reply.acks) {
+            if let Some(synced) = ack.synced {
+                engine.replication.record_replica_sync(
+                    self.queue.to,
+                    part.partition,
+                    part.epoch,
+                    Sequence(synced),
+                );
+            }
+        }
+        let replies = sent.iter().zip(&reply.acks);
+        let replies = replies.map(|(part, ack)| (part.partition, part.epoch, wire::decode_ack(ack)));
+        engine.replication.handle_replies(&self.queue, replies);
+        true
+    }
+
+    /// Tells the engine that the parts `sent` may or may not have arrived.
+    pub(super) fn handle_failure(&self, sent: &[SentPart], reason: &str) {
+        tracing::debug!(to = %self.queue.to.node, reason, "cannot send changes to a replica");
+        // A lost heartbeat needs no recovery, because it carries no changes.
+        for part in sent.iter().filter(|part| !part.is_heartbeat) {
+            self.node.engine.replication.handle_send_failure(&self.queue, part.partition, part.epoch);
+        }
+    }
+
+    /// Keeps the replica in its in-sync sets for `duration` from now, even if it acknowledges nothing.
+    pub(super) fn suspend_ack_timeout(&self, duration: Duration) {
+        self.queue.suspend_timeout_until(self.node.clock.mono_us() + duration.as_micros() as u64);
+    }
+}

@@ -1,0 +1,157 @@
+//! The task that sends changes to a replica in another region, without waiting for the replies to earlier messages.
+
+use super::{link::Link, load::LinkLoad, transfer::Transfer};
+use crate::replication::{
+    connection::{client, next_reply},
+    exchange::{Exchange, RETRY_DELAY, SentPart},
+};
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
+use predis_engine::{PartitionUpdate, ReplicationQueue};
+use predis_proto::replica::{ReplicateReply, ReplicateRequest};
+use predis_raft::{CallError, Channels};
+use predis_types::PartitionId;
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::mpsc, time::Instant};
+use tonic::Code;
+
+/// The sender for one replica in another region.
+pub(in crate::replication) struct RemoteSender {
+    exchange: Exchange,
+    channels: Arc<Channels>,
+    /// The partitions that have something to send. As a stream, the wait for them survives being interrupted by a reply.
+    changed: BoxStream<'static, Vec<PartitionId>>,
+    link: Link<Vec<SentPart>>,
+    load: LinkLoad,
+    last_transfer: u64,
+}
+
+impl RemoteSender {
+    /// Continues an exchange in which no message is in flight.
+    pub(in crate::replication) fn new(exchange: Exchange, channels: Arc<Channels>) -> RemoteSender {
+        let state = (exchange.queue.clone(), ReplicationQueue::ticks());
+        let changed = stream::unfold(state, |(queue, mut ticks)| async move {
+            let changed = ReplicationQueue::next(&queue, &mut ticks).await?;
+            Some((changed, (queue, ticks)))
+        });
+        let now = Instant::now();
+        let link = Link::new(exchange.node.round_trip, now);
+        RemoteSender {
+            exchange,
+            channels,
+            changed: changed.boxed(),
+            link,
+            load: LinkLoad::new(now),
+            last_transfer: 0,
+        }
+    }
+
+    /// Sends changes until the replica's queue is closed.
+    pub(in crate::replication) async fn run(mut self) {
+        while !self.exchange.queue.is_closed() {
+            let addr = self.exchange.node.meta.address(self.exchange.queue.to.node);
+            let error = match addr {
+                Some(addr) => self.converse(&addr).await.err(),
+                None => None,
+            };
+            let may_resume = match &error {
+                Some(CallError::Failed { status, .. }) => status.code() != Code::NotFound,
+                Some(_) => true,
+                None => false,
+            };
+            let reason = error
+                .map_or_else(|| "the replica's membership has changed".to_owned(), |error| error.to_string());
+            let failed: Vec<SentPart> = self.link.fail(may_resume).into_iter().flatten().collect();
+            self.exchange.handle_failure(&failed, &reason);
+            // No message is built until a stream opens, so partitions with nothing in flight would not notice.
+            self.exchange.node.engine.replication.handle_link_failure(&self.exchange.queue);
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Opens a stream and uses it until it fails, the queue is closed, or the cluster's generation changes.
+    async fn converse(&mut self, addr: &str) -> Result<(), CallError> {
+        let channels = self.channels.clone();
+        let generation = self.exchange.node.meta.generation();
+        // The link's window bounds this channel.
+        let (segments, mut outgoing) = mpsc::unbounded_channel::<ReplicateRequest>();
+        let outgoing = stream::poll_fn(move |cx| outgoing.poll_recv(cx));
+        let open = |channel| async move { client(channel).converse(outgoing).await };
+        let stall_timeout = self.link.stall_timeout();
+        let mut replies = channels.call(addr, stall_timeout, open).await?;
+        while !self.exchange.queue.is_closed() && self.exchange.node.meta.generation() == generation {
+            let now = Instant::now();
+            while let Some(segment) = self.link.next_segment(now) {
+                // If the stream has closed, reading the reply returns the reason.
+                let _ = segments.send(segment);
+            }
+            // An idle link has room, so the queue's next tick ends the wait.
+            let timeout = self.link.deadline().map_or(Duration::MAX, |at| at.saturating_duration_since(now));
+            let has_room = self.link.has_room();
+            tokio::select! {
+                biased;
+                reply = channels.wait_for_reply(addr, timeout, next_reply(&mut replies)) => {
+                    self.handle_reply(addr, &reply?);
+                }
+                changed = self.changed.next(), if has_room => match changed {
+                    Some(changed) => self.build_message(changed),
+                    None => break,
+                },
+            }
+        }
+        Ok(())
+    }
+
+    fn build_message(&mut self, changed: Vec<PartitionId>) {
+        let due = self.exchange.due(changed);
+        let max_bytes = self.link.message_bytes();
+        let Exchange { node, queue, schedule, .. } = &mut self.exchange;
+        let could_begin_syncs = self.load.may_begin_syncs();
+        let message = node.engine.replication.build_remote_message(queue, &due, max_bytes, could_begin_syncs);
+        schedule.mark_sent(&due, message.processed);
+
+        let now = Instant::now();
+        self.load.record_writes(message.written_bytes, message.is_behind, now);
+        if message.has_overrun {
+            self.load.record_overrun(now);
+        }
+        queue.set_overloaded(self.load.is_overloaded());
+        let to = queue.to.node;
+        match (could_begin_syncs, self.load.may_begin_syncs()) {
+            (true, false) => tracing::warn!(%to, "the link to a replica is too slow: postponing full syncs"),
+            (false, true) => tracing::info!(%to, "the link to a replica keeps up again: starting full syncs"),
+            _ => {}
+        }
+
+        let size_bytes: usize = message.updates.iter().map(PartitionUpdate::size_bytes).sum();
+        let padding_bytes = self.load.take_padding(max_bytes.saturating_sub(size_bytes));
+        if message.updates.is_empty() && padding_bytes == 0 {
+            return;
+        }
+        // The clock keeps the ids increasing if another sender takes over for the same replica.
+        self.last_transfer = node.clock.mono_us().max(self.last_transfer + 1);
+        let sent = message.updates.iter().map(SentPart::of).collect();
+        let (mut request, long_part) = self.exchange.request(message.updates);
+        request.padding = vec![0u8; padding_bytes].into();
+        self.link.push(Transfer::new(self.last_transfer, request, long_part), sent);
+    }
+
+    fn handle_reply(&mut self, addr: &str, reply: &ReplicateReply) {
+        let now = Instant::now();
+        let max_bytes = self.exchange.node.engine.replication.max_in_flight_bytes();
+        let Some(progress) = self.link.acknowledge(max_bytes, now) else { return };
+        self.load.record_delivery(progress.size_bytes);
+        if !progress.was_queued {
+            self.channels.round_trips().record(addr, progress.latency);
+        }
+        if progress.is_large {
+            let until = self.link.deadline().unwrap_or(now + self.link.stall_timeout());
+            self.exchange.suspend_ack_timeout(until.saturating_duration_since(now));
+        }
+        if let Some(sent) = progress.answered {
+            self.exchange.handle_reply(&sent, reply);
+        }
+    }
+}
