@@ -370,7 +370,7 @@ impl Lifecycle {
                 rings: self.io.rings.clone(),
                 tracking,
                 channels,
-                connector: self.io.connector.clone(),
+                connector: self.meta.channels().connector(),
                 meta: self.meta.clone(),
                 access: self.access.clone(),
                 tunables: self.status.tunables().clone(),

@@ -213,3 +213,16 @@ tests:
         eval_time: 16m
         exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "Partitions that are short of replicas: 92"}}]
       - {alertname: PredisPartitionsUnderReplicated, eval_time: 22m}
+
+  - name: a link that stays too slow raises an alert, and a burst of writes does not
+    interval: 15s
+    input_series:
+      - {series: 'predis_replication_overloaded_links{instance="a"}', values: 0x7 1x3 0x19 1x15 0 1x15 0x20}
+    alert_rule_test:
+      - {alertname: PredisRegionLinkTooSlow, eval_time: 4m}
+      - alertname: PredisRegionLinkTooSlow
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "Node a writes more than its link to another region can carry"}
+      - {alertname: PredisRegionLinkTooSlow, eval_time: 19m}

@@ -63,6 +63,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Partitions that are short of replicas: {{ $value }}"}
+      # The average also catches a link that keeps up for a moment now and then.
+      - alert: PredisRegionLinkTooSlow
+        expr: avg_over_time(predis_replication_overloaded_links{job=~".*"}[2m]) > 0.5
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "Node {{ $labels.instance }} writes more than its link to another region can carry"}
       - alert: PredisNoLease
         expr: predis_lease_valid{job=~".*"} == 0
         for: 30s

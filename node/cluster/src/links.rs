@@ -1,4 +1,4 @@
-//! The configured and the measured round-trip times between members.
+//! The configured and the measured round-trip times between members, and the traffic between regions.
 //!
 //! Timeouts depend only on the cluster setting `round-trip-ms`, never on one member's measurements. Those only show whether the
 //! setting is still high enough. It can only be raised, because members that started with a value keep its lease duration.
@@ -45,6 +45,25 @@ pub fn measured(meta: &MetaRaft) -> BTreeMap<NodeId, Duration> {
 /// Returns the member with the longest measured round trip, and that time.
 pub fn slowest(meta: &MetaRaft) -> Option<(NodeId, Duration)> {
     measured(meta).into_iter().max_by_key(|(_, round_trip)| *round_trip)
+}
+
+/// Returns the bytes that have crossed between regions on the connections of `node`, this node, by source and destination region.
+pub fn region_traffic(meta: &MetaRaft, node: NodeId) -> BTreeMap<(String, String), u64> {
+    let state = meta.published().state;
+    let mut crossed = BTreeMap::new();
+    let Some(own) = state.node(node) else { return crossed };
+    let mut regions = BTreeMap::new();
+    for member in state.nodes().values().filter(|member| member.region != own.region) {
+        let advertised = [member.addrs.grpc.clone(), member.addrs.resp.clone()];
+        let inner_resp = predis_rollout::Labels::of(&state, member.id).inner_resp;
+        let addrs = advertised.into_iter().chain(inner_resp).chain(meta.address(member.id));
+        regions.extend(addrs.map(|addr| (addr, member.region.as_str())));
+    }
+    for (region, traffic) in meta.channels().connector().traffic(&regions) {
+        crossed.insert((own.region.clone(), region.clone()), traffic.sent_bytes);
+        crossed.insert((region, own.region.clone()), traffic.received_bytes);
+    }
+    crossed
 }
 
 /// Logs a warning whenever a link stays slower than this node's timeouts allow for. Never returns.

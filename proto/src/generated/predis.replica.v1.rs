@@ -709,8 +709,8 @@ pub mod replica_client {
                 .insert(GrpcMethod::new("predis.replica.v1.Replica", "Replicate"));
             self.inner.unary(req, path, codec).await
         }
-        /// Works like Replicate, but sends many requests on one stream. The sender waits for each reply before it sends the
-        /// next request.
+        /// Works like Replicate, but sends many requests on one stream. They are answered in order. Only segments are sent
+        /// without waiting for the previous reply.
         pub async fn converse(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ReplicateRequest>,
@@ -852,8 +852,8 @@ pub mod replica_server {
             >
             + std::marker::Send
             + 'static;
-        /// Works like Replicate, but sends many requests on one stream. The sender waits for each reply before it sends the
-        /// next request.
+        /// Works like Replicate, but sends many requests on one stream. They are answered in order. Only segments are sent
+        /// without waiting for the previous reply.
         async fn converse(
             &self,
             request: tonic::Request<tonic::Streaming<super::ReplicateRequest>>,

@@ -1,6 +1,6 @@
 //! One gRPC channel per address, opened lazily, dropped when a call on it fails.
 
-use super::{RoundTrips, interceptor::PeerChannel};
+use super::{MeteredConnector, RoundTrips, interceptor::PeerChannel};
 use crate::generation::Fence;
 use hyper_util::rt::TokioIo;
 use predis_io::{Connector, RpcInterceptor};
@@ -62,7 +62,7 @@ fn describe_status(status: &tonic::Status) -> String {
 
 /// A pool of gRPC channels, one for each address.
 pub struct Channels {
-    connector: Arc<dyn Connector>,
+    connector: Arc<MeteredConnector>,
     interceptor: Option<Arc<dyn RpcInterceptor>>,
     connect_timeout: Duration,
     fence: Option<Arc<Fence>>,
@@ -86,6 +86,10 @@ impl Drop for Opening<'_> {
 impl Channels {
     /// Creates an empty pool that opens its connections through `connector`.
     pub fn new(connector: Arc<dyn Connector>) -> Channels {
+        Channels::metered(Arc::new(MeteredConnector::new(connector)))
+    }
+
+    fn metered(connector: Arc<MeteredConnector>) -> Channels {
         let interceptor = connector.interceptor();
         let open = Mutex::new(BTreeMap::new());
         let round_trips = Arc::default();
@@ -115,8 +119,13 @@ impl Channels {
 
     /// Returns a pool that opens its own connections, but shares the connector, connect timeout, headers and round-trip times.
     pub fn separate_pool(&self) -> Channels {
-        let others = Channels::new(self.connector.clone()).connect_within(self.connect_timeout);
+        let others = Channels::metered(self.connector.clone()).connect_within(self.connect_timeout);
         Channels { fence: self.fence.clone(), round_trips: self.round_trips.clone(), ..others }
+    }
+
+    /// Returns the pool's connector. Open other connections to members through it too, so that their bytes are counted.
+    pub fn connector(&self) -> Arc<MeteredConnector> {
+        self.connector.clone()
     }
 
     /// Returns the measured round-trip times. Callers record the latency of calls to which the receiver replies at once.

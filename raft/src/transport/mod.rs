@@ -15,6 +15,7 @@ mod interceptor;
 mod network;
 mod round_trips;
 mod service;
+mod traffic;
 
 pub use accepted::Accepted;
 pub(crate) use append_timeouts::{AppendTimeouts, MAX_APPEND_TIMEOUT};
@@ -23,6 +24,7 @@ pub use interceptor::PeerChannel;
 pub(crate) use network::{Network, SnapshotMessage};
 pub use round_trips::RoundTrips;
 pub(crate) use service::Service;
+pub use traffic::{MeteredConnector, Traffic};
 
 use crate::types::{Entry, LogId};
 use openraft::raft::AppendEntriesRequest;

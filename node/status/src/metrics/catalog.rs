@@ -93,6 +93,9 @@ catalog! {
              the Raft leader.";
         ROUND_TRIP_SECONDS = Gauge("predis_round_trip_seconds", "seconds", ["peer"])
             "Round trip to another member: the fastest reply in the last few seconds.";
+        CROSS_REGION_BYTES_TOTAL = Counter("predis_cross_region_bytes_total", "bytes", ["from", "to"])
+            "Bytes from one region to another on the connections that this node has opened to other members, \
+             without the overhead of TLS and TCP. Sum it over all nodes.";
     }
 
     "TLS" {
@@ -160,6 +163,8 @@ catalog! {
         REPLICATION_LOG_BYTES = Gauge("predis_replication_log_bytes", "bytes", [])
             "Size of the replication log and backlog: changes kept for replicas that have not received them \
              yet or may need them to catch up.";
+        REPLICATION_OVERLOADED_LINKS = Gauge("predis_replication_overloaded_links", "links", [])
+            "Links from this node to replicas in other regions that are too slow for its writes.";
         REPLICATION_PAGES_TOTAL = Counter("predis_replication_pages_total", "pages", [])
             "Pages of keys sent to replicas in full syncs.";
         REPLICATION_PAGE_SECONDS_TOTAL = Counter("predis_replication_page_seconds_total", "seconds", [])

@@ -35,6 +35,7 @@ pub fn render(status: &Status) -> String {
     metadata(&mut page, status);
     clocks(&mut page, status);
     round_trips(&mut page, status);
+    region_traffic(&mut page, status);
     if let Some(tls) = status.tls() {
         handshakes(&mut page, tls);
     }
@@ -108,6 +109,13 @@ fn round_trips(page: &mut Page, status: &Status) {
     by_member(page, &catalog::ROUND_TRIP_SECONDS, "peer", seconds);
 }
 
+fn region_traffic(page: &mut Page, status: &Status) {
+    let traffic = links::region_traffic(status.meta(), status.node());
+    let samples =
+        traffic.iter().map(|((from, to), bytes)| ([("from", from.as_str()), ("to", to.as_str())], *bytes));
+    page.family(&catalog::CROSS_REGION_BYTES_TOTAL, &Vec::from_iter(samples));
+}
+
 /// Writes a gauge with one sample per member, whose id is the value of `label`. Writes nothing if `values` is empty.
 fn by_member<'a>(
     page: &mut Page,
@@ -151,6 +159,7 @@ fn replication(page: &mut Page, running: &Running) {
     page.family(&catalog::REPLICATION_LAG_ENTRIES, &[(&[][..], progress.lag)]);
     page.family(&catalog::REPLICATION_COPIES_BEING_MADE, &[(&[][..], progress.full_syncs)]);
     page.family(&catalog::REPLICATION_LOG_BYTES, &[(&[][..], progress.log_bytes)]);
+    page.family(&catalog::REPLICATION_OVERLOADED_LINKS, &[(&[][..], engine.replication.overloaded_links())]);
     let replicas = engine.executor.replica_readiness();
     page.family(
         &catalog::REPLICA_COPIES,
