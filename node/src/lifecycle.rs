@@ -195,7 +195,8 @@ impl Lifecycle {
         };
         let node =
             self.new_state(identity, &published, saves, previous.as_ref().map(|previous| &*previous.engine))?;
-        if previous.is_some() && spans_regions(&published) {
+        // The clients of a region that rejoins may have no other replica nearby.
+        if previous.is_some() && published.state.spans_regions() {
             node.engine.replicas.serve_retained(&node.engine.replicas);
         }
         if previous.is_none() && self.log.exists().await? {
@@ -409,14 +410,6 @@ fn exclusion_error(node: NodeId, generation: Generation) -> String {
         "a majority recovery excluded node {node} from the cluster (generation {generation}): to rejoin as \
          a new node, use --join with an empty directory"
     )
-}
-
-/// Returns true if the members are in several regions. A node then serves READONLY reads while it rejoins, because its clients
-/// may have no other replica nearby.
-fn spans_regions(published: &Published) -> bool {
-    let mut regions = published.state.nodes().values().map(|member| &member.region);
-    let first = regions.next();
-    regions.any(|region| Some(region) != first)
 }
 
 /// Returns a node's incarnation according to the metadata, or `None` if it is not a member.

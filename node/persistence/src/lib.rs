@@ -9,7 +9,7 @@
 //! Both kinds of files are accessed through [`predis_io::Directory`].
 //!
 //! An *incarnation* is one run of a node. A process starts a new one when it rejoins after being declared dead. A *retained*
-//! replica is data that was kept from the previous incarnation or loaded from disk, and that clients cannot read yet.
+//! replica is data that was kept from the previous incarnation or loaded from disk, and that its partition does not use yet.
 
 pub mod append_log;
 mod replica_reports;

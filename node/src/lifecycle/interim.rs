@@ -1,7 +1,7 @@
 //! Serves clients while the node starts or rejoins. They can authenticate and read the topology, but cannot access keys here,
 //! except for READONLY reads of the retained replicas in a cluster that spans regions.
 
-use super::{Lifecycle, spans_regions};
+use super::Lifecycle;
 use crate::standalone::delay_then_reject;
 use predis_access as access;
 use predis_cluster::agent;
@@ -17,7 +17,7 @@ impl Lifecycle {
     /// but its topology leads clients to the other nodes.
     pub(super) async fn serve_interim(&self, incarnation: Incarnation) -> Infallible {
         let proxies: Vec<SharedListener> = self.proxy.iter().chain(&self.io.unixsocket).cloned().collect();
-        let previous = self.status.latest.load_full().filter(|_| spans_regions(&self.meta.published()));
+        let previous = self.status.latest.load_full().filter(|_| self.meta.published().state.spans_regions());
         let readable = previous.as_ref().map(|previous| &*previous.engine);
         if self.config.standalone.is_none() || readable.is_some() {
             return self.serve_without_lease(incarnation, &proxies, readable).await;

@@ -75,6 +75,13 @@ impl ClusterState {
         &self.nodes
     }
 
+    /// Returns true if the members are in more than one region.
+    pub fn spans_regions(&self) -> bool {
+        let mut regions = self.nodes.values().map(|member| &member.region);
+        let first = regions.next();
+        regions.any(|region| Some(region) != first)
+    }
+
     /// Returns the member with this id.
     pub fn node(&self, id: NodeId) -> Option<&Member> {
         self.nodes.get(&id)

@@ -17,7 +17,7 @@ const REGIONS_INTERVAL: Duration = Duration::from_secs(3);
 impl MetaRaft {
     /// Allows elections only after a successful Pre-Vote, from the time when the cluster spans several regions. Never returns.
     pub async fn guard_elections(&self) {
-        while !self.spans_regions() {
+        while !self.published().state.spans_regions() {
             tokio::time::sleep(REGIONS_INTERVAL).await;
         }
         loop {
@@ -28,11 +28,6 @@ impl MetaRaft {
             self.raft.runtime_config().elect(may_campaign);
             tokio::time::sleep(self.timing.heartbeat).await;
         }
-    }
-
-    fn spans_regions(&self) -> bool {
-        let state = self.published().state;
-        state.nodes().values().map(|member| &member.region).collect::<BTreeSet<_>>().len() > 1
     }
 
     /// Returns true as soon as a majority agrees. During joint consensus, that takes both the old and the new voters.
