@@ -295,6 +295,8 @@ pub async fn run(context: Arc<NodeContext>) -> String {
 async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Notify>) {
     let bus = &context.channels.bus;
     let meta = &context.meta;
+    // A burst can occupy a link between regions for seconds, and must not hold up Raft's connection.
+    let remote_channels = meta.channels().separate_pool();
     loop {
         wakeup.notified().await;
         let queue = lock(&bus.queues).get_mut(&node).map(Queue::take);
@@ -317,7 +319,8 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         let call = |channel| async move {
             ReplicaClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).relay(request).await
         };
-        match meta.channels().call(&addr, timeout, call).await {
+        let channels = if scope == Scope::Region { &**meta.channels() } else { &remote_channels };
+        match channels.call(&addr, timeout, call).await {
             Ok(response) => {
                 for (reply_to, reply) in reply_senders.into_iter().zip(response.answers) {
                     if let Some(reply_to) = reply_to {
