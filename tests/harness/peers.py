@@ -9,8 +9,8 @@ from .waiting import wait_until
 class Peer:
     """A running server that saves nothing. The test is skipped if neither program is installed."""
 
-    def __init__(self, lab, *flags):
-        program = require_program("redis-server", "valkey-server")
+    def __init__(self, lab, *flags, programs=("redis-server", "valkey-server")):
+        program = require_program(*programs)
         self.port = lab.port()
         self.process = lab.spawn(f"peer-{self.port}", program, "--bind", "127.0.0.1", "--port", self.port, "--save", "", *flags)
         self.client = redis.Redis("127.0.0.1", self.port, decode_responses=True)
