@@ -134,7 +134,13 @@ class Regions(dict[str, Region]):
     """A settled cluster by region, with one asynchronous replica of each partition in each remote region."""
 
     def __init__(
-        self, lab: Lab, layout: Mapping[str, int], round_trip_ms: int = 40, tls: bool = False, binary: Path | None = None
+        self,
+        lab: Lab,
+        layout: Mapping[str, int],
+        round_trip_ms: int = 40,
+        tls: bool = False,
+        binary: Path | None = None,
+        flags: Sequence[Any] = (),
     ) -> None:
         self.network = Network(lab)
         ca = Authority(lab.binary, lab.directory / "certs") if tls else None
@@ -142,6 +148,8 @@ class Regions(dict[str, Region]):
             self[region] = Region(RegionNode(lab, self.network, f"{region}-{i + 1}", ca, binary) for i in range(size))
         self.cluster = Cluster(node for region in self.values() for node in region)
 
+        for node in self.cluster:
+            node.flags += flags
         first, *others = self.cluster
         first.flags += ["--bootstrap", "--partitions", PARTITIONS, "--round-trip-ms", round_trip_ms]
         first.flags += ["--replication-factor", min(2, layout["eu"])]

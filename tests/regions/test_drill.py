@@ -26,7 +26,7 @@ def test_a_recovery_keeps_what_the_standby_had_and_a_fail_back_keeps_everything(
 
     standby.recover(home)
     assert standby[0].ctl("config", "get", "home-region").strip() == "us"
-    standby.wait_leading(ONE_VOTER_EACH)
+    standby.wait_leading({"us": 2, "witness": 1})
 
     after = Writer(standby, "after")
     with repeating(after.write, interval=0.02):

@@ -36,10 +36,14 @@ LAYOUTS = [
 
 def lose_remote_region(regions, name):
     home = regions["eu"]
+    term = home.status()["term"]
     regions.network.cut(name, *regions.keys() - {name})
     home.wait_sees(regions[name], "down")
     home.wait_serving()
+    assert_stays(lambda: home.leader_region() == "eu", "the leader stays while the region's election timers expire", 2)
     regions.network.heal()
+    home.wait_sees(regions[name], "up")
+    assert home.status()["term"] == term
 
 
 def lose_leader(regions):

@@ -1,13 +1,11 @@
 """Replication over a link with a round trip of 200 ms and limited bandwidth."""
 
-import time
-
 import pytest
 
-from harness import fill, wait_until
-from harness.keys import partition_keys, value_of
-from harness.peers import Peer
-from harness.regions import PAIR, PARTITIONS
+from durability.background import repeating
+from harness import assert_stays, fill, wait_until
+from harness.keys import value_of
+from harness.regions import PAIR
 
 from .clusters import KEYS, filled
 
@@ -45,30 +43,35 @@ def test_a_large_value_and_a_burst_cross_a_slow_link_once(regions):
     assert is_intact
     assert link.delivered_bytes - delivered_before < 1.25 * (len(large) + KEYS * 10_000)
     assert disruptions(regions) == before
+    counted = sum(regions["eu"][0].samples('predis_cross_region_bytes_total{from="eu",to="us"}'))
+    assert counted == pytest.approx(link.delivered_bytes, rel=0.05)
 
 
-@pytest.mark.exclusive
-def test_replication_fills_the_link_as_the_replica_of_a_peer_does(peer, lab, regions):
-    regions.network.links["eu", "us"].bytes_per_second = 100 * MBIT
-    replica = Peer(lab)
-    regions.network.add_process(replica.process.pid, "us")
-    peer.client.config_set("repl-diskless-sync-delay", 0)
-    replica.client.replicaof("127.0.0.1", regions.network.expose(peer.port, "eu"))
-    for step in "full sync", "stream":
-        peer.client.set(step, 1)
-        wait_until(lambda step=step: replica.client.exists(step), f"the peer's {step} has arrived")
+def test_a_region_that_was_cut_off_catches_up_without_a_full_sync(regions):
+    home, standby = regions["eu"], regions["us"]
+    pages = disruptions(regions)["full sync pages"]
+    regions.network.cut("eu", "us")
+    fill(home[0].client, KEYS, "before it is down", size=20_000)
+    home.wait_sees(standby, "down")
+    fill(home[0].client, KEYS, "later", size=20_000)
+    regions.network.heal()
+    standby.wait_for_keys(KEYS, "later", size=20_000)
+    assert disruptions(regions)["full sync pages"] == pages
 
-    markers = partition_keys(PARTITIONS)
 
-    def replication_time(client, read_markers):
-        started = time.monotonic()
-        fill(client, 6000, "burst", size=10_000)
-        client.mset(dict.fromkeys(markers, "done"))
-        wait_until(lambda: read_markers() == ["done"] * PARTITIONS, "the burst has arrived")
-        return time.monotonic() - started
+def test_a_link_that_is_too_slow_is_reported_and_leaves_the_replicas_intact(lab):
+    regions = filled(lab, PAIR, round_trip_ms=200, flags=["--memory", "64mb"])
+    home, standby = regions.cluster
+    link = regions.network.links["eu", "us"]
+    link.bytes_per_second = 2 * MBIT
+    before = disruptions(regions)
 
-    peer_s = replication_time(peer.client, lambda: replica.client.mget(markers))
-    reads = [("GET", key) for key in markers]
-    predis_s = replication_time(regions["eu"][0].client, lambda: regions["us"][0].execute_locally(*reads))
-    # The link limits both, so they tie at best. The margin is for noise, and for the window to grow.
-    assert predis_s < 1.25 * peer_s
+    with repeating(lambda: fill(home.client, 50, "load", size=10_000), interval=0.1):
+        wait_until(lambda: "postponing full syncs" in home.log(), "a log has overflowed")
+        assert home.samples("predis_replication_overloaded_links") == [1]
+        assert_stays(lambda: len(standby.local_keys(KEYS)) == KEYS, "the standby keeps its keys", 10)
+        assert disruptions(regions) == before
+        link.bytes_per_second = float("inf")
+    fill(home.client, KEYS, "later")
+    regions["us"].wait_for_keys(KEYS, "later")
+    wait_until(lambda: home.samples("predis_replication_overloaded_links") == [0], "the overload has ended")

@@ -177,6 +177,9 @@ impl Replicas {
             && *primary.stream.members() != members
         {
             let has_lost_replica = !primary.stream.members().in_sync.is_subset(&members.in_sync);
+            if !primary.stream.members().asynchronous.is_subset(&members.assigned) {
+                self.replication.start_remote_backlog(primary);
+            }
             primary.stream.update_members(members, self.partitions.clock.mono_us());
             if has_lost_replica {
                 // A backlog lets the replica that left the in-sync set return without a full sync.

@@ -15,6 +15,9 @@ use std::{
 /// How long a backlog is kept, in microseconds.
 const RETENTION_US: u64 = 30_000_000;
 
+/// The same for a replica in another region. Links stay down for longer than nodes do, and a full sync over one is expensive.
+const REMOTE_RETENTION_US: u64 = 600_000_000;
+
 /// The node's unused backlog budget lets a log grow to at most this multiple of its configured limit.
 const MAX_LOG_GROWTH: usize = 4;
 
@@ -51,13 +54,19 @@ impl Replication {
     pub(crate) fn start_backlog(&self, primary: &mut PrimaryState) {
         let now_us = self.partitions.clock.mono_us();
         if primary.stream.members().in_sync.len() < self.backlog.replication_factor.load(Relaxed) {
-            primary.backlog_until_us = Some(now_us + RETENTION_US);
+            primary.backlog_until_us = primary.backlog_until_us.max(Some(now_us + RETENTION_US));
         }
         // A single partition may use the whole limit. Flow control and `trim_backlogs` enforce the limit across partitions.
         let limit_bytes =
             primary.backlog_until_us.map_or(0, |_| self.partitions.buffer_limits.backlog_bytes());
         self.allow_log_growth(primary);
         primary.stream.keep_backlog(limit_bytes, now_us);
+    }
+
+    /// Starts or extends a backlog for an asynchronous replica that has dropped out.
+    pub(crate) fn start_remote_backlog(&self, primary: &mut PrimaryState) {
+        primary.backlog_until_us = Some(self.partitions.clock.mono_us() + REMOTE_RETENTION_US);
+        self.start_backlog(primary);
     }
 
     /// Lets a partition's log grow by the unused part of the node's budget.
