@@ -81,6 +81,10 @@ pub const CASES: &[Case] = &[
     case(Bug::LostTailIgnored, "log-everysec-node-late", &["replica-resumes"], 1),
     case(Bug::PanicIgnored, "panics", &["transactions"], 1),
     case(Bug::PanicIgnored, "log-panics", &["replicas-equal"], 2),
+    case(Bug::StandbyPromoted, "region-stale-standby", &["primaries-stay-home"], 1),
+    case(Bug::LeaderStaysRemote, "region-one-link-back", &["home-serves"], 1),
+    case(Bug::LeaderStaysRemote, "home-cut-off", &["voters-spread"], 1),
+    case(Bug::ProgressIgnored, "region-bandwidth", &["remote-catches-up"], 1),
 ];
 
 const fn case(bug: Bug, scenario: &'static str, invariants: &'static [&'static str], seed: u64) -> Case {

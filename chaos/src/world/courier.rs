@@ -45,9 +45,14 @@ struct State {
 
 impl SimCourier {
     /// The courier of a node; all is well at first.
-    pub(super) fn new(node: u64, seed: u64, oracle: Arc<Mutex<Oracle>>) -> SimCourier {
+    pub(super) fn new(node: u64, seed: u64, needs_streams: bool, oracle: Arc<Mutex<Oracle>>) -> SimCourier {
         let state = State { rng: SplitMix64::new(seed), odds: Odds::default(), held_until: BTreeMap::new() };
-        SimCourier { node, in_calls: seed.is_multiple_of(2), oracle, state: Mutex::new(state) }
+        SimCourier {
+            node,
+            in_calls: !needs_streams && seed.is_multiple_of(2),
+            oracle,
+            state: Mutex::new(state),
+        }
     }
 
     /// Sets the odds for calls from now on.

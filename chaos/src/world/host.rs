@@ -113,7 +113,8 @@ impl Host {
         let offset_us = rng.below(1 << 40);
         let wall_offset_ms = rng.below(500) as i64 - 250;
         let disk_latency = Duration::from_millis(rng.below(4));
-        let courier = Arc::new(SimCourier::new(spec.node, rng.next_u64(), oracle.clone()));
+        let courier =
+            Arc::new(SimCourier::new(spec.node, rng.next_u64(), map.layout.has_large_value, oracle.clone()));
         let disk = MemoryDisk::new();
         disk.slow(disk_latency);
         Host {

@@ -81,7 +81,7 @@ impl Orders {
                     let needs_decision = |wait: &Wait| {
                         let is_hopeless =
                             wait.remaining_ms.is_none() && wait.nodes.iter().any(|node| gone.contains(node));
-                        wait.reason() == WaitReason::Operator || is_hopeless
+                        matches!(wait.reason(), WaitReason::Operator | WaitReason::Recovery) || is_hopeless
                     };
                     if waits(node, meta).await.is_ok_and(|waits| waits.iter().any(needs_decision)) {
                         let _ = accept_loss(node, meta).await;

@@ -116,11 +116,13 @@ pub enum Bug {
     StandbyPromoted,
     /// A Raft leader outside the home region keeps its leadership.
     LeaderStaysRemote,
+    /// A transfer to another region times out although it makes progress, and starts over.
+    ProgressIgnored,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 55] = [
+    pub const ALL: [Bug; 56] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -176,6 +178,7 @@ impl Bug {
         Bug::PanicIgnored,
         Bug::StandbyPromoted,
         Bug::LeaderStaysRemote,
+        Bug::ProgressIgnored,
     ];
 }
 

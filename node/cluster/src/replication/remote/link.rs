@@ -5,6 +5,7 @@
 use super::{transfer::Transfer, window::Window};
 use crate::replication::REMOTE_MESSAGE_BYTES;
 use predis_proto::replica::ReplicateRequest;
+use predis_types::planted::{self, Bug};
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::Instant;
 
@@ -138,7 +139,9 @@ impl<T> Link<T> {
         let SentSegment { size_bytes, at, in_flight_bytes, in_flight_messages } =
             self.segments.pop_front()?;
         let latency = now.duration_since(at);
-        self.progress_at = now;
+        if !planted::active(Bug::ProgressIgnored) {
+            self.progress_at = now;
+        }
         self.in_flight_bytes -= size_bytes;
         self.min_latency = self.min_latency.min(latency);
         // The configured round trip gives all senders on a link the same target, and stays valid if the route changes.
@@ -169,6 +172,7 @@ impl<T> Link<T> {
     /// If `may_resume`, a message that has partly arrived is still completed on the next stream. To the replication protocol it is
     /// a delayed message: the probe that follows it finds that the replica has its content.
     pub(super) fn fail(&mut self, may_resume: bool) -> Vec<T> {
+        let may_resume = may_resume && !planted::active(Bug::ProgressIgnored);
         let tags = self.messages.iter_mut().filter_map(|message| message.tag.take()).collect();
         self.messages.retain(|message| may_resume && message.transfer.acknowledged_bytes > 0);
         if let Some(Message { transfer, .. }) = self.messages.front_mut() {
