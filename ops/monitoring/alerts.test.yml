@@ -226,3 +226,20 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "Node a writes more than its link to another region can carry"}
       - {alertname: PredisRegionLinkTooSlow, eval_time: 19m}
+
+  - name: the loss of the home region names the remedy, with or without a majority, and a standby that is cut off does not
+    interval: 1m
+    input_series:
+      - {series: 'predis_node_remote{instance="eu"}', values: 0x3 stale}
+      - {series: 'predis_node_remote{instance="us"}', values: 1x15}
+      - {series: 'predis_lease_valid{instance="us"}', values: 0x7 1x7}
+      - {series: 'predis_partitions_awaiting_recovery{instance="us"}', values: 0x7 256x3 0x3}
+    alert_rule_test:
+      - {alertname: PredisHomeRegionLost, eval_time: 3m}
+      - alertname: PredisHomeRegionLost
+        eval_time: 7m
+        exp_alerts: &home_lost
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: "The home region has lost its partitions: restart its nodes, or run predis ctl cluster recover"}
+      - {alertname: PredisHomeRegionLost, eval_time: 11m, exp_alerts: *home_lost}
+      - {alertname: PredisHomeRegionLost, eval_time: 14m}

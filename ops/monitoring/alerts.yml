@@ -54,6 +54,18 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "Partitions have no primary"}
+      # If the Raft majority was lost too, the metadata cannot show the loss. Only remote nodes without leases then report.
+      - alert: PredisHomeRegionLost
+        expr: >-
+          max by (job, namespace, service) (
+            predis_partitions_awaiting_recovery{job=~".*"} and predis_lease_valid{job=~".*"} == 1
+          ) > 0
+          or
+          min by (job, namespace, service) (predis_node_remote{job=~".*"}) == 1
+          unless max by (job, namespace, service) (predis_lease_valid{job=~".*"}) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "The home region has lost its partitions: restart its nodes, or run predis ctl cluster recover"}
       # A node without a lease may be cut off, with metadata that is out of date.
       - alert: PredisPartitionsUnderReplicated
         expr: >-

@@ -83,6 +83,10 @@ catalog! {
             "Members of the cluster by status: up or down.";
         CLUSTER_PARTITIONS = Gauge("predis_cluster_partitions", "partitions", ["primary"])
             "Partitions that have a primary (yes) and that have none (no).";
+        PARTITIONS_AWAITING_RECOVERY = Gauge("predis_partitions_awaiting_recovery", "partitions", [])
+            "Partitions that have no in-sync replica, but are assigned an asynchronous one in another region.";
+        NODE_REMOTE = Gauge("predis_node_remote", "0 or 1", [])
+            "1 if the cluster has a home region and this node is outside it.";
         PARTITIONS_UNDER_REPLICATED = Gauge("predis_partitions_under_replicated", "partitions", [])
             "Partitions that have a primary, but fewer in-sync replicas than both the replication factor and \
              the number of members.";

@@ -19,6 +19,7 @@ use catalog::Metric;
 use page::Page;
 use predis_cluster::{Running, links, redundancy};
 use predis_engine::Budget;
+use predis_leader::regions;
 use predis_resp::CommandId;
 use predis_server::process;
 use predis_server::stats::{BUCKETS, Latency, bound_us};
@@ -87,6 +88,13 @@ fn metadata(page: &mut Page, status: &Status) {
         &catalog::CLUSTER_PARTITIONS,
         &[(&[("primary", "yes")][..], served), (&[("primary", "no")][..], state.partitions().len() - served)],
     );
+    page.family(
+        &catalog::PARTITIONS_AWAITING_RECOVERY,
+        &[(&[][..], regions::awaiting_recovery(state).count())],
+    );
+    let is_remote =
+        state.node(status.node()).is_some_and(|member| regions::is_remote(regions::home(state), member));
+    page.family(&catalog::NODE_REMOTE, &[(&[][..], u8::from(is_remote))]);
     let is_under_replicated = redundancy::is_under_replicated(state);
     let under_replicated =
         state.partitions().iter().filter(|partition| is_under_replicated(partition)).count();
