@@ -72,12 +72,15 @@ impl StatusReply {
     }
 
     /// Returns the names of the members that are down in the regions where the waiting partitions were last served.
-    fn lost_members(&self) -> Vec<&str> {
+    fn lost_members(&self) -> Vec<String> {
         let vacant = self.partitions.iter().filter(|partition| partition.in_sync.is_empty());
         let last_primaries = vacant.filter_map(|partition| self.node(*partition.replicas.first()?));
         let failed: BTreeSet<&str> = last_primaries.map(|node| node.region.as_str()).collect();
         let lost = self.nodes.iter().filter(|node| node.is_down() && failed.contains(node.region.as_str()));
-        lost.map(|node| node.name.as_str()).collect()
+        // A node that has rejoined with an empty directory has the name of the member that it replaces.
+        let is_ambiguous =
+            |node: &Node| self.nodes.iter().any(|other| other.name == node.name && other.id != node.id);
+        lost.map(|node| if is_ambiguous(node) { node.id.to_string() } else { node.name.clone() }).collect()
     }
 
     fn node(&self, id: u64) -> Option<&Node> {

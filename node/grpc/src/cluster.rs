@@ -214,6 +214,9 @@ fn find(state: &ClusterState, node: NodeId) -> Result<&Member, Status> {
 fn ensure_can_drain(state: &ClusterState, member: &Member, mode: Mode, force: bool) -> Result<(), Status> {
     let node = member.id;
     let home = regions::home(state);
+    if !member.is_up() && regions::is_remote(home, member) {
+        return Ok(());
+    }
     let is_eligible = |m: &Member| m.is_up() && m.mode == Mode::Active && !regions::is_remote(home, m);
     let remaining = state.nodes().values().filter(|other| other.id != node && is_eligible(other)).count();
     let replication_factor = state.cluster().map_or(1, |cluster| usize::from(cluster.copies));

@@ -226,7 +226,9 @@ fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> V
     for region in remote_regions.into_iter().filter(|_| per_region > 0) {
         let assigned =
             placed(&|member| member.region == region && serving.contains(&member.id), per_region, all);
-        targets.iter_mut().zip(assigned).for_each(|(target, assigned)| target.extra.extend(assigned));
+        for ((id, target), wanted) in (0..).map(PartitionId).zip(&mut targets).zip(assigned) {
+            target.extra.extend(with_replaced(state, &planner.survey, id, region, wanted));
+        }
     }
     // Disks tend to fill at the same time, so a node with a failing disk keeps its replica until healthy nodes have replaced it.
     for (target, partition) in targets.iter_mut().zip(state.partitions()) {
@@ -253,6 +255,26 @@ fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> V
         }
     }
     targets
+}
+
+/// Returns the nodes that are `wanted` for a partition in a remote region, followed by those that they replace until they have the
+/// data. The region could otherwise not recover the partition during the full sync.
+fn with_replaced(
+    state: &ClusterState,
+    survey: &Survey,
+    id: PartitionId,
+    region: &str,
+    wanted: Vec<NodeId>,
+) -> Vec<NodeId> {
+    let Some(partition) = state.partition(id) else { return wanted };
+    if wanted.iter().all(|node| partition.is_assigned(*node) && !survey.incomplete.contains(&(id, *node))) {
+        return wanted;
+    }
+    let is_replaced = |member: &&Member| {
+        member.region == region && member.is_up() && !member.disk_failing && !wanted.contains(&member.id)
+    };
+    let replaced = partition.replicas.iter().filter_map(|node| state.node(*node)).filter(is_replaced);
+    wanted.iter().copied().chain(replaced.map(|member| member.id)).collect()
 }
 
 /// Returns the changes that take the replicas from a remote member that is down, so that it can be forgotten. Partitions without

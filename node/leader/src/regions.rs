@@ -5,6 +5,7 @@
 
 use predis_meta::{ClusterState, Member, Mode, PartitionState, limits::MAX_CONFIG_VALUE_BYTES};
 use predis_settings::{HOME_REGION, MAX_REGION_COPIES, NO_HOME, REGION_COPIES};
+use predis_types::NodeId;
 
 /// An internal setting with the times of the latest recoveries. In a recovery, an operator restarts lost partitions from
 /// asynchronous replicas.
@@ -121,6 +122,20 @@ pub fn async_holders<'a>(
     assigned.filter(|member| {
         (member.is_up() || member.mode != Mode::Leaving) && is_async(state, partition, member)
     })
+}
+
+/// Returns true if `node` is a running remote member whose region has more running replicas of the partition than it needs, so
+/// that one is about to replace another. A candidate for a failover does not count.
+pub(crate) fn is_being_moved(state: &ClusterState, partition: &PartitionState, node: NodeId) -> bool {
+    let Some(member) = state.node(node).filter(|member| member.is_up() && is_remote(home(state), member))
+    else {
+        return false;
+    };
+    let is_survivor =
+        partition.primary.is_none() && partition.in_sync.iter().any(|replica| replica.node == node);
+    let assigned = partition.replicas.iter().filter_map(|node| state.node(*node));
+    let running = assigned.filter(|other| other.is_up() && other.region == member.region).count();
+    !is_survivor && running > replicas_per_remote_region(state).max(1).into()
 }
 
 /// Returns true if there is a home region, and none of its members is up.

@@ -3,11 +3,16 @@
 //! Every in-sync replica has all committed writes. Writes of async tenants are acknowledged earlier, and may have reached only
 //! one replica, so the most advanced one is promoted. A replica that replies to a survey accepts no more changes from the old
 //! primary.
+//!
+//! The metadata does not show whether an asynchronous replica is complete, so a survey also covers those that are being moved.
 
-use crate::vacancy::Resumption;
+use crate::{regions, vacancy::Resumption};
 use predis_meta::{ClusterState, PartitionState};
 use predis_types::{NodeId, PartitionId, Replica};
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 /// What the leader has learned about the partitions without a primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,7 +21,9 @@ pub struct Survey {
     pub most_advanced: BTreeMap<PartitionId, NodeId>,
     /// Whether each partition with no in-sync replica waits or resumes. Those that restart empty now are omitted.
     pub resumptions: BTreeMap<PartitionId, Resumption>,
-    /// Whether any partition lacks a primary, so that the survey must be repeated soon.
+    /// The asynchronous replicas that cannot replace another one yet, because they may lack its data.
+    pub incomplete: BTreeSet<(PartitionId, NodeId)>,
+    /// Whether a partition lacks a primary or a replica is incomplete, so that the survey must be repeated soon.
     pub needs_retry: bool,
 }
 
@@ -27,22 +34,44 @@ impl Survey {
         results: Vec<SurveyResult>,
         resumptions: BTreeMap<PartitionId, Resumption>,
     ) -> Survey {
-        let needs_retry = state.partitions().iter().any(|partition| partition.primary.is_none());
-        Survey { needs_retry, resumptions, most_advanced: evaluate(results) }
+        let (moving, results): (Vec<_>, Vec<_>) = results.into_iter().partition(|result| {
+            state
+                .partition(result.partition)
+                .is_some_and(|partition| regions::is_being_moved(state, partition, result.holder.node))
+        });
+        let incomplete = find_incomplete(&moving);
+        let needs_retry =
+            !incomplete.is_empty() || state.partitions().iter().any(|partition| partition.primary.is_none());
+        Survey { needs_retry, resumptions, incomplete, most_advanced: evaluate(results) }
     }
 }
 
-/// Returns which nodes to ask for their positions in which partitions before a failover. A sole in-sync replica is not asked.
+/// Returns which nodes to ask for their positions in which partitions. A sole in-sync replica is not asked.
 pub fn targets(state: &ClusterState) -> BTreeMap<Replica, Vec<PartitionId>> {
     let contested = |partition: &PartitionState| partition.primary.is_none() && partition.in_sync.len() > 1;
     let mut targets: BTreeMap<Replica, Vec<PartitionId>> = BTreeMap::new();
     for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
         let survivors = partition.in_sync.iter().copied().filter(|_| contested(partition));
-        for holder in survivors {
+        let moving =
+            partition.replicas.iter().filter(|node| regions::is_being_moved(state, partition, **node));
+        let moving =
+            moving.filter_map(|&node| Some(Replica { node, incarnation: state.node(node)?.incarnation }));
+        for holder in survivors.chain(moving) {
             targets.entry(holder).or_default().push(id);
         }
     }
     targets
+}
+
+/// Returns the replicas that are not known to have data, of the partitions that may have some.
+fn find_incomplete(results: &[SurveyResult]) -> BTreeSet<(PartitionId, NodeId)> {
+    let has_data =
+        |result: &SurveyResult| result.position.flatten().is_some_and(|position| position.last > 0);
+    let may_have_data = results.iter().filter(|result| has_data(result) || result.position.is_none());
+    let partitions: BTreeSet<PartitionId> = may_have_data.map(|result| result.partition).collect();
+    let incomplete =
+        results.iter().filter(|result| !has_data(result) && partitions.contains(&result.partition));
+    incomplete.map(|result| (result.partition, result.holder.node)).collect()
 }
 
 /// Finds each partition's most advanced in-sync replica.

@@ -15,6 +15,7 @@ use crate::{
     damping::{Damping, quarantined_nodes},
     members,
     placement::{Plan, Planner, plan, progress},
+    vacancies::VacancyTracker,
 };
 use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, ClusterState, Expect, InSyncChange, MetaCommand, Mode, NewMember,
@@ -32,6 +33,7 @@ const PARTITIONS: u16 = 16;
 struct Fixture {
     state: ClusterState,
     planner: Planner,
+    vacancies: VacancyTracker,
     now_ms: u64,
 }
 
@@ -54,7 +56,12 @@ fn member(node: u64, region: &str) -> NewMember {
 impl Fixture {
     /// Creates nodes 1, 2, ... in the given regions. All are up, and all partitions are assigned to node 1.
     fn new(copies: u8, regions: &[&str]) -> Fixture {
-        let mut fixture = Fixture { state: ClusterState::new(), planner: Planner::default(), now_ms: 0 };
+        let mut fixture = Fixture {
+            state: ClusterState::new(),
+            planner: Planner::default(),
+            vacancies: VacancyTracker::default(),
+            now_ms: 0,
+        };
         let settings = TenantSettings::unlimited(Ack::Async, "lru");
         let tenant = NewTenant {
             id: TenantId(0),

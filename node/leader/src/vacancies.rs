@@ -3,11 +3,14 @@
 use crate::{
     Settings,
     retained::{Report, Reports},
-    vacancy::{Resumption, Vacancy},
+    vacancy::{Reason, Resumption, Vacancy, Wait},
 };
 use predis_meta::{ClusterState, Member};
 use predis_types::{Epoch, NodeId, PartitionId};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// How long a member that stops replying still counts as loading its data from disk, in microseconds.
 const STILL_LOADING_US: u64 = 5_000_000;
@@ -17,6 +20,8 @@ const STILL_LOADING_US: u64 = 5_000_000;
 pub struct VacancyTracker {
     /// When each partition was first seen with no in-sync replica in its current epoch, in microseconds.
     since_us: BTreeMap<(PartitionId, Epoch), u64>,
+    /// The vacancies that have waited for a recovery from another region.
+    awaited_recovery: BTreeSet<(PartitionId, Epoch)>,
     /// The partitions that nodes must load from disk.
     loads: Vec<(NodeId, PartitionId)>,
     /// When each member last replied that it is loading its data from disk, in microseconds.
@@ -33,6 +38,7 @@ impl VacancyTracker {
             .map(|(id, partition)| (id, partition.epoch))
             .map(|key| (key, before.get(&key).copied().unwrap_or(now_us)))
             .collect();
+        self.awaited_recovery.retain(|key| self.since_us.contains_key(key));
         !self.since_us.is_empty()
     }
 
@@ -50,10 +56,17 @@ impl VacancyTracker {
         now_us: u64,
     ) -> BTreeMap<PartitionId, Resumption> {
         self.add_unresponsive_loaders(state, &mut reports, now_us);
-        let decide = |(&(id, _), since_us): (&(PartitionId, Epoch), &u64)| {
+        let decide = |(&(id, epoch), since_us): (&(PartitionId, Epoch), &u64)| {
             let age = Duration::from_micros(now_us - since_us);
             let partition = state.partition(id)?;
-            Some((id, Vacancy { state, id, partition, reports: &reports, settings, age }.decide()?))
+            let has_awaited_recovery = self.awaited_recovery.contains(&(id, epoch));
+            let resumption =
+                Vacancy { state, id, partition, reports: &reports, settings, age, has_awaited_recovery }
+                    .decide()?;
+            if matches!(resumption, Resumption::Wait(Wait { reason: Reason::Recovery, .. })) {
+                self.awaited_recovery.insert((id, epoch));
+            }
+            Some((id, resumption))
         };
         let decided: BTreeMap<PartitionId, Resumption> = self.since_us.iter().filter_map(decide).collect();
         let load = |(id, resumption): (&PartitionId, &Resumption)| match resumption {

@@ -87,6 +87,8 @@ pub(crate) struct Vacancy<'a> {
     pub(crate) settings: Settings,
     /// The time since this leader first saw the partition without any in-sync replica.
     pub(crate) age: Duration,
+    /// Whether this leader has already made the partition wait for a recovery.
+    pub(crate) has_awaited_recovery: bool,
 }
 
 impl Vacancy<'_> {
@@ -188,10 +190,12 @@ impl Vacancy<'_> {
                 && (candidate.is_ahead_of(best_at_home) || is_home_down && best_at_home.is_none())
         });
         let better: BTreeSet<NodeId> = better.map(|candidate| candidate.holder.node).collect();
-        // Only a reply can rule out a replica. But a home region that has one of its own does not depend on an absent region.
+        // Only a reply can rule out a replica. But a home region that has one of its own does not begin to wait for a standby that
+        // is down.
         let silent = regions::async_holders(self.state, self.partition)
+            .filter(|member| member.is_up() || best_at_home.is_none() || self.has_awaited_recovery)
             .map(|member| member.id)
-            .filter(|node| best_at_home.is_none() && !self.reports.contains_key(node));
+            .filter(|node| !self.reports.contains_key(node));
         wait(Reason::Recovery, better.into_iter().collect(), None)
             .or_else(|| wait(Reason::Recovery, silent.collect(), None))
     }

@@ -1,4 +1,4 @@
-//! Queries the replicas of partitions without a primary for their positions. [`predis_leader::survey`] evaluates the replies.
+//! Queries replicas for their positions. [`predis_leader::survey`] evaluates the replies.
 
 use super::vacancies::Vacancies;
 use predis_leader::survey::{Survey, SurveyPosition, SurveyResult, targets};

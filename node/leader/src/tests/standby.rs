@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     retained::{Report, ReportedReplica},
-    vacancies::VacancyTracker,
+    survey::{self, Survey, SurveyPosition, SurveyResult},
     vacancy::{Reason, Resumption, Wait},
 };
 
@@ -43,10 +43,9 @@ impl Fixture {
             (member.id, Report { incarnation, in_memory: in_memory.collect(), ..Report::default() })
         };
         let reports = self.state.nodes().values().filter(|member| member.is_up()).map(report).collect();
-        let mut tracker = VacancyTracker::default();
-        tracker.observe(&self.state, 0);
+        self.vacancies.observe(&self.state, 0);
         self.planner.survey.resumptions =
-            tracker.decide(&self.state, self.planner.settings, reports, HOUR_US);
+            self.vacancies.decide(&self.state, self.planner.settings, reports, HOUR_US);
         self.settle();
         let awaited = |resumption: &Resumption| match resumption {
             Resumption::Wait(Wait { reason: Reason::Recovery, nodes, remaining: None }) => nodes.clone(),
@@ -122,4 +121,43 @@ fn a_standby_that_is_down_is_awaited_until_it_is_told_to_leave() {
     fixture.apply(Action::SetMode { node: NodeId(3), mode: Mode::Leaving });
     assert!(fixture.decide(&[]).is_empty());
     assert_eq!(fixture.layouts(), [(vec!["a"], vec![])].into());
+}
+
+#[test]
+fn a_wait_for_a_better_standby_outlasts_its_restart() {
+    let mut fixture = with_standby();
+    fixture.fail(&[1, 2]);
+    fixture.boot(1, "a");
+    let held = [(1, outdated(5)), (3, outdated(6))];
+    assert_eq!(fixture.decide(&held), [3].into());
+    fixture.fail(&[3]);
+    assert_eq!(fixture.decide(&held), [3].into());
+}
+
+#[test]
+fn a_remote_replica_is_dropped_only_when_its_replacement_has_the_data() {
+    let mut fixture = Fixture::new(1, &["a", "b", "b"]);
+    fixture.set(HOME_REGION.name, "a");
+    fixture.set(REGION_COPIES.name, "1");
+    fixture.settle();
+    fixture.apply(Action::SetMode { node: NodeId(2), mode: Mode::Draining });
+    let changes = plan(&fixture.state, &mut fixture.planner).changes;
+    fixture.apply(Action::Place { changes });
+    let at = |last| Some(Some(SurveyPosition { last, last_epoch: 1, primary_last: 9 }));
+    // The replacement does not reply, has received nothing, is in its full sync, and is complete.
+    for (replacement, kept) in [(None, 8), (at(0), 8), (Some(None), 8), (at(7), 0)] {
+        let mut results = Vec::new();
+        for (holder, partitions) in survey::targets(&fixture.state) {
+            let position = if holder.node == NodeId(2) { at(9) } else { replacement };
+            results.extend(partitions.into_iter().map(|partition| SurveyResult {
+                holder,
+                partition,
+                position,
+            }));
+        }
+        fixture.planner.survey = Survey::new(&fixture.state, results, BTreeMap::new());
+        fixture.settle();
+        assert_eq!(fixture.state.assigned_partitions(NodeId(2)).count(), kept, "{replacement:?}");
+        assert_eq!(fixture.is_settled(), kept == 0);
+    }
 }

@@ -68,6 +68,7 @@ impl Vacant {
             reports: &self.reports,
             settings,
             age,
+            has_awaited_recovery: false,
         }
         .decide()
     }
