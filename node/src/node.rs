@@ -142,7 +142,13 @@ impl Node {
             let Some(running) = status.running() else { return };
             let moved = agent::wait_for_last_replicas_to_move(&running.serving);
             let _ = tokio::time::timeout(REPLICATE_TIMEOUT, moved).await;
-            if tokio::time::timeout(RETIRE_TIMEOUT, agent::retire(&running.serving)).await.is_err() {
+            if tokio::time::timeout(
+                RETIRE_TIMEOUT + 24 * running.serving.round_trip,
+                agent::retire(&running.serving),
+            )
+            .await
+            .is_err()
+            {
                 tracing::warn!(
                     "the switchover to other nodes timed out: the remaining partitions will fail over"
                 );

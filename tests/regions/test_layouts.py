@@ -110,3 +110,14 @@ def test_the_home_serves_with_a_majority_that_excludes_the_leader(lab, cut):
     home.wait_serving()
     home.wait_for_keys(KEYS)
     assert_stays(lambda: home.leader_region() == "eu", "the leader stays at home", 3)
+
+
+def test_the_only_voter_at_home_can_stop_while_another_region_is_down(lab):
+    regions = filled(lab, round_trip_ms=200)
+    home = regions["eu"]
+    home.wait_leading(ONE_VOTER_EACH)
+    regions["us"].crash()
+    home.wait_sees(regions["us"], "down")
+    next(node for node in home if home.member(node)["role"] == "leader").stop()
+    home.wait_leading(ONE_VOTER_EACH)
+    home.wait_serving()

@@ -131,10 +131,14 @@ impl FailureDetector {
         let home = regions::home(state);
         let is_remote =
             |node: &NodeId| state.node(*node).is_some_and(|member| regions::is_remote(home, member));
-        if home.is_some() && !is_remote(&leader) && suspects.iter().all(is_remote) {
-            return false;
+        let mut up = members_up(state);
+        if home.is_some() && !is_remote(&leader) {
+            if suspects.iter().all(is_remote) {
+                return false;
+            }
+            up.extend(voters.iter().copied().filter(is_remote));
         }
-        is_unreachable(leader, voters, &members_up(state), &suspects) && self.step_downs.try_again()
+        is_unreachable(leader, voters, &up, &suspects) && self.step_downs.try_again()
     }
 
     /// Declares dead the nodes whose leases have expired, and returns them. Call it only right after a majority has confirmed the

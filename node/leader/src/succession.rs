@@ -66,6 +66,13 @@ pub fn choose(
     Some(Successor::Home(best.id))
 }
 
+/// Returns a voter in the home region that can take over from a leader that is stopping.
+pub fn voter_at_home(state: &ClusterState, leader: NodeId, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
+    let home = regions::home(state)?;
+    let mut others = voters.iter().filter(|node| **node != leader).filter_map(|node| state.node(*node));
+    others.find(|member| member.region == home && member.is_up() && !member.stopping).map(|member| member.id)
+}
+
 /// Returns true if a failover is under way or about to begin. A new leader would first wait for a lease period, and so delay it.
 pub fn is_failing_over(state: &ClusterState, alive: &BTreeSet<NodeId>) -> bool {
     state.partitions().iter().any(|partition| match partition.primary {

@@ -67,6 +67,11 @@ impl<'a> Electorate<'a> {
         })
     }
 
+    /// A member that is stopping gives up its vote while it can still take part in the change.
+    fn is_eligible(&self, member: &Member) -> bool {
+        self.eligible.contains(&member.id) && !member.stopping
+    }
+
     fn shares(&self, pool: &[&Member]) -> Option<Shares> {
         let home = regions::home(self.state);
         let at_home = home.map_or(0, |home| count_in(pool, home));
@@ -80,7 +85,9 @@ impl<'a> Electorate<'a> {
             return None;
         }
         // Two members at home survive the loss of either one if a remote member breaks the tie.
-        let total = if at_home == 2 && pool.len() > 2 { 3 } else { (self.voters_for)(at_home) };
+        let has_tie_breaker =
+            pool.iter().any(|member| regions::is_remote(home, member) && self.is_eligible(member));
+        let total = if at_home == 2 && has_tie_breaker { 3 } else { (self.voters_for)(at_home) };
         Some(Shares { total, min_at_home: total / 2 + 1, max_per_region: total })
     }
 
@@ -97,7 +104,7 @@ impl<'a> Electorate<'a> {
             let cost = |member: &&Member| {
                 let is_leader = member.id == self.leader;
                 (
-                    !is_leader && !self.eligible.contains(&member.id),
+                    !is_leader && !self.is_eligible(member),
                     regions::is_remote(home, member),
                     !is_leader,
                     count_in(&chosen, &member.region),

@@ -67,8 +67,12 @@ impl MetaRaft {
         if !self.leadership().is_me {
             return self.last_leader_contact().elapsed() >= self.timing.election_min;
         }
-        let since_ack = self.raft.metrics().borrow().millis_since_quorum_ack.map(Duration::from_millis);
-        self.is_yielding.load(SeqCst)
-            || since_ack.is_none_or(|since_ack| since_ack >= self.timing.election_max)
+        self.is_yielding.load(SeqCst) || !self.has_majority()
+    }
+
+    /// Returns true if this member leads, and a majority has acknowledged that within the last election timeout.
+    pub fn has_majority(&self) -> bool {
+        let since_ack_ms = self.raft.metrics().borrow().millis_since_quorum_ack;
+        since_ack_ms.is_some_and(|ms| Duration::from_millis(ms) < self.timing.election_max)
     }
 }

@@ -8,7 +8,7 @@
 
 use super::switchover::propose_switchovers;
 use crate::NodeState;
-use predis_leader::placement::Move;
+use predis_leader::{placement::Move, succession::voter_at_home};
 use predis_meta::{
     Action, ClusterState, HOLDERS_VERSION, Member, Mode, PartitionState, limits::CHANGES_PER_COMMAND,
     node_actor,
@@ -57,6 +57,7 @@ pub async fn retire(node: &NodeState) {
     if has_other_voters && !node.meta.published().state.partitions().iter().any(is_primary) {
         transfer_leadership(node).await;
     }
+    wait_until_vote_has_moved(node).await;
     if commit_node_down(node).await {
         transfer_leadership(node).await;
     }
@@ -71,8 +72,33 @@ async fn transfer_leadership(node: &NodeState) {
         |state: &ClusterState| state.partitions().iter().all(|partition| !awaits_promotion(partition));
     let mut published = node.meta.watch();
     let _ = tokio::time::timeout(STEP_TIMEOUT, published.wait_for(|now| served(&now.state))).await;
-    if !node.meta.transfer_leadership(None, STEP_TIMEOUT + 8 * node.round_trip).await {
+    let successor = voter_at_home(&node.meta.published().state, node.node(), &node.meta.members().0);
+    if !node.meta.transfer_leadership(successor, STEP_TIMEOUT + 8 * node.round_trip).await {
         tracing::info!("no other member has taken over Raft leadership yet");
+    }
+}
+
+/// A region keeps its votes while it is down, so the majority may depend on this node. If another member of its region can vote
+/// instead, waits for a while until the leader has made that change.
+async fn wait_until_vote_has_moved(node: &NodeState) {
+    let is_needed = || {
+        let state = node.meta.published().state;
+        let (voters, _) = node.meta.members();
+        let others = state
+            .nodes()
+            .values()
+            .filter(|member| member.id != node.node() && member.is_up() && !member.stopping);
+        let (voting, learners): (Vec<&Member>, Vec<&Member>) =
+            others.partition(|member| voters.contains(&member.id));
+        let can_be_replaced = learners.iter().any(|member| node.shares_region_with(member.id));
+        state.spans_regions()
+            && voters.contains(&node.node())
+            && !node.meta.leadership().is_me
+            && (node.meta.is_joint() || 2 * voting.len() <= voters.len() && can_be_replaced)
+    };
+    let deadline = Instant::now() + 2 * STEP_TIMEOUT + 16 * node.round_trip;
+    while is_needed() && Instant::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -168,6 +168,18 @@ impl LeaseManager {
         }
     }
 
+    /// Runs ReadIndex rounds as they fall due, and never returns. Without them, a supervisor that waits for a region that is cut
+    /// off would seem to have lost its majority, and would suspend the detection of that very failure.
+    pub(super) async fn keep_confirming(&self) {
+        loop {
+            tokio::time::sleep(Duration::from_micros(self.profile.lease.lease_us / 16)).await;
+            let is_due = self.lock().detector.needs_confirmation(self.clock.mono_us());
+            if is_due {
+                self.confirm().await;
+            }
+        }
+    }
+
     /// Runs a ReadIndex round, and returns true if a majority confirmed this leader.
     async fn confirm(&self) -> bool {
         let began = self.clock.mono_us();

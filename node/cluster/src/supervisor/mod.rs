@@ -133,7 +133,13 @@ impl Supervisor {
                 self.pending_plan = None;
             }
             if leadership.is_me {
-                self.tick().await;
+                let leases = self.leases.clone();
+                let spans_regions = self.meta.published().state.spans_regions();
+                tokio::select! {
+                    biased;
+                    () = self.tick() => {}
+                    () = leases.keep_confirming(), if spans_regions => {}
+                }
                 predis_server::cadence::next_tick(&*self.clock, self.profile.supervise).await;
             } else {
                 // Nothing to do until leadership changes.
@@ -176,6 +182,11 @@ impl Supervisor {
     async fn update_raft_group(&mut self, published: &Published) -> bool {
         let alive = self.leases.alive().iter().map(|replica| replica.node).collect();
         let round_trip = self.profile.round_trip;
+        if self.succession.is_in_the_way(&self.meta, self.profile.raft.election_min) {
+            tracing::warn!("this Raft leader reaches the home region but no majority: stepping down");
+            self.meta.yield_leadership(step_down_timeout(round_trip)).await;
+            return true;
+        }
         let successor = match self.succession.poll(&self.meta, &alive) {
             Some(Successor::Bridge(node)) => {
                 return self.succession.transfer(&self.meta, node, round_trip).await;

@@ -26,6 +26,7 @@ pub(super) struct Succession {
     working: Vec<Link>,
     next_test: Option<Instant>,
     backoff: Duration,
+    without_majority_since: Option<Instant>,
 }
 
 impl Succession {
@@ -33,6 +34,18 @@ impl Succession {
     pub(super) fn reset(&mut self) {
         self.test = JoinSet::new();
         self.working.clear();
+        self.without_majority_since = None;
+    }
+
+    /// Returns true, and restarts the timer, if this leader has been without a majority for `timeout` although some voter reaches
+    /// the home region. Its heartbeats may then keep the others from electing a leader that has one.
+    pub(super) fn is_in_the_way(&mut self, meta: &MetaRaft, timeout: Duration) -> bool {
+        if meta.has_majority() || self.working.is_empty() {
+            self.without_majority_since = None;
+            return false;
+        }
+        self.without_majority_since.get_or_insert_with(Instant::now);
+        self.without_majority_since.take_if(|since| since.elapsed() >= timeout).is_some()
     }
 
     /// Keeps testing the links, and returns the successor according to the last test.
