@@ -130,6 +130,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         log: log.clone(),
         loaded_scripts: BTreeMap::new(),
         counters: predis_server::InheritedCounters::default(),
+        handover: Arc::default(),
     };
     let lifecycle_task = JoinSet::from_iter([lifecycle.run(incarnation)]);
     tasks.spawn(wait_for_fatal_error(meta.clone(), device));

@@ -34,7 +34,9 @@ use predis_persistence::{
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
 use predis_server::standalone::Standalone;
 use predis_server::topology;
-use predis_server::{Channels, InheritedCounters, ListenerKind, NodeContext, Subscribers, Tracking};
+use predis_server::{
+    Channels, Handover, InheritedCounters, ListenerKind, NodeContext, Subscribers, Tracking,
+};
 use predis_status::Status;
 use predis_types::{
     Incarnation, NodeId, Replica, Rng, SplitMix64, TenantId,
@@ -92,6 +94,8 @@ pub struct Lifecycle {
     pub loaded_scripts: BTreeMap<TenantId, Vec<Bytes>>,
     /// The server's statistics, which are kept here while the node rejoins, so that no counter falls.
     pub counters: InheritedCounters,
+    /// The connections that stay open while the node rejoins.
+    pub handover: Arc<Handover>,
 }
 
 /// The reason why a node ends instead of rejoining the cluster.
@@ -231,7 +235,7 @@ impl Lifecycle {
     /// Serves until the node is asked to stop (returns true), or a background task ends this incarnation (returns false).
     async fn run_incarnation(&mut self, node: Arc<NodeState>) -> Result<bool, String> {
         let incarnation = node.identity.incarnation;
-        let server = node.new_server(std::mem::take(&mut self.counters));
+        let server = node.new_server(std::mem::take(&mut self.counters), self.handover.clone());
         server.restore_loaded_scripts(std::mem::take(&mut self.loaded_scripts));
         let mut agents = self.spawn_agents(&node);
         let (stop_listeners, stopped) = watch::channel(false);
@@ -271,10 +275,13 @@ impl Lifecycle {
             agents.shutdown().await;
             assert!(agents.is_empty(), "no agent may renew the lease of an incarnation that has ended");
             node.lease.set(0);
+            if self.meta.published().state.spans_regions() && !self.status.is_retiring() {
+                server.hand_over_readers_at_stop();
+            }
         }
         self.status.set_phase("stopping");
         self.status.set_running(None);
-        // Clients receive the replies that are in flight, and are then disconnected.
+        // Clients receive the replies that are in flight, and are then disconnected or handed over.
         stop_listeners.send_replace(true);
         while accepting.join_next().await.is_some() {}
         self.loaded_scripts = server.loaded_scripts();

@@ -4,7 +4,7 @@
 use crate::{agent::ModelCache, replication::IncomingTransfers};
 use predis_leader::damping::Damping;
 use predis_persistence::{NodeStorage, saving::Saves};
-use predis_server::{InheritedCounters, NodeContext, Server};
+use predis_server::{Handover, InheritedCounters, NodeContext, Server};
 use predis_types::NodeId;
 use std::{
     ops::Deref,
@@ -51,8 +51,8 @@ impl NodeState {
     }
 
     /// Creates a RESP server on this state, whose statistics continue from `counters`.
-    pub fn new_server(&self, counters: InheritedCounters) -> Arc<Server> {
-        Server::new(self.context.clone(), self.storage.clone(), counters)
+    pub fn new_server(&self, counters: InheritedCounters, handover: Arc<Handover>) -> Arc<Server> {
+        Server::new(self.context.clone(), self.storage.clone(), counters, handover)
     }
 }
 

@@ -8,13 +8,17 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The sessions of all open connections, by client id.
-#[derive(Default)]
 pub(crate) struct Clients {
     open: Mutex<BTreeMap<u64, Arc<Session>>>,
-    last_id: AtomicU64,
+    last_id: Arc<AtomicU64>,
 }
 
 impl Clients {
+    /// Creates an empty registry that takes its client ids from the counter `last_id`.
+    pub(crate) fn new(last_id: Arc<AtomicU64>) -> Clients {
+        Clients { open: Mutex::default(), last_id }
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Session>>> {
         lock(&self.open)
     }
@@ -36,6 +40,20 @@ impl Clients {
         let session = Arc::new(Session::new(id, listener_kind, addr, local_addr, now_us));
         open.insert(id, session.clone());
         Some(Registration { clients: self.clone(), session })
+    }
+
+    /// Registers the session of a connection that an earlier server has admitted.
+    pub(crate) fn adopt(self: &Arc<Self>, session: Arc<Session>) -> Registration {
+        self.lock().insert(session.id, session.clone());
+        Registration { clients: self.clone(), session }
+    }
+
+    /// Asks the connections of one kind of listener to stop. The lock keeps them from moving to the next server meanwhile.
+    pub(crate) fn request_stop(&self, kind: ListenerKind) {
+        self.lock()
+            .values()
+            .filter(|client| client.listener == kind)
+            .for_each(|client| client.request_stop());
     }
 
     /// Returns the number of open connections.
@@ -68,7 +86,7 @@ mod tests {
 
     #[test]
     fn the_limit_counts_open_connections_and_ids_are_never_reused() {
-        let clients = Arc::new(Clients::default());
+        let clients = Arc::new(Clients::new(Arc::default()));
         let addr: SocketAddr = ([127, 0, 0, 1], 1).into();
         let register = || clients.register(ListenerKind::Cluster, addr, addr, 0, 2);
         let first = register().unwrap();

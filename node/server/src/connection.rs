@@ -7,6 +7,7 @@
 //! client that sends its whole pipeline before it reads any reply: while the socket is full, its input is read ahead up to
 //! `client-query-buffer-limit`, because both sides would otherwise wait for each other forever.
 
+pub(crate) mod handover;
 mod socket;
 mod waiting;
 
@@ -90,7 +91,7 @@ pub(crate) struct Connection {
     input: BytesMut,
     decoder: RequestDecoder,
     /// Keeps the connection in CLIENT LIST until it is dropped.
-    _registration: Registration,
+    registration: Registration,
 }
 
 /// How a connection ends.
@@ -114,6 +115,10 @@ struct Progress {
 
 impl Connection {
     pub(crate) fn new(server: Arc<Server>, registration: Registration, stream: BoxedStream) -> Connection {
+        Connection::with_socket(server, registration, Socket::new(stream))
+    }
+
+    fn with_socket(server: Arc<Server>, registration: Registration, socket: Socket) -> Connection {
         Connection {
             is_loading: registration.session.listener == ListenerKind::Proxy && server.is_loading(),
             server,
@@ -128,10 +133,10 @@ impl Connection {
             has_subscribed: false,
             deferred: None,
             received_us: None,
-            socket: Socket::new(stream),
+            socket,
             input: BytesMut::new(),
             decoder: RequestDecoder::new(Limits::before_authentication()),
-            _registration: registration,
+            registration,
         }
     }
 
@@ -153,6 +158,9 @@ impl Connection {
                 })
                 .await
             };
+            if matches!(end, End::Graceful) && self.can_be_handed_over() {
+                return self.hand_over();
+            }
             self.socket.watch = None;
             if self.session.has_overflowed() {
                 self.server.client_limits.record_output_overflow(&self.session);
@@ -349,8 +357,17 @@ impl Connection {
             return self.read(None).await;
         };
         self.session.buffered.arguments.fetch_add((input_bytes - self.input.len()) as u64, Relaxed);
-        // A large argument is read into an allocation of its own, which the shard can keep without a copy. The full length is
-        // only reserved after a chunk has arrived, so that a header alone cannot claim much memory.
+        let read = self.read_large_argument(len).await;
+        if read.is_none() {
+            // The part that was read is gone, so no server can continue this connection.
+            self.session.close_after_replies();
+        }
+        read
+    }
+
+    /// Reads an argument of `len` bytes into an allocation of its own, which the shard can keep without a copy.
+    async fn read_large_argument(&mut self, len: usize) -> Option<()> {
+        // The full length is only reserved after a chunk has arrived, so that a header alone cannot claim much memory.
         let mut argument = Vec::with_capacity(len.min(READ_CHUNK_BYTES.max(self.input.len())));
         argument.put((&mut self.input).take(len));
         while argument.len() < len {

@@ -58,6 +58,7 @@ pub mod tunables;
 mod wakeups;
 
 pub use channels::Channels;
+pub use connection::handover::Handover;
 pub use context::NodeContext;
 pub use inheritance::{BufferCounts, InheritedCounters};
 pub use loading::reject_all_commands;

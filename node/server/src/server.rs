@@ -5,7 +5,7 @@ use crate::{
     client_limits::ClientLimits,
     clients::Clients,
     collector::Collector,
-    connection::{self, Connection},
+    connection::{self, Connection, handover::Handover},
     error::Error,
     inheritance::{BufferCounts, InheritedCounters},
     insight::Insight,
@@ -25,7 +25,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -75,6 +75,10 @@ pub struct Server {
     pub insight: Insight,
     /// The local address of each kind of listener.
     pub(crate) listening: [OnceLock<SocketAddr>; 2],
+    /// The connections that move from one server of this process to the next.
+    pub(crate) handover: Arc<Handover>,
+    /// Whether [`Server::hand_over_readers_at_stop`] was called.
+    pub(crate) hands_over_readers: AtomicBool,
     /// When the last warning about an HTTP request was logged, or 0 if there has been none.
     http_warned_us: AtomicU64,
 }
@@ -85,12 +89,13 @@ impl Server {
         context: Arc<NodeContext>,
         snapshots: Arc<dyn Snapshots>,
         counters: InheritedCounters,
+        handover: Arc<Handover>,
     ) -> Arc<Server> {
         let server = Arc::new(Server {
             proxy: Proxy::new(context.clone()),
             context,
             snapshots,
-            clients: Arc::default(),
+            clients: Arc::new(Clients::new(handover.last_client_id.clone())),
             client_limits: counters.client_limits,
             stats: counters.stats,
             scripts: Scripts::default(),
@@ -101,6 +106,8 @@ impl Server {
             insight: Insight::default(),
             subscriber_input: Arc::default(),
             listening: Default::default(),
+            handover,
+            hands_over_readers: AtomicBool::new(false),
             http_warned_us: AtomicU64::new(0),
         });
         if let Some(standalone) = &server.context.standalone {
@@ -143,6 +150,11 @@ impl Server {
         self.context.tunables.max_clients()
     }
 
+    /// Leaves the connections of local readers open when this server stops. Call it only if another server will follow.
+    pub fn hand_over_readers_at_stop(&self) {
+        self.hands_over_readers.store(true, Relaxed);
+    }
+
     /// Serves a listener's connections until `shutdown` becomes true or its sender is dropped.
     ///
     /// After that no new request is started, the replies to those in progress are written, and all of the listener's connections
@@ -170,6 +182,10 @@ impl Server {
             let accepted = tokio::select! {
                 biased;
                 _ = shutdown.wait_for(|stop| *stop) => break,
+                Some(suspended) = self.handover.next(), if kind == ListenerKind::Proxy => {
+                    connections.spawn(suspended.resume(self.clone()).run());
+                    continue;
+                }
                 accepted = listener.accept() => accepted,
             };
             match accepted {
@@ -187,11 +203,7 @@ impl Server {
         }
 
         drop(listener);
-        self.clients
-            .all()
-            .iter()
-            .filter(|client| client.listener == kind)
-            .for_each(|client| client.request_stop());
+        self.clients.request_stop(kind);
         background.shutdown().await;
         while tokio::time::timeout(SHUTDOWN_GRACE, async { while connections.join_next().await.is_some() {} })
             .await

@@ -83,7 +83,7 @@ pub(crate) struct Labels {
 
 /// The shared state of one client connection.
 pub struct Session {
-    /// The client id. Ids ascend and are unique within one incarnation of the node.
+    /// The client id. Ids ascend and are unique within the process.
     pub id: u64,
     /// The client's address.
     pub(crate) addr: SocketAddr,
@@ -785,6 +785,11 @@ impl Session {
     pub(crate) fn request_stop(&self) {
         self.stopping.store(true, Release);
         self.waker.wake();
+    }
+
+    /// Reverts [`Session::request_stop`] for a connection that the next server continues.
+    pub(crate) fn cancel_stop(&self) {
+        self.stopping.store(false, Release);
     }
 
     /// Returns true if the node is shutting down.

@@ -13,8 +13,8 @@ use std::{convert::Infallible, future::pending, sync::Arc};
 use tokio::{sync::watch, task::JoinSet};
 
 impl Lifecycle {
-    /// Serves clients until the future is dropped, which closes their connections. The node has no lease and so is no primary,
-    /// but its topology leads clients to the other nodes.
+    /// Serves clients until the future is dropped. The node has no lease and so is no primary, but its topology leads clients
+    /// to the other nodes.
     pub(super) async fn serve_interim(&self, incarnation: Incarnation) -> Infallible {
         let proxies: Vec<SharedListener> = self.proxy.iter().chain(&self.io.unixsocket).cloned().collect();
         let previous = self.status.latest.load_full().filter(|_| self.meta.published().state.spans_regions());
@@ -58,7 +58,7 @@ impl Lifecycle {
             // Clients are already waiting to be accepted, and no replica is readable until metadata has been applied.
             agent::apply(&node, &self.meta.published());
         }
-        let server = node.new_server(predis_server::InheritedCounters::default());
+        let server = node.new_server(predis_server::InheritedCounters::default(), self.handover.clone());
         // The stop signal is never sent. The listeners stop when this future is dropped.
         let (_stop, stopped) = watch::channel(false);
         let mut tasks = JoinSet::new();
@@ -69,6 +69,11 @@ impl Lifecycle {
         ));
         for proxy in proxies {
             tasks.spawn(server.clone().serve(ListenerKind::Proxy, Box::new(proxy.clone()), stopped.clone()));
+        }
+        if readable.is_some() {
+            // Dropping `_stop` then ends the server gracefully, without delaying the new incarnation's first lease.
+            server.hand_over_readers_at_stop();
+            tasks.detach_all();
         }
         loop {
             let metadata = Arc::new(published.borrow_and_update().clone());

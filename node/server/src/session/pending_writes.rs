@@ -59,6 +59,12 @@ impl PendingWrites {
         self.written_bitmap[word] |= 1 << bit;
     }
 
+    /// Returns true if some of the writes were executed on this node.
+    pub(crate) fn has_local(&self) -> bool {
+        let mut earlier = self.earlier.iter().flat_map(|earlier| earlier.iter());
+        !self.written_bitmap.is_empty() || earlier.any(|unconfirmed| !unconfirmed.local.is_empty())
+    }
+
     /// Removes and returns the writes that a wait for `goal` must cover. They stay pending for the other goal.
     pub(crate) fn take(&mut self, goal: Goal) -> Unconfirmed {
         let bitmap = mem::take(&mut self.written_bitmap);

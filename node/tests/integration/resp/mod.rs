@@ -162,7 +162,7 @@ impl Rig {
             predis_node::Damping::default(),
         ));
         agent::apply(&serving, &published);
-        let server = serving.new_server(predis_server::InheritedCounters::default());
+        let server = serving.new_server(predis_server::InheritedCounters::default(), Arc::default());
         let (incoming, receiver) = mpsc::unbounded_channel();
         let (stop, stopping) = watch::channel(false);
         let served =

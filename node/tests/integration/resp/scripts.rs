@@ -240,7 +240,7 @@ async fn a_new_server_takes_over_the_loaded_scripts_of_each_tenant() {
     let mut acme = user(&rig, 1).await;
     acme.call("SCRIPT LOAD return(1)").await;
     acme.call("EVAL return(2) 0").await;
-    let next = rig.serving.new_server(predis_server::InheritedCounters::default());
+    let next = rig.serving.new_server(predis_server::InheritedCounters::default(), std::sync::Arc::default());
     next.restore_loaded_scripts(rig.server.loaded_scripts());
     let restored = next.loaded_scripts();
     assert_eq!(restored[&TenantId(1)], ["return(1)"]);
