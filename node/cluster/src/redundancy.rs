@@ -53,7 +53,7 @@ fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now
     let is_rollout_target = Rollout::of(state)
         .is_some_and(|rollout| !rollout.is_over() && rollout.terms.to == Labels::of(state, node).group);
     // Replicas in other regions never join an in-sync set, so the metadata does not show which of them are missing.
-    let is_remote = state.node(node).is_some_and(|member| regions::is_remote(regions::home(state), member));
+    let is_remote = regions::is_remote_node(state, node);
     let needs_all = !is_draining && (is_rollout_target || is_remote || is_regaining_its_share(state, node));
     let is_short = is_under_replicated(state);
     // Finding quarantined nodes reads the whole audit log, so it is skipped unless a tenant is full enough to evict keys.

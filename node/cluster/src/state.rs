@@ -4,7 +4,7 @@
 use crate::{agent::ModelCache, replication::IncomingTransfers};
 use predis_leader::damping::Damping;
 use predis_persistence::{NodeStorage, saving::Saves};
-use predis_server::{Handover, InheritedCounters, NodeContext, Server};
+use predis_server::{Handover, InheritedCounters, NodeContext, Server, topology::is_same_region};
 use predis_types::NodeId;
 use std::{
     ops::Deref,
@@ -45,9 +45,7 @@ impl NodeState {
 
     /// Returns true if `other` is in this node's region.
     pub(crate) fn shares_region_with(&self, other: NodeId) -> bool {
-        let topology = self.topology.load();
-        let region = |node| topology.node(node).map(|info| info.region.as_str());
-        region(other) == region(self.node())
+        is_same_region(&self.topology.load(), self.node(), other)
     }
 
     /// Creates a RESP server on this state, whose statistics continue from `counters`.

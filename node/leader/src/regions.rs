@@ -36,6 +36,11 @@ pub fn is_remote(home: Option<&str>, member: &Member) -> bool {
     home.is_some_and(|home| member.region != home)
 }
 
+/// Returns true if `node` is a member outside the home region.
+pub fn is_remote_node(state: &ClusterState, node: NodeId) -> bool {
+    state.node(node).is_some_and(|member| is_remote(home(state), member))
+}
+
 /// Returns how many replicas of each partition each remote region holds.
 pub fn replicas_per_remote_region(state: &ClusterState) -> u8 {
     REGION_COPIES.value(state).parse::<u8>().unwrap_or(0).min(MAX_REGION_COPIES)

@@ -48,3 +48,8 @@ fn parse_endpoint(addr: &str) -> Endpoint {
     let (host, port) = addr.rsplit_once(':').unwrap_or((addr, "0"));
     Endpoint::new(host.trim_start_matches('[').trim_end_matches(']'), port.parse().unwrap_or(0))
 }
+
+/// Returns true if two members are in the same region.
+pub fn is_same_region(topology: &Topology, first: NodeId, second: NodeId) -> bool {
+    topology.node(first).map(|info| &info.region) == topology.node(second).map(|info| &info.region)
+}

@@ -158,6 +158,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "node/server",
         is_pure: false,
         may_use: &[
+            "predis-leader",
             "predis-access",
             "predis-client",
             "predis-device",

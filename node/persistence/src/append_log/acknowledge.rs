@@ -35,8 +35,7 @@ pub async fn receive_durably(
         return Ok(replies);
     }
     let state = serving.meta.published().state;
-    let is_remote =
-        state.node(serving.node()).is_some_and(|member| regions::is_remote(regions::home(&state), member));
+    let is_remote = regions::is_remote_node(&state, serving.node());
     // Under any `appendfsync` policy, a replica fsyncs before it joins the in-sync set. The replica that it replaces may be
     // deleted right afterwards, and a power loss would then lose the whole partition instead of its last second.
     let is_joining = |id| {

@@ -81,8 +81,7 @@ async fn save_retained(
     let index = &mut *saves.files.lock().await;
     prepare_file_changes(serving).await?;
     // An asynchronous replica becomes the last one if the home region is lost while this node is down.
-    let is_remote =
-        state.node(serving.node()).is_some_and(|member| regions::is_remote(regions::home(&state), member));
+    let is_remote = regions::is_remote_node(&state, serving.node());
     let may_be_last = |partition: &PartitionState| {
         is_remote || partition.primary.is_none() || partition.in_sync.contains(&serving.identity)
     };

@@ -7,14 +7,15 @@
 //! return to a replica as soon as it has caught up.
 
 use super::Upstream;
-use crate::{connection::Connection, context::NodeContext, session::ListenerKind};
+use crate::{connection::Connection, context::NodeContext, session::ListenerKind, topology::is_same_region};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_client::split::{Piece, merge, split};
 use predis_engine::{Caller, OwnedCommand};
+use predis_leader::regions;
 use predis_resp::{CommandSpec, Flag, Reply};
 use predis_router::Topology;
-use predis_settings::{HOME_REGION, NO_HOME, PROXY_REPLICA_READS};
+use predis_settings::PROXY_REPLICA_READS;
 use predis_types::{NodeId, PartitionId};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -36,13 +37,7 @@ pub(super) fn is_default(context: &NodeContext) -> bool {
     let state = context.meta.published().state;
     match PROXY_REPLICA_READS.value(&state) {
         "yes" => true,
-        "remote" => {
-            // As in placement, a home region without members counts as none.
-            let home = HOME_REGION.value(&state);
-            home != NO_HOME
-                && state.nodes().values().any(|member| member.region == home)
-                && state.node(context.node()).is_some_and(|member| member.region != home)
-        }
+        "remote" => regions::is_remote_node(&state, context.node()),
         _ => false,
     }
 }
@@ -57,10 +52,6 @@ pub(crate) fn holds_replica(topology: &Topology, partition: PartitionId, node: N
     topology
         .owner(partition)
         .is_some_and(|owner| owner.replicas.contains(&node) || owner.others.contains(&node))
-}
-
-fn is_same_region(topology: &Topology, first: NodeId, second: NodeId) -> bool {
-    topology.node(first).map(|info| &info.region) == topology.node(second).map(|info| &info.region)
 }
 
 /// Returns the other nodes in the region of `me` that may have a partition's data, in the order in which to ask them.

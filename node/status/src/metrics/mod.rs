@@ -92,8 +92,7 @@ fn metadata(page: &mut Page, status: &Status) {
         &catalog::PARTITIONS_AWAITING_RECOVERY,
         &[(&[][..], regions::awaiting_recovery(state).count())],
     );
-    let is_remote =
-        state.node(status.node()).is_some_and(|member| regions::is_remote(regions::home(state), member));
+    let is_remote = regions::is_remote_node(state, status.node());
     page.family(&catalog::NODE_REMOTE, &[(&[][..], u8::from(is_remote))]);
     let is_under_replicated = redundancy::is_under_replicated(state);
     let under_replicated =
