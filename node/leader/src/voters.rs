@@ -84,11 +84,16 @@ impl<'a> Electorate<'a> {
         if at_home == 0 || !self.state.nodes().values().any(|member| regions::is_remote(home, member)) {
             return None;
         }
-        // Two members at home survive the loss of either one if a remote member breaks the tie.
-        let has_tie_breaker =
-            pool.iter().any(|member| regions::is_remote(home, member) && self.is_eligible(member));
-        let total = if at_home == 2 && has_tie_breaker { 3 } else { (self.voters_for)(at_home) };
-        Some(Shares { total, min_at_home: total / 2 + 1, max_per_region: total })
+        // Two members at home survive the loss of either one if a remote member breaks the tie. While one of them is down, the
+        // other must not depend on that member.
+        let (remote, local): (Vec<&Member>, Vec<&Member>) =
+            pool.iter().partition(|member| regions::is_remote(home, member));
+        let is_pair = at_home == 2 && local.iter().all(|member| self.eligible.contains(&member.id));
+        if is_pair && remote.iter().any(|member| self.is_eligible(member)) {
+            return Some(Shares { total: 3, min_at_home: 2, max_per_region: 2 });
+        }
+        let total = (self.voters_for)(at_home);
+        Some(Shares { total, min_at_home: total, max_per_region: total })
     }
 
     /// Picks the members for the shares one by one, with as few changes as possible.

@@ -106,7 +106,7 @@ fn the_home_region_keeps_its_majority_through_restarts_and_takes_it_along() {
     let mut group = Group::new("aaabb");
     for node in [2, 3] {
         group.fixture.down(node);
-        assert_eq!(group.settle(), "aab");
+        assert_eq!(group.settle(), "aaa");
     }
     group.fixture.boot(2, "a");
     group.fixture.boot(3, "a");
@@ -114,6 +114,15 @@ fn the_home_region_keeps_its_majority_through_restarts_and_takes_it_along() {
     group.fixture.set(HOME_REGION.name, "b");
     assert_eq!(group.settle(), "abb");
     assert_eq!(group.fixture.region(group.leader), "b");
+}
+
+#[test]
+fn a_remote_member_breaks_the_tie_only_while_both_members_at_home_are_up() {
+    let mut group = Group::new("aab");
+    group.fixture.down(2);
+    assert_eq!(group.settle(), "a");
+    group.fixture.boot(2, "a");
+    assert_eq!(group.settle(), "aab");
 }
 
 #[test]
