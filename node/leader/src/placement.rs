@@ -226,8 +226,16 @@ fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> V
     for region in remote_regions.into_iter().filter(|_| per_region > 0) {
         let assigned =
             placed(&|member| member.region == region && serving.contains(&member.id), per_region, all);
+        let is_standby = members_of(state, &serving_group(state)).iter().any(|member| {
+            member.region == region && member.mode == Mode::Active && !regions::is_abandoned(state, member)
+        });
         for ((id, target), wanted) in (0..).map(PartitionId).zip(&mut targets).zip(assigned) {
-            target.extra.extend(with_replaced(state, &planner.survey, id, region, wanted));
+            // While a standby region has no usable member, as during a cut, nothing could replace the replicas that it has.
+            target.extra.extend(if wanted.is_empty() && is_standby {
+                assigned_in(state, id, region)
+            } else {
+                with_replaced(state, &planner.survey, id, region, wanted)
+            });
         }
     }
     // Disks tend to fill at the same time, so a node with a failing disk keeps its replica until healthy nodes have replaced it.
@@ -255,6 +263,16 @@ fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> V
         }
     }
     targets
+}
+
+/// Returns a partition's assigned replicas in `region`, except those that an operator has given up.
+fn assigned_in(state: &ClusterState, id: PartitionId, region: &str) -> Vec<NodeId> {
+    let assigned = state.partition(id).into_iter().flat_map(|partition| &partition.replicas);
+    assigned
+        .filter_map(|node| state.node(*node))
+        .filter(|member| member.region == region && !regions::is_abandoned(state, member))
+        .map(|member| member.id)
+        .collect()
 }
 
 /// Returns the nodes that are `wanted` for a partition in a remote region, followed by those that they replace until they have the

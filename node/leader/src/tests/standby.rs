@@ -161,3 +161,14 @@ fn a_remote_replica_is_dropped_only_when_its_replacement_has_the_data() {
         assert_eq!(fixture.is_settled(), kept == 0);
     }
 }
+
+#[test]
+fn a_cut_does_not_end_the_drain_of_a_standby() {
+    let mut fixture = Fixture::new(1, &["a", "b", "b"]);
+    fixture.set(HOME_REGION.name, "a");
+    fixture.set(REGION_COPIES.name, "1");
+    fixture.settle();
+    fixture.apply(Action::SetMode { node: NodeId(2), mode: Mode::Draining });
+    fixture.fail(&[3, 2]);
+    assert_eq!(fixture.state.assigned_partitions(NodeId(2)).count(), 8);
+}
