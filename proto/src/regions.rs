@@ -1,7 +1,7 @@
 //! What a cluster's status says about its regions. `predis ctl` and the console both show it.
 
-use crate::admin::{Node, Partition, StatusReply, Wait};
-use std::collections::BTreeSet;
+use crate::admin::{Node, Partition, StatusReply, Wait, WaitReason};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The members of a cluster in one region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,10 @@ impl StatusReply {
     pub fn recovery_advice(&self, wait: &Wait) -> String {
         let holders: Vec<&Node> = wait.nodes.iter().filter_map(|id| self.node(*id)).collect();
         let running = holders.iter().find(|node| node.is_up());
-        let region = running.or(holders.first()).map_or("REGION", |node| &node.region);
+        let region = match running {
+            Some(node) => self.best_standby().unwrap_or(&node.region),
+            None => holders.first().map_or("REGION", |node| &node.region),
+        };
         let mut command = format!("predis ctl cluster recover {region}");
         let lost = self.lost_members();
         if !lost.is_empty() {
@@ -69,6 +72,18 @@ impl StatusReply {
                 "restart those nodes and run `{command}`, or give them up with `predis ctl cluster leave NODE`"
             ),
         }
+    }
+
+    /// Returns the region whose running nodes have the most advanced replica of the most waiting partitions.
+    fn best_standby(&self) -> Option<&str> {
+        let mut counts = BTreeMap::<&str, usize>::new();
+        for wait in self.waits.iter().filter(|wait| wait.reason() == WaitReason::Recovery) {
+            let running = wait.nodes.iter().filter_map(|id| self.node(*id)).filter(|node| node.is_up());
+            for region in running.map(|node| node.region.as_str()).collect::<BTreeSet<_>>() {
+                *counts.entry(region).or_default() += wait.partitions.len();
+            }
+        }
+        counts.into_iter().max_by_key(|(_, count)| *count).map(|(region, _)| region)
     }
 
     /// Returns the names of the members that are down in the regions where the waiting partitions were last served.

@@ -73,3 +73,15 @@ def test_wait_includes_the_remote_replicas_of_members_that_are_up(lab):
     regions.configure("copy-rate", "none")
     home[0].ctl("cluster", "wait", "--timeout", "90s")
     assert standby[0].connect(port=standby[0].cluster_port).info("replication")["replica_copies_readable"] == PARTITIONS
+
+
+def test_the_tools_prefer_the_more_advanced_of_two_standbys(lab):
+    regions = filled(lab, {"eu": 1, "us": 1, "ap": 1})
+    home, stale, current = regions["eu"], regions["us"], regions["ap"]
+    regions.network.cut("eu", "us")
+    fill(home[0].client, KEYS, "later")
+    current.wait_for_keys(KEYS, "later")
+    home.crash()
+    wait_until(lambda: "cluster recover ap --lost eu-1" in current[0].ctl("cluster", "status"), "the status names ap")
+    preview = wait_until(lambda: stale[0].ctl_json("cluster", "recover", "us", "--lost", "eu-1"), "us could recover")
+    assert "ap has more advanced replicas than us for 16 of the partitions" in preview["warnings"]

@@ -21,7 +21,7 @@ fn names(status: &StatusReply, ids: impl IntoIterator<Item = u64>) -> String {
 pub(crate) fn wait(status: &StatusReply, wait: &Wait) -> [String; 2] {
     let (count, nodes) = (partitions(wait.partitions.len()), names(status, wait.nodes.iter().copied()));
     let accept = "`predis ctl cluster accept-loss`";
-    match (wait.reason(), wait.remaining_ms) {
+    let [cause, remedy] = match (wait.reason(), wait.remaining_ms) {
         (WaitReason::Loading, _) => {
             [format!("{count} for {nodes} to load keys from disk"), "no action is needed".to_owned()]
         }
@@ -41,7 +41,18 @@ pub(crate) fn wait(status: &StatusReply, wait: &Wait) -> [String; 2] {
             format!("{count} for {nodes}, which may still have the data; no time limit"),
             format!("restart the nodes that are down, or end the wait with {accept}"),
         ],
+    };
+    // `accept-loss` acts on all waiting partitions, including those that a recovery would save.
+    match pending_recovery(status) {
+        Some(recovery) if !matches!(wait.reason(), WaitReason::Loading | WaitReason::Recovery) => {
+            [cause, status.recovery_advice(recovery)]
+        }
+        _ => [cause, remedy],
     }
+}
+
+fn pending_recovery(status: &StatusReply) -> Option<&Wait> {
+    status.waits.iter().find(|wait| wait.reason() == WaitReason::Recovery)
 }
 
 /// Returns advice for an operator who cannot forget `node` because partitions wait for its data. `None` if none do.

@@ -20,6 +20,8 @@ pub(super) struct BestReplicas {
     pub(super) choices: BTreeMap<PartitionId, Option<Candidate>>,
     /// Whether a member is still loading from disk, and may turn out to have more.
     pub(super) is_loading: bool,
+    /// The regions that were not searched, each with the number of partitions of which it has a better replica.
+    pub(super) better_regions: BTreeMap<String, usize>,
 }
 
 /// Searches the members in `region`, or all of them. Unless this is a dry run, waits until the chosen replicas are in memory.
@@ -54,26 +56,39 @@ async fn query(
     let partitions = (0..).map(PartitionId).zip(state.partitions());
     let vacant: Vec<_> = partitions.filter(|(_, partition)| partition.is_vacant()).collect();
     if vacant.is_empty() {
-        return Ok(BestReplicas { read, choices: BTreeMap::new(), is_loading: false });
+        return Ok(BestReplicas {
+            read,
+            choices: BTreeMap::new(),
+            is_loading: false,
+            better_regions: BTreeMap::new(),
+        });
     }
     let replies = ReplicaReports::query(&admin.shared.meta, &read, loads, admin.shared.timeout).await;
     let is_searched = |member: &Member| member.is_up() && region.is_none_or(|region| member.region == region);
-    let mut is_loading = false;
-    for Member { id, name, .. } in state.nodes().values().filter(|member| is_searched(member)) {
-        let report = replies.0.get(id).ok_or_else(|| {
-            Status::unavailable(format!(
-                "node {id} {name} is up but did not report its replicas: try again, or stop it"
-            ))
-        })?;
-        is_loading |= report.is_loading;
+    let is_silent = |member: &&Member| is_searched(member) && !replies.0.contains_key(&member.id);
+    if let Some(Member { id, name, .. }) = state.nodes().values().find(is_silent) {
+        return Err(Status::unavailable(format!(
+            "node {id} {name} is up but did not report its replicas: try again, or stop it"
+        )));
     }
-    // A replica with every committed write loses nothing, so it is used wherever it is.
+    // A node of the home region that has returned counts too, because its partitions may resume without any loss.
+    let is_loading = replies.0.values().any(|report| report.is_loading);
+    // A replica that was in sync to the end is better than any asynchronous one, so it is used wherever it is.
     let is_usable = |candidate: &Candidate| {
-        candidate.is_complete || state.node(candidate.holder.node).is_some_and(is_searched)
+        candidate.is_complete
+            || candidate.is_holders_log
+            || state.node(candidate.holder.node).is_some_and(is_searched)
     };
-    let choices = vacant
-        .into_iter()
-        .map(|(id, partition)| (id, replies.candidates(id, partition).into_iter().find(is_usable)))
-        .collect();
-    Ok(BestReplicas { read, choices, is_loading })
+    let mut choices = BTreeMap::new();
+    let mut better_regions = BTreeMap::new();
+    for (id, partition) in vacant {
+        let candidates = replies.candidates(id, partition);
+        let choice = candidates.iter().copied().find(is_usable);
+        let better = candidates.first().filter(|best| best.is_ahead_of(choice.as_ref()));
+        if let Some(member) = better.and_then(|best| state.node(best.holder.node)) {
+            *better_regions.entry(member.region.clone()).or_default() += 1;
+        }
+        choices.insert(id, choice);
+    }
+    Ok(BestReplicas { read, choices, is_loading, better_regions })
 }

@@ -82,8 +82,11 @@ fn warnings(found: &BestReplicas, region: &str) -> Vec<String> {
     let state = &found.read.state;
     let mut warnings = Vec::new();
     if found.is_loading {
+        warnings.push("nodes are still loading replicas from disk, so better ones may be found".to_owned());
+    }
+    for (other, count) in &found.better_regions {
         warnings
-            .push(format!("nodes in {region} are still loading replicas from disk, so more may be found"));
+            .push(format!("{other} has more advanced replicas than {region} for {count} of the partitions"));
     }
     let holders = state.partitions().iter().flat_map(|partition| async_holders(state, partition));
     let absent = holders.filter(|member| member.region == region && !member.is_up());

@@ -65,7 +65,7 @@ pub struct Candidate {
 
 impl Candidate {
     /// Returns true if this replica has received changes, and is more advanced than `other`, if there is one.
-    pub(crate) fn is_ahead_of(&self, other: Option<&Candidate>) -> bool {
+    pub fn is_ahead_of(&self, other: Option<&Candidate>) -> bool {
         let (_, _, last) = self.rank;
         last > Sequence(0) && other.is_none_or(|other| self.rank > other.rank)
     }

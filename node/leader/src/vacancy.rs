@@ -189,7 +189,12 @@ impl Vacancy<'_> {
             is_standby(candidate.holder.node)
                 && (candidate.is_ahead_of(best_at_home) || is_home_down && best_at_home.is_none())
         });
-        let better: BTreeSet<NodeId> = better.map(|candidate| candidate.holder.node).collect();
+        // The status advises a recovery from these nodes, so it must not name a staler standby.
+        let best = better.clone().next();
+        let better: BTreeSet<NodeId> = better
+            .filter(|candidate| best.is_none_or(|best| !best.is_ahead_of(Some(candidate))))
+            .map(|candidate| candidate.holder.node)
+            .collect();
         // Only a reply can rule out a replica. But a home region that has one of its own does not begin to wait for a standby that
         // is down.
         let silent = regions::async_holders(self.state, self.partition)

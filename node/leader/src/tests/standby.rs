@@ -172,3 +172,14 @@ fn a_cut_does_not_end_the_drain_of_a_standby() {
     fixture.fail(&[3, 2]);
     assert_eq!(fixture.state.assigned_partitions(NodeId(2)).count(), 8);
 }
+
+#[test]
+fn the_wait_names_the_most_advanced_of_two_standbys() {
+    let mut fixture = Fixture::new(1, &["a", "b", "c"]);
+    fixture.set(HOME_REGION.name, "a");
+    fixture.set(REGION_COPIES.name, "1");
+    fixture.settle();
+    fixture.fail(&[1]);
+    assert_eq!(fixture.decide(&[(2, outdated(5)), (3, outdated(6))]), [3].into());
+    assert_eq!(fixture.decide(&[(2, outdated(6)), (3, outdated(6))]), [2, 3].into());
+}
