@@ -50,6 +50,10 @@ fn pending_bytes(primary: &PrimaryState, now_us: u64) -> usize {
     primary.captures.iter().map(|capture| capture.backpressure_bytes()).fold(replicas, usize::max)
 }
 
+fn has_pipelined_replica(primary: &PrimaryState) -> bool {
+    primary.stream.replicas().any(|replica| primary.stream.is_pipelined(replica))
+}
+
 impl Replication {
     /// Passes a change to the partition's readers, and charges it to the throttle. Returns the delay for its writer, if any.
     #[cold]
@@ -88,10 +92,9 @@ impl Replication {
         let lag_bytes = primary.stream.responsive_lag(now_us).in_sync_bytes;
         primary.log_usage.report(&self.log_totals, log_bytes, lag_bytes);
         // One value may be larger than the limit of all logs. It must not cost the replicas in other regions a full sync.
-        let stream = &primary.stream;
-        let largest_bytes = stream.largest_entry_bytes();
+        let largest_bytes = primary.stream.largest_entry_bytes();
         let is_exempt = largest_bytes > self.partitions.buffer_limits.all_logs_bytes() / 4
-            && stream.replicas().any(|replica| stream.is_pipelined(replica));
+            && has_pipelined_replica(primary);
         primary.log_usage.exempt(if is_exempt { largest_bytes } else { 0 });
         primary.flow_control_above_bytes = (log_bytes + REPORT_STEP_BYTES).min(ALWAYS_CHECKED_BYTES);
     }
@@ -99,10 +102,15 @@ impl Replication {
     /// Updates the node's totals if they may overstate a partition's log. Call it after the log may have been trimmed.
     #[inline]
     pub(super) fn report_shrunk_log(&self, primary: &mut PrimaryState, now_us: u64) {
-        if primary.log_usage.has_lag_or_exceeds(primary.stream.log_bytes() + REPORT_STEP_BYTES) {
+        // A write cannot shed its own change. Once the nearby replicas have it, no timeout would free it either.
+        let must_shed = self.are_logs_full() && has_pipelined_replica(primary);
+        if must_shed || primary.log_usage.has_lag_or_exceeds(primary.stream.log_bytes() + REPORT_STEP_BYTES) {
             // The next check is never postponed. Otherwise frequent replies would let a log grow without one.
             let due_bytes = primary.flow_control_above_bytes;
             self.report_log(primary, now_us);
+            if must_shed {
+                self.shed_if_full(primary, now_us);
+            }
             primary.flow_control_above_bytes = primary.flow_control_above_bytes.min(due_bytes);
         }
     }
@@ -124,7 +132,14 @@ impl Replication {
             }
             primary.stream.restart_ack_timer(queue.to, now_us);
         }
-        primary.backlog_until_us = None;
+        // The backlog may be for a region that has long returned. Its unsent changes are given up only if that is not enough.
+        if primary.backlog_until_us.take().is_some() && has_pipelined_replica(primary) {
+            primary.stream.keep_backlog(0, now_us);
+            self.report_log(primary, now_us);
+            if !self.are_logs_full() {
+                return;
+            }
+        }
         primary.stream.shed(now_us);
         self.report_log(primary, now_us);
     }

@@ -521,3 +521,26 @@ async fn one_value_beyond_the_limit_of_all_logs_is_kept_for_another_region() {
     let update = build().updates.remove(0);
     assert!(update.page.is_none() && update.size_bytes() > 5 << 20);
 }
+
+#[tokio::test(start_paused = true)]
+async fn large_values_for_a_slow_region_do_not_overfill_the_logs() {
+    let pair = small_node();
+    let replication = &pair.first.engine.replication;
+    let standby = Replica { node: predis_types::NodeId(9), ..OTHER };
+    let write = commands(&[&format!("SET k {}", "v".repeat(1 << 20))]);
+    for id in 0..10 {
+        let assigned = [ME, OTHER, standby].into();
+        pair.first.hold(
+            id,
+            Some(ME),
+            2,
+            Members { assigned, asynchronous: [standby].into(), ..members(2, &[ME, OTHER]) },
+        );
+        let queue = replication.queue_to(standby).unwrap();
+        replication.build_remote_message(&queue, &[(PartitionId(id), false)], 1000, true);
+        drop(pair.first.submit(id, TENANT, write.clone()));
+        replicate_all(&pair);
+    }
+    let log_bytes = replication.progress().log_bytes;
+    assert!((3 << 20..6 << 20).contains(&log_bytes), "{log_bytes}");
+}
