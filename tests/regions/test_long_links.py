@@ -71,6 +71,14 @@ def test_a_link_that_is_too_slow_is_reported_and_leaves_the_replicas_intact(lab)
         assert home.samples("predis_replication_overloaded_links") == [1]
         assert_stays(lambda: len(standby.local_keys(KEYS)) == KEYS, "the standby keeps its keys", 10)
         assert disruptions(regions) == before
+
+        # After a cut, the primary has to measure the link again before it may erase a replica.
+        regions.network.cut("eu", "us")
+        regions["eu"].wait_sees(regions["us"], "down")
+        regions.network.heal()
+        wait_until(lambda: home.log().count("postponing full syncs") == 2, "the replica has reported its position")
+        pages = before["full sync pages"]
+        assert_stays(lambda: disruptions(regions)["full sync pages"] == pages, "no full sync begins", 6)
         link.bytes_per_second = float("inf")
     fill(home.client, KEYS, "later")
     regions["us"].wait_for_keys(KEYS, "later")

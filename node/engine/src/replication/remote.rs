@@ -30,7 +30,7 @@ impl Replication {
     }
 
     /// Like [`Replication::build_message`], but earlier messages may still be in flight. They must be delivered, and their outcomes
-    /// reported, in order. Unless `may_begin_syncs`, a replica that needs a full sync keeps its old data and waits.
+    /// reported, in order. Unless `may_begin_syncs`, an asynchronous replica that needs a full sync keeps its old data.
     pub fn build_remote_message(
         &self,
         queue: &ReplicationQueue,
@@ -41,10 +41,10 @@ impl Replication {
         let mut message = RemoteMessage::default();
         let mut syncs = Vec::new();
         for &(id, _) in due {
-            let Some(status) = self.poll_pipeline(id, queue.to) else { continue };
+            let Some((status, is_async)) = self.poll_pipeline(id, queue.to) else { continue };
             message.written_bytes += status.written_bytes;
-            message.has_overrun |= status.has_overrun;
-            syncs.extend(status.next_page.map(|index| (index == 0, id)));
+            message.has_overrun |= status.has_overrun && is_async;
+            syncs.extend(status.next_page.map(|index| (index == 0, is_async, id)));
         }
 
         let lease_valid = self.partitions.lease.is_valid();
@@ -70,8 +70,10 @@ impl Replication {
 
         // Syncs that have begun come first, so that few replicas are incomplete at a time.
         syncs.sort_unstable();
-        for (is_first_page, id) in syncs {
-            if remaining_bytes == 0 || is_first_page && (message.has_overrun || !may_begin_syncs) {
+        for (is_first_page, is_async, id) in syncs {
+            // A replica that is to join the in-sync set slows the writers down instead, so its sync always finishes.
+            let is_postponed = is_first_page && is_async && (message.has_overrun || !may_begin_syncs);
+            if remaining_bytes == 0 || is_postponed {
                 break;
             }
             if let Some(update) = self.build_update(id, queue, remaining_bytes, false, lease_valid, true) {
@@ -96,8 +98,10 @@ impl Replication {
         }
     }
 
-    fn poll_pipeline(&self, id: PartitionId, to: Replica) -> Option<PipelineStatus> {
+    /// Returns a replica's status, and whether it is asynchronous.
+    fn poll_pipeline(&self, id: PartitionId, to: Replica) -> Option<(PipelineStatus, bool)> {
         let mut locked = self.partitions.get(id)?.lock();
-        locked.replica.as_mut()?.as_primary_mut()?.stream.poll_pipeline(to)
+        let stream = &mut locked.replica.as_mut()?.as_primary_mut()?.stream;
+        Some((stream.poll_pipeline(to)?, stream.members().asynchronous.contains(&to)))
     }
 }

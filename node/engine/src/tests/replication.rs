@@ -471,7 +471,7 @@ fn a_pipelined_full_sync_survives_writes_and_broken_streams() {
         for n in 0..2000 {
             pair.first.ask(0, commands(&[&format!("SET key-{n} {n}")]));
         }
-        pair.agree(ME, 2, members(2, &[ME]));
+        pair.agree(ME, 2, Members { asynchronous: [OTHER].into(), ..members(2, &[ME]) });
         let replication = &pair.first.engine.replication;
         let queue = pair.queue();
         let mut in_flight: Vec<crate::PartitionUpdate> = Vec::new();

@@ -59,8 +59,6 @@ pub(super) struct Pipeline {
     pub(super) is_flowing: bool,
     /// The size of the entries that were appended since the last poll.
     pub(super) written_bytes: u64,
-    /// Whether the log has dropped unsent entries since the last poll.
-    pub(super) has_overrun: bool,
 }
 
 /// A full sync's batch of keys that has been sent but not acknowledged.
@@ -95,6 +93,8 @@ pub(super) struct Peer {
     pub(super) awaits_disk: bool,
     /// The time since which the primary has been waiting for an acknowledgement, in microseconds.
     pub(super) awaiting_ack_since: Option<u64>,
+    /// Whether the log has dropped entries that the replica needs, since the pipeline was last polled.
+    pub(super) has_overrun: bool,
     /// `None` if at most one part is in flight.
     pub(super) pipeline: Option<Pipeline>,
 }
@@ -113,6 +113,7 @@ impl Peer {
             is_joining: false,
             awaits_disk: false,
             awaiting_ack_since: Some(now),
+            has_overrun: false,
             pipeline: None,
         }
     }

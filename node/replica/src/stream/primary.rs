@@ -228,11 +228,9 @@ impl<R: EntryStore> PrimaryStream<R> {
         let first = Sequence(0);
         let entries = Entries::default();
         let probe = Part { epoch, session, first, entries, committed, last, page: None, history: Vec::new() };
-        if let Some(pipeline) = peer.pipeline
-            && matches!(&peer.stage, Stage::FullSync(sync) if !sync.has_begun())
-        {
+        if peer.pipeline.is_some() && matches!(&peer.stage, Stage::FullSync(sync) if !sync.has_begun()) {
             // The caller must learn of an overrun before the first page erases the replica's data.
-            if !may_page || pipeline.has_overrun {
+            if !may_page || peer.has_overrun {
                 return None;
             }
             peer.resume_from(last);
@@ -245,9 +243,7 @@ impl<R: EntryStore> PrimaryStream<R> {
             Stage::Unknown => Some(Part { history: self.history(), ..probe }),
             Stage::Streaming | Stage::FullSync(_) if peer.sent < self.log.base() => {
                 // The next entry that the replica needs has been trimmed from the log.
-                if let Some(pipeline) = &mut peer.pipeline {
-                    pipeline.has_overrun = true;
-                }
+                peer.has_overrun = peer.pipeline.is_some();
                 self.require_full_sync(to);
                 self.next_part_throttled(to, max_bytes, may_page)
             }
@@ -330,6 +326,9 @@ impl<R: EntryStore> PrimaryStream<R> {
             return false;
         }
         if peer.handle_ack(ack, base) {
+            // A standby that returns from a cut also has data to lose. Its first reply arrives before it is pipelined.
+            let has_data = ack.full_sync.is_none() && ack.matched > Sequence(0);
+            peer.has_overrun |= has_data && self.members.asynchronous.contains(&from);
             self.require_full_sync(from);
         }
         let Some(peer) = self.peers.get_mut(&from) else { return false };

@@ -76,6 +76,11 @@ impl LinkLoad {
         self.stayed_behind || self.hold.is_some()
     }
 
+    /// Returns true if a whole period has passed in which the link had no space for another message.
+    pub(super) fn is_starved(&self, now: Instant) -> bool {
+        now.duration_since(self.period_start) >= 2 * PERIOD
+    }
+
     /// Returns how much padding to add to a message that has `free_bytes` of space left.
     pub(super) fn take_padding(&mut self, free_bytes: usize) -> usize {
         let bytes = self.padding_bytes.min(free_bytes);

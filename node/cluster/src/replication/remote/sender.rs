@@ -120,8 +120,10 @@ impl RemoteSender {
         queue.set_overloaded(self.load.is_overloaded());
         let to = queue.to.node;
         match (could_begin_syncs, self.load.may_begin_syncs()) {
-            (true, false) => tracing::warn!(%to, "the link to a replica is too slow: postponing full syncs"),
-            (false, true) => tracing::info!(%to, "the link to a replica keeps up again: starting full syncs"),
+            (true, false) => {
+                tracing::warn!(%to, "a replica is far behind: postponing full syncs while its link is too slow")
+            }
+            (false, true) => tracing::info!(%to, "the link to a replica keeps up: starting full syncs"),
             _ => {}
         }
 
@@ -147,6 +149,9 @@ impl RemoteSender {
             self.channels.round_trips().record(addr, progress.latency);
         }
         if progress.is_large {
+            if self.load.is_starved(now) {
+                self.exchange.queue.set_overloaded(true);
+            }
             let until = self.link.deadline().unwrap_or(now + self.link.stall_timeout());
             self.exchange.suspend_ack_timeout(until.saturating_duration_since(now));
         }

@@ -27,7 +27,7 @@ impl<R: EntryStore> PrimaryStream<R> {
         let pipeline = peer.pipeline.get_or_insert_default();
         pipeline.is_flowing |= is_streaming;
         let written_bytes = take(&mut pipeline.written_bytes);
-        let has_overrun = take(&mut pipeline.has_overrun);
+        let has_overrun = take(&mut peer.has_overrun);
         let next_page = match &peer.stage {
             Stage::FullSync(sync) if !peer.awaits_sync_position() => sync.next_page(self.log.last()),
             _ => None,
