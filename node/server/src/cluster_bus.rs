@@ -1,7 +1,7 @@
 //! The cluster bus, which sends Pub/Sub messages, scripts, invalidations and queries to all other members that are up.
 //!
 //! ```text
-//! broadcast, query --> a queue for each member --> one call at a time, with everything queued --> Replica.Relay
+//! broadcast, query --> a queue for each member --> one call at a time, with a batch of them --> Replica.Relay
 //! ```
 //! A node's messages arrive in order and at most once. Messages for a member that is unreachable or too slow are dropped
 //! and counted. The type of a message is [`Note`]. This module only transports messages; `bus_handler` interprets them.
@@ -25,9 +25,10 @@ use std::{
 use tokio::{
     sync::{Notify, oneshot, watch},
     task::{AbortHandle, JoinSet},
+    time::Instant,
 };
 
-/// While a member's queue is larger than this, senders that are able to wait do so. See [`ClusterBus::is_congested`].
+/// While a member's queue is larger than this, senders that are able to wait do so. See [`ClusterBus::congested_scope`].
 const BACKPRESSURE_BYTES: usize = 1 << 20;
 
 /// While a member's queue is larger than this, new messages for the member are dropped.
@@ -36,9 +37,15 @@ const MAX_QUEUE_BYTES: usize = 32 << 20;
 /// The timeout of one call, not including the allowance for round trips.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A call to another region gets extra time to transfer its messages at this rate. No publisher slows down for such a link, so a
-/// fixed timeout would drop every large burst.
+/// A call to another region gets extra time to transfer its messages at this rate. A fixed timeout would drop every large
+/// message.
 const SLOW_LINK_BYTES_PER_MS: usize = 500;
+
+/// The smallest limit on the size of a call to another region.
+const MIN_CALL_BYTES: usize = 64 << 10;
+
+/// The time that a call to another region should take, in addition to two round trips.
+const CALL_SLACK: Duration = Duration::from_millis(50);
 
 /// The members for whose replies a sender waits. Each scope includes those before it, and within one region all are the same.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,10 +101,21 @@ struct Queue {
 }
 
 impl Queue {
-    /// Removes and returns the queued messages.
-    fn take(&mut self) -> Queue {
-        let empty = Queue { scope: self.scope, wakeup: self.wakeup.clone(), ..Queue::default() };
-        std::mem::replace(self, empty)
+    /// Removes and returns the oldest messages, until they have reached `max_bytes`.
+    fn take(&mut self, max_bytes: usize) -> Queue {
+        let mut taken = Queue { scope: self.scope, ..Queue::default() };
+        let mut count = 0;
+        while let Some(queued) = self.messages.get(count).filter(|_| taken.size_bytes < max_bytes) {
+            taken.size_bytes += size_bytes(&queued.message);
+            count += 1;
+        }
+        let rest = self.messages.split_off(count);
+        taken.messages = std::mem::replace(&mut self.messages, rest);
+        self.size_bytes -= taken.size_bytes;
+        if !self.messages.is_empty() {
+            self.wakeup.notify_one();
+        }
+        taken
     }
 
     /// Returns the timeout of a call that sends the queued messages.
@@ -106,6 +124,18 @@ impl Queue {
             if self.scope == Scope::Region { 0 } else { self.size_bytes / SLOW_LINK_BYTES_PER_MS };
         CALL_TIMEOUT + 4 * round_trip + Duration::from_millis(transfer_ms as u64)
     }
+}
+
+/// Returns the memory that a queued message takes.
+fn size_bytes(message: &Note) -> usize {
+    size_of::<Note>() + message.args.iter().map(|arg| size_of::<Bytes>() + arg.len()).sum::<usize>()
+}
+
+/// Returns the size limit for the next call to another region, after `sent_bytes` took `latency`. A burst then waits in its queue
+/// instead of on the link, where Raft and replication would wait behind it.
+fn next_call_bytes(sent_bytes: usize, latency: Duration, round_trip: Duration) -> usize {
+    let gain = (2 * round_trip + CALL_SLACK).div_duration_f64(latency).min(4.0);
+    ((sent_bytes as f64 * gain) as usize).max(MIN_CALL_BYTES)
 }
 
 /// The outgoing message queues of one incarnation of a node.
@@ -152,11 +182,13 @@ impl ClusterBus {
         self.enqueue(message, Recipients::Only(node), Some(Scope::Cluster)).pop()?.await.ok()
     }
 
-    /// Returns true if the queue of a member in this region is so large that publishers should wait.
-    pub fn is_congested(&self) -> bool {
+    /// Returns the widest scope with a queue so large that publishers should wait for it. They never wait for a standby region.
+    pub(crate) fn congested_scope(&self) -> Option<Scope> {
         lock(&self.queues)
             .values()
-            .any(|queue| queue.scope == Scope::Region && queue.size_bytes > BACKPRESSURE_BYTES)
+            .filter(|queue| queue.scope <= Scope::Serving && queue.size_bytes > BACKPRESSURE_BYTES)
+            .map(|queue| queue.scope)
+            .max()
     }
 
     /// Records an incoming call, and returns false if a later one from its sender has arrived. A link that heals can still
@@ -172,9 +204,9 @@ impl ClusterBus {
         *latest == position
     }
 
-    /// Returns true if `node` is up and in another region.
-    pub(crate) fn is_in_other_region(&self, node: NodeId) -> bool {
-        lock(&self.queues).get(&node).is_some_and(|queue| queue.scope != Scope::Region)
+    /// Returns true if `node` is up and outside `scope`.
+    pub(crate) fn is_beyond(&self, scope: Scope, node: NodeId) -> bool {
+        lock(&self.queues).get(&node).is_some_and(|queue| queue.scope > scope)
     }
 
     /// Returns the number of messages that may not have reached a member.
@@ -229,8 +261,7 @@ impl ClusterBus {
             let wants_reply = awaited.is_some_and(|scope| queue.scope <= scope);
             let (reply_to, receiver) = wants_reply.then(oneshot::channel).unzip();
             receivers.extend(receiver);
-            let args_bytes: usize = message.args.iter().map(|arg| size_of::<Bytes>() + arg.len()).sum();
-            queue.size_bytes += size_of::<Note>() + args_bytes;
+            queue.size_bytes += size_bytes(message);
             queue.messages.push(QueuedMessage { message: message.clone(), reply_to });
             queue.wakeup.notify_one();
         }
@@ -297,9 +328,13 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
     let meta = &context.meta;
     // A burst can occupy a link between regions for seconds, and must not hold up Raft's connection.
     let remote_channels = meta.channels().separate_pool();
+    let mut remote_call_bytes = MIN_CALL_BYTES;
+    let mut min_latency = Duration::MAX;
     loop {
         wakeup.notified().await;
-        let queue = lock(&bus.queues).get_mut(&node).map(Queue::take);
+        let queue = lock(&bus.queues).get_mut(&node).map(|queue| {
+            queue.take(if queue.scope == Scope::Region { usize::MAX } else { remote_call_bytes })
+        });
         let Some(queue) = queue else { continue };
         let scope = queue.scope;
         let timeout = queue.call_timeout(context.round_trip);
@@ -320,8 +355,13 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
             ReplicaClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).relay(request).await
         };
         let channels = if scope == Scope::Region { &**meta.channels() } else { &remote_channels };
+        let sent_at = Instant::now();
         match channels.call(&addr, timeout, call).await {
             Ok(response) => {
+                let latency = sent_at.elapsed();
+                min_latency = min_latency.min(latency);
+                remote_call_bytes =
+                    next_call_bytes(queue.size_bytes, latency, context.round_trip.max(min_latency));
                 for (reply_to, reply) in reply_senders.into_iter().zip(response.answers) {
                     if let Some(reply_to) = reply_to {
                         // The task that sent the query may have ended.
@@ -381,15 +421,35 @@ mod tests {
     }
 
     #[test]
-    fn only_a_full_queue_in_the_own_region_slows_publishers_down() {
-        for (scope, is_in_region) in [(Scope::Region, true), (Scope::Cluster, false)] {
+    fn a_full_queue_slows_publishers_down_unless_it_is_for_a_standby() {
+        for (scope, is_in_region) in [(Scope::Region, true), (Scope::Serving, false), (Scope::Cluster, false)]
+        {
             let bus = bus_with(&[scope]);
             bus.broadcast(&publish(MAX_QUEUE_BYTES));
             bus.broadcast(&publish(1));
-            assert_eq!(bus.is_congested(), is_in_region);
+            assert_eq!(bus.congested_scope().is_some(), scope != Scope::Cluster);
             assert_eq!((bus.dropped(), bus.dropped_in_region()), (1, u64::from(is_in_region)));
             let timeout = lock(&bus.queues)[&NodeId(0)].call_timeout(Duration::ZERO);
             assert_eq!(timeout == CALL_TIMEOUT, is_in_region);
         }
+    }
+
+    #[test]
+    fn a_burst_crosses_a_slow_link_in_calls_that_take_about_two_round_trips() {
+        let bus = bus_with(&[Scope::Cluster]);
+        (0..2000).for_each(|_| bus.broadcast(&publish(10_000)));
+        let mut queue = lock(&bus.queues).remove(&NodeId(0)).unwrap();
+        let round_trip = Duration::from_millis(200);
+        let mut max_bytes = MIN_CALL_BYTES;
+        let mut counts = Vec::new();
+        while queue.size_bytes > 0 {
+            let call = queue.take(max_bytes);
+            // The link carries one byte per microsecond.
+            let latency = round_trip + Duration::from_micros(call.size_bytes as u64);
+            max_bytes = next_call_bytes(call.size_bytes, latency, round_trip);
+            counts.push(call.messages.len());
+        }
+        assert_eq!(counts.iter().sum::<usize>(), 2000);
+        assert!((24..28).contains(counts.iter().max().unwrap()), "{counts:?}");
     }
 }

@@ -21,23 +21,23 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
     let mut replies = vec![server.handle_bus_message(&message).await];
     let bus = &server.context.channels.bus;
     let announced = &server.context.channels.remote;
-    let is_in_other_region = |node| bus.is_in_other_region(node);
     match (session.listener, message.topic()) {
         (ListenerKind::Proxy, Topic::Publish) => {
-            replies.extend(bus.broadcast_and_wait(&message, Scope::Region).await);
-            let elsewhere = announced.receiver_count_on(&message, is_in_other_region);
+            let scope = bus.congested_scope().unwrap_or(Scope::Region);
+            replies.extend(bus.broadcast_and_wait(&message, scope).await);
+            let elsewhere = announced.receiver_count_on(&message, |node| bus.is_beyond(scope, node));
             return Ok(Reply::Integer(sum_counts(&replies, 0) + elsewhere as i64));
         }
         (ListenerKind::Proxy, _) => {
             replies.extend(bus.query(&message, Scope::Region).await);
-            replies.extend(announced.inspect(&message, is_in_other_region));
+            replies.extend(announced.inspect(&message, |node| bus.is_beyond(Scope::Region, node)));
         }
         // When the cluster bus is congested, wait for delivery. This slows the publisher down before messages have to
         // be dropped.
-        (_, Topic::Publish) if bus.is_congested() => {
-            drop(bus.broadcast_and_wait(&message, Scope::Region).await)
-        }
-        (_, Topic::Publish) => bus.broadcast(&message),
+        (_, Topic::Publish) => match bus.congested_scope() {
+            Some(scope) => drop(bus.broadcast_and_wait(&message, scope).await),
+            None => bus.broadcast(&message),
+        },
         _ => {}
     }
     Ok(merge_replies(&message, &replies))

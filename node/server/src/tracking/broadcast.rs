@@ -164,7 +164,7 @@ impl Server {
         let message = bus_message(tenant, Topic::TrackPrefixes, &prefixes);
         let mut replies = bus.broadcast_and_wait(&message, Scope::Serving).await;
         for reply in &mut replies {
-            keep_relevant_drops(reply, |node| bus.is_in_other_region(node));
+            keep_relevant_drops(reply, |node| bus.is_beyond(Scope::Region, node));
         }
         // Each reply holds the node's id, its incarnation and its count of dropped messages. If a reply is missing or
         // differs from the previous one, an invalidation may have been lost.
