@@ -48,6 +48,8 @@ pub(crate) struct Core {
     routing: ArcSwap<Routing>,
     pub(crate) budget: Budget,
     turn: AtomicUsize,
+    /// Selects the node for all PUBLISH commands. Messages that different nodes relay could overtake each other.
+    publish_turn: usize,
     /// Told when a node knew better than the view.
     pub(crate) outdated: Arc<Notify>,
 }
@@ -56,10 +58,12 @@ impl Core {
     pub(crate) fn new(reach: Reach, view: Arc<View>, outdated: Arc<Notify>) -> Core {
         let reach = Arc::new(reach);
         let upstreams = Upstreams::new(reach.clone());
+        let turn = reach.with_rng(|rng| rng.below(1 << 16)) as usize;
         Core {
             routing: ArcSwap::from_pointee(Routing::new(view, &upstreams)),
             budget: Budget::new(&reach.settings.retry, Instant::now()),
-            turn: AtomicUsize::new(reach.with_rng(|rng| rng.below(1 << 16)) as usize),
+            turn: AtomicUsize::new(turn),
+            publish_turn: turn,
             upstreams,
             reach,
             outdated,
@@ -129,7 +133,11 @@ impl Core {
         deadline: &Deadline,
         trail: &mut Trail,
     ) -> Result<Reply, CallError> {
-        let turn = if place == Place::Any { self.turn.fetch_add(1, Relaxed) } else { 0 };
+        let turn = match place {
+            Place::Any if call.spec.id == CommandId::Publish => self.publish_turn,
+            Place::Any => self.turn.fetch_add(1, Relaxed),
+            Place::Partition { .. } => 0,
+        };
         let mut redirected = None;
         loop {
             if trail.has_timed_out() {
