@@ -692,7 +692,7 @@ impl Connection {
     }
 
     /// Counts a command as failed if its reply, which begins at byte `start` of the output, is an error.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn record_if_error(&self, spec: &CommandSpec, start: usize) {
         if let Some((b'-', rest)) = self.output.bytes[start..].split_first() {
             let message = rest.split(|byte| *byte == b'\r').next().unwrap_or_default();

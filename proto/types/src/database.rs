@@ -6,7 +6,7 @@
 //! Bytes followed by their CRC have the CRC 0, which is where every CRC begins: so a key has the same slot with its prefix and
 //! without, and placement, replication and backups know nothing of databases.
 
-use crate::slot::CRC;
+use crate::slot::crc16;
 use std::borrow::Cow;
 
 const MAGIC: [u8; 5] = *b"\xff\0db\xfe";
@@ -35,7 +35,7 @@ impl Database {
 
     fn prefix(self) -> [u8; PREFIX_BYTES] {
         let [a, b, c, d, e] = MAGIC;
-        let [high, low] = CRC.checksum(&[a, b, c, d, e, self.0]).to_be_bytes();
+        let [high, low] = crc16(&[a, b, c, d, e, self.0]).to_be_bytes();
         [a, b, c, d, e, self.0, high, low]
     }
 

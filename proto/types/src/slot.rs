@@ -12,8 +12,8 @@ use std::{fmt, ops::Range};
 /// How many hash slots a Redis Cluster has.
 pub const SLOTS: u16 = 16384;
 
-// The sixteen-lane table costs 8 KiB and hashes short keys several times faster than one byte a step.
-pub(crate) const CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
+// The sixteen-lane table costs 8 KiB and hashes several times faster than one byte a step.
+const CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
 /// A Redis hash slot, always below [`SLOTS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -41,7 +41,22 @@ impl fmt::Display for Slot {
 /// The slot of a key as Redis Cluster computes it: only the first non-empty `{...}` counts, if there is one.
 #[inline]
 pub fn key_slot(key: &[u8]) -> Slot {
-    Slot(CRC.checksum(hash_tag(key)) % SLOTS)
+    Slot(crc16(hash_tag(key)) % SLOTS)
+}
+
+/// Returns the CRC16/XMODEM of `bytes`. It is compiled here, where the algorithm's parameters are constants.
+#[inline(never)]
+pub(crate) fn crc16(bytes: &[u8]) -> u16 {
+    // Only whole blocks use all lanes. The CRC starts at 0, so leading zeros do not change it.
+    let mut block = [0; 16];
+    let input = match bytes.len() {
+        len @ 8..16 => {
+            block[16 - len..].copy_from_slice(bytes);
+            &block
+        }
+        _ => bytes,
+    };
+    CRC.checksum(input)
 }
 
 #[inline]
@@ -177,5 +192,13 @@ mod tests {
         }
         assert!(PartitionCount::new(0).is_none() && PartitionCount::new(3).is_none());
         assert!(PartitionCount::new(32768).is_none());
+    }
+
+    #[test]
+    fn padding_does_not_change_the_crc() {
+        let bytes: Vec<u8> = (200..240).collect();
+        for len in 0..bytes.len() {
+            assert_eq!(crc16(&bytes[..len]), CRC.checksum(&bytes[..len]));
+        }
     }
 }

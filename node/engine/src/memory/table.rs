@@ -117,6 +117,7 @@ pub(crate) struct TenantTable {
 
 impl TenantTable {
     /// Returns the tenant's primary pool, or `None` if the tenant does not exist.
+    #[inline]
     pub(crate) fn pool(&self, tenant: TenantId) -> Option<&Arc<Pool>> {
         self.tenants.get(&tenant).map(|tenant| &tenant.primary_pool)
     }

@@ -173,6 +173,7 @@ impl ReplicaState {
 pub(crate) struct Pools(SmallVec<[(TenantId, Arc<Pool>); 1]>);
 
 impl Pools {
+    #[inline]
     pub(crate) fn get(&self, tenant: TenantId) -> Option<&Arc<Pool>> {
         self.0.iter().find(|(owner, _)| *owner == tenant).map(|(_, pool)| pool)
     }
