@@ -6,7 +6,10 @@
 //!
 //! The caller reads and writes the backup files.
 
-use super::{change::Admin, guard::Permit};
+use super::{
+    change::{Admin, is_renewable},
+    guard::Permit,
+};
 use futures_util::stream::{self, BoxStream};
 use predis_cluster::NodeState;
 use predis_engine::{BackupChunk, KeyspaceCommand, KeyspaceReply, PartitionReader, ReadError, Rejection};
@@ -54,16 +57,24 @@ impl Backup {
         Ok(self.running()?.serving.clone())
     }
 
-    /// Checks the fencing token against this node's local metadata, which may be stale.
-    fn check_token(&self, restore: bool, token: u64) -> Result<(), Status> {
-        if holds_lease(&self.admin.shared.meta.published().state, restore, token) {
-            return Ok(());
+    /// Returns metadata that satisfies `is_valid`, or `None` if the latest does not. This node's own metadata may lag, so only a
+    /// linearizable read can reject a call for good.
+    async fn state_with(
+        &self,
+        permit: &Permit,
+        is_valid: impl Fn(&ClusterState) -> bool,
+    ) -> Result<Option<Arc<ClusterState>>, Status> {
+        let local = self.admin.shared.meta.published().state;
+        if is_valid(&local) {
+            return Ok(Some(local));
         }
-        let role = role(restore);
-        let node = self.admin.shared.node;
-        Err(Status::aborted(format!(
-            "token {token} does not match the {role} in progress, according to node {node}"
-        )))
+        Ok(Some(self.admin.read_for(permit).await?.state).filter(|state| is_valid(state)))
+    }
+
+    /// Checks the fencing token. A node whose metadata lags may accept a token that has just been replaced.
+    async fn check_token(&self, permit: &Permit, restore: bool, token: u64) -> Result<(), Status> {
+        let state = self.state_with(permit, |state| holds_lease(state, restore, token)).await?;
+        state.map(drop).ok_or_else(|| token_mismatch(restore, token))
     }
 
     /// Converts a read error to a gRPC status. If the partition has moved, the message names its primary.
@@ -90,6 +101,10 @@ impl Backup {
 
 fn role(restore: bool) -> &'static str {
     if restore { "restore" } else { "backup" }
+}
+
+fn token_mismatch(restore: bool, token: u64) -> Status {
+    Status::failed_precondition(format!("token {token} does not match a {} in progress", role(restore)))
 }
 
 /// Returns true if `token` is that of the backup lease (or the restore lease, with `restore`), and the other lease is not newer.
@@ -128,15 +143,15 @@ impl backup_server::Backup for Backup {
         let BeginBackupRequest { restore, token } = request.into_inner();
         let acquired = self.admin.change(&permit, |state, at_ms| {
             let role = role(restore).to_owned();
-            let holder = self.admin.holder(state)?;
+            let this_node = self.admin.holder(state)?;
             ensure_no_other_lease(state, at_ms, token)?;
-            let token = match token {
-                0 => state.next_fencing_token(),
-                token if holds_lease(state, restore, token) => token,
-                token => {
-                    let message = format!("token {token} does not match a {role} in progress");
-                    return Err(Status::failed_precondition(message));
+            let (holder, token) = match state.roles().get(&role) {
+                _ if token == 0 => (this_node, state.next_fencing_token()),
+                // A renewal keeps the holder, so that it can come through any node.
+                Some(lease) if holds_lease(state, restore, token) && is_renewable(state, lease) => {
+                    (lease.holder, token)
                 }
+                _ => return Err(token_mismatch(restore, token)),
             };
             let until_ms = at_ms.saturating_add(LEASE_MS);
             Ok(Some(Action::AcquireRole { role, holder, token, until_ms }))
@@ -152,7 +167,8 @@ impl backup_server::Backup for Backup {
         let EndBackupRequest { restore, token } = request.into_inner();
         let released = self.admin.change(&permit, |state, _| {
             let role = role(restore).to_owned();
-            let holder = self.admin.holder(state)?;
+            let lease = state.roles().get(&role).filter(|lease| lease.token == token);
+            let holder = lease.ok_or_else(|| token_mismatch(restore, token))?.holder;
             Ok(Some(Action::ReleaseRole { role, holder, token }))
         });
         released.await?;
@@ -162,7 +178,7 @@ impl backup_server::Backup for Backup {
     async fn read(&self, request: Request<ReadBackupRequest>) -> Result<Response<Self::ReadStream>, Status> {
         let permit = Permit::of(&request)?;
         let ReadBackupRequest { partition, token, interleave_changes } = request.into_inner();
-        self.check_token(false, token)?;
+        self.check_token(&permit, false, token).await?;
         let _stream_permit = self.readers.clone().try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!(
                 "this node is already streaming {MAX_READERS} partitions, which is the limit"
@@ -187,18 +203,24 @@ impl backup_server::Backup for Backup {
         &self,
         request: Request<WriteBackupRequest>,
     ) -> Result<Response<WriteBackupReply>, Status> {
+        let permit = Permit::of(&request)?;
         let WriteBackupRequest { partition, token, tenant, keys, fields_before } = request.into_inner();
-        self.check_token(true, token)?;
+        self.check_token(&permit, true, token).await?;
         if keys.len() > MAX_KEYS {
             let got = keys.len();
             return Err(Status::invalid_argument(format!("keys: must be at most {MAX_KEYS}, got {got}")));
         }
         let serving = self.serving()?;
         let id = partition_id(partition)?;
-        let tenant_state = self.admin.shared.access.tenant(TenantId(tenant)).ok_or_else(|| {
-            Status::aborted(format!("there is no tenant {tenant} in this node's cluster metadata"))
-        })?;
         let count = serving.engine.partitions.count();
+        if id.0 >= count.get() {
+            return Err(Status::invalid_argument(format!("partition: there is no partition {partition}")));
+        }
+        let state = self.state_with(&permit, |state| state.tenants().contains_key(&TenantId(tenant))).await?;
+        state.ok_or_else(|| Status::not_found(format!("there is no tenant {tenant}")))?;
+        let tenant_state = self.admin.shared.access.tenant(TenantId(tenant)).ok_or_else(|| {
+            Status::aborted(format!("this node has not applied the creation of tenant {tenant} yet"))
+        })?;
         let partition_of =
             |key: &[u8]| tenant_state.colocated.unwrap_or_else(|| count.partition_of(key_slot(key)));
         if let Some(misplaced) = keys.iter().find(|key| partition_of(&key.key) != id) {
@@ -238,8 +260,9 @@ impl backup_server::Backup for Backup {
         &self,
         request: Request<ReadLibrariesRequest>,
     ) -> Result<Response<ReadLibrariesReply>, Status> {
+        let permit = Permit::of(&request)?;
         let ReadLibrariesRequest { token, tenant } = request.into_inner();
-        self.check_token(false, token)?;
+        self.check_token(&permit, false, token).await?;
         let state = self.admin.shared.meta.published().state;
         let texts =
             state.libraries(TenantId(tenant)).into_iter().flat_map(|libraries| libraries.texts.values());
@@ -252,7 +275,7 @@ impl backup_server::Backup for Backup {
     ) -> Result<Response<WriteLibraryReply>, Status> {
         let permit = Permit::of(&request)?;
         let WriteLibraryRequest { token, tenant, text, replace } = request.into_inner();
-        self.check_token(true, token)?;
+        self.check_token(&permit, true, token).await?;
         let server = &self.running()?.server;
         let tenant = TenantId(tenant);
         let new = server.parse_libraries(tenant, &[text]).map_err(Status::invalid_argument)?;

@@ -8,7 +8,7 @@
 
 use super::{Shared, codes, guard::Permit};
 use predis_access::lockout;
-use predis_meta::{Action, ClusterState, MetaCommand, Outcome};
+use predis_meta::{Action, ClusterState, MetaCommand, Outcome, ROLE_RENEWAL_VERSION, RoleLease};
 use predis_raft::{ProposeError, Published};
 use predis_types::Replica;
 use std::sync::Arc;
@@ -94,15 +94,19 @@ impl Admin {
     }
 }
 
+/// Returns true if the cluster accepts a renewal of `lease`. Older releases require that its first node is still running.
+pub(super) fn is_renewable(state: &ClusterState, lease: &RoleLease) -> bool {
+    state.metadata_version() >= ROLE_RENEWAL_VERSION || state.is_live(lease.holder)
+}
+
 /// The duration of the lease on a role that only one process may have at a time, such as that of `predis trainer`.
 const LEASE_MS: u64 = 30_000;
 
 impl Admin {
-    /// Acquires the lease on an exclusive role, or renews it if this node holds it under `token`. Returns the fencing token.
+    /// Acquires the lease on an exclusive role, or renews it if `token` holds it, through whichever node. Returns the fencing token.
     pub(super) async fn acquire_role(&self, permit: &Permit, role: &str, token: u64) -> Result<u64, Status> {
         let acquired = self.change(permit, |state, at_ms| {
             let current = state.roles().get(role);
-            let holder = self.holder(state)?;
             // A lease that ends too far in the future results from a clock jump, so this check ignores it.
             let plausible_expiry = at_ms + 1..at_ms + 2 * LEASE_MS;
             if let Some(lease) =
@@ -113,8 +117,11 @@ impl Admin {
                     "another {role} is active through node {node}; its lease expires 30 s after it stops"
                 )));
             }
-            let is_renewal = current.is_some_and(|lease| (lease.token, lease.holder) == (token, holder));
-            let token = if is_renewal { token } else { state.next_fencing_token() };
+            let renewed = current.filter(|lease| lease.token == token && is_renewable(state, lease));
+            let (holder, token) = match renewed {
+                Some(lease) => (lease.holder, token),
+                None => (self.holder(state)?, state.next_fencing_token()),
+            };
             let role = role.to_owned();
             let until_ms = at_ms.saturating_add(LEASE_MS);
             Ok(Some(Action::AcquireRole { role, holder, token, until_ms }))

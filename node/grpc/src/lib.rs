@@ -218,12 +218,16 @@ async fn register_services(reporter: &HealthReporter) {
 
 /// Keeps the node's overall gRPC health status consistent with `/readyz`.
 async fn report_readiness(status: &Status, clock: &dyn Clock, reporter: &HealthReporter) -> Infallible {
+    let mut reported = None;
     loop {
         let health = match status.ready() {
             Ok(()) => ServingStatus::Serving,
             Err(_) => ServingStatus::NotServing,
         };
-        reporter.set_service_status("", health).await;
+        // Every report is sent to those who watch, and the health protocol allows only changes.
+        if reported.replace(health) != Some(health) {
+            reporter.set_service_status("", health).await;
+        }
         predis_server::cadence::next_tick(clock, HEALTH_REPORT_INTERVAL).await;
     }
 }

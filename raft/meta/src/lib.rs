@@ -43,5 +43,5 @@ pub use tenant::{Ack, NewTenant, Tenant, TenantPlacement, TenantSettings};
 pub use user::{NewToken, NewUser, Token, User, UserRole};
 pub use version::{
     DEPOSE_VERSION, DISK_HEALTH_VERSION, FULL_CACHE_VERSION, HOLDERS_VERSION, MODEL_SOURCE_VERSION,
-    OLDEST_WRITTEN, VERSION,
+    OLDEST_WRITTEN, ROLE_RENEWAL_VERSION, VERSION,
 };

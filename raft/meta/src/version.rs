@@ -49,6 +49,9 @@ pub const FULL_CACHE_VERSION: u32 = 8;
 /// The first version that records [`crate::Model::source`].
 pub const MODEL_SOURCE_VERSION: u32 = 8;
 
+/// The first version in which a role's lease can be renewed although the node through which it was taken is down.
+pub const ROLE_RENEWAL_VERSION: u32 = 8;
+
 /// Encodes `body` for members that support metadata versions up to `version`.
 pub(crate) fn write_at<T>(body: &T, version: u32) -> Result<Vec<u8>, VersionTooOld>
 where

@@ -115,7 +115,7 @@ async fn what_cannot_be_read_or_written_is_refused_with_words() {
         (1, 0, vec![key("bar", 1)], "keys: must belong to partition 1, but one belongs to partition 0"),
         (0, 0, vec![key("bar", 1); 1025], "keys: must be at most 1024, got 1025"),
         (0, 1, vec![key("bar", 20_000)], "a key is larger than the memory budget of tenant small on node"),
-        (0, 9, vec![key("bar", 1)], "there is no tenant 9 in this node's cluster metadata"),
+        (0, 9, vec![key("bar", 1)], "there is no tenant 9"),
     ] {
         let request = WriteBackupRequest { partition, token, tenant, keys, fields_before: 0 };
         let refused = loop {

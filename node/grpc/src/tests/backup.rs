@@ -88,8 +88,8 @@ async fn a_backup_fences_an_expired_restore() {
     rig.clock.advance_ms(31_000);
     let backup = begin(&rig, false, 0).await.unwrap();
     let error = rig.backup().write(write(restore)).await.unwrap_err();
-    let message = format!("token {restore} does not match the restore in progress, according to node 1");
-    assert_eq!((error.code(), error.message()), (Code::Aborted, message.as_str()));
+    let message = format!("token {restore} does not match a restore in progress");
+    assert_eq!((error.code(), error.message()), (Code::FailedPrecondition, message.as_str()));
     // The restore lease cannot be renewed, even after the backup lease has expired too.
     rig.clock.advance_ms(31_000);
     assert_eq!(begin(&rig, true, restore).await.unwrap_err().code(), Code::FailedPrecondition);
@@ -106,11 +106,11 @@ async fn reads_and_writes_require_the_lease() {
     let write = |token| as_user("admin", WriteBackupRequest { token, ..WriteBackupRequest::default() });
     for wrong in [0, token + 1] {
         let error = rig.backup().read(read(wrong)).await.err().unwrap();
-        assert_eq!(error.code(), Code::Aborted);
-        let message = format!("token {wrong} does not match the backup in progress, according to node 1");
+        assert_eq!(error.code(), Code::FailedPrecondition);
+        let message = format!("token {wrong} does not match a backup in progress");
         assert_eq!(error.message(), message);
     }
-    assert_eq!(rig.backup().write(write(token)).await.unwrap_err().code(), Code::Aborted);
+    assert_eq!(rig.backup().write(write(token)).await.unwrap_err().code(), Code::FailedPrecondition);
     // With a valid token, the call fails only because the test node does not serve keys.
     let error = rig.backup().read(read(token)).await.err().unwrap();
     assert_eq!((error.code(), error.message()), (Code::Unavailable, "this node is not serving"));

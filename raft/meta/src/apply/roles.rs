@@ -7,6 +7,7 @@ use super::members::ensure_live;
 use crate::{
     ClusterState, Outcome, Rejected, RoleLease,
     limits::{self, MAX_ROLES, ensure, ensure_below_limit},
+    version::ROLE_RENEWAL_VERSION,
 };
 use predis_types::Replica;
 
@@ -20,8 +21,12 @@ pub(super) fn acquire(
 ) -> Result<Outcome, Rejected> {
     limits::name("role", role)?;
     ensure(until_ms > at_ms, "until_ms", until_ms, "must be after at_ms")?;
-    ensure_live(state, holder)?;
-    if is_held(state, role, holder, token) {
+    let is_renewal = is_held(state, role, holder, token);
+    // The lease belongs to the process that has the token, which may renew it through any node.
+    if !is_renewal || state.metadata_version() < ROLE_RENEWAL_VERSION {
+        ensure_live(state, holder)?;
+    }
+    if is_renewal {
         state.roles.insert(role.to_owned(), RoleLease { holder, token, until_ms });
         return Ok(Outcome::RoleHeld { token });
     }
