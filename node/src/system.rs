@@ -202,6 +202,9 @@ impl Clock for SystemClock {
 const KEEPALIVE: Duration = Duration::from_secs(300);
 const KEEPALIVE_PROBES: u32 = 3;
 
+/// The idle time for connections to other nodes. A forwarded blocking command sends nothing else that would reveal a dead one.
+const OUTGOING_KEEPALIVE: Duration = Duration::from_secs(9);
+
 /// The longest idle time that Linux accepts for TCP keepalive.
 const MAX_KEEPALIVE: Duration = Duration::from_secs(32_767);
 
@@ -229,14 +232,18 @@ impl Listener for TcpAcceptor {
 
     fn set_keepalive(&self, idle: Option<Duration>) -> io::Result<()> {
         // Accepted connections inherit these options from the listener.
-        sockopt::set_socket_keepalive(&self.0, idle.is_some())?;
-        if let Some(idle) = idle.map(|idle| idle.min(MAX_KEEPALIVE)) {
-            sockopt::set_tcp_keepidle(&self.0, idle)?;
-            sockopt::set_tcp_keepintvl(&self.0, (idle / KEEPALIVE_PROBES).max(Duration::from_secs(1)))?;
-            sockopt::set_tcp_keepcnt(&self.0, KEEPALIVE_PROBES)?;
+        match idle {
+            Some(idle) => enable_keepalive(&self.0, idle.min(MAX_KEEPALIVE)),
+            None => Ok(sockopt::set_socket_keepalive(&self.0, false)?),
         }
-        Ok(())
     }
+}
+
+fn enable_keepalive(socket: &impl std::os::fd::AsFd, idle: Duration) -> io::Result<()> {
+    sockopt::set_socket_keepalive(socket, true)?;
+    sockopt::set_tcp_keepidle(socket, idle)?;
+    sockopt::set_tcp_keepintvl(socket, (idle / KEEPALIVE_PROBES).max(Duration::from_secs(1)))?;
+    Ok(sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?)
 }
 
 /// Listens on the first usable address that `host:port` resolves to. With `is_one_family`, an IPv6 socket does not accept IPv4.
@@ -281,6 +288,7 @@ impl Connector for Tcp {
         Box::pin(async move {
             let stream = TcpStream::connect(addr).await?;
             stream.set_nodelay(true)?;
+            enable_keepalive(&stream, OUTGOING_KEEPALIVE)?;
             Ok(Box::new(stream) as BoxedStream)
         })
     }

@@ -3,8 +3,8 @@
 use crate::{
     Server, append_log,
     cluster_bus::{Scope, bus_message},
-    session::pending_writes::Goal,
 };
+use predis_client::wait::Goal;
 use predis_proto::replica::{Note, NoteAnswer, RelayRequest, Topic};
 use predis_resp::parse_integer;
 use predis_types::TenantId;
@@ -36,6 +36,7 @@ impl Server {
         match (message.topic(), message.args.first()) {
             // Pub/Sub.
             (Topic::Publish | Topic::Notify, _) => reply.counts.push(channels.deliver(message)),
+            (Topic::Gap, _) => channels.report_gap(),
             (Topic::Channels | Topic::Subscribers | Topic::Patterns, _) => reply = channels.inspect(message),
             (Topic::SubscriptionChanges | Topic::AllSubscriptions, _) => {
                 reply.counts.extend(channels.remote.apply(message).map(u64::from));

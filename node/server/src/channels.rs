@@ -233,9 +233,19 @@ impl Channels {
                 recipients.push(Recipient { kind, pattern: None, audience });
             }
         }
-        // Keyspace notifications from other nodes go to proxy clients only. A cluster client subscribes on each node.
-        let is_proxy_only = message.topic() == Topic::Notify;
-        Message { channel, payload, is_proxy_only }.deliver(&mut recipients, &self.message_memory)
+        let is_remote_notification = message.topic() == Topic::Notify;
+        Message { channel, payload, is_remote_notification }.deliver(&mut recipients, &self.message_memory)
+    }
+
+    /// Notifies the subscribers that are smart clients that messages from another node may have been lost.
+    pub(crate) fn report_gap(&self) {
+        let subscribers = lock(&self.subscribers);
+        let sessions =
+            subscribers.values().flat_map(BTreeMap::values).flat_map(|audience| &audience.sessions);
+        let notified: BTreeMap<&u64, &Arc<Session>> =
+            sessions.filter(|(_, session)| session.is_from_smart_client.load(Relaxed)).collect();
+        let push = Reply::Push(vec![Reply::text(predis_client::mark::GAP_PUSH)]);
+        notified.into_values().for_each(|session| session.push_message(&push));
     }
 
     /// Returns the tenant's channels or patterns of one kind that have subscribers on this node.

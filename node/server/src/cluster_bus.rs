@@ -4,7 +4,9 @@
 //! broadcast, query --> a queue for each member --> one call at a time, with a batch of them --> Replica.Relay
 //! ```
 //! A node's messages arrive in order and at most once. Messages for a member that is unreachable or too slow are dropped
-//! and counted. The type of a message is [`Note`]. This module only transports messages; `bus_handler` interprets them.
+//! and counted. If any of them were published messages, a [`Topic::Gap`] takes their place.
+//!
+//! The type of a message is [`Note`]. This module only transports messages; `bus_handler` interprets them.
 //!
 //! A sender that waits for replies names a [`Scope`], so that a command waits for another region only if it has to.
 
@@ -18,7 +20,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, OnceLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -36,6 +38,9 @@ const MAX_QUEUE_BYTES: usize = 32 << 20;
 
 /// The timeout of one call, not including the allowance for round trips.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How soon a [`Topic::Gap`] whose call has failed is sent again, unless another message takes it along earlier.
+const GAP_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A call to another region gets extra time to transfer its messages at this rate. A fixed timeout would drop every large
 /// message.
@@ -118,12 +123,27 @@ impl Queue {
         taken
     }
 
+    /// Inserts a [`Topic::Gap`] before the message at `index`, unless there is one next to that place.
+    fn insert_gap(&mut self, index: usize) {
+        let mut neighbours = self.messages.iter().take(index + 1).skip(index.saturating_sub(1));
+        if !neighbours.any(|queued| queued.message.topic() == Topic::Gap) {
+            let message = bus_message(TenantId::default(), Topic::Gap, &[]);
+            self.size_bytes += size_bytes(&message);
+            self.messages.insert(index, QueuedMessage { message, reply_to: None });
+        }
+    }
+
     /// Returns the timeout of a call that sends the queued messages.
     fn call_timeout(&self, round_trip: Duration) -> Duration {
         let transfer_ms =
             if self.scope == Scope::Region { 0 } else { self.size_bytes / SLOW_LINK_BYTES_PER_MS };
         CALL_TIMEOUT + 4 * round_trip + Duration::from_millis(transfer_ms as u64)
     }
+}
+
+/// Returns true if subscribers have to learn of it when `message` is lost.
+fn is_for_subscribers(message: &Note) -> bool {
+    matches!(message.topic(), Topic::Publish | Topic::Notify | Topic::Gap)
 }
 
 /// Returns the memory that a queued message takes.
@@ -145,6 +165,8 @@ pub struct ClusterBus {
     dropped: AtomicU64,
     /// The part of `dropped` that was meant for members in this node's region.
     dropped_in_region: AtomicU64,
+    /// Whether a message for subscribers was ever sent. A member that had no queue at that time has missed it.
+    has_published: AtomicBool,
     /// This node's id and incarnation. It is set before the first queue is created.
     identity: OnceLock<Replica>,
     /// The members that have a queue, with their current incarnations.
@@ -236,6 +258,21 @@ impl ClusterBus {
         self.peers.subscribe()
     }
 
+    /// Sets the scope of a member's queue, which is created if necessary. Returns the notification for its sender task.
+    fn open_queue(&self, node: NodeId, scope: Scope) -> Arc<Notify> {
+        let mut queues = lock(&self.queues);
+        let queue = queues.entry(node).or_insert_with(|| {
+            let mut queue = Queue::default();
+            if self.has_published.load(Relaxed) {
+                queue.insert_gap(0);
+                queue.wakeup.notify_one();
+            }
+            queue
+        });
+        queue.scope = scope;
+        queue.wakeup.clone()
+    }
+
     /// Adds a message to each recipient's queue that is not full. Returns a receiver for each such queue whose member is in
     /// the `awaited` scope.
     fn enqueue(
@@ -245,7 +282,11 @@ impl ClusterBus {
         awaited: Option<Scope>,
     ) -> Vec<oneshot::Receiver<NoteAnswer>> {
         let mut receivers = Vec::new();
-        for (node, queue) in lock(&self.queues).iter_mut() {
+        let mut queues = lock(&self.queues);
+        if is_for_subscribers(message) {
+            self.has_published.store(true, Relaxed);
+        }
+        for (node, queue) in queues.iter_mut() {
             let is_recipient = match recipients {
                 Recipients::All => true,
                 Recipients::Within(scope) => queue.scope <= scope,
@@ -256,6 +297,9 @@ impl ClusterBus {
             }
             if queue.size_bytes > MAX_QUEUE_BYTES {
                 self.count_dropped(queue.scope, 1);
+                if is_for_subscribers(message) {
+                    queue.insert_gap(queue.messages.len());
+                }
                 continue;
             }
             let wants_reply = awaited.is_some_and(|scope| queue.scope <= scope);
@@ -301,17 +345,18 @@ pub async fn run(context: Arc<NodeContext>) -> String {
         });
         for node in state.nodes().keys().copied().filter(|node| is_recipient(*node)) {
             let scope = Scope::of_member(&state, context.node(), node);
-            lock(&bus.queues).entry(node).or_default().scope = scope;
-            senders.entry(node).or_insert_with(|| {
-                let wakeup = lock(&bus.queues).entry(node).or_default().wakeup.clone();
-                tasks.spawn(send_to_member(context.clone(), node, wakeup))
-            });
+            let wakeup = bus.open_queue(node, scope);
+            senders.entry(node).or_insert_with(|| tasks.spawn(send_to_member(context.clone(), node, wakeup)));
         }
         let peers: Vec<Replica> = senders
             .keys()
             .filter_map(|&node| Some(Replica { node, incarnation: state.node(node)?.incarnation }))
             .collect();
         if *bus.peers.borrow() != peers {
+            // A member that has stopped cannot report the messages that were still in its queue.
+            if bus.peers.borrow().iter().any(|peer| !peers.contains(peer)) {
+                context.channels.report_gap();
+            }
             bus.peers.send_replace(peers);
         }
         // Reap the aborted tasks.
@@ -330,8 +375,13 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
     let remote_channels = meta.channels().separate_pool();
     let mut remote_call_bytes = MIN_CALL_BYTES;
     let mut min_latency = Duration::MAX;
+    let mut has_gap = false;
     loop {
-        wakeup.notified().await;
+        if std::mem::take(&mut has_gap) {
+            let _ = tokio::time::timeout(GAP_RETRY_INTERVAL, wakeup.notified()).await;
+        } else {
+            wakeup.notified().await;
+        }
         let queue = lock(&bus.queues).get_mut(&node).map(|queue| {
             queue.take(if queue.scope == Scope::Region { usize::MAX } else { remote_call_bytes })
         });
@@ -341,6 +391,8 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         let (messages, reply_senders): (Vec<Note>, Vec<_>) =
             queue.messages.into_iter().map(|queued| (queued.message, queued.reply_to)).unzip();
         let Some(addr) = meta.address(node).filter(|_| !messages.is_empty()) else { continue };
+        let concerns_subscribers = messages.iter().any(is_for_subscribers);
+        let count = messages.iter().filter(|message| message.topic() != Topic::Gap).count();
         let mut request = RelayRequest {
             cluster: context.topology.load().cluster.to_string(),
             notes: messages,
@@ -370,7 +422,13 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
                 }
             }
             // The messages may have arrived, so a retry could deliver them twice.
-            Err(_) => bus.count_dropped(scope, reply_senders.len() as u64),
+            Err(_) => {
+                bus.count_dropped(scope, count as u64);
+                has_gap = concerns_subscribers;
+                if has_gap && let Some(queue) = lock(&bus.queues).get_mut(&node) {
+                    queue.insert_gap(0);
+                }
+            }
         }
     }
 }
@@ -432,6 +490,16 @@ mod tests {
             let timeout = lock(&bus.queues)[&NodeId(0)].call_timeout(Duration::ZERO);
             assert_eq!(timeout == CALL_TIMEOUT, is_in_region);
         }
+    }
+
+    #[test]
+    fn one_gap_replaces_the_published_messages_that_a_member_misses() {
+        let bus = bus_with(&[Scope::Region]);
+        [MAX_QUEUE_BYTES, 1, 1].into_iter().for_each(|size_bytes| bus.broadcast(&publish(size_bytes)));
+        bus.open_queue(NodeId(1), Scope::Region);
+        let topics = |queue: &Queue| queue.messages.iter().map(|queued| queued.message.topic()).collect();
+        let topics: Vec<Vec<Topic>> = lock(&bus.queues).values().map(topics).collect();
+        assert_eq!(topics, [vec![Topic::Publish, Topic::Gap], vec![Topic::Gap]]);
     }
 
     #[test]

@@ -348,7 +348,7 @@ impl Server {
         let output_limits = *lock(&tunables.output_limits);
         let limited: Vec<&Arc<Session>> = clients
             .iter()
-            .filter(|client| !self.is_internal(client) && !client.is_shared.load(Relaxed))
+            .filter(|client| !self.is_internal(client) && !client.is_shared_by_proxy())
             .collect();
         limited.iter().for_each(|client| ClientLimits::enforce_output_limit(client, &output_limits, now_us));
         if let Some(limit_bytes) = tunables.client_memory_limit().bytes(tunables.host_limit_bytes()) {

@@ -134,10 +134,12 @@ pub struct Session {
     no_evict: AtomicBool,
     /// Whether CLIENT NO-TOUCH is on.
     pub(crate) no_touch: AtomicBool,
-    /// Whether this is a connection that another node's proxy shares between its clients. It must never block.
+    /// Whether this is a connection that another node's proxy, or a smart client, shares between its callers. It must never block.
     pub(crate) is_shared: AtomicBool,
     /// Whether this is a connection of another node's proxy, shared or not. That node counts the commands as its clients'.
     pub(crate) is_from_proxy: AtomicBool,
+    /// Whether this is a connection of a smart client, which treats the cluster as one server.
+    pub(crate) is_from_smart_client: AtomicBool,
     /// Whether this is a shared connection for pipelines, which halts when a command has to be retried.
     pub(crate) is_ordered: AtomicBool,
     /// Whether this ordered connection has halted, so that it executes no further command.
@@ -231,6 +233,7 @@ impl Session {
             no_touch: AtomicBool::new(false),
             is_shared: AtomicBool::new(false),
             is_from_proxy: AtomicBool::new(false),
+            is_from_smart_client: AtomicBool::new(false),
             is_ordered: AtomicBool::new(false),
             is_halted: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
@@ -413,7 +416,12 @@ impl Session {
 
     /// Returns true if the commands come from a client of a proxy endpoint, either this node's or another's.
     pub(crate) fn serves_proxy_client(&self) -> bool {
-        self.listener == ListenerKind::Proxy || self.is_shared.load(Relaxed)
+        self.listener == ListenerKind::Proxy || self.is_shared_by_proxy()
+    }
+
+    /// Returns true if this is a connection that another node's proxy shares between its clients.
+    pub(crate) fn is_shared_by_proxy(&self) -> bool {
+        self.is_shared.load(Relaxed) && self.is_from_proxy.load(Relaxed)
     }
 
     /// Locks and returns the client's name and library information.

@@ -198,6 +198,7 @@ commands! {
     ClusterGetkeysinslot = "cluster|getkeysinslot",
     ClusterHelp = "cluster|help",
     Partition = "partition",
+    PartitionAcks = "partition|acks",
     PartitionCommit = "partition|commit",
     PartitionExec = "partition|exec",
     PartitionFlush = "partition|flush",

@@ -30,6 +30,7 @@ mod split;
 mod table;
 mod timeout;
 mod traits;
+mod travel;
 
 pub use command_id::CommandId;
 pub use describe::{command_docs_reply, command_getkeys_reply, command_info_reply, help_reply};
@@ -52,3 +53,4 @@ pub use traits::{
     Categories, Category, Flag, Flags, Group, KeyFlag, Retry, Role, SHARED_CONNECTION, UNACKNOWLEDGED,
     WOULD_BLOCK,
 };
+pub use travel::Travel;

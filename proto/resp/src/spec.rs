@@ -113,7 +113,9 @@ impl CommandSpec {
                 .skip(from)
                 .any(|arg| options.iter().any(|option| option.eq_ignore_ascii_case(arg.as_ref())))
         };
-        use CommandId::{Expire, Expireat, Hgetex, Hsetex, Msetex, Pexpire, Pexpireat, Set, Zadd};
+        use CommandId::{
+            Expire, Expireat, Hgetex, Hsetex, Msetex, Pexpire, Pexpireat, Set, XgroupSetid, Zadd,
+        };
         let is_ambiguous = match self.id {
             Set => has_any(3, &[b"NX", b"XX", b"GET", b"IFEQ"]),
             Expire | Pexpire | Expireat | Pexpireat => has_any(3, &[b"NX", b"XX", b"GT", b"LT"]),
@@ -129,6 +131,8 @@ impl CommandSpec {
                 has_any(2, &[b"EXAT", b"PXAT"]) || args.windows(2).skip(2).any(is_zero_ttl)
             }
             Zadd => args.iter().skip(2).take(6).any(|arg| arg.as_ref().eq_ignore_ascii_case(b"INCR")),
+            // A second execution would skip the entries that were added in between.
+            XgroupSetid => has_any(4, &[b"$"]),
             _ => false,
         };
         if is_ambiguous { Retry::Ambiguous } else { self.retry }

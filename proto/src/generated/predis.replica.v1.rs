@@ -533,6 +533,8 @@ pub enum Topic {
     Synced = 20,
     /// Starts a compaction of the append-only log, for BGREWRITEAOF at a proxy.
     Compact = 21,
+    /// Reports that published messages for the receiver may have been lost. It has no arguments.
+    Gap = 22,
 }
 impl Topic {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -563,6 +565,7 @@ impl Topic {
             Self::Configure => "TOPIC_CONFIGURE",
             Self::Synced => "TOPIC_SYNCED",
             Self::Compact => "TOPIC_COMPACT",
+            Self::Gap => "TOPIC_GAP",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -590,6 +593,7 @@ impl Topic {
             "TOPIC_CONFIGURE" => Some(Self::Configure),
             "TOPIC_SYNCED" => Some(Self::Synced),
             "TOPIC_COMPACT" => Some(Self::Compact),
+            "TOPIC_GAP" => Some(Self::Gap),
             _ => None,
         }
     }

@@ -118,11 +118,17 @@ pub enum Bug {
     LeaderStaysRemote,
     /// A transfer to another region times out although it makes progress, and starts over.
     ProgressIgnored,
+    /// The smart client sends a blocked XREAD again with `$`, which skips the entries that were added in between.
+    StreamIdNotPinned,
+    /// The smart client's near cache serves a value although the key's node has not replied for too long.
+    NearTrustIgnored,
+    /// The smart client's subscriber reconnects without reporting that it may have missed messages.
+    GapNotReported,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 56] = [
+    pub const ALL: [Bug; 59] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -179,6 +185,9 @@ impl Bug {
         Bug::StandbyPromoted,
         Bug::LeaderStaysRemote,
         Bug::ProgressIgnored,
+        Bug::StreamIdNotPinned,
+        Bug::NearTrustIgnored,
+        Bug::GapNotReported,
     ];
 }
 

@@ -46,11 +46,11 @@ impl<'a> AllKeys<'a> {
         let replies = match id {
             CommandId::Keys => self.each("KEYS", &args[1..]).await?,
             CommandId::Dbsize => self.each("LEN", &[]).await?,
-CommandId::Flushdb => match self.each("FLUSHDB", &[]).await? {
-// While a node knows no databases, there is only the first.
-replies if replies.iter().any(|reply| matches!(reply, Reply::Error(line) if line.starts_with("ERR unknown subcommand"))) => self.each("FLUSH", &[]).await?,
-replies => replies,
-},
+            CommandId::Flushdb => match self.each("FLUSHDB", &[]).await? {
+                // A release that does not know the subcommand has only the first database.
+                replies if replies.iter().any(is_unknown_subcommand) => self.each("FLUSH", &[]).await?,
+                replies => replies,
+            },
             _ => self.each("FLUSH", &[]).await?,
         };
         if let Some(refused) = replies.iter().find(|reply| reply.is_error()) {
@@ -66,7 +66,7 @@ replies => replies,
     /// Asks every partition at once.
     async fn each(&self, what: &'static str, rest: &[&[u8]]) -> Result<Vec<Reply>, CallError> {
         let asked = self.partitions.iter().map(|partition| self.ask(*partition, what, rest));
-        join_all(asked).await.into_iter().collect()
+        CallError::all(join_all(asked).await)
     }
 
     async fn ask(
@@ -80,7 +80,7 @@ replies => replies,
         args.extend(rest);
         let spec = share(what).ok_or(CallError::Unexpected("partition"))?;
         let left = self.deadline.saturating_duration_since(Instant::now());
-        self.core.call(partition_place(partition), &Call { spec, args: &args, owned: &[] }, left).await
+        self.core.call(partition_place(partition), &Call::new(spec, &args), left).await
     }
 
     /// A partition is drawn by how many keys it has; should they be gone by then, the ones behind it are asked.
@@ -90,6 +90,9 @@ replies => replies,
             let refused = counts.into_iter().find(Reply::is_error);
             return refused.ok_or(CallError::Unexpected("randomkey"));
         };
+        if total == 0 {
+            return Ok(Reply::Null);
+        }
         let mut drawn = self.core.reach.with_rng(|rng| rng.below(total.unsigned_abs()));
         let first = counts.iter().position(|count| {
             let Reply::Integer(count) = count else { return false };
@@ -143,6 +146,10 @@ replies => replies,
 /// The command for one partition's share.
 fn share(what: &str) -> Option<&'static CommandSpec> {
     find(format!("partition|{what}").as_bytes())
+}
+
+fn is_unknown_subcommand(reply: &Reply) -> bool {
+    matches!(reply, Reply::Error(line) if line.starts_with("ERR unknown subcommand"))
 }
 
 fn flush_is_proper(options: &[&[u8]]) -> bool {

@@ -1,8 +1,11 @@
 //! A command on its way: what it is, where it goes, and what its attempts have come to so far.
 
-use crate::{error::Setback, view::View};
+use crate::{
+    error::{CallError, Setback},
+    view::View,
+};
 use bytes::Bytes;
-use predis_resp::{CommandSpec, FOR_EVER, Flag};
+use predis_resp::{CommandId, CommandSpec, FOR_EVER, Flag, lookup};
 use predis_types::{PartitionId, lock};
 use std::{sync::Mutex, time::Duration};
 use tokio::time::Instant;
@@ -10,17 +13,60 @@ use tokio::time::Instant;
 /// A blocking command that is sent within this time keeps the timeout that it was given.
 const PROMPT: Duration = Duration::from_millis(10);
 
+/// An application's request of this size takes long enough to send that it must not hold up ordinary calls.
+const BULK_BYTES: usize = 256 << 10;
+
 /// A command on its way.
 pub(crate) struct Call<'a> {
     pub(crate) spec: &'static CommandSpec,
     pub(crate) args: &'a [&'a [u8]],
     /// The same, if they have memory of their own; otherwise empty. Of these a long one is not copied.
     pub(crate) owned: &'a [Bytes],
+    /// Whether the command is a script, or a transaction that contains one.
+    pub(crate) runs_script: bool,
+    /// Whether a read must not go to a replica.
+    pub(crate) needs_primary: bool,
+    /// Why an earlier attempt, as part of a pipeline, has an unknown outcome.
+    pub(crate) unknown_outcome: Option<Box<Setback>>,
 }
 
-impl Call<'_> {
+impl<'a> Call<'a> {
+    pub(crate) fn new(spec: &'static CommandSpec, args: &'a [&'a [u8]]) -> Call<'a> {
+        Call {
+            spec,
+            args,
+            owned: &[],
+            runs_script: spec.runs_script(),
+            needs_primary: false,
+            unknown_outcome: None,
+        }
+    }
+
+    /// Returns the call for a command that the client has built itself.
+    pub(crate) fn of(id: CommandId, args: &'a [&'a [u8]]) -> Result<Call<'a>, CallError> {
+        let spec = lookup(args).ok().filter(|spec| spec.id == id);
+        spec.map(|spec| Call::new(spec, args)).ok_or(CallError::Unexpected(id.name()))
+    }
+
+    /// Returns true if the command only reads, and does not block.
     pub(crate) fn reads(&self) -> bool {
-        self.spec.flags.contains(Flag::Readonly) && !self.spec.runs_script() && self.timeout().is_none()
+        self.spec.flags.contains(Flag::Readonly) && !self.runs_script && self.timeout().is_none()
+    }
+
+    /// Returns true if a replica may serve the command.
+    pub(crate) fn allows_replica(&self) -> bool {
+        !self.needs_primary && self.spec.has_keys() && self.reads()
+    }
+
+    /// Returns true if the command may change keys.
+    pub(crate) fn may_write(&self) -> bool {
+        self.spec.may_write() || self.spec.id == CommandId::PartitionExec
+    }
+
+    /// Returns true if the request, or the reply that it is likely to get, occupies a connection for long.
+    pub(crate) fn is_bulky(&self) -> bool {
+        self.spec.id == CommandId::PartitionKeys
+            || self.args.iter().map(|arg| arg.len()).sum::<usize>() >= BULK_BYTES
     }
 
     /// For how long it may block at the node.
@@ -30,8 +76,7 @@ impl Call<'_> {
 
     /// Whether it is about keys, rather than about all there are, which may take its time.
     pub(crate) fn is_quick(&self) -> bool {
-        (self.spec.keys.first != 0 || self.spec.id == predis_resp::CommandId::Msetex)
-            && self.timeout().is_none()
+        (self.spec.keys.first != 0 || self.spec.id == CommandId::Msetex) && self.timeout().is_none()
     }
 
     /// Whether its work is bounded, so that it cannot be what made a node fail.
@@ -61,13 +106,17 @@ pub(crate) struct Trail {
     pub(crate) unknown: bool,
     /// A node has asked for a connection of its own for it.
     pub(crate) runs_long: bool,
+    /// A replica has failed to serve it, so the next attempt goes to the primary.
+    pub(crate) avoids_replica: bool,
+    /// Why an earlier attempt has an unknown outcome, if one has.
+    pub(crate) unknown_outcome: Option<Box<Setback>>,
     /// When the timeout of a blocking command ends, if it has a finite one. Set by the first attempt.
     blocks_until: Option<Instant>,
     pub(crate) last: Option<Setback>,
 }
 
 impl Trail {
-    pub(crate) fn begin() -> Trail {
+    pub(crate) fn begin(call: &Call<'_>) -> Trail {
         Trail {
             began: Instant::now(),
             sent: false,
@@ -75,6 +124,8 @@ impl Trail {
             redirections: 0,
             unknown: false,
             runs_long: false,
+            avoids_replica: false,
+            unknown_outcome: call.unknown_outcome.clone(),
             blocks_until: None,
             last: None,
         }
@@ -114,6 +165,11 @@ pub(crate) struct Deadline {
 impl Deadline {
     pub(crate) fn after(limit: Duration) -> Deadline {
         Deadline { limit, at: Mutex::new(Some(Instant::now() + limit)) }
+    }
+
+    /// Returns half of the time that the call was given.
+    pub(crate) fn half(&self) -> Duration {
+        self.limit / 2
     }
 
     /// When the call ends at the earliest.

@@ -13,17 +13,21 @@ use crate::{
     follow::Follower,
     near::{self, Near},
     net::{Connector, Tcp},
+    one_node::Needs,
     pieces,
     pipeline::Pipeline,
     plan::{Plan, plan},
     redirect::{Told, told},
     settings::{Config, Settings},
+    streams::needs_pinning,
     tls::Tls,
     upstream::{Mode, Reach},
     view::View,
+    wait,
 };
 use bytes::Bytes;
-use predis_resp::{Reply, find};
+use futures_util::future::BoxFuture;
+use predis_resp::{FOR_EVER, Reply};
 use predis_types::{Database, NodeId, Rng, SplitMix64};
 use std::{
     fmt,
@@ -53,6 +57,8 @@ use tokio::{
 pub struct Client {
     inner: Arc<Inner>,
     limit: Duration,
+    /// Whether reads bypass replicas and the near cache.
+    needs_primary: bool,
 }
 
 struct Inner {
@@ -112,12 +118,13 @@ impl Client {
     /// # Errors
     /// As [`Client::connect`].
     pub async fn connect_with(
-        config: Config,
+        mut config: Config,
         connector: Arc<dyn Connector>,
         mut rng: Box<dyn Rng>,
     ) -> Result<Client, CallError> {
+        config.settings = config.settings.clamped();
         let outdated = Arc::new(Notify::new());
-        let own = Box::new(SplitMix64::new(rng.next_u64()));
+        let own = SplitMix64::new(rng.next_u64());
         let mut follower = Follower::new(&config, connector.clone(), own, outdated.clone());
         let (view, stream) = follower.first(config.settings.deadline).await?;
         let (sender, view) = watch::channel(view);
@@ -157,7 +164,9 @@ impl Client {
             settings: Settings { deadline: self.limit, ..reach.settings.clone() },
             rng: Box::new(SplitMix64::new(reach.with_rng(|rng| rng.next_u64()))),
         };
-        Client::assemble(parts, outdated.clone(), JoinSet::new(), Origin::Selected(self.clone(), database))
+        let origin = Origin::Selected(self.clone(), database);
+        let selected = Client::assemble(parts, outdated.clone(), JoinSet::new(), origin);
+        Client { needs_primary: self.needs_primary, ..selected }
     }
 
     fn assemble(parts: Parts, outdated: Arc<Notify>, mut tasks: JoinSet<()>, origin: Origin) -> Client {
@@ -166,13 +175,15 @@ impl Client {
             Origin::Proxy => (true, Database::FIRST, None),
             Origin::Selected(first, database) => (first.inner.core.reach.is_proxy, database, Some(first)),
         };
-        let limit = parts.settings.deadline;
-        let near = parts.settings.near.map(|settings| Arc::new(Near::new(settings)));
+        let written = first.as_ref().map(|first| first.core().written.clone()).unwrap_or_default();
+        let settings = parts.settings.clamped();
+        let limit = settings.deadline;
+        let near = settings.near.map(|settings| Arc::new(Near::new(settings)));
         let reach = Reach {
             connector: parts.connector,
             tls: parts.tls,
             credentials: parts.credentials,
-            settings: parts.settings,
+            settings,
             database,
             is_proxy,
             rng: Mutex::new(parts.rng),
@@ -180,14 +191,20 @@ impl Client {
             news: Notify::new(),
         };
         let view = parts.view.borrow().clone();
-        let core = Arc::new(Core::new(reach, view, outdated));
+        let core = Arc::new(Core::new(reach, view, outdated, written));
         tasks.spawn(core.clone().follow(parts.view.clone()));
-        Client { inner: Arc::new(Inner { core, _tasks: tasks, views: parts.view, _first: first }), limit }
+        let inner = Arc::new(Inner { core, _tasks: tasks, views: parts.view, _first: first });
+        Client { inner, limit, needs_primary: false }
     }
 
     /// The same client with another deadline for each call.
     pub fn with_deadline(&self, limit: Duration) -> Client {
-        Client { inner: self.inner.clone(), limit }
+        Client { limit: limit.min(FOR_EVER), ..self.clone() }
+    }
+
+    /// Returns the same client with reads that bypass replicas and the near cache, so that they see every acknowledged write.
+    pub fn on_primary(&self) -> Client {
+        Client { needs_primary: true, ..self.clone() }
     }
 
     /// The cluster as the client sees it now.
@@ -195,10 +212,15 @@ impl Client {
         self.inner.core.routing().view.clone()
     }
 
-    /// Carries out any command that nodes know, wherever its keys are. MGET, MSET, DEL, UNLINK, EXISTS and TOUCH may
-    /// have keys in several slots and are then not atomic; DBSIZE, FLUSHALL, FLUSHDB, KEYS, RANDOMKEY and SCAN are
-    /// about the whole cluster; other commands without keys go to any node. A blocking command has a connection of
-    /// its own, and its timeout is added to the deadline.
+    /// Executes any command, wherever its keys are.
+    ///
+    /// - MGET, MSET, DEL, UNLINK, EXISTS and TOUCH may have keys in several slots, and are then not atomic.
+    /// - DBSIZE, FLUSHALL, FLUSHDB, KEYS, RANDOMKEY and SCAN cover the whole cluster.
+    /// - WAIT and WAITAOF cover the acknowledged writes of this client and its clones.
+    /// - A command that changes a node's state, such as CONFIG SET, goes to every node. One that reads it, such as INFO, goes to
+    ///   one node; use [`Client::call_on`] to choose which.
+    /// - A blocking command gets a dedicated connection, and its timeout is added to the deadline.
+    /// - A command that depends on its connection, such as SELECT, fails with [`CallError::Stateful`].
     ///
     /// # Errors
     /// See [`CallError`]; an error reply is [`CallError::Server`].
@@ -213,11 +235,29 @@ impl Client {
     /// See [`CallError`], of which [`CallError::Server`] does not occur.
     pub async fn call_raw(&self, args: &[Bytes], limit: Duration) -> Result<Reply, CallError> {
         let borrowed: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
-        self.carry_out(&borrowed, args, limit).await
+        self.execute_within(&borrowed, args, limit.min(FOR_EVER)).await
+    }
+
+    /// Sends a command to one node, once. [`Client::view`] lists the nodes.
+    ///
+    /// ```no_run
+    /// # async fn example(client: predis_client::Client) -> Result<(), predis_client::CallError> {
+    /// for node in client.view().topology.nodes.keys() {
+    ///     println!("{node}: {:?}", client.call_on(*node, &predis_client::Command::new("DBSIZE")).await?);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`CallError`]; a redirect is [`CallError::Server`].
+    pub async fn call_on(&self, node: NodeId, command: &Command) -> Result<Reply, CallError> {
+        let args: Vec<Bytes> = command.args().into_iter().map(Bytes::copy_from_slice).collect();
+        CallError::check(self.core().call_on(node, Mode::Exclusive, &args, self.limit).await?)
     }
 
     /// Sends commands to one node, next to each other on one connection, whoever their keys belong to, and repeats
-    /// nothing. The replies are what the node says, redirections included.
+    /// nothing. The replies are what the node says, redirections included. If a command could disturb other calls, all are sent on
+    /// a dedicated connection.
     ///
     /// # Errors
     /// When nothing was sent. Of what was sent, each command has an outcome of its own.
@@ -227,7 +267,10 @@ impl Client {
         commands: &[Vec<Bytes>],
         limit: Duration,
     ) -> Result<Vec<Result<Reply, CallError>>, CallError> {
-        self.inner.core.call_many_on(node, Mode::Primary, commands, limit).await
+        let core = self.core();
+        // On an application's shared connection, the node would reject a long command instead of executing it.
+        let mode = if core.reach.is_proxy { Mode::Primary } else { Mode::Exclusive };
+        core.call_many_on(node, mode, commands, limit.min(FOR_EVER)).await
     }
 
     /// Sends read-only commands to one node on a READONLY connection, without retrying. Returns each command's reply, or `None`
@@ -242,7 +285,10 @@ impl Client {
             Told::Reply(reply) => Some(reply),
             _ => None,
         };
-        match self.inner.core.call_many_on(node, Mode::Replica, commands, limit).await {
+        if commands.iter().any(|args| Needs::of(args) != Ok(Needs::Shared)) {
+            return vec![None; commands.len()];
+        }
+        match self.inner.core.call_many_on(node, Mode::Replica, commands, limit.min(FOR_EVER)).await {
             Ok(results) => results.into_iter().map(served).collect(),
             Err(_) => vec![None; commands.len()],
         }
@@ -261,12 +307,14 @@ impl Client {
     ///
     /// A client [for a proxy](Client::for_proxy) sends them in one round trip if they are all for one partition and none is a
     /// blocking command. That requires nodes that know [`crate::ORDERED_CONNECTION`]. Otherwise they are sent one at a time.
+    /// An application should use [`Client::pipeline`].
     pub async fn call_in_order(
         &self,
         commands: &[&[Bytes]],
         limit: Duration,
     ) -> Vec<Result<Reply, CallError>> {
-        let core = &*self.inner.core;
+        let core = self.core();
+        let limit = limit.min(FOR_EVER);
         let borrowed: Vec<Vec<&[u8]>> =
             commands.iter().map(|args| args.iter().map(AsRef::as_ref).collect()).collect();
         if core.reach.is_proxy
@@ -277,7 +325,7 @@ impl Client {
         }
         let mut results = Vec::with_capacity(commands.len());
         for (args, owned) in borrowed.iter().zip(commands) {
-            results.push(self.carry_out(args, owned, limit).await);
+            results.push(self.execute_within(args, owned, limit).await);
         }
         results
     }
@@ -288,38 +336,86 @@ impl Client {
         self.inner.core.outdated.notify_one();
     }
 
-    /// Carries a command out within the client's deadline; an error reply is an error.
-    pub(crate) async fn run(&self, args: &[&[u8]]) -> Result<Reply, CallError> {
-        match self.carry_out(args, &[], self.limit).await? {
-            Reply::Error(line) => Err(CallError::Server(line.into_owned())),
-            reply => Ok(reply),
-        }
+    pub(crate) fn core(&self) -> &Core {
+        &self.inner.core
     }
 
-    async fn carry_out(&self, args: &[&[u8]], owned: &[Bytes], limit: Duration) -> Result<Reply, CallError> {
-        let core = &*self.inner.core;
+    /// Returns the deadline of each call.
+    pub(crate) fn limit(&self) -> Duration {
+        self.limit
+    }
+
+    /// Executes a command within the client's deadline. An error reply is an error.
+    pub(crate) async fn run(&self, args: &[&[u8]]) -> Result<Reply, CallError> {
+        CallError::check(self.execute_within(args, &[], self.limit).await?)
+    }
+
+    /// Executes a command within the client's deadline. An error reply is a reply.
+    pub(crate) fn execute<'a>(
+        &'a self,
+        args: &'a [&'a [u8]],
+    ) -> impl Future<Output = Result<Reply, CallError>> + 'a {
+        self.execute_within(args, &[], self.limit)
+    }
+
+    async fn execute_within(
+        &self,
+        args: &[&[u8]],
+        owned: &[Bytes],
+        limit: Duration,
+    ) -> Result<Reply, CallError> {
+        let core = self.core();
         let routing = core.routing();
         let planned = plan(args, &routing.view)?;
         let _forgets = core.reach.near.as_ref().and_then(|near| match &planned {
-            Plan::Whole(spec, _) | Plan::Pieces(spec) => Some(near.forget_after(spec, args)),
-            Plan::AllKeys(id) => find(id.name().as_bytes()).map(|spec| near.forget_after(spec, args)),
-            Plan::Refused(_) => None,
+            Plan::Whole(spec, _) | Plan::Pieces(spec) | Plan::AllKeys(spec) => {
+                Some(near.forget_after(spec, args))
+            }
+            Plan::EveryNode(_) | Plan::Wait(_) | Plan::Refused(_) => None,
         });
+        let needs_primary = self.needs_primary;
+        // The rare cases are boxed, so that the future of a plain call does not have their size.
         match planned {
+            Plan::Whole(spec, place) if needs_pinning(spec, args) => {
+                self.read_streams(place, args, limit).await
+            }
             Plan::Whole(spec, place) => {
-                let call = Call { spec, args, owned };
+                let call = Call { owned, needs_primary, ..Call::new(spec, args) };
                 match (core.near_for(spec, &routing.view), place) {
-                    (Some(near), Place::Partition { partition, .. }) => {
+                    (Some(near), Place::Partition { partition, .. }) if !needs_primary => {
                         near::read(core, near, partition, place, &call, limit).await
                     }
                     _ => core.call(place, &call, limit).await,
                 }
             }
-            // These are boxed, so that the future of a plain call does not have their size.
-            Plan::Pieces(spec) => Box::pin(pieces::call(core, spec, args, &routing.view, limit)).await,
-            Plan::AllKeys(id) => Box::pin(AllKeys::new(core, &routing.view, limit).call(id, args)).await,
+            Plan::Pieces(spec) => {
+                Box::pin(pieces::call(core, spec, args, &routing.view, limit, needs_primary)).await
+            }
+            Plan::AllKeys(spec) => {
+                Box::pin(AllKeys::new(core, &routing.view, limit).call(spec.id, args)).await
+            }
+            Plan::EveryNode(spec) => Box::pin(core.call_on_every_node(spec, args, limit)).await,
+            Plan::Wait(spec) => Box::pin(wait::call(core, spec, args, limit)).await,
             Plan::Refused(reply) => Ok(reply),
         }
+    }
+
+    /// Executes a blocking XREAD whose ids have to be pinned first.
+    fn read_streams<'a>(
+        &'a self,
+        place: Place,
+        args: &'a [&'a [u8]],
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<Reply, CallError>> {
+        Box::pin(async move {
+            let mut pinned: Vec<Bytes> = args.iter().map(|arg| Bytes::copy_from_slice(arg)).collect();
+            match self.with_deadline(limit).pin_stream_ids(&mut pinned).await {
+                Err(CallError::Server(line)) => return Ok(Reply::error(line)),
+                result => result?,
+            }
+            let args: Vec<&[u8]> = pinned.iter().map(AsRef::as_ref).collect();
+            self.core().call(place, &Call::of(predis_resp::CommandId::Xread, &args)?, limit).await
+        })
     }
 }
 

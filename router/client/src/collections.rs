@@ -80,7 +80,7 @@ impl Client {
         is_one("zrem", self.run(&[b"ZREM", key.as_ref(), member.as_ref()]).await?)
     }
 
-    /// Sends a message; how many got it at the node that was asked.
+    /// Publishes a message, and returns the number of subscribers in the whole cluster.
     pub async fn publish(
         &self,
         channel: impl AsRef<[u8]>,

@@ -89,7 +89,7 @@ impl Client {
         value("getdel", self.run(&[b"GETDEL", key.as_ref()]).await?)
     }
 
-    /// Deletes keys, wherever they are; how many there were. A repetition after a failure may count fewer.
+    /// Deletes keys, wherever they are; how many there were.
     ///
     /// # Errors
     /// See [`CallError`].

@@ -19,9 +19,11 @@ use crate::{
     routing::{Routing, Upstreams},
     upstream::{Mode, NoConnection, Reach, Upstream},
     view::View,
+    wait::Written,
 };
 use arc_swap::ArcSwap;
-use predis_resp::{CommandId, CommandSpec, FOR_EVER, Reply};
+use predis_resp::{CommandId, CommandSpec, FOR_EVER, Reply, Travel};
+use predis_types::PartitionId;
 use std::{
     pin::pin,
     sync::{
@@ -32,7 +34,7 @@ use std::{
 };
 use tokio::{
     sync::{Notify, futures::Notified, watch},
-    time::{Instant, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 
 /// How many redirections are followed at once before they are paused between like failures.
@@ -48,14 +50,16 @@ pub(crate) struct Core {
     routing: ArcSwap<Routing>,
     pub(crate) budget: Budget,
     turn: AtomicUsize,
-    /// Selects the node for all PUBLISH commands. Messages that different nodes relay could overtake each other.
-    publish_turn: usize,
+    /// Selects the node for all commands that travel to the [same node](Travel::SameNode).
+    fixed_turn: usize,
     /// Told when a node knew better than the view.
     pub(crate) outdated: Arc<Notify>,
+    /// The writes that WAIT has to cover. The clients of all databases share them.
+    pub(crate) written: Arc<Written>,
 }
 
 impl Core {
-    pub(crate) fn new(reach: Reach, view: Arc<View>, outdated: Arc<Notify>) -> Core {
+    pub(crate) fn new(reach: Reach, view: Arc<View>, outdated: Arc<Notify>, written: Arc<Written>) -> Core {
         let reach = Arc::new(reach);
         let upstreams = Upstreams::new(reach.clone());
         let turn = reach.with_rng(|rng| rng.below(1 << 16)) as usize;
@@ -63,10 +67,24 @@ impl Core {
             routing: ArcSwap::from_pointee(Routing::new(view, &upstreams)),
             budget: Budget::new(&reach.settings.retry, Instant::now()),
             turn: AtomicUsize::new(turn),
-            publish_turn: turn,
+            fixed_turn: turn,
             upstreams,
             reach,
             outdated,
+            written,
+        }
+    }
+
+    /// Returns a number that spreads consecutive callers over the nodes.
+    pub(crate) fn next_turn(&self) -> usize {
+        self.turn.fetch_add(1, Relaxed)
+    }
+
+    /// Records for WAIT that a call has got its reply. `routing` must be from before it was sent. A proxy's server keeps these
+    /// records itself, for each of its clients.
+    pub(crate) fn record_write(&self, call: &Call<'_>, partition: PartitionId, routing: &Routing) {
+        if !self.reach.is_proxy && call.may_write() {
+            self.written.record(partition, &routing.view.topology);
         }
     }
 
@@ -79,9 +97,15 @@ impl Core {
     pub(crate) async fn follow(self: Arc<Self>, mut views: watch::Receiver<Arc<View>>) {
         loop {
             let view = views.borrow_and_update().clone();
-            if view != self.routing.load().view {
+            let known = self.routing.load().view.clone();
+            if view != known {
+                let is_other_cluster = view.topology.cluster != known.topology.cluster;
                 self.upstreams.keep_members(&view);
                 self.routing.store(Arc::new(Routing::new(view, &self.upstreams)));
+                // Epochs restart in a new cluster, so they do not invalidate the values of the old one.
+                if let Some(near) = self.reach.near.as_ref().filter(|_| is_other_cluster) {
+                    near.clear();
+                }
                 self.reach.news.notify_waiters();
             }
             if views.changed().await.is_err() {
@@ -106,7 +130,7 @@ impl Core {
         limit: Duration,
     ) -> Result<Reply, CallError> {
         self.budget.deposit();
-        let mut trail = Trail::begin();
+        let mut trail = Trail::begin(call);
         let deadline = Deadline::after(limit + call.timeout().unwrap_or_default());
         {
             let mut attempts = pin!(self.attempts(place, call, &deadline, &mut trail));
@@ -134,13 +158,14 @@ impl Core {
         trail: &mut Trail,
     ) -> Result<Reply, CallError> {
         let turn = match place {
-            Place::Any if call.spec.id == CommandId::Publish => self.publish_turn,
-            Place::Any => self.turn.fetch_add(1, Relaxed),
+            Place::Any if call.spec.travel() == Travel::SameNode => self.fixed_turn,
+            Place::Any => self.next_turn(),
             Place::Partition { .. } => 0,
         };
         let mut redirected = None;
         loop {
-            if trail.has_timed_out() {
+            // An application gets nil only from a node, which has then checked that there is nothing to return.
+            if self.reach.is_proxy && trail.has_timed_out() {
                 return Ok(Reply::Null);
             }
             // Asked for before looking, so that no news is missed.
@@ -148,16 +173,25 @@ impl Core {
             let routing = self.routing.load_full();
             let target = match redirected.take() {
                 Some(upstream) => Some((upstream, Mode::Primary)),
-                None => target(&routing, place, call, turn, trail.attempts),
+                None => target(&routing, place, call, turn, trail),
             };
             let Some((upstream, mode)) = target else {
                 trail.last = Some(nowhere(place));
+                trail.avoids_replica = false;
                 wait(news, Instant::now() + LOOK_AGAIN).await;
                 continue;
             };
-            match self.attempt(&upstream, mode, place, call, deadline, trail).await {
-                Ok(reply) => match told(reply) {
-                    Told::Reply(reply) => return Ok(reply),
+            let outcome = self.attempt(&upstream, mode, place, call, deadline, trail).await.map(told);
+            // A read alternates between the replica and the primary until one of them serves it.
+            trail.avoids_replica = mode == Mode::Replica;
+            match outcome {
+                Err(Failed::Unsent(setback) | Failed::Sent(setback, _)) if mode == Mode::Replica => {
+                    upstream.suspend_reads();
+                    trail.last = Some(setback);
+                }
+                Err(Failed::LeftAlone(_)) if mode == Mode::Replica => upstream.suspend_reads(),
+                Ok(told) => match told {
+                    Told::Reply(reply) => return self.accept(reply, place, call, &routing, trail),
                     Told::Moved(addr) => {
                         redirected = self.redirect(&routing, place, (&upstream, mode), &addr, trail).await?;
                     }
@@ -166,6 +200,9 @@ impl Core {
                         if may_have_run && !trail.may_repeat(call, &routing.view) {
                             return Err(CallError::Ambiguous { cause: refused });
                         }
+                        if may_have_run {
+                            trail.unknown_outcome = Some(Box::new(refused.clone()));
+                        }
                         self.pay(refused, trail)?;
                         // A partition that changes hands is served again when it is known by whom.
                         tokio::select! {
@@ -173,6 +210,8 @@ impl Core {
                             () = news => {}
                         }
                     }
+                    // A dedicated connection is not READONLY, so only the primary serves it.
+                    Told::WouldBlock if mode == Mode::Replica => {}
                     Told::WouldBlock if !std::mem::replace(&mut trail.runs_long, true) => {}
                     Told::WouldBlock => return Ok(Reply::error(predis_resp::WOULD_BLOCK)),
                     // The next connection presents the token as it is by then.
@@ -192,10 +231,33 @@ impl Core {
                     if !self.may_resend(call, end) || !trail.may_repeat(call, &routing.view) {
                         return Err(CallError::Ambiguous { cause: setback });
                     }
+                    trail.unknown_outcome = Some(Box::new(setback.clone()));
                     self.pay_and_pause(setback, trail).await?;
                 }
                 Err(Failed::Auth(line)) => return Err(CallError::Auth(line)),
             }
+        }
+    }
+
+    /// Turns the final reply of a call into its result.
+    fn accept(
+        &self,
+        reply: Reply,
+        place: Place,
+        call: &Call<'_>,
+        routing: &Routing,
+        trail: &mut Trail,
+    ) -> Result<Reply, CallError> {
+        if let Place::Partition { partition, .. } = place {
+            self.record_write(call, partition, routing);
+        }
+        match trail.unknown_outcome.take() {
+            Some(cause)
+                if !self.reach.is_proxy && call.spec.may_hide_first_execution(call.args.len(), &reply) =>
+            {
+                Err(CallError::Ambiguous { cause: *cause })
+            }
+            _ => Ok(reply),
         }
     }
 
@@ -205,7 +267,8 @@ impl Core {
             End::Gone => !(self.reach.is_proxy && call.spec.runs_script()),
             // The node may yet read a write from the connection, and execute it after later ones. It may also be silent
             // because of this very read.
-            End::GaveUp => call.reads() && (!self.reach.is_proxy || call.is_fast()),
+            End::GaveUp if self.reach.is_proxy => call.reads() && call.is_fast(),
+            End::GaveUp => call.reads() || call.spec.id == CommandId::Xread,
         }
     }
 
@@ -219,20 +282,34 @@ impl Core {
         deadline: &Deadline,
         trail: &mut Trail,
     ) -> Result<Reply, Failed> {
-        let soon = Instant::now() + self.reach.settings.silence_limit;
+        let Reach { settings, is_proxy, .. } = &*self.reach;
+        let soon = Instant::now() + settings.silence_limit;
         let blocks = call.timeout().is_some() || trail.runs_long;
+        let is_dedicated = blocks || call.spec.travel() == Travel::Dedicated;
         // A blocking command can outlast its timeout, because it runs long or queues behind a command that does. The proxy's
         // client is owed that reply, so the proxy waits for as long as the node is alive.
-        let is_unbounded = trail.runs_long || (blocks && self.reach.is_proxy);
+        let is_unbounded = blocks && *is_proxy;
         let (lane, overdue) = match place {
-            Place::Partition { lane, .. } if call.is_quick() => (lane, soon),
+            Place::Partition { lane, .. } if call.is_quick() && !blocks => (lane, soon),
             Place::Partition { lane, .. } => (lane, deadline.earliest()),
             Place::Any => (0, deadline.earliest()),
         };
         let due = if is_unbounded { soon + FOR_EVER } else { soon.max(overdue) };
-        let mode = if call.spec.runs_script() { Mode::Script } else { mode };
-        let connection =
-            if blocks { upstream.lend().await? } else { upstream.connection(mode, lane).await? };
+        let mode = match mode {
+            _ if call.runs_script => Mode::Script,
+            Mode::Primary if !is_proxy && call.is_bulky() => Mode::Bulk,
+            mode => mode,
+        };
+        // A replica must leave the primary enough time to serve the read instead.
+        let replica_timeout = deadline.half().min(settings.silence_limit);
+        let connection = if is_dedicated {
+            upstream.lend().await?
+        } else if mode == Mode::Replica {
+            let opened = Box::pin(timeout(replica_timeout, upstream.connection(mode, lane))).await;
+            opened.map_err(|_| Failed::Unsent(Setback::Unanswered(replica_timeout)))??
+        } else {
+            upstream.connection(mode, lane).await?
+        };
         let lost = || Setback::Lost { addr: upstream.addr.clone() };
         let sent = match trail.remaining_timeout(call) {
             None => connection.send((call.args, call.owned), due).await,
@@ -249,8 +326,9 @@ impl Core {
             tokio::select! {
                 biased;
                 answer = answer => answer.ok(),
-                () = self.deposed(upstream, place), if blocks => None,
+                () = self.deposed(upstream, place), if blocks || mode == Mode::Bulk => None,
                 () = self.unreachable(upstream, overdue), if is_unbounded && !trail.runs_long => None,
+                () = connection.stalled(replica_timeout), if mode == Mode::Replica => None,
             }
         });
         let answer = if is_unbounded { deadline.suspend(answer).await } else { answer.await };
@@ -259,8 +337,8 @@ impl Core {
         match answer {
             Ok(reply) => {
                 note(upstream, &connection, &reply);
-                if blocks {
-                    upstream.take_back(connection);
+                if is_dedicated {
+                    upstream.take_back(connection.clone());
                 }
                 Ok(reply)
             }
@@ -287,14 +365,9 @@ impl Core {
     /// Resolves when a node fails to reply to a PING. The first one is sent at `from`.
     pub(crate) async fn unreachable(&self, upstream: &Arc<Upstream>, from: Instant) {
         let settings = &self.reach.settings;
-        let ping = || async {
-            let connection = upstream.connection(Mode::Primary, 0).await.ok()?;
-            let reply = connection.send((&[b"PING"], &[]), Instant::now() + settings.deadline).await.ok()?;
-            reply.await.ok()?.ok()
-        };
         tokio::time::sleep_until(from).await;
         // Boxed, so that every call's future does not carry the size of this rare one.
-        while Box::pin(ping()).await.is_some() {
+        while Box::pin(upstream.ping(Mode::Primary, settings.deadline)).await.is_some() {
             tokio::time::sleep(settings.silence_limit).await;
         }
     }
@@ -377,12 +450,17 @@ fn target(
     place: Place,
     call: &Call<'_>,
     turn: usize,
-    attempt: u32,
+    trail: &Trail,
 ) -> Option<(Arc<Upstream>, Mode)> {
     match place {
-        Place::Partition { partition, .. } if call.reads() => routing.reader(partition),
-        Place::Partition { partition, .. } => Some((routing.primary(partition)?, Mode::Primary)),
-        Place::Any => Some((routing.any(turn, attempt as usize)?, Mode::Primary)),
+        Place::Partition { partition, .. } => {
+            let may_use_replica = call.allows_replica() && !trail.avoids_replica && !trail.runs_long;
+            match routing.replica(partition).filter(|_| may_use_replica) {
+                Some(replica) => Some((replica.clone(), Mode::Replica)),
+                None => Some((routing.primary(partition)?, Mode::Primary)),
+            }
+        }
+        Place::Any => Some((routing.any(turn, trail.attempts as usize)?, Mode::Primary)),
     }
 }
 

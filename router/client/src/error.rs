@@ -2,6 +2,7 @@
 //!
 //! Knows nothing of how calls are made.
 
+use predis_resp::{CommandId, Reply, Travel, find};
 use predis_router::CrossSlot;
 use predis_types::PartitionId;
 use std::{sync::Arc, time::Duration};
@@ -40,8 +41,8 @@ pub enum CallError {
     /// The client's user or token was refused, or its token cannot be read.
     #[error("authentication failed: {0}")]
     Auth(String),
-    /// The command would change the state of a connection that many calls share.
-    #[error("'{0}' cannot be sent over a shared connection")]
+    /// The command depends on its connection or its node, which calls share. The message names the alternative.
+    #[error("'{0}' cannot be sent over a shared connection: {alternative}", alternative = alternative_to(.0))]
     Stateful(&'static str),
     /// The node answered something that is no answer to the command.
     #[error("unexpected reply to '{0}'")]
@@ -64,6 +65,70 @@ impl CallError {
             | CallError::Stateful(_)
             | CallError::Unexpected(_) => false,
         }
+    }
+
+    /// Returns true if the command got no reply, as opposed to being rejected for what it is.
+    pub(crate) fn is_delivery_failure(&self) -> bool {
+        match self {
+            CallError::Server(line) => code(line) == "TRYAGAIN",
+            CallError::CrossSlot(_) | CallError::Stateful(_) => false,
+            _ => true,
+        }
+    }
+
+    /// Returns the error for a command that was not sent, because an earlier one in its pipeline failed with this error.
+    pub(crate) fn skipped_after(&self) -> CallError {
+        CallError::Server(format!("TRYAGAIN The command was not sent, because an earlier one failed: {self}"))
+    }
+
+    /// Converts an error reply to an error.
+    pub(crate) fn check(reply: Reply) -> Result<Reply, CallError> {
+        match reply {
+            Reply::Error(line) => Err(CallError::Server(line.into_owned())),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Converts the error to an error reply, for a place in an array of replies.
+    pub(crate) fn into_reply(self) -> Reply {
+        Reply::error(match self {
+            CallError::Server(_) | CallError::CrossSlot(_) => self.to_string(),
+            CallError::Ambiguous { .. } => format!("AMBIGUOUS {self}"),
+            _ => format!("ERR {self}"),
+        })
+    }
+
+    /// Returns the replies to all parts of a call, or the most serious error. An unknown outcome must not hide behind an error
+    /// that allows a retry.
+    pub(crate) fn all(results: Vec<Result<Reply, CallError>>) -> Result<Vec<Reply>, CallError> {
+        let mut errors = results.iter().filter_map(|result| result.as_ref().err());
+        match errors.find(|error| matches!(error, CallError::Ambiguous { .. })) {
+            Some(unknown) => Err(unknown.clone()),
+            None => results.into_iter().collect(),
+        }
+    }
+}
+
+/// Returns what to do instead of sending the command with this name.
+fn alternative_to(name: &str) -> &'static str {
+    use CommandId::*;
+    let Some(spec) = find(name.as_bytes()) else { return "use Client::exclusive" };
+    match spec.id {
+        Auth | Hello => "set the credentials in Config",
+        Select => "use Client::select",
+        Quit | Reset => "drop the client",
+        Asking => "the client follows redirects by itself",
+        Readonly | Readwrite => "use Config::read_nearest or Client::on_primary",
+        Multi | Exec | Discard | Watch | Unwatch => "use Client::watch or Client::transaction",
+        ClientTracking | ClientCaching | ClientTrackinginfo | ClientGetredir => "use Config::near_cache",
+        PredisTrace => "use predis_client::traced",
+        Monitor => "use redis-cli on a node's port",
+        ClientReply => "use Client::pipeline, and ignore the replies",
+        _ => match spec.travel() {
+            Travel::Unpaired => "use Client::subscribe",
+            Travel::NamedNode => "name the node with Client::call_on",
+            _ => "use Client::exclusive",
+        },
     }
 }
 

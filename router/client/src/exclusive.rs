@@ -4,6 +4,7 @@ use crate::{
     connection::{Broken, Connection},
     core::{Core, note},
     error::{CallError, Setback},
+    one_node::Needs,
     upstream::Upstream,
 };
 use bytes::Bytes;
@@ -34,7 +35,9 @@ impl ExclusiveConnection {
     ///
     /// # Errors
     /// [`CallError::Ambiguous`] if the command was sent and has no reply. The connection must then be dropped.
+    /// [`CallError::Stateful`] for a command that does not get exactly one reply, such as SUBSCRIBE.
     pub async fn call(&self, args: &[Bytes]) -> Result<Reply, CallError> {
+        Needs::of(args)?;
         let lost = || Setback::Lost { addr: self.upstream.addr.clone() };
         let borrowed: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
         let now = Instant::now();

@@ -4,7 +4,8 @@
 //! node --Follow: a view, then changes and heartbeats--> Follower --watch--> the client
 //!   ^------ another one when it is silent, ends, or is behind what other nodes say
 //! ```
-//! A node that is behind never takes a client back to an older view. Knows nothing of calls.
+//! A node that is behind never takes a client back to an older view. The client moves to another cluster only if a seed belongs to
+//! it, and no node of the known cluster replies.
 
 use crate::{
     admin::{self, ConnectError},
@@ -16,12 +17,16 @@ use crate::{
     tls::Tls,
     view::{View, dialled},
 };
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use predis_proto::admin::{FollowRequest, TopologyView, topology_client::TopologyClient};
-use predis_types::Rng;
-use std::{sync::Arc, time::Duration};
+use predis_types::{Rng, SplitMix64, lock};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::{
     sync::{Notify, watch},
-    time::{Instant, sleep, sleep_until, timeout, timeout_at},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 use tonic::{Code, Streaming};
 
@@ -31,6 +36,12 @@ const SILENCE: Duration = Duration::from_secs(3);
 /// How long a node may be behind what another one said before a third is asked.
 const BEHIND: Duration = Duration::from_millis(500);
 
+/// How long each candidate for a new stream is given before the next one is tried as well.
+const STAGGER: Duration = Duration::from_millis(100);
+
+/// After this many candidates, all others are tried at once.
+const MAX_STAGGERED: u32 = 10;
+
 /// Follows the topology.
 pub(crate) struct Follower {
     connector: Arc<dyn Connector>,
@@ -38,7 +49,7 @@ pub(crate) struct Follower {
     credentials: Credentials,
     settings: Settings,
     seeds: Vec<String>,
-    rng: Box<dyn Rng>,
+    rng: SplitMix64,
     outdated: Arc<Notify>,
 }
 
@@ -62,7 +73,7 @@ impl Follower {
     pub(crate) fn new(
         config: &Config,
         connector: Arc<dyn Connector>,
-        rng: Box<dyn Rng>,
+        rng: SplitMix64,
         outdated: Arc<Notify>,
     ) -> Follower {
         Follower {
@@ -76,26 +87,35 @@ impl Follower {
         }
     }
 
-    /// The first view, from whichever seed gives one.
+    /// Returns the first view that any seed sends. All seeds are tried at once, so that silent ones delay nothing.
     pub(crate) async fn first(&mut self, limit: Duration) -> Result<(Arc<View>, Stream), CallError> {
-        let deadline = Instant::now() + limit;
-        let seeds = self.seeds.clone();
-        let mut last = seeds.is_empty().then_some(Setback::NoNode);
-        let trying = async {
-            for round in 0.. {
-                for addr in &seeds {
-                    match self.open(addr).await {
-                        Ok(opened) => return Ok(opened),
-                        Err(NoStream::Auth(reason)) => return Err(CallError::Auth(reason)),
-                        Err(NoStream::Other(setback)) => last = Some(setback),
-                    }
-                }
-                self.pause(round).await;
+        let rngs: Vec<SplitMix64> = self.seeds.iter().map(|_| SplitMix64::new(self.rng.next_u64())).collect();
+        let last = Mutex::new(self.seeds.is_empty().then_some(Setback::NoNode));
+        let mut attempts = FuturesUnordered::new();
+        for (addr, rng) in self.seeds.iter().zip(rngs) {
+            attempts.push(self.open_with_retries(addr, rng, &last));
+        }
+        let first = timeout(limit, attempts.next()).await.ok().flatten();
+        first.unwrap_or_else(|| Err(CallError::Deadline { limit, last: lock(&last).take() }))
+    }
+
+    /// Tries one node until it sends a view or rejects the client. Stores each other failure in `last`.
+    async fn open_with_retries(
+        &self,
+        addr: &str,
+        mut rng: SplitMix64,
+        last: &Mutex<Option<Setback>>,
+    ) -> Result<(Arc<View>, Stream), CallError> {
+        let mut round = 0u32;
+        loop {
+            match self.open(addr).await {
+                Ok(opened) => return Ok(opened),
+                Err(NoStream::Auth(reason)) => return Err(CallError::Auth(reason)),
+                Err(NoStream::Other(setback)) => *lock(last) = Some(setback),
             }
-            unreachable!("rounds have no end")
-        };
-        let tried = timeout_at(deadline, trying).await;
-        tried.unwrap_or_else(|_| Err(CallError::Deadline { limit, last }))
+            sleep(pause(&self.settings.retry, round, &mut rng)).await;
+            round = round.saturating_add(1);
+        }
     }
 
     /// Follows for good, or until nobody wants the views any more.
@@ -144,25 +164,51 @@ impl Follower {
         }
     }
 
-    /// Another node's views, or this one's again if there is no other.
+    /// Opens a stream from another node, or from the same one if there is no other.
     async fn reopen(&mut self, left: &str, views: &watch::Sender<Arc<View>>) -> Stream {
-        for round in 0.. {
+        let mut round = 0u32;
+        loop {
             let known = views.borrow().clone();
-            for addr in self.candidates(left, &known) {
-                let Ok((view, stream)) = self.open(&addr).await else { continue };
-                let known = views.borrow().clone();
-                if view.topology.cluster != known.topology.cluster {
-                    tracing::warn!(%addr, "a node now belongs to a different cluster");
-                    continue;
+            let candidates = self.candidates(left, &known);
+            if let Some((view, stream)) = self.open_any(&candidates, &known).await {
+                let is_other_cluster = view.topology.cluster != known.topology.cluster;
+                if is_other_cluster {
+                    tracing::warn!(
+                        seed = %stream.addr, old = %known.topology.cluster, new = %view.topology.cluster,
+                        "the cluster was created again: following the new one, which has other data"
+                    );
                 }
-                if is_newer(&view, &known) {
+                if is_other_cluster || is_newer(&view, &known) {
                     views.send_replace(view);
                 }
                 return stream;
             }
-            self.pause(round).await;
+            sleep(pause(&self.settings.retry, round, &mut self.rng)).await;
+            round = round.saturating_add(1);
         }
-        unreachable!("rounds have no end")
+    }
+
+    /// Returns the first stream from a node of the known cluster or, if there is none, from a seed of another cluster. A member's
+    /// address may have been given to anybody since, but the seeds are what the application asked for.
+    async fn open_any(&self, candidates: &[String], known: &View) -> Option<(Arc<View>, Stream)> {
+        let mut attempts = FuturesUnordered::new();
+        for (index, addr) in (0..).zip(candidates) {
+            attempts.push(async move {
+                sleep(STAGGER * MAX_STAGGERED.min(index)).await;
+                self.open(addr).await.ok()
+            });
+        }
+        let mut other_cluster = None;
+        while let Some(opened) = attempts.next().await {
+            let Some((view, stream)) = opened else { continue };
+            if view.topology.cluster == known.topology.cluster {
+                return Some((view, stream));
+            }
+            if self.seeds.contains(&stream.addr) {
+                other_cluster = Some((view, stream));
+            }
+        }
+        other_cluster
     }
 
     /// Whom to ask: members in the client's zone, the other ones, the seeds, and last the one that was left.
@@ -175,13 +221,15 @@ impl Follower {
         }
         members.sort_unstable();
         let mut all: Vec<String> = members.into_iter().map(|(_, _, addr)| addr).collect();
-        all.extend(self.seeds.iter().cloned());
+        let other_seeds: Vec<String> =
+            self.seeds.iter().filter(|seed| !all.contains(seed)).cloned().collect();
+        all.extend(other_seeds);
         let (mut all, same): (Vec<String>, Vec<String>) = all.into_iter().partition(|addr| addr != left);
         all.extend(same.into_iter().take(1));
         all
     }
 
-    async fn open(&mut self, addr: &str) -> Result<(Arc<View>, Stream), NoStream> {
+    async fn open(&self, addr: &str) -> Result<(Arc<View>, Stream), NoStream> {
         let limit = self.settings.connect_limit;
         let other = |reason: String| NoStream::Other(Setback::Unreachable { addr: addr.into(), reason });
         let login = self.credentials.read().map_err(NoStream::Auth)?;
@@ -209,10 +257,6 @@ impl Follower {
         let version = first.version;
         let view = View::try_from(first).map_err(|error| other(error.to_string()))?;
         Ok((Arc::new(view), Stream { addr: addr.to_owned(), version, messages }))
-    }
-
-    async fn pause(&mut self, round: u32) {
-        sleep(pause(&self.settings.retry, round, self.rng.as_mut())).await;
     }
 }
 

@@ -1,4 +1,15 @@
-//! The smart client: routes by slot over a watched topology, pipelines, retries what may be retried.
+//! The smart client for a Predis cluster. It follows the topology, sends each command to the node that has its keys, pipelines
+//! concurrent calls, and retries what is safe to retry.
+//!
+//! | To | See |
+//! |---|---|
+//! | connect, and run commands | [`Client`], [`Config`], [`Client::call`] |
+//! | use the API of redis-rs | the module `redis_rs`, with the Cargo feature `redis` |
+//! | send several commands in order | [`Client::pipeline`] |
+//! | run a transaction | [`Transaction`] |
+//! | subscribe to channels | [`Subscriber`] |
+//! | iterate over all keys | [`Client::scan`] |
+//! | cache hot keys in the process | [`Config::near_cache`] |
 //!
 //! ```text
 //! Client --plan--> whole, in pieces, or to every partition
@@ -28,6 +39,7 @@ mod error;
 mod exchange;
 mod exclusive;
 mod follow;
+pub mod mark;
 mod metrics;
 mod near;
 mod net;
@@ -36,33 +48,54 @@ mod pieces;
 mod pipeline;
 mod plan;
 mod redirect;
+#[cfg(any(feature = "redis", test))]
+pub mod redis_rs;
 mod retry;
 mod routing;
+mod scan;
 mod settings;
+mod streams;
+mod subscriber;
 mod tls;
 mod trace;
+mod transaction;
 mod upstream;
 mod view;
+pub mod wait;
 
 pub use address_map::{AddressMap, InvalidAddressMap};
 pub use admin::{AdminChannel, Bearer, ConnectError, connect_admin};
+pub use bytes::Bytes;
 pub use client::{Client, Parts};
 pub use command::Command;
 pub use commands::{Expiry, SetOptions};
-pub use connection::EXCLUSIVE_CONNECTION;
 pub use credentials::Credentials;
 pub use error::{CallError, Setback};
 pub use exchange::{exchange, http_get};
 pub use exclusive::ExclusiveConnection;
+pub use mark::{EXCLUSIVE_CONNECTION, ORDERED_CONNECTION};
 pub use metrics::{Metrics, Sample};
 pub use net::{BoxedStream, Connecting, Connector, Stream, Tcp};
-pub use pipeline::ORDERED_CONNECTION;
-pub use predis_resp::Reply;
-pub use predis_types::{Database, TraceParent};
+pub use predis_resp::{CommandSpec, Protocol, Reply};
+pub use predis_router::{CrossSlot, Endpoint, NodeInfo, Owner, Route, Topology};
+pub use predis_types::{
+    ClusterId, Database, Epoch, NodeId, PartitionCount, PartitionId, Rng, Secret, Sequence, Slot, SplitMix64,
+    TenantId, TraceParent, key_slot,
+};
+pub use scan::Scan;
 pub use settings::{BreakerSettings, Config, NearSettings, ReadFrom, RetrySettings, Settings};
+pub use subscriber::{Event, Message, Subscriber, Topic};
 pub use tls::{Tls, TlsError};
 pub use trace::traced;
+pub use transaction::Transaction;
 pub use view::{BadView, View};
+
+/// The crates whose types appear in this crate's API, in the versions that it uses.
+pub mod deps {
+    pub use {
+        bytes, futures_util, predis_proto, predis_resp, predis_router, predis_types, rustls, tokio, tonic,
+    };
+}
 
 /// Splits a multi-key command by slot, and merges the replies to its pieces.
 pub mod split {

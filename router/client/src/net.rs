@@ -2,11 +2,19 @@
 //!
 //! Knows nothing of TLS or of what is sent.
 
-use std::{future::Future, io, pin::Pin};
+use socket2::{SockRef, TcpKeepalive};
+use std::{future::Future, io, pin::Pin, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
 };
+
+/// A blocked call sends nothing, so only keepalive probes reveal that its connection is dead. They take 18 seconds to do so, and
+/// also keep a firewall from forgetting the connection.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(9))
+    .with_interval(Duration::from_secs(3))
+    .with_retries(3);
 
 /// Bytes both ways, whatever carries them.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
@@ -36,6 +44,7 @@ impl Connector for Tcp {
             let stream = TcpStream::connect(addr).await?;
             // What is written is a whole batch already: there is nothing to wait for.
             stream.set_nodelay(true)?;
+            SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
             Ok(Box::new(stream) as BoxedStream)
         })
     }

@@ -36,12 +36,14 @@ pub(crate) async fn call(
     args: &[&[u8]],
     view: &View,
     limit: Duration,
+    needs_primary: bool,
 ) -> Result<Reply, CallError> {
     let pieces = split(spec, args);
     let calls = pieces.iter().map(|piece| async move {
-        core.call(place_of(piece.slot, view), &Call { spec, args: &piece.args(), owned: &[] }, limit).await
+        let args = piece.args();
+        core.call(place_of(piece.slot, view), &Call { needs_primary, ..Call::new(spec, &args) }, limit).await
     });
-    let replies = join_all(calls).await.into_iter().collect::<Result<Vec<Reply>, CallError>>()?;
+    let replies = CallError::all(join_all(calls).await)?;
     merge(spec, &pieces, replies).ok_or(CallError::Unexpected(spec.name))
 }
 

@@ -3,9 +3,12 @@
 //! Knows the command table and the tenant, and nothing of nodes.
 
 use crate::{call::Place, error::CallError, view::View};
-use predis_resp::{CommandId, CommandSpec, Reply, lookup};
+use predis_resp::{CommandId, CommandSpec, Reply, Travel, lookup};
 use predis_router::CrossSlot;
-use predis_types::{PartitionId, Slot, key_slot};
+use predis_types::{
+    PartitionId, Slot, key_slot,
+    limits::{MAX_ARGS, MAX_BULK_BYTES},
+};
 
 /// What is to be done with a command.
 #[derive(Debug)]
@@ -15,7 +18,11 @@ pub(crate) enum Plan {
     /// Its keys lie in several slots: it is cut up, and not carried out as one.
     Pieces(&'static CommandSpec),
     /// It is about all keys there are.
-    AllKeys(CommandId),
+    AllKeys(&'static CommandSpec),
+    /// It is sent to every node.
+    EveryNode(&'static CommandSpec),
+    /// It waits for the client's writes.
+    Wait(&'static CommandSpec),
     /// Any node would refuse it: so.
     Refused(Reply),
 }
@@ -32,11 +39,25 @@ pub(crate) fn plan(args: &[&[u8]], view: &View) -> Result<Plan, CallError> {
     if let Err(error) = spec.check_arity(args.len()) {
         return Ok(Plan::Refused(error.into()));
     }
-    if matches!(spec.id, CommandId::Watch | CommandId::ClientReply) || spec.name.ends_with("subscribe") {
-        return Err(CallError::Stateful(spec.name));
+    // A node closes the connection after such a request, which would fail the other calls on it.
+    if args.len() > MAX_ARGS {
+        return Ok(Plan::Refused(Reply::error("ERR Protocol error: invalid multibulk length")));
+    }
+    if args.iter().any(|arg| arg.len() > MAX_BULK_BYTES) {
+        return Ok(Plan::Refused(Reply::error("ERR Protocol error: invalid bulk length")));
+    }
+    match spec.travel() {
+        Travel::Shared | Travel::SameNode | Travel::Dedicated => {}
+        Travel::AllKeys => return Ok(Plan::AllKeys(spec)),
+        Travel::EveryNode => return Ok(Plan::EveryNode(spec)),
+        Travel::NamedNode if view.topology.nodes.len() == 1 => return Ok(Plan::EveryNode(spec)),
+        Travel::AfterWrites => return Ok(Plan::Wait(spec)),
+        Travel::NamedNode | Travel::Stateful | Travel::Unpaired => {
+            return Err(CallError::Stateful(spec.name));
+        }
     }
     let mut slots = spec.keys_of(args).map(|index| key_slot(args[index]));
-    let Some(first) = slots.next() else { return keyless(spec, args, view) };
+    let Some(first) = slots.next() else { return Ok(Plan::Whole(spec, keyless_place(spec, args, view))) };
     if let Some(home) = view.colocated_in {
         return Ok(Plan::Whole(spec, Place::Partition { partition: home, lane: lane_of(first) }));
     }
@@ -60,61 +81,22 @@ fn lane_of(slot: Slot) -> usize {
     usize::from(slot.number())
 }
 
-fn keyless(spec: &'static CommandSpec, args: &[&[u8]], view: &View) -> Result<Plan, CallError> {
-    use CommandId::{
-        Asking, Auth, ClientCaching, ClientNoEvict, ClientNoTouch, ClientSetinfo, ClientSetname,
-        ClientTracking, ClusterCountkeysinslot, ClusterGetkeysinslot, Dbsize, Discard, Exec, Flushall,
-        Flushdb, Hello, Keys, Multi, PartitionExec, PartitionFlush, PartitionKeys, PartitionLen,
-        PartitionRandomkey, PartitionScan, PartitionWatch, Quit, Randomkey, Readonly, Readwrite, Reset, Scan,
-        Select, Unwatch,
-    };
-    let number = || {
-        let text = std::str::from_utf8(args.get(2)?).ok()?;
-        text.parse::<u16>().ok()
-    };
+/// Returns where a command without keys goes. Any node rejects an invalid partition or slot.
+fn keyless_place(spec: &'static CommandSpec, args: &[&[u8]], view: &View) -> Place {
+    use CommandId::*;
+    let number = || std::str::from_utf8(args.get(2)?).ok()?.parse::<u16>().ok();
     let place = match spec.id {
-        Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan => return Ok(Plan::AllKeys(spec.id)),
-        Asking
-        | Auth
-        | Discard
-        | Exec
-        | Hello
-        | Multi
-        | Quit
-        | Unwatch
-        | Readonly
-        | Readwrite
-        | Reset
-        | Select
-        | ClientCaching
-        | ClientNoEvict
-        | ClientNoTouch
-        | ClientSetinfo
-        | ClientSetname
-        | ClientTracking
-        | CommandId::PartitionLock
-        | CommandId::PartitionCommit
-        | CommandId::PartitionUnlock => {
-            return Err(CallError::Stateful(spec.name));
-        }
-        PartitionExec
-        | PartitionFlush
-        | CommandId::PartitionFlushdb
-        | PartitionKeys
-        | PartitionLen
-        | PartitionRandomkey
-        | PartitionScan
-        | PartitionWatch => number()
+        PartitionExec | PartitionFlush | PartitionFlushdb | PartitionKeys | PartitionLen
+        | PartitionRandomkey | PartitionScan | PartitionWatch => number()
             .filter(|number| *number < view.topology.partitions.get())
             .map(|number| partition_place(PartitionId(number))),
         ClusterCountkeysinslot | ClusterGetkeysinslot => {
             number().and_then(Slot::new).map(|slot| place_of(slot, view))
         }
-        _ if spec.runs_script() || spec.id == CommandId::Swapdb => view.colocated_in.map(partition_place),
+        _ if spec.runs_script() || spec.id == Swapdb => view.colocated_in.map(partition_place),
         _ => None,
     };
-    // A number that is none is refused by any node.
-    Ok(Plan::Whole(spec, place.unwrap_or(Place::Any)))
+    place.unwrap_or(Place::Any)
 }
 
 #[cfg(test)]
@@ -179,6 +161,10 @@ mod tests {
             "client setname x",
             "readonly",
             "quit",
+            "monitor",
+            "client id",
+            "client unblock 7",
+            "predis.trace x",
         ] {
             assert!(matches!(planned(line, None), Err(CallError::Stateful(_))), "{line}");
         }
@@ -190,6 +176,6 @@ mod tests {
             let Ok(Plan::Refused(Reply::Error(error))) = planned(line, None) else { panic!("{line}") };
             assert!(error.starts_with(words), "{error}");
         }
-        assert!(matches!(planned("dbsize", None), Ok(Plan::AllKeys(CommandId::Dbsize))));
+        assert!(matches!(planned("dbsize", None), Ok(Plan::AllKeys(_))));
     }
 }

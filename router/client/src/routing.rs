@@ -12,11 +12,13 @@ use predis_router::{NodeInfo, Route};
 use predis_types::{NodeId, PartitionId, lock};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex},
+    time::Duration,
 };
+use tokio::time::Instant;
+
+/// How long a replica that has redirected a reader, for instance because it lags, is not asked again.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
 
 /// Where calls on one partition go.
 #[derive(Default)]
@@ -24,8 +26,8 @@ struct Home {
     primary: ArcSwapOption<Upstream>,
     /// A replica nearer to the client than the primary.
     nearby: Option<Arc<Upstream>>,
-    /// That replica sends readers to the primary.
-    nearby_refuses: AtomicBool,
+    /// When that replica last redirected a reader to the primary.
+    refused_at: Mutex<Option<Instant>>,
 }
 
 /// The table of one view.
@@ -71,13 +73,11 @@ impl Routing {
         self.homes.get(usize::from(partition.0))?.primary.load_full()
     }
 
-    /// Where reads of a partition go.
-    pub(crate) fn reader(&self, partition: PartitionId) -> Option<(Arc<Upstream>, Mode)> {
+    /// Returns the replica that serves reads of a partition, if one is nearer than the primary and usable.
+    pub(crate) fn replica(&self, partition: PartitionId) -> Option<&Arc<Upstream>> {
         let home = self.homes.get(usize::from(partition.0))?;
-        match &home.nearby {
-            Some(nearby) if !home.nearby_refuses.load(Relaxed) => Some((nearby.clone(), Mode::Replica)),
-            _ => Some((home.primary.load_full()?, Mode::Primary)),
-        }
+        let nearby = home.nearby.as_ref().filter(|nearby| nearby.serves_reads())?;
+        lock(&home.refused_at).is_none_or(|at| at.elapsed() >= REFUSAL_PAUSE).then_some(nearby)
     }
 
     /// A node that is up: in the client's zone, or else its region, or else a region with primaries. `turn` says which of
@@ -87,7 +87,7 @@ impl Routing {
         self.up.get(turn.wrapping_add(attempt) % among.max(1)).cloned()
     }
 
-    /// A node said that it does not serve a partition. It is not asked again, as long as this view lasts.
+    /// Records that the node `asked` has redirected a call for a partition to `right`.
     pub(crate) fn correct(
         &self,
         partition: PartitionId,
@@ -96,20 +96,11 @@ impl Routing {
         right: &Arc<Upstream>,
     ) {
         let Some(home) = self.homes.get(usize::from(partition.0)) else { return };
-        match mode {
-            Mode::Replica => home.nearby_refuses.store(true, Relaxed),
-            // Whoever else was asked meanwhile may know better.
-            Mode::Primary
-            | Mode::Script
-            | Mode::Exclusive
-            | Mode::Tracked
-            | Mode::Pipeline
-            | Mode::ScriptPipeline => {
-                let known = home.primary.load();
-                if known.as_ref().is_none_or(|known| Arc::ptr_eq(known, asked)) {
-                    home.primary.store(Some(right.clone()));
-                }
-            }
+        if mode == Mode::Replica {
+            *lock(&home.refused_at) = Some(Instant::now());
+        } else if home.primary.load().as_ref().is_none_or(|known| Arc::ptr_eq(known, asked)) {
+            // If the table names another node by now, that correction is the newer one.
+            home.primary.store(Some(right.clone()));
         }
     }
 }
@@ -141,7 +132,7 @@ fn home(
     Home {
         primary: ArcSwapOption::new(primary.and_then(|node| reached.get(&node).cloned())),
         nearby: nearby.and_then(|node| reached.get(&node).cloned()),
-        nearby_refuses: AtomicBool::new(false),
+        refused_at: Mutex::default(),
     }
 }
 

@@ -3,8 +3,12 @@
 //! Plain values; knows nothing of what uses them.
 
 use crate::{credentials::Credentials, tls::Tls};
+use predis_resp::FOR_EVER;
 use predis_types::Secret;
 use std::{path::PathBuf, time::Duration};
+
+/// The maximum number of shared connections of each kind to one node.
+const MAX_CONNECTIONS: usize = 1024;
 
 /// Where reads go.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,7 +30,7 @@ pub struct Settings {
     pub connections: usize,
     /// How long opening a connection may take, TLS and authentication included.
     pub connect_limit: Duration,
-    /// How long a connection with unanswered calls on keys may be silent before it is given up.
+    /// How long a connection with unanswered calls on keys may make no progress before it is abandoned.
     pub silence_limit: Duration,
     /// The most unanswered calls on one connection; more wait.
     pub max_in_flight: usize,
@@ -59,6 +63,29 @@ impl Default for Settings {
             breaker: BreakerSettings::default(),
             near: None,
         }
+    }
+}
+
+impl Settings {
+    /// Returns the settings with every value moved into the range in which it works, so that none can overflow a timer.
+    pub(crate) fn clamped(mut self) -> Settings {
+        let mut durations = vec![
+            &mut self.deadline,
+            &mut self.connect_limit,
+            &mut self.silence_limit,
+            &mut self.retry.first_pause,
+            &mut self.retry.longest_pause,
+            &mut self.breaker.first_pause,
+            &mut self.breaker.longest_pause,
+        ];
+        if let Some(near) = &mut self.near {
+            near.heartbeat = near.heartbeat.max(Duration::from_millis(1));
+            durations.extend([&mut near.heartbeat, &mut near.trust]);
+        }
+        durations.into_iter().for_each(|duration| *duration = FOR_EVER.min(*duration));
+        self.connections = self.connections.clamp(1, MAX_CONNECTIONS);
+        self.retry.tokens_per_call = self.retry.tokens_per_call.clamp(0.0, u32::MAX.into());
+        self
     }
 }
 
@@ -187,7 +214,11 @@ impl Config {
         self
     }
 
-    /// Keeps copies of values that GET reads, at most so many bytes of them.
+    /// Caches up to `max_bytes` of the values that GET, HGETALL and SMEMBERS read. A single value may take a sixteenth of that.
+    ///
+    /// ```
+    /// let config = predis_client::Config::new(["127.0.0.1:7201"]).near_cache(64 << 20);
+    /// ```
     pub fn near_cache(mut self, max_bytes: usize) -> Config {
         self.settings.near = Some(NearSettings { max_bytes, ..NearSettings::default() });
         self

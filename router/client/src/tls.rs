@@ -7,21 +7,36 @@
 //! `h2`. Knows nothing of what is sent.
 
 use crate::net::{BoxedStream, host_of};
+use predis_types::lock;
 use rustls::{
     ClientConfig, RootCertStore,
     crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem, pem::PemObject},
 };
 use std::{
-    fmt, io,
+    fmt,
+    hash::{DefaultHasher, Hash, Hasher},
+    io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 use tokio_rustls::TlsConnector;
 
-/// What a client needs to speak TLS; clones share it.
+/// What a client needs to speak TLS. Clones share it.
+///
+/// The files are read again for each new connection, so certificates can be renewed without a restart.
 #[derive(Clone)]
-pub struct Tls {
+pub struct Tls(Arc<Files>);
+
+struct Files {
+    authority: PathBuf,
+    identity: Option<(PathBuf, PathBuf)>,
+    /// The last configuration that was valid, and a hash of the files' contents at the last attempt to load them.
+    current: Mutex<(Configs, u64)>,
+}
+
+#[derive(Clone)]
+struct Configs {
     resp: Arc<ClientConfig>,
     grpc: Arc<ClientConfig>,
 }
@@ -72,6 +87,33 @@ impl Tls {
     /// # Errors
     /// See [`TlsError`]; no error has a word of what a key file holds.
     pub fn read(authority: &Path, identity: Option<(&Path, &Path)>) -> Result<Tls, TlsError> {
+        let fingerprint = fingerprint(authority, identity);
+        Ok(Tls(Arc::new(Files {
+            authority: authority.to_owned(),
+            identity: identity.map(|(certificate, key)| (certificate.to_owned(), key.to_owned())),
+            current: Mutex::new((Tls::load(authority, identity)?, fingerprint)),
+        })))
+    }
+
+    /// Returns the configuration for a new connection. While the files are invalid, as between the replacement of a certificate
+    /// and that of its key, the previous one stays in use.
+    fn configs(&self) -> Configs {
+        let Files { authority, identity, current } = &*self.0;
+        let identity = identity.as_ref().map(|(certificate, key)| (certificate.as_path(), key.as_path()));
+        let fingerprint = fingerprint(authority, identity);
+        let (configs, loaded) = &mut *lock(current);
+        if std::mem::replace(loaded, fingerprint) != fingerprint {
+            match Tls::load(authority, identity) {
+                Ok(renewed) => *configs = renewed,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot reload the TLS files, so the previous ones stay in use")
+                }
+            }
+        }
+        configs.clone()
+    }
+
+    fn load(authority: &Path, identity: Option<(&Path, &Path)>) -> Result<Configs, TlsError> {
         let unusable = |what, path: &Path| {
             let path = path.to_owned();
             move |reason| TlsError::Unusable { what, path, reason }
@@ -92,7 +134,7 @@ impl Tls {
         };
         let mut grpc = resp.clone();
         grpc.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Tls { resp: Arc::new(resp), grpc: Arc::new(grpc) })
+        Ok(Configs { resp: Arc::new(resp), grpc: Arc::new(grpc) })
     }
 
     /// Speaks TLS over a connection to the RESP port of `addr`, `host:port`.
@@ -100,12 +142,12 @@ impl Tls {
     /// # Errors
     /// When the handshake fails, or the certificate that answers is not one of `addr`'s host.
     pub async fn resp(&self, addr: &str, stream: BoxedStream) -> io::Result<BoxedStream> {
-        handshake(self.resp.clone(), addr, stream).await
+        handshake(self.configs().resp, addr, stream).await
     }
 
     /// Speaks TLS over a connection to the gRPC port of `addr`, `host:port`.
     pub(crate) async fn grpc(&self, addr: &str, stream: BoxedStream) -> io::Result<BoxedStream> {
-        handshake(self.grpc.clone(), addr, stream).await
+        handshake(self.configs().grpc, addr, stream).await
     }
 }
 
@@ -113,6 +155,15 @@ impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Tls(..)")
     }
+}
+
+/// Hashes the contents of the files. Modification times would miss a file that is replaced within one tick of the clock.
+fn fingerprint(authority: &Path, identity: Option<(&Path, &Path)>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for path in [authority].into_iter().chain(identity.into_iter().flat_map(<[&Path; 2]>::from)) {
+        std::fs::read(path).ok().hash(&mut hasher);
+    }
+    hasher.finish()
 }
 
 async fn handshake(config: Arc<ClientConfig>, addr: &str, stream: BoxedStream) -> io::Result<BoxedStream> {

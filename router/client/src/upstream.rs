@@ -9,7 +9,7 @@
 
 use crate::{
     breaker::Breaker,
-    connection::{Connection, Greeting, HandshakeError, Queue, drive, shake_hands},
+    connection::{Connection, Greeting, HandshakeError, Link, Queue, drive, shake_hands},
     credentials::Credentials,
     error::Setback,
     near::{Near, Source, watch_over},
@@ -18,15 +18,28 @@ use crate::{
     tls::Tls,
 };
 use arc_swap::ArcSwapOption;
+use predis_resp::Reply;
 use predis_types::{Database, Rng, lock};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::{
+    sync::{
+        Arc, Mutex, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 use tokio::{
     sync::Notify,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 /// So many connections to a node are kept for blocking calls to come.
 const SPARE: usize = 32;
+
+/// A script counts as long once its reply is this much later than a handshake's. New scripts then get another connection.
+const LONG_SCRIPT: Duration = Duration::from_millis(100);
+
+/// How often a replica that has failed is checked, while the primaries serve its reads.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What all nodes are reached with.
 pub(crate) struct Reach {
@@ -67,9 +80,11 @@ pub(crate) enum Mode {
     Tracked,
     /// The primary, for scripts: other calls do not wait behind one that runs long.
     Script,
+    /// The primary, for large requests and replies: other calls do not wait behind their transfer.
+    Bulk,
     /// The primary, for one call at a time.
     Exclusive,
-    /// The primary, for pipelines; see [`crate::ORDERED_CONNECTION`].
+    /// The primary, for pipelines; see [`crate::mark::Usage::Ordered`].
     Pipeline,
     /// The same for pipelines with scripts, so that other pipelines do not wait behind one that runs long.
     ScriptPipeline,
@@ -129,10 +144,13 @@ pub(crate) struct Upstream {
     replica_lanes: Box<[Lane]>,
     tracked_lanes: Box<[Lane]>,
     script_lanes: Box<[Lane]>,
+    bulk_lanes: Box<[Lane]>,
     pipeline_lanes: Box<[Lane]>,
     script_pipeline_lanes: Box<[Lane]>,
     /// Connections that blocking calls have had for themselves.
     spare: Mutex<Vec<Arc<Connection>>>,
+    /// Whether the node has failed as a replica, and has not replied to a probe since.
+    are_reads_suspended: AtomicBool,
 }
 
 impl Upstream {
@@ -146,9 +164,11 @@ impl Upstream {
             replica_lanes: lanes(),
             tracked_lanes: lanes(),
             script_lanes: lanes(),
+            bulk_lanes: lanes(),
             pipeline_lanes: lanes(),
             script_pipeline_lanes: lanes(),
             spare: Mutex::default(),
+            are_reads_suspended: AtomicBool::new(false),
             reach,
         }
     }
@@ -162,7 +182,13 @@ impl Upstream {
         self.breaker.admit(Instant::now()).map_err(NoConnection::LeftAlone)?;
         let lane = self.lane(mode, number);
         if let Some(connection) = lane.open.load_full().filter(|connection| connection.is_open()) {
-            return Ok(connection);
+            let is_held_up = mode == Mode::Script
+                && !self.reach.is_proxy
+                && connection.is_stalled(LONG_SCRIPT + connection.handshake_time);
+            if !is_held_up {
+                return Ok(connection);
+            }
+            connection.retire();
         }
         self.opening(mode, number).finished().await
     }
@@ -179,6 +205,37 @@ impl Upstream {
         let mut spare = lock(&self.spare);
         spare.push(connection);
         spare.truncate(SPARE);
+    }
+
+    /// Returns false while reads that this node could serve as a replica go to the primaries instead.
+    pub(crate) fn serves_reads(&self) -> bool {
+        !self.are_reads_suspended.load(Relaxed)
+    }
+
+    /// Stops using the node as a replica until it replies to a probe, so that no further read has to wait for it.
+    pub(crate) fn suspend_reads(self: &Arc<Self>) {
+        if self.are_reads_suspended.swap(true, Relaxed) {
+            return;
+        }
+        let upstream = Arc::downgrade(self);
+        tokio::spawn(async move {
+            loop {
+                sleep(PROBE_INTERVAL).await;
+                let Some(upstream) = upstream.upgrade() else { return };
+                if upstream.ping(Mode::Replica, upstream.reach.settings.silence_limit).await.is_some() {
+                    upstream.are_reads_suspended.store(false, Relaxed);
+                    upstream.succeeded();
+                    return;
+                }
+            }
+        });
+    }
+
+    /// Sends PING on a shared connection, which is abandoned if the reply takes longer than `limit`.
+    pub(crate) async fn ping(self: &Arc<Self>, mode: Mode, limit: Duration) -> Option<Reply> {
+        let connection = self.connection(mode, 0).await.ok()?;
+        let reply = connection.send((&[b"PING"], &[]), Instant::now() + limit).await.ok()?;
+        reply.await.ok()?.ok()
     }
 
     /// The node answered.
@@ -199,6 +256,7 @@ impl Upstream {
             Mode::Replica => &self.replica_lanes,
             Mode::Tracked => &self.tracked_lanes,
             Mode::Script => &self.script_lanes,
+            Mode::Bulk => &self.bulk_lanes,
             Mode::Pipeline => &self.pipeline_lanes,
             Mode::ScriptPipeline => &self.script_pipeline_lanes,
         };
@@ -242,12 +300,8 @@ impl Upstream {
     }
 
     async fn open(self: &Arc<Self>, mode: Mode) -> Result<Arc<Connection>, NoConnection> {
-        let limit = self.reach.settings.connect_limit;
-        let unreachable = |reason| Setback::Unreachable { addr: self.addr.clone(), reason };
-        let opened = timeout(limit, self.dial(mode)).await;
-        let mut link = opened.unwrap_or_else(|_| {
-            Err(NoConnection::Setback(unreachable(format!("not connected within {limit:?}"))))
-        })?;
+        let dialled_at = Instant::now();
+        let mut link = self.dial(mode).await?;
         let queue = Arc::new(Queue::new(self.reach.settings.max_in_flight));
         let (driven, silence_limit) = (queue.clone(), self.reach.settings.silence_limit);
         // The node outlives its connections unless the client is dropped: then nobody counts failures.
@@ -266,14 +320,24 @@ impl Upstream {
                 upstream.failed();
             }
         });
-        let connection = Arc::new(Connection::new(queue, driver.abort_handle(), source.clone()));
+        let connection =
+            Arc::new(Connection::new(queue, driver.abort_handle(), source.clone(), dialled_at.elapsed()));
         if let (Some(near), Some(source)) = (near, source) {
             tokio::spawn(watch_over(Arc::downgrade(&connection), source, near));
         }
         Ok(connection)
     }
 
-    async fn dial(&self, mode: Mode) -> Result<crate::connection::Link, NoConnection> {
+    /// Connects and completes the handshake within the connect timeout.
+    pub(crate) async fn dial(&self, mode: Mode) -> Result<Link, NoConnection> {
+        let limit = self.reach.settings.connect_limit;
+        timeout(limit, self.connect(mode)).await.unwrap_or_else(|_| {
+            let reason = format!("not connected within {limit:?}");
+            Err(NoConnection::Setback(Setback::Unreachable { addr: self.addr.clone(), reason }))
+        })
+    }
+
+    async fn connect(&self, mode: Mode) -> Result<Link, NoConnection> {
         let unreachable =
             |reason| NoConnection::Setback(Setback::Unreachable { addr: self.addr.clone(), reason });
         let login = self.reach.credentials.read().map_err(NoConnection::Auth)?;

@@ -6,7 +6,10 @@ use crate::session::{ListenerKind, Session};
 use bytes::{Bytes, BytesMut};
 use predis_resp::{Protocol, encode_bulk, encode_bulk_head};
 use smallvec::{SmallVec, smallvec};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 /// The subscribers of one channel or pattern.
 #[derive(Default)]
@@ -29,8 +32,8 @@ pub(super) struct Recipient<'a> {
 pub(super) struct Message<'a> {
     pub(super) channel: &'a Bytes,
     pub(super) payload: &'a Bytes,
-    /// Whether only the clients of the proxy endpoint get the message.
-    pub(super) is_proxy_only: bool,
+    /// Whether this is another node's keyspace notification. A Redis Cluster client subscribes on each node, and does not get it.
+    pub(super) is_remote_notification: bool,
 }
 
 /// An encoded message: one span, or a header, a shared payload and a line end.
@@ -46,7 +49,10 @@ impl Message<'_> {
             let mut in_resp2 = None;
             let mut in_resp3 = None;
             for session in sessions.values() {
-                if self.is_proxy_only && session.listener != ListenerKind::Proxy {
+                if self.is_remote_notification
+                    && session.listener != ListenerKind::Proxy
+                    && !session.is_from_smart_client.load(Relaxed)
+                {
                     continue;
                 }
                 let protocol = session.protocol();

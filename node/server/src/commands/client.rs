@@ -4,6 +4,7 @@ use super::{Request, is_keyword, verbatim};
 use crate::error::{Error, quoted};
 use crate::session::Session;
 use bytes::Bytes;
+use predis_client::mark::{Mark, Usage};
 use predis_resp::{CommandId, Reply, parse_integer};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -106,13 +107,13 @@ pub(super) fn parse_label(value: &Bytes, name: &'static str) -> Result<Bytes, Er
 fn set_info(session: &Session, option: &Bytes, value: &Bytes) -> Result<Reply, Error> {
     if is_keyword(option, "LIB-NAME") {
         session.labels().lib_name = parse_label(value, "lib-name")?;
-        // Another node's proxy uses these library names to mark its connections.
-        let is_marked = |name: &str| session.listener == crate::ListenerKind::Cluster && value == name;
-        let is_ordered = is_marked(predis_client::ORDERED_CONNECTION);
-        session.is_ordered.store(is_ordered, Relaxed);
-        let is_shared = is_ordered || is_marked(predis_resp::SHARED_CONNECTION);
-        session.is_shared.store(is_shared, Relaxed);
-        session.is_from_proxy.store(is_shared || is_marked(predis_client::EXCLUSIVE_CONNECTION), Relaxed);
+        // Another node's proxy and the smart client mark their connections with special library names.
+        let mark = Mark::parse(value).filter(|_| session.listener == crate::ListenerKind::Cluster);
+        let usage = mark.map(|mark| mark.usage);
+        session.is_ordered.store(usage == Some(Usage::Ordered), Relaxed);
+        session.is_shared.store(matches!(usage, Some(Usage::Shared | Usage::Ordered)), Relaxed);
+        session.is_from_proxy.store(mark.is_some_and(|mark| mark.is_proxy), Relaxed);
+        session.is_from_smart_client.store(mark.is_some_and(|mark| !mark.is_proxy), Relaxed);
     } else if is_keyword(option, "LIB-VER") {
         session.labels().lib_ver = parse_label(value, "lib-ver")?;
     } else {

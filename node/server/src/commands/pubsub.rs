@@ -1,7 +1,7 @@
 //! PUBLISH, SPUBLISH and PUBSUB, and the classification of the commands that subscribe and unsubscribe.
 //!
 //! Messages reach every node. As in Redis Cluster, the counts and channel names in replies cover only this node; on the
-//! proxy listener and in scripts they cover all nodes. No command waits for another region: its subscribers are counted
+//! proxy listener, in scripts and for the smart client they cover all nodes. No command waits for another region: its subscribers are counted
 //! from what its nodes have announced.
 
 use super::Request;
@@ -13,12 +13,13 @@ use bytes::Bytes;
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::TenantId;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
 /// Executes PUBLISH, SPUBLISH or a PUBSUB subcommand.
 pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) -> Result<Reply, Error> {
     let message = to_message(session.tenant(), spec, args)?;
     let mut replies = vec![server.handle_bus_message(&message).await];
+    let is_smart_client = session.is_from_smart_client.load(Relaxed);
     let bus = &server.context.channels.bus;
     let announced = &server.context.channels.remote;
     match (session.listener, message.topic()) {
@@ -34,10 +35,18 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
         }
         // When the cluster bus is congested, wait for delivery. This slows the publisher down before messages have to
         // be dropped.
-        (_, Topic::Publish) => match bus.congested_scope() {
-            Some(scope) => drop(bus.broadcast_and_wait(&message, scope).await),
-            None => bus.broadcast(&message),
-        },
+        (_, Topic::Publish) => {
+            match bus.congested_scope() {
+                Some(scope) => drop(bus.broadcast_and_wait(&message, scope).await),
+                None => bus.broadcast(&message),
+            }
+            if is_smart_client {
+                return Ok(Reply::Integer(
+                    sum_counts(&replies, 0) + announced.receiver_count(&message) as i64,
+                ));
+            }
+        }
+        _ if is_smart_client => replies.extend(announced.inspect(&message, |_| true)),
         _ => {}
     }
     Ok(merge_replies(&message, &replies))

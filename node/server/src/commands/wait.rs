@@ -4,20 +4,20 @@
 
 mod forwarded;
 
+pub(super) use forwarded::report_acks;
+
 use super::Request;
-use crate::session::pending_writes::{Goal, Unconfirmed};
+use crate::session::pending_writes::Unconfirmed;
 use crate::{append_log, error::Error, session::ListenerKind};
-use forwarded::ForwardedWait;
+use predis_client::wait::{Condition, Goal, Holders, LOG_DISABLED, Poller, fewest_replicas};
 use predis_engine::{ChangePosition, Engine};
-use predis_resp::{CommandId, Reply, parse_integer};
+use predis_resp::Reply;
 use predis_types::PartitionId;
 use std::{pin::pin, time::Duration};
 use tokio::time::Instant;
 
 /// How often WAITAOF repeats its request for a sync, and checks that the log is still on.
 const LOG_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-
-const LOG_DISABLED: &str = "WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
 
 /// Whether a command may wait for other nodes or for the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,91 +27,26 @@ pub(crate) enum Blocking {
     Denied,
 }
 
-/// The arguments of WAIT or WAITAOF.
-struct Condition {
-    goal: Goal,
-    /// WAITAOF's `numlocal`. At the proxy it stands for the primaries, whichever nodes they are.
-    needs_primary: bool,
-    replicas: i64,
-    /// 0 means no limit.
-    timeout_ms: u64,
+fn parse_condition(request: &Request<'_>) -> Result<Condition, Error> {
+    let condition = Condition::parse(request.spec, request.args).map_err(Error::Message)?;
+    if condition.needs_primary && !is_log_enabled(request) {
+        return Err(Error::Message(LOG_DISABLED));
+    }
+    Ok(condition)
 }
 
-impl Condition {
-    fn parse(request: &Request<'_>) -> Result<Condition, Error> {
-        let integer_arg = |index: usize| parse_integer(&request.args[index]);
-        let timeout_arg = |index: usize| {
-            let timeout_ms = integer_arg(index).ok_or(Error::TimeoutNotAnInteger)?;
-            u64::try_from(timeout_ms).map_err(|_| Error::TimeoutNegative)
-        };
-        let first = integer_arg(1).ok_or(Error::NotAnInteger)?;
-        if request.spec.id == CommandId::Wait {
-            let timeout_ms = timeout_arg(2)?;
-            return Ok(Condition {
-                goal: Goal::Replicated,
-                needs_primary: false,
-                replicas: first,
-                timeout_ms,
-            });
+/// Returns the holders of all changes of partition `id` up to `position`, or `None` if this node is not the primary in that
+/// position's epoch.
+fn holders_of(engine: &Engine, goal: Goal, id: PartitionId, position: ChangePosition) -> Option<Holders> {
+    let ChangePosition { epoch, sequence } = position;
+    let (has_primary, acks) = match goal {
+        Goal::Replicated => (true, engine.replication.ack_count(id, epoch, sequence)?),
+        Goal::Synced => {
+            let synced = engine.replication.sync_count(id, epoch, sequence)?;
+            (synced.is_local, synced.replicas)
         }
-        if !matches!(first, 0 | 1) {
-            return Err(Error::Message("value is out of range, value must between 0 and 1"));
-        }
-        let replicas = integer_arg(2).filter(|count| *count >= 0);
-        let replicas = replicas.ok_or(Error::Message("value is out of range, must be positive"))?;
-        let timeout_ms = timeout_arg(3)?;
-        let needs_primary = first == 1;
-        if needs_primary && !is_log_enabled(request) {
-            return Err(Error::Message(LOG_DISABLED));
-        }
-        Ok(Condition { goal: Goal::Synced, needs_primary, replicas, timeout_ms })
-    }
-
-    fn is_met_by(&self, holders: Holders) -> bool {
-        (holders.has_primary || !self.needs_primary) && holders.replicas as i64 >= self.replicas
-    }
-}
-
-/// The nodes on which some writes have reached a [`Goal`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Holders {
-    has_primary: bool,
-    replicas: usize,
-    /// Whether these are the primary and all of at least one replica, so that later waits can leave the writes out.
-    is_complete: bool,
-}
-
-impl Holders {
-    /// Returns the holders of all changes of partition `id` up to `position`, or `None` if this node is not the primary in that
-    /// position's epoch.
-    fn of(engine: &Engine, goal: Goal, id: PartitionId, position: ChangePosition) -> Option<Holders> {
-        let ChangePosition { epoch, sequence } = position;
-        let (has_primary, acks) = match goal {
-            Goal::Replicated => (true, engine.replication.ack_count(id, epoch, sequence)?),
-            Goal::Synced => {
-                let synced = engine.replication.sync_count(id, epoch, sequence)?;
-                (synced.is_local, synced.replicas)
-            }
-        };
-        Some(Holders { has_primary, replicas: acks.count, is_complete: has_primary && acks.all_acknowledged })
-    }
-
-    /// Returns what holds for the writes of both `self` and `other`.
-    fn weakest(self, other: Holders) -> Holders {
-        Holders {
-            has_primary: self.has_primary && other.has_primary,
-            replicas: self.replicas.min(other.replicas),
-            is_complete: self.is_complete && other.is_complete,
-        }
-    }
-
-    fn into_reply(self, goal: Goal) -> Reply {
-        let replicas = Reply::Integer(self.replicas as i64);
-        match goal {
-            Goal::Replicated => replicas,
-            Goal::Synced => Reply::Array(vec![Reply::Integer(self.has_primary.into()), replicas]),
-        }
-    }
+    };
+    Some(Holders { has_primary, replicas: acks.count, is_complete: has_primary && acks.all_acknowledged })
 }
 
 /// Executes `WAIT numreplicas timeout` or `WAITAOF numlocal numreplicas timeout`.
@@ -119,11 +54,11 @@ impl Holders {
 /// The counts in the reply are the minimum over the partitions that the connection wrote to. A partition is left out once the
 /// same command has found its writes on every replica. A partition that has moved to another node counts as 0, in one reply only.
 pub(crate) async fn run(request: &Request<'_>, blocking: Blocking) -> Result<Reply, Error> {
-    let condition = Condition::parse(request)?;
+    let condition = parse_condition(request)?;
     let Condition { goal, timeout_ms, .. } = condition;
     let engine = &request.server.context.engine;
     let Unconfirmed { local: mut written, forwarded } = request.session.pending_writes().take(goal);
-    let mut forwarded = ForwardedWait::new(request, goal, forwarded);
+    let mut forwarded = Poller::new(forwarded);
     let mut interrupted = pin!(async {
         tokio::select! {
             biased;
@@ -138,7 +73,7 @@ pub(crate) async fn run(request: &Request<'_>, blocking: Blocking) -> Result<Rep
         if !must_reply {
             tokio::select! {
                 biased;
-                result = forwarded.poll_primaries() => outcome = result,
+                result = forwarded::poll_primaries(request, goal, &mut forwarded) => outcome = result,
                 () = &mut interrupted => must_reply = true,
             }
         }
@@ -154,18 +89,13 @@ pub(crate) async fn run(request: &Request<'_>, blocking: Blocking) -> Result<Rep
             }
             Holders::default()
         } else {
-            let weakest = all.iter().copied().map(Option::unwrap_or_default).reduce(Holders::weakest);
-            // If there are no writes to wait for, every node counts.
-            weakest.unwrap_or_else(|| Holders {
-                has_primary: true,
-                replicas: replica_count(request),
-                is_complete: true,
-            })
+            Holders::of_all(all.iter().copied()).unwrap_or_else(|| Holders::all(replica_count(request)))
         };
         must_reply |= blocking == Blocking::Denied || all.is_empty() || all.contains(&None);
         if must_reply || outcome.is_err() || condition.is_met_by(holders) {
             // Remember the writes that some node still lacks, for the next wait.
-            let kept = written.into_iter().zip(local).filter(|(_, holders)| is_unconfirmed(*holders));
+            let kept =
+                written.into_iter().zip(local).filter(|(_, holders)| Holders::is_unconfirmed(*holders));
             let local = kept.map(|(write, _)| write).collect();
             request
                 .session
@@ -197,16 +127,11 @@ pub(crate) async fn run(request: &Request<'_>, blocking: Blocking) -> Result<Rep
 
 /// Executes WAITAOF for a script. A script cannot block, and its writes reach no log before it ends, so both counts are 0.
 pub(crate) fn run_in_script(request: &Request<'_>) -> Result<Reply, Error> {
-    Condition::parse(request).map(|condition| Holders::default().into_reply(condition.goal))
+    parse_condition(request).map(|condition| Holders::default().into_reply(condition.goal))
 }
 
 fn is_log_enabled(request: &Request<'_>) -> bool {
     append_log::is_enabled(&request.server.context.meta.published().state)
-}
-
-/// Returns true if the next wait must cover a partition with these holders. `None` stands for a partition that has moved.
-fn is_unconfirmed(holders: Option<Holders>) -> bool {
-    holders.is_some_and(|holders| !holders.is_complete)
 }
 
 /// Returns the number of replicas for a connection without pending writes. At the proxy, this is the smallest number of
@@ -216,11 +141,7 @@ fn replica_count(request: &Request<'_>) -> usize {
     if request.session.listener == ListenerKind::Cluster {
         return context.engine.replication.replica_count();
     }
-    let topology = context.topology.load();
-    let colocated = request.session.colocated_partition();
-    let partitions =
-        topology.partitions.iter().filter(|id| colocated.is_none_or(|colocated| colocated == *id));
-    partitions.filter_map(|id| Some(topology.owner(id)?.replicas.len())).min().unwrap_or(0)
+    fewest_replicas(&context.topology.load(), request.session.colocated_partition())
 }
 
 /// Returns the holders of every change of partition `id` up to `position`, or `None` if this node is no longer the primary.
@@ -232,7 +153,7 @@ fn local_holders(
     id: PartitionId,
     position: &mut Option<ChangePosition>,
 ) -> Option<Holders> {
-    let holders_at = |position| Holders::of(engine, goal, id, position);
+    let holders_at = |position| holders_of(engine, goal, id, position);
     let known = position.and_then(holders_at);
     known.or_else(|| {
         *position = engine.replication.last_change(id);

@@ -1,4 +1,4 @@
-//! Ordered connections, on which another node's proxy sends its clients' pipelines.
+//! Ordered connections, on which another node's proxy, or a smart client, sends pipelines.
 //!
 //! The proxy retries a command that gets MOVED, TRYAGAIN or a similar error. If the commands behind it were executed meanwhile,
 //! they would overtake it. So the connection halts at the first such error, and the proxy sends everything after it again on a

@@ -100,8 +100,9 @@ impl Upstream {
     /// already have popped an element of a quorum tenant.
     pub(crate) async fn block(&self, call: &OwnedCommand, deadline: Instant) -> Reply {
         let mut args = call.args.clone();
+        // The loop below must not resolve `$` again.
         if call.spec.id == CommandId::Xread
-            && let Err(error) = Box::pin(self.pin_stream_ids(call, &mut args)).await
+            && let Err(error) = Box::pin(self.0.pin_stream_ids(&mut args)).await
         {
             return to_reply(Err(error));
         }
@@ -121,51 +122,6 @@ impl Upstream {
                 return Reply::NullArray;
             }
         }
-    }
-
-    /// Replaces the ids of an XREAD that mean "from now on". Resolved again by the next primary, they would skip the entries
-    /// that were added in between.
-    async fn pin_stream_ids(&self, call: &OwnedCommand, args: &mut [Bytes]) -> Result<(), CallError> {
-        let keys = call.spec.keys_of(&call.args);
-        let count = keys.len();
-        for key in keys {
-            let Some(id) = args.get(key + count).filter(|id| matches!(&id[..], b"$" | b"+")) else {
-                continue;
-            };
-            let xinfo = ["XINFO".into(), "STREAM".into(), args[key].clone()];
-            let info = match self.0.call_raw(&xinfo, TIMEOUT).await {
-                // XINFO reads little, so it cannot be why the primary stopped responding, and is safe to retry.
-                Err(CallError::Ambiguous { .. }) => self.0.call_raw(&xinfo, TIMEOUT).await?,
-                info => info?,
-            };
-            let field = |name: &str| match &info {
-                Reply::Map(fields) => fields
-                    .iter()
-                    .find(|(field, _)| text_of(field) == Some(name.as_bytes()))
-                    .map(|(_, value)| value),
-                _ => None,
-            };
-            // `+` on a stream with entries does not block. Other errors are for XREAD itself to report.
-            let pinned = match &info {
-                Reply::Error(line) if line.starts_with("ERR no such key") => Some(&b"0-0"[..]),
-                _ if id == "$" || field("length") == Some(&Reply::Integer(0)) => {
-                    field("last-generated-id").and_then(text_of)
-                }
-                _ => None,
-            };
-            if let Some(pinned) = pinned {
-                args[key + count] = Bytes::copy_from_slice(pinned);
-            }
-        }
-        Ok(())
-    }
-}
-
-fn text_of(reply: &Reply) -> Option<&[u8]> {
-    match reply {
-        Reply::Bulk(text) => Some(text),
-        Reply::Simple(text) => Some(text.as_bytes()),
-        _ => None,
     }
 }
 

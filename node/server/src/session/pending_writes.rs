@@ -1,17 +1,9 @@
 //! The partitions in which a client's writes are not known to be replicated, or synced to disk. WAIT and WAITAOF wait for these.
 
+use predis_client::wait::{Goal, Writes};
 use predis_engine::ChangePosition;
-use predis_types::{Epoch, PartitionId, Sequence};
+use predis_types::{Epoch, PartitionId};
 use std::{collections::BTreeMap, mem};
-
-/// What a client waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Goal {
-    /// WAIT: nodes have the writes in memory.
-    Replicated,
-    /// WAITAOF: nodes have synced the writes to their append-only logs.
-    Synced,
-}
 
 /// The writes of one client that the next WAIT or WAITAOF must cover.
 #[derive(Debug, Default)]
@@ -31,16 +23,7 @@ pub(crate) struct Unconfirmed {
     /// client has written to the partition since.
     pub(crate) local: BTreeMap<PartitionId, Option<ChangePosition>>,
     /// The writes that the proxy has forwarded.
-    pub(crate) forwarded: BTreeMap<PartitionId, ForwardedWrites>,
-}
-
-/// The writes of one client that the proxy has forwarded to the primary of one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ForwardedWrites {
-    /// The partition's epoch before the first of the writes was sent. A primary in a later epoch may not have them.
-    pub(crate) epoch: Epoch,
-    /// A change that is not before the last of the writes, once the primary has named one.
-    pub(crate) sequence: Option<Sequence>,
+    pub(crate) forwarded: BTreeMap<PartitionId, Writes>,
 }
 
 impl PendingWrites {
@@ -76,7 +59,7 @@ impl PendingWrites {
                 unconfirmed.local.extend(set_bits.map(|bit| (PartitionId(word * 64 + bit), None)));
             }
             for (&partition, &epoch) in &forwarded {
-                let first = ForwardedWrites { epoch, sequence: None };
+                let first = Writes { epoch, sequence: None };
                 unconfirmed.forwarded.entry(partition).or_insert(first).sequence = None;
             }
         }
@@ -92,15 +75,16 @@ impl PendingWrites {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use predis_types::Sequence;
 
     #[test]
     fn a_later_forwarded_write_keeps_the_epoch_of_the_first_and_needs_a_new_sequence() {
         let mut pending = PendingWrites::default();
-        let first = ForwardedWrites { epoch: Epoch(1), sequence: Some(Sequence(7)) };
+        let first = Writes { epoch: Epoch(1), sequence: Some(Sequence(7)) };
         let forwarded = [(PartitionId(1), first)].into();
         pending.keep(Goal::Replicated, Unconfirmed { forwarded, ..Unconfirmed::default() });
         pending.add_forwarded(PartitionId(1), Epoch(2));
-        let expected = ForwardedWrites { epoch: Epoch(1), sequence: None };
+        let expected = Writes { epoch: Epoch(1), sequence: None };
         assert_eq!(pending.take(Goal::Replicated).forwarded, [(PartitionId(1), expected)].into());
     }
 

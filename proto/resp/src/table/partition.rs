@@ -19,6 +19,12 @@ pub(super) static COMMANDS: &[CommandSpec] =
         .subcommands(SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[CommandSpec] = &[
+    CommandSpec::new(CommandId::PartitionAcks, -3, Group::Generic, LOCKS_SINCE)
+        .summary("Counts the replicas that have acknowledged or synced the writes of some partitions")
+        .complexity("O(1) for every partition")
+        .flags(&[Flag::Noscript, Flag::Fast])
+        .categories(&[Category::Connection])
+        .role(Role::ReadOnly),
     CommandSpec::new(CommandId::PartitionCommit, 2, Group::Generic, LOCKS_SINCE)
         .summary("Executes the parts of a transaction that PARTITION LOCK has prepared on this node")
         .complexity("Depends on the commands")

@@ -28,6 +28,13 @@ pub(crate) enum End {
     GaveUp,
 }
 
+impl End {
+    /// Classifies a socket error. After a timeout, as of the keepalive probes, the node does not know that the connection is over.
+    fn after(error: &io::Error) -> End {
+        if error.kind() == io::ErrorKind::TimedOut { End::GaveUp } else { End::Gone }
+    }
+}
+
 /// Serves the queue over a connection until one of them ends; the queue is closed then. Whether calls were waiting.
 /// What the node says of its own accord is for the near cache, if there is one.
 pub(crate) async fn drive(
@@ -54,13 +61,13 @@ async fn write(mut writer: WriteHalf<&mut BoxedStream>, queue: &Queue) -> End {
         let long;
         (long, sending) = queue.take(sending);
         for piece in long.iter().flat_map(|long| long.chunks(LONG_BYTES)) {
-            if write_all(&mut writer, piece, queue).await.is_err() {
-                return End::Gone;
+            if let Err(error) = write_all(&mut writer, piece, queue).await {
+                return End::after(&error);
             }
             tokio::task::yield_now().await;
         }
-        if write_all(&mut writer, &sending, queue).await.is_err() {
-            return End::Gone;
+        if let Err(error) = write_all(&mut writer, &sending, queue).await {
+            return End::after(&error);
         }
     }
 }
@@ -126,7 +133,8 @@ async fn read(
             input.reserve(missing + READ_BYTES);
         }
         match reader.read_buf(input).await {
-            Ok(0) | Err(_) => return End::Gone,
+            Ok(0) => return End::Gone,
+            Err(error) => return End::after(&error),
             Ok(_) => is_between_replies = false,
         }
     }

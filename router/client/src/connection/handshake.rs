@@ -2,15 +2,17 @@
 //!
 //! Knows nothing of how the connection came to be.
 
-use crate::{ORDERED_CONNECTION, credentials::Login, error::code, net::BoxedStream, upstream::Mode};
+use crate::{
+    credentials::Login,
+    error::code,
+    mark::{Mark, Usage},
+    net::BoxedStream,
+    upstream::Mode,
+};
 use bytes::BytesMut;
-use predis_resp::{Reply, ReplyDecoder, SHARED_CONNECTION, encode_command};
+use predis_resp::{Reply, ReplyDecoder, encode_command};
 use predis_types::Database;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-/// The library name (CLIENT SETINFO) with which a proxy marks a connection that serves only one of its clients, so that the
-/// node does not count the commands as those of another client.
-pub const EXCLUSIVE_CONNECTION: &str = "predis-proxy-exclusive";
 
 /// What is said first.
 pub(crate) struct Greeting {
@@ -19,7 +21,7 @@ pub(crate) struct Greeting {
     /// What the connection is for.
     pub(crate) mode: Mode,
     pub(crate) database: Database,
-    /// Whether the connection is marked as a proxy's; see [`SHARED_CONNECTION`] and [`EXCLUSIVE_CONNECTION`].
+    /// Whether the connection is marked as a proxy's; see [`Mark`].
     pub(crate) is_proxy: bool,
 }
 
@@ -48,20 +50,13 @@ pub(crate) async fn shake_hands(
     greeting: &Greeting,
 ) -> Result<Link, HandshakeError> {
     let broken = |error: &dyn std::fmt::Display| HandshakeError::Broken(error.to_string());
-    let (mut words, count) = greeting.words();
-    let is_ordered = matches!(greeting.mode, Mode::Pipeline | Mode::ScriptPipeline);
-    if greeting.is_proxy {
-        let mark = match greeting.mode {
-            _ if is_ordered => ORDERED_CONNECTION,
-            Mode::Exclusive => EXCLUSIVE_CONNECTION,
-            _ => SHARED_CONNECTION,
-        };
-        encode_command(&["CLIENT", "SETINFO", "LIB-NAME", mark], &mut words);
-    }
+    let commands = greeting.commands();
+    let mut words = BytesMut::new();
+    commands.iter().for_each(|args| encode_command(args, &mut words));
     stream.write_all(&words).await.map_err(|error| broken(&error))?;
     stream.flush().await.map_err(|error| broken(&error))?;
     let (mut decoder, mut input) = (ReplyDecoder::default(), BytesMut::new());
-    for index in 0..count + usize::from(greeting.is_proxy) {
+    for args in &commands {
         let reply = loop {
             match decoder.decode(&mut input) {
                 Ok(Some(Reply::Push(_))) => {}
@@ -75,7 +70,10 @@ pub(crate) async fn shake_hands(
             }
         };
         // A connection is usable even if the node rejects the mark, for instance because of a quota. An ordered one is not.
-        if let (Reply::Error(line), true) = (reply, index < count || is_ordered) {
+        let is_optional = args.get(1).is_some_and(|word| word == b"SETINFO")
+            && args[0] == b"CLIENT"
+            && greeting.usage() != Usage::Ordered;
+        if let (Reply::Error(line), false) = (reply, is_optional) {
             return Err(match code(&line) {
                 "NOAUTH" | "WRONGPASS" | "NOPERM" => HandshakeError::Auth(line.into_owned()),
                 _ => HandshakeError::Refused(line.into_owned()),
@@ -87,34 +85,36 @@ pub(crate) async fn shake_hands(
 }
 
 impl Greeting {
-    /// The commands, and how many they are.
-    fn words(&self) -> (BytesMut, usize) {
-        let mut words = BytesMut::new();
-        let mut count = 1;
+    fn usage(&self) -> Usage {
+        match self.mode {
+            Mode::Pipeline | Mode::ScriptPipeline => Usage::Ordered,
+            Mode::Exclusive => Usage::Exclusive,
+            Mode::Primary | Mode::Replica | Mode::Tracked | Mode::Script | Mode::Bulk => Usage::Shared,
+        }
+    }
+
+    /// Returns the commands of the handshake, in order.
+    fn commands(&self) -> Vec<Vec<Vec<u8>>> {
+        let mut commands = Vec::new();
+        let mut add = |args: &[&str]| commands.push(args.iter().map(|arg| arg.as_bytes().to_vec()).collect());
         match &self.login {
-            None => encode_command(&["HELLO", "3"], &mut words),
-            Some(Login { user: Some(user), token }) => {
-                encode_command(&["HELLO", "3", "AUTH", user, token.expose()], &mut words);
-            }
+            None => add(&["HELLO", "3"]),
+            Some(Login { user: Some(user), token }) => add(&["HELLO", "3", "AUTH", user, token.expose()]),
             Some(Login { user: None, token }) => {
-                encode_command(&["AUTH", token.expose()], &mut words);
-                encode_command(&["HELLO", "3"], &mut words);
-                count += 1;
+                add(&["AUTH", token.expose()]);
+                add(&["HELLO", "3"]);
             }
         }
         if self.database != Database::FIRST {
-            encode_command(&["SELECT", &self.database.number().to_string()], &mut words);
-            count += 1;
+            add(&["SELECT", &self.database.number().to_string()]);
         }
-        let more: &[&str] = match self.mode {
-            Mode::Primary | Mode::Script | Mode::Exclusive | Mode::Pipeline | Mode::ScriptPipeline => {
-                return (words, count);
-            }
-            Mode::Replica => &["READONLY"],
-            Mode::Tracked => &["CLIENT", "TRACKING", "ON"],
-        };
-        encode_command(more, &mut words);
-        count += 1;
-        (words, count)
+        match self.mode {
+            Mode::Replica => add(&["READONLY"]),
+            Mode::Tracked => add(&["CLIENT", "TRACKING", "ON"]),
+            _ => {}
+        }
+        // The mark comes last, so that it does not use up the quota that the other commands need.
+        add(&["CLIENT", "SETINFO", "LIB-NAME", Mark { is_proxy: self.is_proxy, usage: self.usage() }.name()]);
+        commands
     }
 }

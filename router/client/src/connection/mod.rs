@@ -14,13 +14,12 @@ mod handshake;
 mod queue;
 
 pub(crate) use driver::{End, drive};
-pub use handshake::EXCLUSIVE_CONNECTION;
 pub(crate) use handshake::{Greeting, HandshakeError, Link, shake_hands};
 pub(crate) use queue::{Answer, Broken, Queue};
 
 use crate::near::Source;
 use queue::Args;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, task::AbortHandle, time::Instant};
 
 /// An open connection. Dropping it closes it.
@@ -28,6 +27,8 @@ pub(crate) struct Connection {
     queue: Arc<Queue>,
     driver: AbortHandle,
     source: Option<Arc<Source>>,
+    /// How long it took to open the connection, which is a few round trips.
+    pub(crate) handshake_time: Duration,
 }
 
 /// The connection was closed before a call could be put into its queue.
@@ -36,8 +37,26 @@ pub(crate) struct Closed;
 
 impl Connection {
     /// A connection that the task of this handle drives; copies may be kept of what is read on it if it has a source.
-    pub(crate) fn new(queue: Arc<Queue>, driver: AbortHandle, source: Option<Arc<Source>>) -> Connection {
-        Connection { queue, driver, source }
+    pub(crate) fn new(
+        queue: Arc<Queue>,
+        driver: AbortHandle,
+        source: Option<Arc<Source>>,
+        handshake_time: Duration,
+    ) -> Connection {
+        Connection { queue, driver, source, handshake_time }
+    }
+
+    /// Returns true if calls are waiting, and the connection has made no progress for `limit`.
+    pub(crate) fn is_stalled(&self, limit: Duration) -> bool {
+        self.queue.is_stalled(limit, Instant::now())
+    }
+
+    /// Resolves once the connection [is stalled](Connection::is_stalled), but not before `limit` has passed.
+    pub(crate) async fn stalled(&self, limit: Duration) {
+        tokio::time::sleep(limit).await;
+        while !self.is_stalled(limit) {
+            tokio::time::sleep(limit / 4 + Duration::from_millis(1)).await;
+        }
     }
 
     /// See [`Connection::new`].

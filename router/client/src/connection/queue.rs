@@ -9,10 +9,7 @@ use predis_resp::{LONG_BYTES, Reply, encode_array_len, encode_bulk, encode_bulk_
 use predis_types::lock;
 use std::{
     collections::VecDeque,
-    sync::{
-        Mutex, MutexGuard,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::{
@@ -25,6 +22,12 @@ const MOST_UNSENT_BYTES: usize = 16 * 1024 * 1024;
 
 /// A buffer that grew beyond this is given back once it is sent.
 const KEPT_BYTES: usize = 256 * 1024;
+
+/// The socket buffers on the way to a node can hold this much of a request, whose progress is then invisible.
+const MAX_BUFFERED_BYTES: u64 = 16 << 20;
+
+/// Buffered bytes are given the time to reach the node at this rate, which is about 1 Mbit/s.
+const SLOWEST_BYTES_PER_MS: u64 = 128;
 
 /// A command's arguments, and the same again if they have memory of their own.
 pub(crate) type Args<'a> = (&'a [&'a [u8]], &'a [Bytes]);
@@ -44,6 +47,7 @@ pub(crate) struct Broken {
 struct Waiting {
     /// Where the command ends in all that was ever to be sent.
     ends_at: u64,
+    size_bytes: u64,
     due: Instant,
     answer: oneshot::Sender<Answer>,
 }
@@ -56,8 +60,10 @@ struct Inner {
     /// How many bytes were ever to be sent.
     pushed: u64,
     waiting: VecDeque<Waiting>,
-    /// When the node was last heard.
-    heard_at: Instant,
+    /// How many bytes the socket has accepted.
+    written: u64,
+    /// When the first waiting call was queued, or later had a part of it written, or when bytes last arrived.
+    progress_at: Instant,
 }
 
 impl Inner {
@@ -77,9 +83,13 @@ impl Inner {
                 encode_bulk(arg, &mut self.unsent);
             }
         }
-        self.pushed += (self.unsent_bytes() - before) as u64;
+        let size_bytes = (self.unsent_bytes() - before) as u64;
+        self.pushed += size_bytes;
+        if self.waiting.is_empty() {
+            self.progress_at = Instant::now();
+        }
         let (answer, receiver) = oneshot::channel();
-        self.waiting.push_back(Waiting { ends_at: self.pushed, due, answer });
+        self.waiting.push_back(Waiting { ends_at: self.pushed, size_bytes, due, answer });
         receiver
     }
 }
@@ -88,8 +98,6 @@ impl Inner {
 pub(crate) struct Queue {
     most_waiting: usize,
     inner: Mutex<Inner>,
-    /// How many bytes the socket has taken.
-    written: AtomicU64,
     filled: Notify,
     room: Notify,
 }
@@ -103,12 +111,12 @@ impl Queue {
             unsent: BytesMut::new(),
             pushed: 0,
             waiting: VecDeque::new(),
-            heard_at: Instant::now(),
+            written: 0,
+            progress_at: Instant::now(),
         };
         Queue {
             most_waiting: most_waiting.max(1),
             inner: Mutex::new(inner),
-            written: AtomicU64::new(0),
             filled: Notify::new(),
             room: Notify::new(),
         }
@@ -189,13 +197,18 @@ impl Queue {
 
     /// The socket has taken so many more bytes.
     pub(super) fn wrote(&self, bytes: usize) {
-        self.written.fetch_add(bytes as u64, Ordering::Relaxed);
+        let mut inner = self.lock();
+        // The socket of a dead connection still accepts later calls, so only the first call's bytes count as progress.
+        if inner.waiting.front().is_some_and(|first| inner.written < first.ends_at) {
+            inner.progress_at = Instant::now();
+        }
+        inner.written += bytes as u64;
     }
 
     /// The node was heard: it answered this. An error when it answers what nobody asked.
     pub(super) fn heard(&self, replies: &mut Vec<Reply>) -> Result<(), Closed> {
         let mut inner = self.lock();
-        inner.heard_at = Instant::now();
+        inner.progress_at = Instant::now();
         if replies.is_empty() {
             return Ok(());
         }
@@ -212,10 +225,22 @@ impl Queue {
         Ok(())
     }
 
-    /// Whether the first call is overdue and the node was not heard for so long.
+    /// Returns true if the first call is overdue, and the connection has made no progress for `limit`.
     pub(super) fn is_silent(&self, limit: Duration, now: Instant) -> bool {
         let inner = self.lock();
-        inner.waiting.front().is_some_and(|first| first.due <= now && inner.heard_at + limit <= now)
+        inner.waiting.front().is_some_and(|first| {
+            // A large request may still be on its way. That only matters while its caller waits.
+            let buffered_bytes =
+                if first.answer.is_closed() { 0 } else { first.size_bytes.min(MAX_BUFFERED_BYTES) };
+            let transfer = Duration::from_millis(buffered_bytes / SLOWEST_BYTES_PER_MS);
+            first.due <= now && inner.progress_at + limit + transfer <= now
+        })
+    }
+
+    /// Returns true if calls are waiting, and the connection has made no progress for `limit`.
+    pub(super) fn is_stalled(&self, limit: Duration, now: Instant) -> bool {
+        let inner = self.lock();
+        !inner.waiting.is_empty() && inner.progress_at + limit <= now
     }
 
     /// Lets nothing more in. What is in there is still sent and answered.
@@ -230,8 +255,8 @@ impl Queue {
         inner.open = false;
         (inner.long, inner.unsent) = Default::default();
         let waiting = std::mem::take(&mut inner.waiting);
+        let written = inner.written;
         drop(inner);
-        let written = self.written.load(Ordering::Relaxed);
         let any = !waiting.is_empty();
         for waiting in waiting {
             let sent = waiting.ends_at <= written;

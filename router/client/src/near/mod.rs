@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! get --copy there, and trusted?--> the copy
+//!       |-- being read --> the result of that read
 //!       '-- no --> ticket, GET and PTTL on a tracking connection --> a copy, if the ticket still holds
 //! node --invalidate key--> copies and tickets of that key go
 //! ```
@@ -18,6 +19,7 @@ pub(crate) use read::read;
 
 use crate::settings::NearSettings;
 use predis_resp::{CommandSpec, Reply};
+use predis_types::planted::{self, Bug};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use store::Store;
@@ -32,6 +34,16 @@ pub(crate) struct Near {
 impl Near {
     pub(crate) fn new(settings: NearSettings) -> Near {
         Near { settings, store: Store::new(settings.max_bytes) }
+    }
+
+    /// Drops the value of a key, and detaches later readers from a read of it that is in progress.
+    pub(crate) fn forget(&self, key: &[u8]) {
+        self.store.forget(key);
+    }
+
+    /// Does the same as [`Near::forget`] for all keys.
+    pub(crate) fn clear(&self) {
+        self.store.clear();
     }
 
     /// A node says something of its own accord.
@@ -112,6 +124,7 @@ impl Source {
 
     fn is_trusted(&self, now: Instant) -> bool {
         let now_us = now.saturating_duration_since(self.begun).as_micros() as u64;
-        !self.ended.load(Relaxed) && now_us < self.trusted_until_us.load(Relaxed)
+        planted::active(Bug::NearTrustIgnored)
+            || !self.ended.load(Relaxed) && now_us < self.trusted_until_us.load(Relaxed)
     }
 }

@@ -4,14 +4,14 @@
 
 use super::Source;
 use bytes::Bytes;
-use predis_resp::CommandId;
+use predis_resp::{CommandId, Reply};
 use predis_types::{Epoch, lock};
 use std::{
     collections::{HashMap, VecDeque, hash_map::RandomState},
     hash::BuildHasher,
     sync::{Arc, Mutex, MutexGuard},
 };
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 /// How many locks the copies are spread over.
 const SHARDS: usize = 16;
@@ -29,9 +29,35 @@ pub(super) struct Copy {
     pub(super) source: Arc<Source>,
 }
 
+/// What a read of a key has come to, for the readers that have joined it.
+#[derive(Clone)]
+pub(super) enum Fetched {
+    /// The reply, which is valid for a read that began before `fresh_until`.
+    Reply { reply: Reply, fresh_until: Instant },
+    /// There is no usable reply, so each reader has to make an ordinary call.
+    Failed,
+}
+
+/// Receives the result of another task's read. It is closed without a result if that task is cancelled.
+pub(super) type Joined = watch::Receiver<Option<Fetched>>;
+
+/// The result of looking up a key.
+pub(super) enum Lookup<'a> {
+    Hit(Bytes),
+    /// Another task is reading the key, and no change of the key is known since it began.
+    Join(Joined),
+    /// The caller has to read the key.
+    Miss(Ticket<'a>),
+}
+
 enum Slot {
     /// It is being read.
-    Awaited(u64),
+    Awaited {
+        number: u64,
+        command: CommandId,
+        epoch: Epoch,
+        result: Joined,
+    },
     Kept {
         copy: Copy,
         number: u64,
@@ -60,6 +86,7 @@ pub(super) struct Ticket<'a> {
     store: &'a Store,
     key: &'a [u8],
     number: u64,
+    result: watch::Sender<Option<Fetched>>,
 }
 
 impl Store {
@@ -72,27 +99,36 @@ impl Store {
         }
     }
 
-    /// The copy of a key that was read in this epoch, if there is one that may be used.
-    pub(super) fn get(&self, command: CommandId, key: &[u8], epoch: Epoch, now: Instant) -> Option<Bytes> {
+    /// Looks up what `command` returns for a key whose partition is in `epoch`.
+    pub(super) fn lookup<'a>(
+        &'a self,
+        command: CommandId,
+        key: &'a [u8],
+        epoch: Epoch,
+        now: Instant,
+    ) -> Lookup<'a> {
         let mut shard = self.shard(key);
-        let Some(Slot::Kept { copy, used, .. }) = shard.slots.get_mut(key) else { return None };
-        let lives = copy.expires_at.is_none_or(|end| now < end);
-        if (copy.command, copy.epoch) == (command, epoch) && lives && copy.source.is_trusted(now) {
-            *used = true;
-            return Some(copy.value.clone());
+        match shard.slots.get_mut(key) {
+            Some(Slot::Kept { copy, used, .. })
+                if (copy.command, copy.epoch) == (command, epoch)
+                    && copy.expires_at.is_none_or(|end| now < end)
+                    && copy.source.is_trusted(now) =>
+            {
+                *used = true;
+                return Lookup::Hit(copy.value.clone());
+            }
+            Some(Slot::Awaited { command: awaited, epoch: awaited_in, result, .. })
+                if (*awaited, *awaited_in) == (command, epoch) =>
+            {
+                return Lookup::Join(result.clone());
+            }
+            _ => shard.remove(key),
         }
-        shard.remove(key);
-        None
-    }
-
-    /// A key is about to be read.
-    pub(super) fn ticket<'a>(&'a self, key: &'a [u8]) -> Ticket<'a> {
-        let mut shard = self.shard(key);
-        shard.remove(key);
         shard.last_number += 1;
         let number = shard.last_number;
-        shard.slots.insert(key.into(), Slot::Awaited(number));
-        Ticket { store: self, key, number }
+        let (sender, result) = watch::channel(None);
+        shard.slots.insert(key.into(), Slot::Awaited { number, command, epoch, result });
+        Lookup::Miss(Ticket { store: self, key, number, result: sender })
     }
 
     /// A key changed.
@@ -116,10 +152,20 @@ impl Store {
 }
 
 impl Ticket<'_> {
+    /// Passes the result to the readers that have joined.
+    pub(super) fn share(&self, fetched: Fetched) {
+        self.result.send_replace(Some(fetched));
+    }
+
+    fn is_current(&self, shard: &Shard) -> bool {
+        matches!(shard.slots.get(self.key), Some(Slot::Awaited { number, .. }) if *number == self.number)
+    }
+
     /// Keeps what was read, unless the key changed since the ticket was taken.
-    pub(super) fn keep(self, copy: Copy) {
+    pub(super) fn keep(&self, copy: Copy) {
         let mut shard = self.store.shard(self.key);
-        if !matches!(shard.slots.get(self.key), Some(Slot::Awaited(number)) if *number == self.number) {
+        // A value that exceeds the budget would evict all others, and then itself.
+        if !self.is_current(&shard) || cost(self.key, &copy) > self.store.most_bytes {
             return;
         }
         shard.bytes += cost(self.key, &copy);
@@ -133,7 +179,7 @@ impl Ticket<'_> {
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
         let mut shard = self.store.shard(self.key);
-        if matches!(shard.slots.get(self.key), Some(Slot::Awaited(number)) if *number == self.number) {
+        if self.is_current(&shard) {
             shard.remove(self.key);
         }
     }
@@ -181,6 +227,21 @@ mod tests {
     use std::time::Duration;
 
     const TRUST: Duration = Duration::from_secs(3);
+
+    impl Store {
+        fn get(&self, command: CommandId, key: &[u8], epoch: Epoch, now: Instant) -> Option<Bytes> {
+            if let Lookup::Hit(value) = self.lookup(command, key, epoch, now) { Some(value) } else { None }
+        }
+
+        /// Begins a read after a change of the key.
+        fn ticket<'a>(&'a self, key: &'a [u8]) -> Ticket<'a> {
+            self.forget(key);
+            let Lookup::Miss(ticket) = self.lookup(CommandId::Get, key, Epoch(1), Instant::now()) else {
+                panic!("the key was forgotten")
+            };
+            ticket
+        }
+    }
 
     fn source(now: Instant) -> Arc<Source> {
         let source = Source::new(now);

@@ -31,7 +31,12 @@ async fn served(colocated_in: Option<u16>) -> Rig {
     view.colocated_in = colocated_in.map(PartitionId);
     let mut rig = Rig::with(Settings::default(), view);
     let mut node = std::mem::replace(&mut rig.nodes[0], rig.net.listen("nobody:1"));
-    tokio::spawn(async move { serve(node.accept().await, share).await });
+    // KEYS has a connection of its own.
+    tokio::spawn(async move {
+        for _ in 0..2 {
+            tokio::spawn(serve(node.accept().await, share));
+        }
+    });
     rig
 }
 

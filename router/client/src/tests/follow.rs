@@ -222,3 +222,30 @@ async fn whoever_is_refused_or_hears_nothing_is_told_so() {
         panic!("{error}")
     };
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_cluster_is_followed_from_a_seed_only() {
+    let grpc = Grpc::default();
+    grpc.first(1, &view(5));
+    let client = grpc.client(&[1]).await.unwrap();
+    let mut recreated = view(2);
+    recreated.topology.cluster = predis_types::ClusterId(2);
+    grpc.script(1, |script| script.first = None);
+    grpc.first(2, &recreated);
+    grpc.hang_up(1);
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(*client.view(), view(5), "a member's address may belong to anybody by now");
+    grpc.first(1, &recreated);
+    until(&client, 2).await;
+    assert_eq!(*client.view(), recreated);
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_seeds_do_not_delay_a_reachable_one() {
+    let grpc = Grpc::default();
+    (3..9).for_each(|node| grpc.script(node, |_| ()));
+    grpc.first(1, &view(1));
+    let started = Instant::now();
+    grpc.client(&[3, 4, 5, 6, 7, 8, 1]).await.unwrap();
+    assert!(started.elapsed() < Duration::from_millis(100));
+}

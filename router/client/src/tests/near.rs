@@ -168,3 +168,51 @@ async fn where_writes_wait_for_a_quorum_copies_are_kept_only_when_asked_for() {
         assert_eq!(call.await.unwrap(), Ok(Reply::bulk("x")));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_misses_share_one_request_even_if_its_first_reader_is_cancelled() {
+    let mut rig = rig(NearSettings::default());
+    let [first, second, third] = ["GET foo"; 3].map(|line| rig.call(line));
+    let mut node = tracked(&mut rig.nodes[0]).await;
+    node.expect("GET foo").await;
+    node.expect("PTTL foo").await;
+    node.expect_silence(Duration::from_millis(10)).await;
+    first.abort();
+    node.say("$3\r\nold\r\n:-1\r\n").await;
+    node.is_read("foo", VALUE, -1).await;
+    for reader in [second, third] {
+        assert_eq!(reader.await.unwrap(), Ok(Reply::bulk("x")));
+    }
+    rig.reads_copy("foo").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_after_the_clients_own_write_does_not_join_an_earlier_request() {
+    let mut rig = rig(NearSettings::default());
+    let earlier = rig.call("GET foo");
+    let mut node = tracked(&mut rig.nodes[0]).await;
+    let write = rig.call("SET foo x");
+    rig.nodes[0].accept().await.answer("SET foo x", "+OK\r\n").await;
+    write.await.unwrap().unwrap();
+    let later = rig.call("GET foo");
+    tokio::task::yield_now().await;
+    node.is_read("foo", "$3\r\nold\r\n", -1).await;
+    node.is_read("foo", VALUE, -1).await;
+    assert_eq!(earlier.await.unwrap(), Ok(Reply::bulk("old")));
+    assert_eq!(later.await.unwrap(), Ok(Reply::bulk("x")));
+    rig.reads_copy("foo").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_that_was_created_again_empties_the_cache() {
+    let mut rig = rig(NearSettings::default());
+    let call = rig.call("GET foo");
+    let mut node = tracked(&mut rig.nodes[0]).await;
+    node.is_read("foo", VALUE, -1).await;
+    call.await.unwrap().unwrap();
+    let mut view = view_of(1, 1, |_| 1);
+    view.topology.cluster = crate::ClusterId(2);
+    rig.view.send_replace(Arc::new(view));
+    tokio::task::yield_now().await;
+    rig.reads(&mut node, "foo").await;
+}

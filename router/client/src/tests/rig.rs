@@ -6,7 +6,7 @@ use predis_resp::{Limits, Reply, RequestDecoder};
 use predis_router::{Endpoint, NodeInfo, Owner, Topology};
 use predis_types::{ClusterId, Epoch, NodeId, PartitionCount, SplitMix64};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     io,
     pin::Pin,
     sync::{
@@ -114,8 +114,16 @@ pub(super) struct Node {
 impl Node {
     /// The next connection, as it comes.
     pub(super) async fn accept_raw(&mut self) -> Conversation {
-        let stream = self.incoming.recv().await.unwrap();
-        Conversation { stream, decoder: RequestDecoder::new(Limits::default()), input: BytesMut::new() }
+        // The network may be dropped while a background task still accepts.
+        let Some(stream) = self.incoming.recv().await else { return std::future::pending().await };
+        Conversation {
+            stream,
+            decoder: RequestDecoder::new(Limits::default()),
+            // A whole handshake must arrive in one read.
+            input: BytesMut::with_capacity(4096),
+            received: VecDeque::new(),
+            mark: String::new(),
+        }
     }
 
     /// The next connection, its first words exchanged.
@@ -137,15 +145,22 @@ pub(super) struct Conversation {
     stream: DuplexStream,
     decoder: RequestDecoder,
     input: BytesMut,
+    /// The commands that have arrived, and that the test has not looked at yet.
+    received: VecDeque<String>,
+    /// The library name with which an application has marked the connection.
+    pub(super) mark: String,
 }
 
 impl Conversation {
     /// The next command, its arguments joined by spaces; `None` when the client has closed.
     pub(super) async fn hear(&mut self) -> Option<String> {
         loop {
-            if let Some(args) = self.decoder.decode(&mut self.input).unwrap() {
+            while let Some(args) = self.decoder.decode(&mut self.input).unwrap() {
                 let words: Vec<_> = args.iter().map(|arg| String::from_utf8_lossy(arg)).collect();
-                return Some(words.join(" "));
+                self.received.push_back(words.join(" "));
+            }
+            if let Some(command) = self.received.pop_front() {
+                return Some(command);
             }
             if self.stream.read_buf(&mut self.input).await.unwrap() == 0 {
                 return None;
@@ -157,8 +172,15 @@ impl Conversation {
         assert_eq!(self.hear().await.as_deref(), Some(command));
     }
 
+    /// Sends raw bytes. If the next request is the mark that ends an application's handshake, it is accepted too.
     pub(super) async fn say(&mut self, raw: &str) {
         self.stream.write_all(raw.as_bytes()).await.unwrap();
+        let mark = self.received.front().and_then(|next| next.strip_prefix("CLIENT SETINFO LIB-NAME "));
+        if let Some(mark) = mark.filter(|mark| mark.starts_with("predis-client")) {
+            self.mark = mark.to_owned();
+            self.received.pop_front();
+            self.stream.write_all(b"+OK\r\n").await.unwrap();
+        }
     }
 
     /// Hears a command and answers it.

@@ -84,6 +84,17 @@ async fn the_authority_and_the_name_must_be_right() {
     assert_eq!(greeted(&numbered, &numbered.tls(), "[::1]:6379").await.unwrap(), b'!');
 }
 
+#[tokio::test]
+async fn new_connections_use_the_files_as_they_are_then_unless_they_are_invalid() {
+    let (old, new) = (House::new("cache.example"), House::new("cache.example"));
+    let tls = old.tls();
+    std::fs::write(old.authority(), "half a file").unwrap();
+    assert!(greeted(&old, &tls, "cache.example:6379").await.is_ok());
+    std::fs::copy(new.authority(), old.authority()).unwrap();
+    assert!(greeted(&new, &tls, "cache.example:6379").await.is_ok());
+    assert!(greeted(&old, &tls, "cache.example:6379").await.is_err());
+}
+
 #[test]
 fn files_that_do_not_fit_are_named() {
     let house = House::new("cache.example");

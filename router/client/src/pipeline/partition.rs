@@ -16,18 +16,13 @@ use crate::{
     error::{CallError, Setback},
     plan::{Plan, plan},
     redirect::{Told, told},
+    routing::Routing,
     upstream::{Mode, Upstream},
 };
 use predis_resp::Reply;
 use predis_types::PartitionId;
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::{Instant, timeout_at};
-
-/// The library name (CLIENT SETINFO) with which a proxy marks a connection for pipelines.
-///
-/// Such a connection is shared, as with [`predis_resp::SHARED_CONNECTION`]. In addition, once the node has rejected a command
-/// with an error that clients retry, it executes nothing more on the connection, and replies TRYAGAIN to every request.
-pub const ORDERED_CONNECTION: &str = "predis-proxy-pipeline";
 
 /// Commands for one partition that are executed in order.
 pub(crate) struct Pipeline<'a> {
@@ -66,20 +61,32 @@ impl<'a> Pipeline<'a> {
     ) -> Option<Pipeline<'a>> {
         let routing = core.routing();
         let mut common = None;
-        let mut pending = VecDeque::with_capacity(commands.len());
-        for (position, args) in commands.iter().enumerate() {
+        let mut calls = Vec::with_capacity(commands.len());
+        for args in commands {
             let Ok(Plan::Whole(spec, place @ Place::Partition { partition, .. })) = plan(args, &routing.view)
             else {
                 return None;
             };
-            let call = Call { spec, args, owned: &[] };
+            let call = Call::new(spec, args);
             if *common.get_or_insert(partition) != partition || call.timeout().is_some() {
                 return None;
             }
-            pending.push_back(Pending { position, place, call });
+            calls.push((place, call));
         }
-        let results = commands.iter().map(|_| None).collect();
-        Some(Pipeline { core, partition: common?, limit, pending, results })
+        Some(Pipeline::new(core, common?, calls.into_iter(), limit))
+    }
+
+    /// Returns the pipeline for non-blocking calls that all concern `partition`.
+    pub(super) fn new(
+        core: &'a Core,
+        partition: PartitionId,
+        calls: impl Iterator<Item = (Place, Call<'a>)>,
+        limit: Duration,
+    ) -> Pipeline<'a> {
+        let pending: VecDeque<_> =
+            calls.enumerate().map(|(position, (place, call))| Pending { position, place, call }).collect();
+        let results = pending.iter().map(|_| None).collect();
+        Pipeline { core, partition, limit, pending, results }
     }
 
     /// Executes the commands, and returns their results in order.
@@ -92,6 +99,10 @@ impl<'a> Pipeline<'a> {
                 && let Some(outcomes) = self.send_together(&mut waiting_since).await
             {
                 self.settle(outcomes);
+                let mut errors = self.results.iter().flatten().filter_map(|result| result.as_ref().err());
+                if let Some(failure) = errors.find(|error| error.is_delivery_failure()).cloned() {
+                    self.stop_after(&failure);
+                }
             }
             // Whatever stopped the pipeline is left to an ordinary call. The others are only sent together again once such a
             // call has succeeded, because every failed attempt costs a connection.
@@ -99,15 +110,34 @@ impl<'a> Pipeline<'a> {
             let limit = self.limit.saturating_sub(waiting_since.elapsed());
             let result = self.core.call(place, &call, limit).await;
             is_serving = result.is_ok();
+            if let Err(failure) = &result {
+                self.stop_after(failure);
+            }
             self.results[position] = Some(result);
         }
         self.results.into_iter().flatten().collect()
     }
 
+    /// Fails the pending commands of an application, which must not take effect without an earlier one that has failed. A proxy
+    /// continues instead, because its clients expect each command to be tried.
+    fn stop_after(&mut self, failure: &CallError) {
+        if self.core.reach.is_proxy {
+            return;
+        }
+        for Pending { position, call, .. } in self.pending.drain(..) {
+            let error = match call.unknown_outcome.filter(|_| call.spec.may_write()) {
+                Some(cause) => CallError::Ambiguous { cause: *cause },
+                None => failure.skipped_after(),
+            };
+            self.results[position] = Some(Err(error));
+        }
+    }
+
     /// Sends all pending commands once, and returns their outcomes, or `None` if nothing could be sent. Advances
     /// `waiting_since` to the time of each reply.
     async fn send_together(&self, waiting_since: &mut Instant) -> Option<Vec<Outcome>> {
-        let upstream = self.core.routing().primary(self.partition)?;
+        let routing = self.core.routing();
+        let upstream = routing.primary(self.partition)?;
         let calls: Vec<&Call<'_>> = self.pending.iter().map(|pending| &pending.call).collect();
         let has_script = calls.iter().any(|call| call.spec.runs_script());
         let mode = if has_script { Mode::ScriptPipeline } else { Mode::Pipeline };
@@ -133,7 +163,7 @@ impl<'a> Pipeline<'a> {
                     if !has_failed {
                         note(&upstream, &connection, &reply);
                     }
-                    self.outcome_of_reply(call, &upstream, reply)
+                    self.outcome_of_reply(call, &routing, &upstream, reply)
                 }
                 Err(broken) => self.outcome_of_break(call, &upstream, broken),
             };
@@ -146,10 +176,19 @@ impl<'a> Pipeline<'a> {
         Some(outcomes)
     }
 
-    fn outcome_of_reply(&self, call: &Call<'_>, upstream: &Upstream, reply: Reply) -> Outcome {
+    fn outcome_of_reply(
+        &self,
+        call: &Call<'_>,
+        routing: &Routing,
+        upstream: &Upstream,
+        reply: Reply,
+    ) -> Outcome {
         let rejected = |line| Setback::Refused { addr: upstream.addr.clone(), line };
         match told(reply) {
-            Told::Reply(reply) => Outcome::Replied(reply),
+            Told::Reply(reply) => {
+                self.core.record_write(call, self.partition, routing);
+                Outcome::Replied(reply)
+            }
             Told::Later { line, may_have_run: true } => {
                 Outcome::Unknown { cause: rejected(line), may_repeat: self.is_idempotent(call) }
             }
@@ -180,7 +219,7 @@ impl<'a> Pipeline<'a> {
         let sent = std::mem::take(&mut self.pending);
         // The commands are visited from the last to the first, to know whether a later one may have taken effect.
         let mut is_overtaken = false;
-        for (pending, outcome) in sent.into_iter().zip(outcomes).rev() {
+        for (mut pending, outcome) in sent.into_iter().zip(outcomes).rev() {
             let overtakes = match outcome {
                 Outcome::Replied(_) => true,
                 Outcome::NotExecuted(_) => false,
@@ -188,7 +227,9 @@ impl<'a> Pipeline<'a> {
             };
             let position = pending.position;
             match outcome {
-                Outcome::NotExecuted(_) | Outcome::Unknown { may_repeat: true, .. } if !is_overtaken => {
+                Outcome::NotExecuted(_) if !is_overtaken => self.pending.push_front(pending),
+                Outcome::Unknown { cause, may_repeat: true } if !is_overtaken => {
+                    pending.call.unknown_outcome = Some(Box::new(cause));
                     self.pending.push_front(pending);
                 }
                 Outcome::Replied(reply) => self.results[position] = Some(Ok(reply)),
