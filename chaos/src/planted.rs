@@ -85,6 +85,9 @@ pub const CASES: &[Case] = &[
     case(Bug::LeaderStaysRemote, "region-one-link-back", &["home-serves"], 1),
     case(Bug::LeaderStaysRemote, "home-cut-off", &["voters-spread"], 1),
     case(Bug::ProgressIgnored, "region-bandwidth", &["remote-catches-up"], 1),
+    case(Bug::StreamIdNotPinned, "smart-client", &["stream-skips-nothing"], 1),
+    case(Bug::NearTrustIgnored, "smart-client", &["near-cache-bounded"], 1),
+    case(Bug::GapNotReported, "smart-client", &["gaps-reported"], 1),
 ];
 
 const fn case(bug: Bug, scenario: &'static str, invariants: &'static [&'static str], seed: u64) -> Case {

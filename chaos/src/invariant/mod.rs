@@ -34,6 +34,7 @@ mod remote_catches_up;
 mod replica_resumes;
 mod replicas_equal;
 mod rollouts;
+mod smart_client;
 mod staleness;
 mod steps_aside;
 mod transactions;
@@ -120,5 +121,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(voters_spread::VotersSpread),
         Box::new(home_serves::HomeServes::default()),
         Box::new(remote_catches_up::RemoteCatchesUp::default()),
+        Box::new(smart_client::StreamSkipsNothing::default()),
+        Box::new(smart_client::NearCacheBounded::default()),
+        Box::new(smart_client::GapsReported::default()),
     ]
 }

@@ -215,6 +215,45 @@ pub enum Observed {
         /// Whether it is.
         there: bool,
     },
+    /// The smart client's blocking XREAD got a reply.
+    StreamRead {
+        /// When the call began.
+        started: Duration,
+        /// The stream.
+        key: String,
+        /// Whether an entry was added after the read was sent, and acknowledged before its timeout.
+        was_added_in_time: bool,
+        /// Whether the reply has an entry.
+        got_entry: bool,
+    },
+    /// The counter that the near cache holds was incremented, and that was acknowledged.
+    NearWritten {
+        /// Its new value.
+        number: i64,
+    },
+    /// That counter was read through the near cache.
+    NearRead {
+        /// When the call began.
+        started: Duration,
+        /// The key.
+        key: String,
+        /// Its value, or 0 if it had none.
+        number: i64,
+    },
+    /// A message was published, and that was acknowledged.
+    MessagePublished {
+        /// When the call began.
+        started: Duration,
+        /// The payload, which is never used twice.
+        number: i64,
+    },
+    /// The smart client's subscriber received a message.
+    MessageReceived {
+        /// The payload.
+        number: i64,
+    },
+    /// That subscriber reported that it may have missed messages.
+    GapReported,
 }
 
 impl Observed {

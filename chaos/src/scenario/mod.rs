@@ -55,6 +55,7 @@ mod rollouts_under_faults;
 mod skewed_sizes;
 mod slow_node;
 mod slow_then_cut;
+mod smart_client;
 mod staggered_pauses;
 mod three_copies;
 mod transfers;
@@ -184,6 +185,7 @@ pub const ALL: &[Scenario] = &[
     region_links::HOME_RETURNS,
     region_links::STALE_STANDBY,
     region_bandwidth::SCENARIO,
+    smart_client::SCENARIO,
 ];
 
 /// How many nodes most scenarios start with.
@@ -222,6 +224,7 @@ const fn near(count: u64) -> Nodes {
         is_async_only: false,
         has_lists: false,
         has_large_value: false,
+        has_smart_client: false,
         transfers: Transfers::None,
         log: LogMode::Off,
         settings: &[],

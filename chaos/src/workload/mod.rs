@@ -13,12 +13,14 @@
 //!         19, 20 lists: numbers appended once          default tenant, and q     log-durable, replicas-equal
 //!         21     journal: large keys in one partition  tenant q, quorum    durable, log-durable
 //!         22     large_value: one value of several MiB default tenant, async     remote-catches-up
+//!         23     smart_client: an application          tenant q, quorum    stream-skips-nothing, near-cache-bounded, gaps-reported
 //! inside nodes   metadata, models; and one of them makes the tenants
 //! ```
 //! Clients 2, 5, 12 and 14 to 18 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
 //! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
 //! quorum tenants has the first three clients only. Clients 15 to 18 are there only in a layout with transfers,
-//! 19 and 20 only in one with lists, 21 only in one with the append-only log, and 22 only in one with a large value.
+//! 19 and 20 only in one with lists, 21 only in one with the append-only log, 22 only in one with a large value,
+//! and 23 only in one with the smart client.
 
 mod copies;
 mod deadlines;
@@ -33,12 +35,14 @@ mod queue;
 mod registers;
 mod session;
 mod settings;
+mod smart_client;
 mod tenant;
 mod transfers;
 
 pub(crate) use lists::async_lists;
 pub use metadata::{PREFIX as METADATA_PREFIX, metadata};
 pub use queue::QUEUE;
+pub(crate) use smart_client::TRUST as NEAR_CACHE_TRUST;
 pub(crate) use tenant::CACHE_NAME;
 pub(crate) use transfers::BOOK_PERIOD;
 
@@ -56,10 +60,11 @@ use std::{
 /// The clients that there are.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
-    let count = if layout.is_async_only { 3 } else { 23 };
+    let count = if layout.is_async_only { 3 } else { 24 };
     let has_log = layout.log.is_on();
     let has_lists = layout.has_lists;
     let has_large_value = layout.has_large_value;
+    let has_smart_client = layout.has_smart_client;
     let has_transfers = layout.transfers != Transfers::None;
     (0..count).filter(move |client| match client {
         8 | 9 => has_regions,
@@ -68,6 +73,7 @@ pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
         19 | 20 => has_lists,
         21 => has_log,
         22 => has_large_value,
+        23 => has_smart_client,
         _ => true,
     })
 }
@@ -120,6 +126,7 @@ pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64,
         19 | 20 => lists::lists(who, session, login, names, seed, oracle).await,
         21 => journal::journal(who, session, journal::LARGE, seed, oracle).await,
         22 => large_value::write(session, seed, oracle).await,
+        23 => smart_client::run(who, names, seed, oracle).await,
         8 | 9 => copies::copies(who, session, names, seed, oracle).await,
         _ => registers::registers((who, client == 3), session, seed, oracle).await,
     }

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// How many pairs there are.
-const PAIRS: u64 = 3;
+pub(super) const PAIRS: u64 = 3;
 
 struct Client {
     who: u64,

@@ -44,6 +44,8 @@ pub struct Layout {
     pub has_lists: bool,
     /// Whether a client writes a large value once the bandwidth is limited. There must be no other fault.
     pub has_large_value: bool,
+    /// Whether an application uses `predis-client`.
+    pub has_smart_client: bool,
     /// Whether clients transfer amounts between accounts in different slots.
     pub transfers: Transfers,
     /// Whether the append-only log is on, and when it syncs.
