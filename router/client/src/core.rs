@@ -195,6 +195,10 @@ impl Core {
                     Told::Moved(addr) => {
                         redirected = self.redirect(&routing, place, (&upstream, mode), &addr, trail).await?;
                     }
+                    // The primary may well be healthy, so trying it costs neither a token nor a pause.
+                    Told::Later { line, .. } if mode == Mode::Replica => {
+                        trail.last = Some(Setback::Refused { addr: upstream.addr.clone(), line });
+                    }
                     Told::Later { line, may_have_run } => {
                         let refused = Setback::Refused { addr: upstream.addr.clone(), line };
                         if may_have_run && !trail.may_repeat(call, &routing.view) {

@@ -108,7 +108,12 @@ impl<'a> Pipeline<'a> {
             // call has succeeded, because every failed attempt costs a connection.
             let Some(Pending { position, place, call }) = self.pending.pop_front() else { break };
             let limit = self.limit.saturating_sub(waiting_since.elapsed());
-            let result = self.core.call(place, &call, limit).await;
+            // A call without time would still be sent, and then have an unknown outcome.
+            let result = if limit.is_zero() {
+                Err(CallError::Deadline { limit: self.limit, last: None })
+            } else {
+                self.core.call(place, &call, limit).await
+            };
             is_serving = result.is_ok();
             if let Err(failure) = &result {
                 self.stop_after(failure);
@@ -125,7 +130,8 @@ impl<'a> Pipeline<'a> {
             return;
         }
         for Pending { position, call, .. } in self.pending.drain(..) {
-            let error = match call.unknown_outcome.filter(|_| call.spec.may_write()) {
+            let may_write = call.may_write();
+            let error = match call.unknown_outcome.filter(|_| may_write) {
                 Some(cause) => CallError::Ambiguous { cause: *cause },
                 None => failure.skipped_after(),
             };
@@ -223,7 +229,7 @@ impl<'a> Pipeline<'a> {
             let overtakes = match outcome {
                 Outcome::Replied(_) => true,
                 Outcome::NotExecuted(_) => false,
-                Outcome::Unknown { .. } => pending.call.spec.may_write(),
+                Outcome::Unknown { .. } => pending.call.may_write(),
             };
             let position = pending.position;
             match outcome {

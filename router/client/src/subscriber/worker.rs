@@ -91,10 +91,11 @@ impl Worker {
             tokio::select! {
                 biased;
                 () = sleep_until(check_at) => {
-                    check_at = Instant::now() + HEARTBEAT;
                     if let Err(cause) = session.check_node().await {
                         return (cause, None);
                     }
+                    // Counting from the reply leaves time for requests, however slow the check was.
+                    check_at = Instant::now() + HEARTBEAT;
                 }
                 Some(request) = requests.recv() => {
                     let result = match self.apply(session, &request).await {

@@ -30,6 +30,11 @@ async fn wait_polls_the_primary_that_was_written_to_until_the_write_is_replicate
     node.answer("PARTITION ACKS REPLICATED 11 1 *", "*3\r\n:1\r\n:7\r\n:0\r\n").await;
     node.answer("PARTITION ACKS REPLICATED 11 1 7", "*3\r\n:2\r\n:7\r\n:1\r\n").await;
     assert_eq!(wait.await.unwrap(), Ok(Reply::Integer(1)));
+    // Another task may have made the write, so it gets the primary's count too.
+    let wait = rig.call("WAIT 1 0");
+    node.answer("PARTITION ACKS REPLICATED 11 1 *", "*3\r\n:2\r\n:7\r\n:1\r\n").await;
+    assert_eq!(wait.await.unwrap(), Ok(Reply::Integer(1)));
+    tokio::time::sleep(Settings::default().deadline).await;
     rig.call("WAIT 0 0").await.unwrap().unwrap();
     node.expect_silence(Duration::from_secs(1)).await;
     assert!(rig.nodes[0].is_idle());

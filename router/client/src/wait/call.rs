@@ -65,6 +65,7 @@ pub(crate) async fn call(
         };
         error = timeout_at(until, next).await.unwrap_or(Ok(None))?;
     };
+    core.written.forget_reported_losses(&snapshot);
     Ok(holders.into_reply(goal))
 }
 

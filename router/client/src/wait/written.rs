@@ -38,6 +38,8 @@ pub(super) struct Snapshot {
     records: BTreeMap<PartitionId, Record>,
     /// Whether some writes went to an earlier primary, and were never confirmed.
     pub(super) has_lost_writes: bool,
+    /// The losses that no wait after this one has to report.
+    old_losses: Vec<(PartitionId, Instant)>,
 }
 
 impl Snapshot {
@@ -90,20 +92,24 @@ impl Written {
     /// Returns the writes that a wait for `goal` has to cover.
     ///
     /// A write that may be lost is reported to at least one wait, and to every wait within `memory` after the write. Otherwise
-    /// the wait of one task would hide the loss from the task that made the write.
+    /// the wait of one task would hide the loss from the task that made the write. For the same reason, a write that
+    /// recent is covered even if another wait has confirmed it.
     pub(super) fn snapshot(&self, goal: Goal, topology: &Topology, memory: Duration) -> Snapshot {
         let now = Instant::now();
-        let mut snapshot = Snapshot { goal, records: BTreeMap::new(), has_lost_writes: false };
+        let mut snapshot =
+            Snapshot { goal, records: BTreeMap::new(), has_lost_writes: false, old_losses: Vec::new() };
         for shard in &self.0 {
             for (id, record) in lock(shard).iter_mut() {
                 let epoch = topology.owner(*id).map(|owner| owner.epoch);
-                if record.cluster != topology.cluster || epoch > Some(record.epoch) {
+                let has_moved = record.cluster != topology.cluster || epoch > Some(record.epoch);
+                if has_moved {
                     record.lose(goal);
                 }
-                let lost_at = &mut record.lost_at[goal as usize];
+                let lost_at = record.lost_at[goal as usize];
                 snapshot.has_lost_writes |= lost_at.is_some();
-                lost_at.take_if(|lost_at| *lost_at + memory <= now);
-                if record.settled[goal as usize] < record.count {
+                snapshot.old_losses.extend(lost_at.filter(|at| *at + memory <= now).map(|at| (*id, at)));
+                let is_recent = !has_moved && now < record.last_written_at + memory;
+                if is_recent || record.settled[goal as usize] < record.count {
                     snapshot.records.insert(*id, *record);
                 }
             }
@@ -119,6 +125,15 @@ impl Written {
             {
                 let settled = &mut record.settled[snapshot.goal as usize];
                 *settled = covered.count.max(*settled);
+            }
+        }
+    }
+
+    /// Forgets the old losses in `snapshot`. Call it only with the reply at hand, so that a cancelled wait hides none.
+    pub(super) fn forget_reported_losses(&self, snapshot: &Snapshot) {
+        for (id, reported_at) in &snapshot.old_losses {
+            if let Some(record) = self.shard(*id).get_mut(id) {
+                record.lost_at[snapshot.goal as usize].take_if(|lost_at| lost_at == reported_at);
             }
         }
     }
