@@ -39,6 +39,9 @@ use smallvec::SmallVec;
 use std::{io, ops::Range, sync::atomic::Ordering::Relaxed};
 use tokio::task::yield_now;
 
+/// A reply of this size takes about 80 ms at 100 Mbit/s, which is much more than the round trip that diverting it costs.
+const LARGE_REPLY_BYTES: usize = 1 << 20;
+
 /// Executes requests in order, buffers their replies, and returns how many it took. Stops after a request that closes the
 /// connection, such as QUIT, and after one that is [deferred](crate::blocking::Deferred).
 pub(crate) async fn execute(connection: &mut Connection, requests: &Requests<'_>) -> io::Result<usize> {
@@ -306,10 +309,13 @@ impl<'p> Pipeline<'p> {
                     }
                     CommandOutcome::Deferred => break 'batch BatchEnd::Wait(command.partition),
                 }
-                if batch.must_end()
-                    || Shard::takes_long(command.spec.id)
-                    || self.connection.is_output_full() && self.next < requests.len()
-                {
+                if self.connection.is_output_full() {
+                    self.divert_large_reply();
+                    if self.next < requests.len() {
+                        break 'batch BatchEnd::Full;
+                    }
+                }
+                if batch.must_end() || Shard::takes_long(command.spec.id) {
                     break 'batch BatchEnd::Full;
                 }
             }
@@ -374,6 +380,23 @@ impl<'p> Pipeline<'p> {
             CommandOutcome::Halted
         } else {
             CommandOutcome::Replied
+        }
+    }
+
+    /// Replaces the batch's last reply by WOULDBLOCK if its transfer would hold up the other callers of a shared connection. Only
+    /// a read is treated so, because the client repeats the command on a dedicated connection.
+    #[cold]
+    fn divert_large_reply(&mut self) {
+        let connection = &mut *self.connection;
+        let Some(last) = self.buffered.last_mut() else { return };
+        if last.executed
+            && proxy::is_replica_read(last.spec)
+            && connection.session.diverts_large_replies()
+            && connection.output.size_from(last.start) >= LARGE_REPLY_BYTES
+        {
+            last.executed = false;
+            connection.output.truncate(last.start);
+            connection.buffer_rejection(Some(last.spec), Error::WouldBlock);
         }
     }
 
@@ -474,7 +497,10 @@ impl<'p> Pipeline<'p> {
         let since_us = earlier.map_or(self.connection.started_us, |waiting| waiting.since_us);
         *waiting = Some(Waiting { request: self.next, since_us });
         let executor = &self.connection.server.context.engine.executor;
-        let Err(rejection) = executor.wait_for_partition(partition, since_us).await else { return Ok(()) };
+        let may_block = self.connection.session.may_block();
+        let Err(rejection) = executor.wait_for_partition(partition, since_us, may_block).await else {
+            return Ok(());
+        };
         let error = if rejection == Rejection::Busy { Error::Busy } else { Error::TryAgain };
         self.reject_next(lookup(self.requests.get(self.next)).ok(), error).await
     }

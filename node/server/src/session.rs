@@ -410,8 +410,24 @@ impl Session {
             no_touch: self.no_touch.load(Relaxed) | self.is_paused.load(Relaxed),
             tracking_id: self.tracking_id(),
             tracked_reader: self.tracked_reader(),
-            may_block: !self.is_shared.load(Relaxed),
+            may_block: self.may_block(),
         }
+    }
+
+    /// Returns false if many callers share the connection, so that one of them must not make it wait.
+    #[inline]
+    pub(crate) fn may_block(&self) -> bool {
+        !self.is_shared.load(Relaxed)
+    }
+
+    /// Returns true if the client would rather repeat a read with a large reply on a dedicated connection. That would lose the
+    /// order of a pipeline, the tracking of a near cache, and the choice of a replica.
+    pub(crate) fn diverts_large_replies(&self) -> bool {
+        self.is_from_smart_client.load(Relaxed)
+            && !self.may_block()
+            && !self.is_ordered.load(Relaxed)
+            && self.tracking_id().is_none()
+            && self.readonly() != Some(true)
     }
 
     /// Returns true if the commands come from a client of a proxy endpoint, either this node's or another's.

@@ -218,11 +218,16 @@ impl Executor {
     }
 
     /// Waits until a request that got [`Rejection::Wait`] should be retried. `since_us` is when the request first had to wait,
-    /// on the node's monotonic clock.
+    /// on the node's monotonic clock. `may_block` is the field of the same name in the request's `Caller`.
     ///
     /// # Errors
     /// [`Rejection::Busy`] if a script holds the partition for too long, and [`Rejection::TryAgain`] if a switchover does.
-    pub async fn wait_for_partition(&self, id: PartitionId, since_us: u64) -> Result<(), Rejection> {
+    pub async fn wait_for_partition(
+        &self,
+        id: PartitionId,
+        since_us: u64,
+        may_block: bool,
+    ) -> Result<(), Rejection> {
         let Some(partition) = self.partitions.get(id) else { return Ok(()) };
         self.partitions.write_gate().wait_while_paused().await;
         let mut has_waited = false;
@@ -238,6 +243,10 @@ impl Executor {
                     // Only a retry can tell whether the request's own slot is still locked.
                     let deadline_us = self.partitions.clock.mono_us() + SLOT_LOCK_POLL.as_micros() as u64;
                     Some((deadline_us, Ok(())))
+                }
+                // The retry tells the client to use another connection if the script is still running then.
+                LockedPartition { script: Some(script), .. } if !may_block => {
+                    Some((script.long_from_us(), Ok(())))
                 }
                 LockedPartition { script: Some(script), .. } => {
                     Some((script.since_us + self.busy_ms() * 1000, Err(Rejection::Busy)))

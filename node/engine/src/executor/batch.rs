@@ -375,8 +375,9 @@ impl<'e> Batch<'e> {
             self.decide_with_slot_locks(locked, &scope())
         };
         let (Decision::Serve { epoch }, Some(primary)) = (decision, locked.primary()) else {
-            let would_block =
-                decision == Decision::Wait && locked.checkout.is_some() && !self.caller.may_block;
+            let would_block = decision == Decision::Wait
+                && !self.caller.may_block
+                && locked.is_occupied_for_long(partitions.clock.mono_us());
             return Err(if would_block { Rejection::WouldBlock } else { decision.into() });
         };
         if writes && self.is_quorum && !replication.has_min_in_sync(&primary.stream) {

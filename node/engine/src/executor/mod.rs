@@ -229,7 +229,9 @@ impl Executor {
             if should_yield {
                 tokio::task::yield_now().await;
             }
-            if must_wait && let Err(rejection) = self.wait_for_partition(partition, started_us).await {
+            if must_wait
+                && let Err(rejection) = self.wait_for_partition(partition, started_us, caller.may_block).await
+            {
                 results.resize_with(count, || Err(rejection));
             }
         }

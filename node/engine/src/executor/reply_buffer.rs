@@ -58,6 +58,16 @@ impl ReplyBuffer {
         reads.tickets.truncate(reads.gaps.len());
     }
 
+    /// Returns the size of the reply that begins at byte `start` and of all later ones, including their large strings.
+    pub fn size_from(&self, start: usize) -> usize {
+        let large = self.long.iter().filter(|long| long.at >= start).map(|long| long.bytes.len());
+        let on_device = self.device_reads.gaps.iter().filter_map(|(gap, resident)| match *gap {
+            Gap::Long(index) if self.long[index].at >= start => Some(resident.value_bytes),
+            _ => None,
+        });
+        self.bytes.len() - start + large.sum::<usize>() + on_device.sum::<usize>()
+    }
+
     /// Splits the buffer into single replies, given the offset at which each begins. Anything before the first offset stays in
     /// the buffer. Device reads must have completed.
     pub fn split_replies(&mut self, starts: &[usize]) -> Vec<ReplyBuffer> {

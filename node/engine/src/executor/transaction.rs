@@ -177,7 +177,7 @@ impl Executor {
                 // A check does not wait, because its transaction holds locks on other partitions meanwhile.
                 Err(Rejection::Wait) if !matches!(steps, Steps::Check(_)) => {
                     if steps == Steps::All {
-                        self.wait_for_partition(partition, started_us).await?;
+                        self.wait_for_partition(partition, started_us, caller.may_block).await?;
                     } else {
                         // A part outwaits even a script that makes other clients get BUSY.
                         self.wait_for_release(partition).await;

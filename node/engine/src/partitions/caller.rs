@@ -22,7 +22,7 @@ pub struct Caller {
     pub tracking_id: Option<u64>,
     /// The client's ID if the keys that it reads with the current commands are tracked for invalidation.
     pub tracked_reader: Option<u64>,
-    /// Whether the client may wait for a long-running command. A connection that a proxy shares between clients may not.
+    /// Whether the client may wait for a long-running command or script. A connection that many callers share may not.
     pub may_block: bool,
 }
 

@@ -21,6 +21,10 @@ use tokio::sync::Notify;
 /// another thread.
 const MAX_WORKER_BLOCK: Duration = Duration::from_millis(5);
 
+/// How long a script may delay a connection that many callers share. For a shorter one, waiting is cheaper than giving each caller
+/// a connection of its own.
+const MAX_SHARED_WAIT_US: u64 = 20_000;
+
 /// How much longer background work waits for a partition's lock before it skips the partition.
 const BACKGROUND_LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -42,6 +46,13 @@ pub struct LongScript {
     pub(crate) has_written: AtomicBool,
     /// Whether the script has been asked to stop.
     pub(crate) is_killed: AtomicBool,
+}
+
+impl LongScript {
+    /// Returns the time from which connections that many callers share no longer wait for the script.
+    pub(crate) fn long_from_us(&self) -> u64 {
+        self.since_us + MAX_SHARED_WAIT_US
+    }
 }
 
 /// The state that a partition's lock protects.
@@ -131,6 +142,11 @@ impl LockedPartition {
     #[inline]
     pub(crate) fn is_occupied(&self) -> bool {
         self.script.is_some() || self.checkout.is_some()
+    }
+
+    /// Returns true if the partition is occupied by an operation for which a shared connection must not wait.
+    pub(crate) fn is_occupied_for_long(&self, now_us: u64) -> bool {
+        self.checkout.is_some() || self.script.as_ref().is_some_and(|script| now_us >= script.long_from_us())
     }
 
     /// Returns when the operation that occupies the partition started, in microseconds of the monotonic clock.
