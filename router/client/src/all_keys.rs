@@ -148,7 +148,8 @@ fn share(what: &str) -> Option<&'static CommandSpec> {
     find(format!("partition|{what}").as_bytes())
 }
 
-fn is_unknown_subcommand(reply: &Reply) -> bool {
+/// Returns true for the reply of a node that is too old to know the subcommand.
+pub(crate) fn is_unknown_subcommand(reply: &Reply) -> bool {
     matches!(reply, Reply::Error(line) if line.starts_with("ERR unknown subcommand"))
 }
 

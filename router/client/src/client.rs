@@ -13,7 +13,6 @@ use crate::{
     follow::Follower,
     near::{self, Near},
     net::{Connector, Tcp},
-    one_node::Needs,
     pieces,
     pipeline::Pipeline,
     plan::{Plan, plan},
@@ -285,9 +284,6 @@ impl Client {
             Told::Reply(reply) => Some(reply),
             _ => None,
         };
-        if commands.iter().any(|args| Needs::of(args) != Ok(Needs::Shared)) {
-            return vec![None; commands.len()];
-        }
         match self.inner.core.call_many_on(node, Mode::Replica, commands, limit.min(FOR_EVER)).await {
             Ok(results) => results.into_iter().map(served).collect(),
             Err(_) => vec![None; commands.len()],

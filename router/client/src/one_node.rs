@@ -97,6 +97,10 @@ impl Core {
         for args in &commands {
             needs = needs.max(Needs::of(args)?);
         }
+        if mode == Mode::Replica && needs != Needs::Shared {
+            // A dedicated connection is not READONLY, so the replica would only redirect the commands.
+            return Err(CallError::Unexpected("a read from a replica"));
+        }
         let sending = async {
             let connection = match needs {
                 Needs::Shared => upstream.connection(mode, 0).await,

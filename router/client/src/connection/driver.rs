@@ -56,8 +56,10 @@ async fn write(mut writer: WriteHalf<&mut BoxedStream>, queue: &Queue) -> End {
     let mut sending = BytesMut::new();
     loop {
         queue.filled().await;
-        // Others that are ready to call get into the same write.
-        tokio::task::yield_now().await;
+        // Other tasks that are ready to call get into the same write. A lone caller would only lose time.
+        if queue.expects_more() {
+            tokio::task::yield_now().await;
+        }
         let long;
         (long, sending) = queue.take(sending);
         for piece in long.iter().flat_map(|long| long.chunks(LONG_BYTES)) {

@@ -56,7 +56,7 @@ pub(crate) async fn shake_hands(
     stream.write_all(&words).await.map_err(|error| broken(&error))?;
     stream.flush().await.map_err(|error| broken(&error))?;
     let (mut decoder, mut input) = (ReplyDecoder::default(), BytesMut::new());
-    for args in &commands {
+    for number in 1..=commands.len() {
         let reply = loop {
             match decoder.decode(&mut input) {
                 Ok(Some(Reply::Push(_))) => {}
@@ -70,9 +70,7 @@ pub(crate) async fn shake_hands(
             }
         };
         // A connection is usable even if the node rejects the mark, for instance because of a quota. An ordered one is not.
-        let is_optional = args.get(1).is_some_and(|word| word == b"SETINFO")
-            && args[0] == b"CLIENT"
-            && greeting.usage() != Usage::Ordered;
+        let is_optional = number == commands.len() && greeting.usage() != Usage::Ordered;
         if let (Reply::Error(line), false) = (reply, is_optional) {
             return Err(match code(&line) {
                 "NOAUTH" | "WRONGPASS" | "NOPERM" => HandshakeError::Auth(line.into_owned()),

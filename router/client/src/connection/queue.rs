@@ -64,6 +64,10 @@ struct Inner {
     written: u64,
     /// When the first waiting call was queued, or later had a part of it written, or when bytes last arrived.
     progress_at: Instant,
+    /// Whether a call was queued behind another since the last write.
+    has_overlap: bool,
+    /// The same for the time between the last two writes.
+    had_overlap: bool,
 }
 
 impl Inner {
@@ -87,6 +91,8 @@ impl Inner {
         self.pushed += size_bytes;
         if self.waiting.is_empty() {
             self.progress_at = Instant::now();
+        } else {
+            self.has_overlap = true;
         }
         let (answer, receiver) = oneshot::channel();
         self.waiting.push_back(Waiting { ends_at: self.pushed, size_bytes, due, answer });
@@ -113,6 +119,8 @@ impl Queue {
             waiting: VecDeque::new(),
             written: 0,
             progress_at: Instant::now(),
+            has_overlap: false,
+            had_overlap: false,
         };
         Queue {
             most_waiting: most_waiting.max(1),
@@ -128,7 +136,7 @@ impl Queue {
         command: Args<'_>,
         due: Instant,
     ) -> Result<Option<oneshot::Receiver<Answer>>, Closed> {
-        let Some(mut inner) = self.enter(1)? else { return Ok(None) };
+        let Some(mut inner) = self.enter()? else { return Ok(None) };
         if let Some(parent) = crate::trace::header() {
             // Nobody waits for its answer, which from an older node is an error.
             drop(inner.put((&[b"PREDIS.TRACE", parent.as_bytes()], &[]), due));
@@ -138,26 +146,26 @@ impl Queue {
         Ok(Some(answer))
     }
 
-    /// Puts commands in, next to each other; `None` when there is no room yet. A run of commands larger than the queue
-    /// is let in once the queue is empty.
+    /// Puts commands in, next to each other; `None` when there is no room yet. Room for one command is enough,
+    /// because a run that waited for more could be overtaken by single calls for ever.
     pub(super) fn push_run(
         &self,
         commands: &[Vec<&[u8]>],
         due: Instant,
     ) -> Result<Option<Vec<oneshot::Receiver<Answer>>>, Closed> {
-        let Some(mut inner) = self.enter(commands.len())? else { return Ok(None) };
+        let Some(mut inner) = self.enter()? else { return Ok(None) };
         let answers = commands.iter().map(|command| inner.put((command, &[]), due)).collect();
         self.leave(inner);
         Ok(Some(answers))
     }
 
-    fn enter(&self, count: usize) -> Result<Option<MutexGuard<'_, Inner>>, Closed> {
+    fn enter(&self) -> Result<Option<MutexGuard<'_, Inner>>, Closed> {
         let inner = self.lock();
         if !inner.open {
             return Err(Closed);
         }
-        let crowded = inner.waiting.len() + count > self.most_waiting && !inner.waiting.is_empty();
-        Ok((!crowded && inner.unsent_bytes() <= MOST_UNSENT_BYTES).then_some(inner))
+        let has_room = inner.waiting.len() < self.most_waiting && inner.unsent_bytes() <= MOST_UNSENT_BYTES;
+        Ok(has_room.then_some(inner))
     }
 
     fn leave(&self, inner: MutexGuard<'_, Inner>) {
@@ -182,6 +190,12 @@ impl Queue {
         }
     }
 
+    /// Returns true if calls have overlapped lately, so that more are likely to follow the queued ones at once.
+    pub(super) fn expects_more(&self) -> bool {
+        let inner = self.lock();
+        inner.has_overlap || inner.had_overlap
+    }
+
     /// Everything that is to be sent, in exchange for a buffer whose bytes are sent.
     pub(super) fn take(&self, mut sent: BytesMut) -> (Vec<Bytes>, BytesMut) {
         if sent.capacity() > KEPT_BYTES {
@@ -189,6 +203,7 @@ impl Queue {
         }
         sent.clear();
         let mut inner = self.lock();
+        inner.had_overlap = std::mem::take(&mut inner.has_overlap);
         let taken = (std::mem::take(&mut inner.long), std::mem::replace(&mut inner.unsent, sent));
         drop(inner);
         self.room.notify_waiters();

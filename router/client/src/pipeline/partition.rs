@@ -24,6 +24,9 @@ use predis_types::PartitionId;
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
+/// A longer pipeline is sent in parts of this many commands, so that other pipelines on its connection run in between.
+const MAX_RUN: usize = 4096;
+
 /// Commands for one partition that are executed in order.
 pub(crate) struct Pipeline<'a> {
     core: &'a Core,
@@ -98,7 +101,11 @@ impl<'a> Pipeline<'a> {
                 && self.pending.len() > 1
                 && let Some(outcomes) = self.send_together(&mut waiting_since).await
             {
+                let is_replied = outcomes.iter().all(|outcome| matches!(outcome, Outcome::Replied(_)));
                 self.settle(outcomes);
+                if is_replied {
+                    continue;
+                }
                 let mut errors = self.results.iter().flatten().filter_map(|result| result.as_ref().err());
                 if let Some(failure) = errors.find(|error| error.is_delivery_failure()).cloned() {
                     self.stop_after(&failure);
@@ -139,12 +146,13 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Sends all pending commands once, and returns their outcomes, or `None` if nothing could be sent. Advances
+    /// Sends the first pending commands once, and returns their outcomes, or `None` if nothing could be sent. Advances
     /// `waiting_since` to the time of each reply.
     async fn send_together(&self, waiting_since: &mut Instant) -> Option<Vec<Outcome>> {
         let routing = self.core.routing();
         let upstream = routing.primary(self.partition)?;
-        let calls: Vec<&Call<'_>> = self.pending.iter().map(|pending| &pending.call).collect();
+        let count = MAX_RUN.min(self.core.reach.settings.max_in_flight).max(1);
+        let calls: Vec<&Call<'_>> = self.pending.iter().take(count).map(|pending| &pending.call).collect();
         let has_script = calls.iter().any(|call| call.spec.runs_script());
         let mode = if has_script { Mode::ScriptPipeline } else { Mode::Pipeline };
         let is_quick = calls.iter().all(|call| call.is_quick());
@@ -220,9 +228,9 @@ impl<'a> Pipeline<'a> {
         self.core.routing().view.may_repeat(call.spec, call.args)
     }
 
-    /// Records the results of the pending commands, and keeps those that are to be retried.
+    /// Records the results of the commands that were sent, and keeps those that are to be retried.
     fn settle(&mut self, outcomes: Vec<Outcome>) {
-        let sent = std::mem::take(&mut self.pending);
+        let sent: Vec<Pending<'a>> = self.pending.drain(..outcomes.len()).collect();
         // The commands are visited from the last to the first, to know whether a later one may have taken effect.
         let mut is_overtaken = false;
         for (mut pending, outcome) in sent.into_iter().zip(outcomes).rev() {

@@ -1,7 +1,7 @@
 //! Pipelines of a proxy: one round trip, and the order of their commands when some are retried.
 
-use super::rig::{Conversation, Rig, addr, two_nodes};
-use crate::{CallError, ORDERED_CONNECTION, View};
+use super::rig::{Conversation, Rig, addr, two_nodes, view_of};
+use crate::{CallError, Command, ORDERED_CONNECTION, Settings, View};
 use bytes::Bytes;
 use predis_resp::{Reply, SHARED_CONNECTION, UNACKNOWLEDGED, WOULD_BLOCK};
 use std::{sync::Arc, time::Duration};
@@ -171,4 +171,30 @@ async fn commands_go_one_at_a_time_if_the_node_rejects_the_ordered_connection() 
     ordinary.answer("INCRBY foo 2", ":3\r\n").await;
     assert_eq!(results.await.unwrap(), integers(&[1, 3]));
     assert_eq!(rejected.hear().await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pipeline_longer_than_the_queue_is_sent_in_parts_and_takes_turns_with_others() {
+    let settings = Settings { max_in_flight: 2, ..Settings::default() };
+    let mut rig = Rig::with(settings, view_of(1, 1, |_| 1));
+    let start = |rig: &Rig, keys: &[&str]| {
+        let increment = |key: &&str| Command::new("INCR").arg(format!("{{k}}{key}"));
+        let commands: Vec<Command> = keys.iter().map(increment).collect();
+        let client = rig.client.clone();
+        tokio::spawn(async move { client.pipeline(&commands).await })
+    };
+    let long = start(&rig, &["a", "b", "c", "d"]);
+    let mut node = rig.nodes[0].accept().await;
+    node.expect("INCR {k}a").await;
+    node.expect("INCR {k}b").await;
+    let short = start(&rig, &["x", "y"]);
+    node.expect_silence(Duration::from_millis(100)).await;
+    node.say(":1\r\n").await;
+    node.expect("INCR {k}x").await;
+    node.expect("INCR {k}y").await;
+    node.say(":2\r\n:8\r\n:9\r\n").await;
+    assert_eq!(short.await.unwrap(), integers(&[8, 9]));
+    node.answer("INCR {k}c", ":3\r\n").await;
+    node.answer("INCR {k}d", ":4\r\n").await;
+    assert_eq!(long.await.unwrap(), integers(&[1, 2, 3, 4]));
 }

@@ -2,6 +2,7 @@
 
 use super::{Condition, Goal, Holders, LOG_DISABLED, Poller, Writes, fewest_replicas};
 use crate::{
+    all_keys::is_unknown_subcommand,
     call::{Call, Place},
     core::Core,
     error::CallError,
@@ -112,7 +113,7 @@ async fn poll(
 /// Returns the error line for the caller, if `reply` is an error that another poll would get too.
 fn final_error(reply: &Reply) -> Option<String> {
     match reply {
-        Reply::Error(line) if line.starts_with("ERR unknown subcommand") => Some(
+        _ if is_unknown_subcommand(reply) => Some(
             "ERR WAIT and WAITAOF cannot cover this client's writes until all nodes are upgraded".to_owned(),
         ),
         Reply::Error(line) if line.starts_with("ERR ") || line.starts_with("NOPERM ") => {
