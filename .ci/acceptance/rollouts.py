@@ -287,12 +287,18 @@ def killed(cluster, checks):
 
 
 def erring(cluster, checks):
-    """Green has room for one client, and that is taken."""
-    cluster.start_both("--max-clients", "1")
-    with contextlib.ExitStack() as held:
-        for node in cluster.green:
-            held.enter_context(lab.Resp(node.resp)).call("PING")
-        goes_back(cluster, checks, "errors", contextlib.nullcontext(), "calls failed")
+    """Green rejects all clients once it has partitions. Any earlier, the leader's probes would keep it from getting any."""
+
+    @contextlib.contextmanager
+    def fill_up():
+        with contextlib.ExitStack() as held:
+            for node in cluster.green:
+                client = held.enter_context(lab.Resp(node.resp))
+                client.pipeline([("CONFIG", "SET", "maxclients", 1), ("CLIENT", "KILL", "TYPE", "normal")])
+            yield
+
+    cluster.start_both()
+    goes_back(cluster, checks, "errors", fill_up(), "calls failed")
 
 
 def small(cluster, checks):

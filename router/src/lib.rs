@@ -11,8 +11,10 @@ mod placement;
 mod ring;
 mod route;
 mod topology;
+mod write_epochs;
 
 pub use placement::{Balance, Moves, PlacementNode, place};
 pub use ring::{Ring, VIRTUAL_NODES};
 pub use route::{CrossSlot, colocated_partition, route_keys};
 pub use topology::{Endpoint, NodeInfo, Owner, Route, ShardRanges, SlotRange, Topology};
+pub use write_epochs::WriteEpochs;

@@ -6,7 +6,7 @@
 //! What is given up is taken away again. Does not know where pages come from.
 
 use crate::{
-    FORMAT, FORMAT_WITHOUT_PIECES, FileEntry, INDEX, Index, Tenant,
+    FORMAT, FORMAT_WITH_PIECES, FORMAT_WITHOUT_PIECES, FileEntry, INDEX, Index, Tenant,
     contents::{Header, Trailer, changes_of, key_count, page_of},
     file_name,
     frame::{Kind, head, prefix},
@@ -140,6 +140,7 @@ impl Create {
         mut files: Vec<(FileEntry, BTreeSet<u32>)>,
         tenants: Vec<Tenant>,
         settings: BTreeMap<String, String>,
+        lost_partitions: Vec<u16>,
         finished_at_ms: u64,
     ) -> Result<Index, CreateError> {
         let unknown = |id: &&u32| tenants.iter().all(|tenant| tenant.id != **id);
@@ -148,8 +149,10 @@ impl Create {
         }
         files.sort_by_key(|(file, _)| file.partition);
         let mut index = Index {
-            format: if files.iter().any(|(file, _)| file.pieces > 0) {
+            format: if !lost_partitions.is_empty() {
                 FORMAT
+            } else if files.iter().any(|(file, _)| file.pieces > 0) {
+                FORMAT_WITH_PIECES
             } else {
                 FORMAT_WITHOUT_PIECES
             },
@@ -161,6 +164,7 @@ impl Create {
             tenants,
             settings,
             files: files.into_iter().map(|(file, _)| file).collect(),
+            lost_partitions,
             checksum: String::new(),
         };
         index.tenants.sort_by_key(|tenant| tenant.id);

@@ -25,8 +25,12 @@ pub use fate::Key;
 pub use index::{FileEntry, Index, Tenant};
 pub use open::{Backup, Checked, Keys, OpenError};
 
-/// The newest version of the format that this program reads. It writes this version if a backup has collections in pieces.
-pub const FORMAT: u32 = 4;
+/// The newest version of the format that this program reads. It writes this version only for an incomplete backup, which an older
+/// release would restore without a warning.
+pub const FORMAT: u32 = 5;
+
+/// The version of a complete backup that has collections in pieces.
+const FORMAT_WITH_PIECES: u32 = 4;
 
 /// The version of a backup in which every key is one value. Older releases can restore it.
 const FORMAT_WITHOUT_PIECES: u32 = 3;

@@ -1,7 +1,7 @@
 //! `predis ctl import`: the arguments, signal handling and output of an import. `predis_import` does the work.
 
 use crate::{answer::Answer, bar::Steps, session::Session, target::Target};
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use predis_cli_common::{failure::Failure, output, stop::Signals};
 use predis_client::{Config, Credentials};
@@ -19,7 +19,7 @@ const MESSAGE: &str = "{msg}";
 
 /// Import keys and functions from a running Redis or Valkey server, or from an RDB file.
 ///
-/// The keys go into the tenant of your token. Exits with 1 if data was skipped or the key counts differ.
+/// The keys go into the tenant of your token. Exits with 1 if data was skipped or keys are missing.
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
     #[arg(help = "An RDB file, or redis://[USER@]HOST[:PORT] to replicate a server until SIGINT or SIGTERM")]
@@ -27,6 +27,9 @@ pub(crate) struct ImportArgs {
     /// Read the source server's password from this file.
     #[arg(long, value_name = "FILE")]
     source_password_file: Option<PathBuf>,
+    /// Accept that keys are missing afterwards, because the cluster had to evict them.
+    #[arg(long)]
+    allow_partial: bool,
 }
 
 /// Runs an import. If the cluster differs from the source at the end, the summary is printed before the error.
@@ -35,9 +38,10 @@ pub(crate) async fn run(session: &Session, args: &ImportArgs) -> Result<Answer, 
     let progress = Progress { quiet: session.json, phase: RefCell::default() };
     let sink = Sink::new(client_config(&session.target), session.target.address_map.clone(), move |event| {
         progress.show(event)
-    });
+    })
+    .allow_partial(args.allow_partial);
     let counts = match source {
-        Some(source) => from_server(&source, &sink).await,
+        Some(source) => from_server(session, &source, &sink).await,
         None => from_file(&args.source, &sink).await,
     };
     let counts = counts.map_err(|error| {
@@ -45,8 +49,8 @@ pub(crate) async fn run(session: &Session, args: &ImportArgs) -> Result<Answer, 
         Failure::failed(anyhow!("{error:#}; {state}"))
     })?;
     let report = sink.report();
-    let differences = report.differences(&counts);
-    let answer = summary(&report, &counts, differences.is_empty());
+    let differences = report.differences(&counts, args.allow_partial);
+    let answer = summary(&report, &counts, report.differences(&counts, false).is_empty());
     if differences.is_empty() {
         return Ok(answer);
     }
@@ -74,7 +78,9 @@ async fn from_file(path: &str, sink: &Sink) -> anyhow::Result<Vec<Count>> {
 }
 
 /// Imports from a server. The first signal finishes the import, and a second one aborts it.
-async fn from_server(source: &Source, sink: &Sink) -> anyhow::Result<Vec<Count>> {
+async fn from_server(session: &Session, source: &Source, sink: &Sink) -> anyhow::Result<Vec<Count>> {
+    let losses = async || session.status(false).await.ok().map(|status| status.partitions_lost);
+    let losses_before = losses().await;
     let mut signals = Signals::install()?;
     let stopping = Cell::new(false);
     let second_signal = async {
@@ -83,10 +89,15 @@ async fn from_server(source: &Source, sink: &Sink) -> anyhow::Result<Vec<Count>>
         stopping.set(true);
         signals.next().await
     };
-    tokio::select! {
-        counts = Box::pin(import_live(source, sink, &stopping)) => counts,
-        signal = second_signal => Err(anyhow!("{signal}")),
+    let counts = tokio::select! {
+        counts = Box::pin(import_live(source, sink, &stopping)) => counts?,
+        signal = second_signal => bail!("{signal}"),
+    };
+    // The counts can agree although replayed commands have recreated lost collections only in part.
+    if losses_before.is_some() && losses().await > losses_before {
+        bail!("a partition lost its data meanwhile: flush the tenant and start the import again");
     }
+    Ok(counts)
 }
 
 /// Prints an import's events to standard error.
@@ -143,13 +154,16 @@ impl Progress {
 }
 
 fn summary(report: &Report, counts: &[Count], verified: bool) -> Answer {
-    let Report { keys, expired, libraries, replayed, copied_again, skipped, notes } = report;
+    let Report { keys, expired, libraries, replayed, copied_again, missing, skipped, notes } = report;
     let mut lines =
         vec![format!("imported {keys} keys and {libraries} libraries; {expired} keys had expired")];
     if replayed + copied_again > 0 {
         lines.push(format!("replayed {replayed} commands, copied {copied_again} keys again"));
     }
     lines.extend(counts.iter().map(Count::to_string));
+    lines.extend(
+        (*missing > 0).then(|| format!("{missing} keys were evicted or deleted after they were written")),
+    );
     lines.extend((notes.more > 0).then(|| format!("{} more notes were not shown", notes.more)));
     lines.extend(verified.then(|| "counts verified".to_owned()));
     let json = json!({
@@ -158,6 +172,7 @@ fn summary(report: &Report, counts: &[Count], verified: bool) -> Answer {
         "libraries": libraries,
         "replayed": replayed,
         "copied_again": copied_again,
+        "missing": missing,
         "databases": counts,
         "skipped": skipped,
         "notes": notes,

@@ -125,7 +125,7 @@ pub fn run(args: &CtlArgs) -> Result<(), Failure> {
         return show(&answer, args.cluster.json);
     }
     if let CtlCommand::Backup(command) = &args.command
-        && let Some(answer) = backup::run_here(command)?
+        && let Some(answer) = backup::run_here(command, args.cluster.json)?
     {
         return show(&answer, args.cluster.json);
     }

@@ -61,6 +61,8 @@ pub(crate) enum RolloutsCommand {
     /// Roll back: move the partitions back to the old group.
     #[command(visible_alias = "rollback")]
     Back,
+    /// End the rollout at once and leave all partitions to the new group, for example when the old group is lost.
+    Finish,
 }
 
 /// The flags that set a rollout's speed and health threshold.
@@ -112,6 +114,7 @@ pub(crate) async fn run(session: &Session, command: &RolloutsCommand) -> Result<
         RolloutsCommand::Pause => _ = client.steer(order("pause")).await.map_err(refused)?,
         RolloutsCommand::Resume => _ = client.steer(order("resume")).await.map_err(refused)?,
         RolloutsCommand::Back => _ = client.steer(order("back")).await.map_err(refused)?,
+        RolloutsCommand::Finish => _ = client.steer(order("finish")).await.map_err(refused)?,
         RolloutsCommand::Status | RolloutsCommand::Wait => {}
     }
     let mut now = client.get(GetRolloutRequest {}).await.map_err(refused)?.into_inner();
@@ -134,7 +137,8 @@ pub(crate) async fn run(session: &Session, command: &RolloutsCommand) -> Result<
     }
     steps.end();
     match now.last.as_ref().filter(|last| !last.reason.is_empty()) {
-        Some(last) => Err(Failure::failed(anyhow!(line(last)))),
+        Some(last) if last.advice.is_empty() => Err(Failure::failed(anyhow!(line(last)))),
+        Some(last) => Err(Failure::failed(anyhow!("{}; {}", line(last), last.advice))),
         None => Ok(answer(&now)),
     }
 }
@@ -164,6 +168,7 @@ fn answer(GetRolloutReply { serving_group, last }: &GetRolloutReply) -> Answer {
     let history = || last.iter().flat_map(|last| &last.history);
     let mut lines: Vec<String> =
         history().map(|event| format!("{}  {}", utc(event.at_ms), event.subject)).collect();
+    lines.extend(last.iter().map(|last| last.advice.clone()).filter(|advice| !advice.is_empty()));
     lines.push(
         last.as_ref()
             .map_or_else(|| format!("there has been no rollout: {serving_group} holds the partitions"), line),
@@ -174,6 +179,7 @@ fn answer(GetRolloutReply { serving_group, last }: &GetRolloutReply) -> Answer {
         "number": last.number, "phase": last.phase, "share": last.share, "moved": last.moved,
         "partitions": last.partitions, "reason": last.reason, "is_stuck": last.is_stuck, "from": terms.from,
         "to": terms.to, "step": terms.step, "until": terms.until, "every_ms": terms.every_ms, "health": terms.health,
+        "advice": (!last.advice.is_empty()).then_some(&last.advice),
     }));
     Answer::new(lines.join("\n"), json!({"serving_group": serving_group, "last": last, "history": history}))
 }

@@ -5,6 +5,8 @@
 //! import_live:  a server --> feed.rs --> snapshot.rs, then plan.rs -> replay.rs --^
 //! ```
 //!
+//! Nothing is written before `preflight.rs` has found that the keys can fit. Writes are repeated if a failover may have lost them.
+//!
 //! A live import connects to the source as a replica. The cluster is written with ordinary commands through the smart
 //! client. This crate prints nothing and handles no signals: it reports progress as [`Event`]s, and the caller cancels an
 //! import by dropping its future.
@@ -14,6 +16,7 @@ mod feed;
 mod framing;
 mod live;
 mod plan;
+mod preflight;
 mod replay;
 mod report;
 mod sink;

@@ -34,7 +34,7 @@ pub async fn import_live(source: &Source, sink: &Sink, stopping: &Cell<bool>) ->
     sink.reach().await?;
     let (file, mut feed) = Feed::begin(link, sink).await?;
     let verified = snapshot::verify(&file, sink).await.context("the source's snapshot")?;
-    let copied = snapshot::copy(&file, verified, sink).await?;
+    let copied = snapshot::copy(&file, &verified, sink).await?;
     drop(file);
     let mut replay = Replay::new(sink, source.connect().await?, copied.selected);
     let keys = sink.report.borrow().keys;
@@ -43,6 +43,7 @@ pub async fn import_live(source: &Source, sink: &Sink, stopping: &Cell<bool>) ->
     while !stopping.get() {
         advance(&mut feed, &mut replay, u64::MAX).await?;
         if asked.elapsed() >= ASK_EVERY {
+            replay.confirm().await?;
             let behind = replay.link.moment().await?.offset.saturating_sub(feed.offset);
             let commands = sink.report.borrow().replayed;
             sink.emit(Event::Replaying { commands, bytes_behind: behind });
@@ -55,6 +56,7 @@ pub async fn import_live(source: &Source, sink: &Sink, stopping: &Cell<bool>) ->
         let moment = replay.link.moment().await?;
         while feed.offset < moment.offset {
             advance(&mut feed, &mut replay, moment.offset).await?;
+            replay.confirm().await?;
         }
         replay.settle().await?;
         counts = sink.count(&moment.keys).await?;

@@ -10,7 +10,7 @@ use crate::{
     now_ms,
     plan::{Plan, Step, plan},
     report::named,
-    sink::{FLIGHT_BYTES, FLIGHT_CALLS, PIECE_SIZE, Sink, Value},
+    sink::{FLIGHT_BYTES, FLIGHT_CALLS, MAX_PASSES, PIECE_SIZE, Sink, Value, locate},
     source::Link,
 };
 use anyhow::{Result, bail};
@@ -54,11 +54,20 @@ pub(crate) struct Replay<'a> {
     selected: i64,
     lanes: BTreeMap<Option<Slot>, Vec<Step>>,
     copies: RefCell<Copies>,
+    /// The keys with writes that their replicas are not known to have.
+    unconfirmed: RefCell<BTreeSet<Key>>,
 }
 
 impl<'a> Replay<'a> {
     pub(crate) fn new(sink: &'a Sink, link: Link, selected: i64) -> Replay<'a> {
-        Replay { sink, link, selected, lanes: BTreeMap::new(), copies: RefCell::default() }
+        Replay {
+            sink,
+            link,
+            selected,
+            lanes: BTreeMap::new(),
+            copies: RefCell::default(),
+            unconfirmed: RefCell::default(),
+        }
     }
 
     /// Applies a batch of commands. When it returns, the cluster has their effects.
@@ -75,7 +84,25 @@ impl<'a> Replay<'a> {
         let copies = self.copies.get_mut();
         let doubted = take(&mut copies.doubted);
         copies.add(doubted);
-        self.copy_stale().await
+        self.copy_stale().await?;
+        self.confirm().await
+    }
+
+    /// Waits until the replicas have all writes so far, and copies the keys whose writes a failover may have lost.
+    pub(crate) async fn confirm(&mut self) -> Result<()> {
+        for _ in 0..MAX_PASSES {
+            let lost = self.sink.confirm().await?;
+            let written = self.unconfirmed.take();
+            if lost.is_empty() {
+                return Ok(());
+            }
+            let client = self.sink.client().await?;
+            self.copies
+                .get_mut()
+                .add(written.into_iter().filter(|(_, key)| lost.contains(&locate(client, key).0)));
+            self.copy_stale().await?;
+        }
+        bail!("partitions kept changing their primaries during {MAX_PASSES} attempts")
     }
 
     async fn command(&mut self, args: &[Bytes]) -> Result<()> {
@@ -94,6 +121,7 @@ impl<'a> Replay<'a> {
             }
             Plan::Flush(only) => {
                 self.run_lanes().await?;
+                self.confirm().await?;
                 sink.flush(only).await?;
                 let Copies { all, stale, .. } = self.copies.get_mut();
                 for keys in [all, stale] {
@@ -166,6 +194,8 @@ impl<'a> Replay<'a> {
         } else if keys.iter().any(|key| self.copies.borrow().all.contains(key)) {
             return Ok(false);
         }
+        self.sink.begin_write(database, &first.1).await?;
+        self.unconfirmed.borrow_mut().extend(keys.iter().cloned());
         let sent_ms = now_ms();
         let Some(reply) = self.sink.once(database, args).await? else {
             self.copies.borrow_mut().doubted.extend(keys.iter().cloned());
@@ -198,6 +228,7 @@ impl<'a> Replay<'a> {
     /// Copies keys of one database. A key that changes between DUMP and PTTL has a command in the stream, so it is copied again.
     async fn copy(&mut self, database: Database, keys: &[Key]) -> Result<()> {
         let sink = self.sink;
+        self.unconfirmed.get_mut().extend(keys.iter().cloned());
         let mut questions = BytesMut::new();
         encode_command(&["SELECT", database.number().to_string().as_str()], &mut questions);
         for (_, key) in keys {
@@ -240,11 +271,11 @@ impl<'a> Replay<'a> {
         };
         let mut pieces = Vec::new();
         let mut read = predis_rdb::undump_pieces(&payload, PIECE_SIZE, |object, piece| {
-            pieces.push(Value::new(&object, at, piece))
+            pieces.push(Value::new(&key.1, &object, at, piece))
         });
         if pieces.iter().any(Value::is_piece) && self.sink.piece_size().await?.is_none() {
             read = predis_rdb::undump_noting(&payload).map(|(object, left_out)| {
-                pieces = vec![Value::new(&object, at, None)];
+                pieces = vec![Value::new(&key.1, &object, at, None)];
                 left_out
             });
         }

@@ -91,6 +91,9 @@ pub struct Report {
     pub replayed: u64,
     /// The number of times that a key was copied because a command on it could not be replayed.
     pub copied_again: u64,
+    /// The number of keys of the snapshot that were written, and that a lookup afterwards did not find. The lookup is only made if
+    /// the tenant had other keys, which would make up for them in the counts.
+    pub missing: u64,
     /// Data that could not be imported. Any entry makes the import fail at its end.
     pub skipped: Messages,
     /// Omissions that do not make the import fail, such as cached scripts.
@@ -98,14 +101,18 @@ pub struct Report {
 }
 
 impl Report {
-    /// Describes how the cluster differs from the source. The result is empty if the import succeeded.
-    pub fn differences(&self, counts: &[Count]) -> Vec<String> {
+    /// Describes how the cluster differs from the source. The result is empty if the import succeeded. With `allow_partial`,
+    /// missing keys are no difference.
+    pub fn differences(&self, counts: &[Count], allow_partial: bool) -> Vec<String> {
         let skipped = self
             .skipped
             .named
             .first()
             .map(|first| format!("{} skipped, first {first}", self.skipped.count()));
-        counts.iter().filter(|count| !count.agrees()).map(Count::to_string).chain(skipped).collect()
+        let missing = (self.missing > 0 && !allow_partial)
+            .then(|| format!("{} keys were evicted or deleted", self.missing));
+        let differs = |count: &&Count| !(count.agrees() || allow_partial && count.cluster < count.source);
+        counts.iter().filter(differs).map(Count::to_string).chain(missing).chain(skipped).collect()
     }
 }
 

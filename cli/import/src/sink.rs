@@ -4,16 +4,17 @@ use crate::{
     Event, Key,
     deadlines::{Deadline, Deadlines, NEVER},
     now_ms,
+    preflight::memory_cost,
     report::{Count, Report, named},
 };
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use predis_client::{AddressMap, CallError, Client, Config, Reply};
+use predis_client::{AddressMap, CallError, Client, Config, Reply, WriteEpochs};
 use predis_rdb::{Object, Piece, PieceSize};
-use predis_types::Database;
+use predis_types::{Database, Epoch, PartitionId, key_slot};
 use std::{
     cell::{Cell, Ref, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 use tokio::{
@@ -32,23 +33,29 @@ pub(crate) const PIECE_SIZE: PieceSize = PieceSize { elements: 16 << 10, bytes: 
 const CALL_LIMIT: Duration = Duration::from_secs(30);
 const REPEAT_AFTER: Duration = Duration::from_millis(200);
 
+/// The maximum number of times that keys are written because their partitions fail over.
+pub(crate) const MAX_PASSES: usize = 10;
+
 /// A value that is ready to be written.
 pub(crate) struct Value {
     pub(crate) payload: Bytes,
     pub(crate) deadline: Deadline,
+    /// The memory that the key takes at least.
+    pub(crate) memory_cost: u64,
     /// Where the payload belongs, if it is only a piece of the value.
     piece: Option<Piece>,
 }
 
 impl Value {
-    pub(crate) fn new(object: &Object, expire_at_ms: Option<u64>, piece: Option<Piece>) -> Value {
+    pub(crate) fn new(key: &[u8], object: &Object, expire_at_ms: Option<u64>, piece: Option<Piece>) -> Value {
         let field_ms = match object {
             Object::Hash(fields) => fields.iter().filter_map(|field| field.expire_at_ms).min(),
             _ => None,
         };
         let deadline =
             Deadline { key_ms: expire_at_ms.unwrap_or(NEVER), field_ms: field_ms.unwrap_or(NEVER) };
-        Value { payload: predis_rdb::dump(object).into(), deadline, piece }
+        let memory_cost = memory_cost(key, object, expire_at_ms.is_some());
+        Value { payload: predis_rdb::dump(object).into(), deadline, memory_cost, piece }
     }
 
     /// Returns true if this is a piece of a collection.
@@ -103,6 +110,10 @@ pub struct Sink {
     target: Target,
     databases: [OnceCell<Opened>; Database::COUNT],
     written: Cell<bool>,
+    /// The partitions with writes that their replicas are not known to have.
+    unconfirmed: RefCell<WriteEpochs>,
+    /// Whether keys may be evicted to make room for others.
+    pub(crate) allows_partial: bool,
     /// Whether the cluster accepts collections in pieces, once that has been asked.
     accepts_pieces: OnceCell<bool>,
     pub(crate) deadlines: RefCell<Deadlines>,
@@ -132,10 +143,18 @@ impl Sink {
             target,
             databases: Default::default(),
             written: Cell::new(false),
+            unconfirmed: RefCell::default(),
+            allows_partial: false,
             accepts_pieces: OnceCell::new(),
             deadlines: RefCell::default(),
             report: RefCell::default(),
         }
+    }
+
+    /// With `allow`, lets the import proceed although the cluster will have to evict some of the keys.
+    #[must_use]
+    pub fn allow_partial(self, allow: bool) -> Sink {
+        Sink { allows_partial: allow, ..self }
     }
 
     /// Returns what the import has done so far. Drop the guard before the import continues.
@@ -195,6 +214,42 @@ impl Sink {
         self.open(Database::FIRST).await.map(|_| ())
     }
 
+    /// Returns the client for the first database.
+    pub(crate) async fn client(&self) -> Result<&Client> {
+        Ok(&self.open(Database::FIRST).await?.client)
+    }
+
+    /// Returns true if a database in use had keys before the import.
+    pub(crate) fn had_keys(&self) -> bool {
+        self.databases.iter().filter_map(OnceCell::get).any(|opened| opened.before.get() > 0)
+    }
+
+    /// Returns true if the cluster has a key.
+    pub(crate) async fn exists(&self, database: Database, key: &[u8]) -> Result<bool> {
+        let args = [Bytes::from("EXISTS"), Bytes::copy_from_slice(key)];
+        let reply = insist(&self.open(database).await?.client, &args)
+            .await
+            .context("cannot look up a key in the cluster")?;
+        Ok(reply == Reply::Integer(1))
+    }
+
+    /// Notes that a key is about to be written, so that [`Sink::confirm`] covers the write.
+    pub(crate) async fn begin_write(&self, database: Database, key: &[u8]) -> Result<()> {
+        let (partition, epoch) = locate(&self.open(database).await?.client, key);
+        self.unconfirmed.borrow_mut().record(partition, epoch);
+        Ok(())
+    }
+
+    /// Waits until the replicas have all writes so far. Returns the partitions in which a failover may have lost some instead.
+    pub(crate) async fn confirm(&self) -> Result<BTreeSet<PartitionId>> {
+        let writes = self.unconfirmed.take();
+        if writes.iter().next().is_none() {
+            return Ok(BTreeSet::new());
+        }
+        let lost = self.client().await?.wait_for_replicas(&writes, CALL_LIMIT).await;
+        lost.context("cannot confirm that the keys are replicated")
+    }
+
     /// Returns the size of the pieces in which collections are written, or `None` if the cluster has a node that is too old
     /// for that.
     pub(crate) async fn piece_size(&self) -> Result<Option<PieceSize>> {
@@ -252,12 +307,34 @@ impl Sink {
         self.deadlines.borrow_mut().set(database, &key, deadline);
         let delete = vec![Bytes::from("DEL"), key.clone()];
         let args = value.map_or_else(|| delete.clone(), |value| value.into_command(key.clone()));
-        let written = self.write(database, &args, || named(database.number(), &key)).await;
+        self.begin_write(database, &key).await?;
+        let written = if is_continuation {
+            self.write_piece(database, &key, &args).await
+        } else {
+            self.write(database, &args, || named(database.number(), &key)).await
+        };
         if is_continuation && !matches!(written, Ok(true)) {
             // The failure of the piece is what gets reported, whether or not this succeeds.
             let _ = self.once(database, &delete).await;
         }
         written
+    }
+
+    /// Like [`Sink::write`], for a further piece. One that is rejected after a failover counts as accepted, because the failover
+    /// has lost an earlier piece, and all of them will be written again.
+    async fn write_piece(&self, database: Database, key: &[u8], args: &[Bytes]) -> Result<bool> {
+        let client = self.writer(database).await?;
+        let name = || named(database.number(), key);
+        let reply =
+            insist(client, args).await.with_context(|| format!("cannot write {} to the cluster", name()))?;
+        let (partition, epoch) = locate(client, key);
+        match reply {
+            Reply::Error(line) if !self.unconfirmed.borrow().has_failed_over(partition, epoch) => {
+                self.skip(format!("{}: {line}", name()));
+                Ok(false)
+            }
+            _ => Ok(true),
+        }
     }
 
     /// Restores a key from its pieces in order, or deletes it if there are none.
@@ -283,10 +360,19 @@ impl Sink {
         Ok(())
     }
 
-    /// Empties one database, or all.
+    /// Empties one database, or all, and waits for the replicas. Earlier writes must have been confirmed.
     pub(crate) async fn flush(&self, only: Option<Database>) -> Result<()> {
         let name = if only.is_some() { "FLUSHDB" } else { "FLUSHALL" };
-        self.write(only.unwrap_or(Database::FIRST), &[Bytes::from(name)], || name.to_owned()).await?;
+        loop {
+            let view = self.client().await?.view();
+            for (partition, owner) in view.topology.partitions.iter().zip(&view.topology.owners) {
+                self.unconfirmed.borrow_mut().record(partition, owner.epoch);
+            }
+            self.write(only.unwrap_or(Database::FIRST), &[Bytes::from(name)], || name.to_owned()).await?;
+            if self.confirm().await?.is_empty() {
+                break;
+            }
+        }
         for database in databases().filter(|database| only.is_none_or(|only| only == *database)) {
             self.deadlines.borrow_mut().clear(database);
             if let Some(opened) = self.cell(database).get() {
@@ -312,6 +398,13 @@ impl Sink {
         }
         Ok(counts)
     }
+}
+
+/// Returns a key's partition and its current epoch.
+pub(crate) fn locate(client: &Client, key: &[u8]) -> (PartitionId, Epoch) {
+    let view = client.view();
+    let partition = view.colocated_in.unwrap_or_else(|| view.topology.partitions.partition_of(key_slot(key)));
+    (partition, view.topology.owner(partition).map(|owner| owner.epoch).unwrap_or_default())
 }
 
 fn databases() -> impl Iterator<Item = Database> {

@@ -1,17 +1,18 @@
-//! Loads an RDB file. It is read twice: once to verify it, and once to write its keys.
+//! Loads an RDB file. It is read once to verify it, once to write its keys, and again to repeat or check those writes.
 
 use crate::{
     Event, framing, now_ms,
+    preflight::{self, Demand},
     report::{Count, named},
-    sink::{FLIGHT_BYTES, FLIGHT_CALLS, PIECE_SIZE, Sink, Value},
+    sink::{FLIGHT_BYTES, FLIGHT_CALLS, MAX_PASSES, PIECE_SIZE, Sink, Value, locate},
 };
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use futures_util::future::try_join_all;
 use predis_rdb::{Entry, Error, PieceSize, Reader, Record};
 use predis_resp::parse_integer;
-use predis_types::Database;
+use predis_types::{Database, PartitionId};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     io::{BufReader, Seek, SeekFrom},
 };
@@ -39,7 +40,7 @@ pub(crate) struct Copied {
 /// Fails if the file is corrupt, in which case nothing is written, or if the cluster stops accepting writes.
 pub async fn import_file(file: &File, name: &str, sink: &Sink) -> Result<Vec<Count>> {
     let verified = verify(file, sink).await.with_context(|| name.to_owned())?;
-    let copied = copy(file, verified, sink).await?;
+    let copied = copy(file, &verified, sink).await?;
     sink.count(&copied.keys).await
 }
 
@@ -55,21 +56,22 @@ fn open(file: &File, piece_size: Option<PieceSize>) -> Result<(Records, u64)> {
 }
 
 /// How a file that has been verified is to be read.
-#[derive(Clone, Copy)]
 pub(crate) struct Verified {
     piece_size: Option<PieceSize>,
+    /// The memory that its keys need.
+    demand: Demand,
 }
 
 /// Parses the whole file and checks its checksum.
 pub(crate) async fn verify(file: &File, sink: &Sink) -> Result<Verified> {
-    let has_pieces = verify_with(file, Some(PIECE_SIZE), sink).await?;
+    let (has_pieces, demand) = verify_with(file, Some(PIECE_SIZE), sink).await?;
     let piece_size = if has_pieces { sink.piece_size().await? } else { Some(PIECE_SIZE) };
     if piece_size.is_none() {
         let context = "larger values cannot be imported until all nodes are upgraded";
         verify_with(file, None, sink).await.context(context)?;
     }
     sink.emit(Event::PhaseEnded);
-    Ok(Verified { piece_size })
+    Ok(Verified { piece_size, demand })
 }
 
 /// The progress of a verification.
@@ -78,6 +80,7 @@ struct Verification {
     /// The offset in the file at which the RDB data begins.
     start: u64,
     has_pieces: bool,
+    demand: Demand,
     is_done: bool,
 }
 
@@ -89,10 +92,16 @@ impl Verification {
     /// Verifies the next part of the file.
     fn advance(mut self) -> Result<Verification> {
         let until = self.position() + VERIFY_BYTES;
+        let now_ms = now_ms();
         while !self.is_done && self.position() < until {
             let record = self.records.next().transpose();
             match record.with_context(|| format!("at byte {}", self.position()))? {
-                Some(Record::Entry(entry)) => self.has_pieces |= entry.piece.is_some(),
+                Some(Record::Entry(entry)) => {
+                    self.has_pieces |= entry.piece.is_some();
+                    if entry.expire_at_ms.is_none_or(|at_ms| at_ms > now_ms) {
+                        self.demand.add(&entry);
+                    }
+                }
                 Some(_) => {}
                 None => self.is_done = true,
             }
@@ -101,11 +110,12 @@ impl Verification {
     }
 }
 
-/// Verifies the file as it reads with this piece size. Returns true if a value has several pieces.
-async fn verify_with(mut file: &File, piece_size: Option<PieceSize>, sink: &Sink) -> Result<bool> {
+/// Verifies the file as it reads with this piece size. Returns whether a value has several pieces, and what the keys need.
+async fn verify_with(mut file: &File, piece_size: Option<PieceSize>, sink: &Sink) -> Result<(bool, Demand)> {
     let size = file.metadata()?.len();
     let (records, start) = open(file, piece_size)?;
-    let mut verification = Verification { records, start, has_pieces: false, is_done: false };
+    let mut verification =
+        Verification { records, start, has_pieces: false, demand: Demand::default(), is_done: false };
     while !verification.is_done {
         sink.emit(Event::Verifying { position: verification.position(), size });
         verification = spawn_blocking(move || verification.advance()).await??;
@@ -114,7 +124,7 @@ async fn verify_with(mut file: &File, piece_size: Option<PieceSize>, sink: &Sink
     if let Some(note) = framing::check_trailer(file, end, size.saturating_sub(end))? {
         sink.note(note);
     }
-    Ok(verification.has_pieces)
+    Ok((verification.has_pieces, verification.demand))
 }
 
 /// Records that are written concurrently.
@@ -142,7 +152,7 @@ fn read_batch(mut records: Records) -> Result<(Records, Batch)> {
                 left_out,
                 piece,
             })) => {
-                let value = Value::new(&object, expire_at_ms, piece);
+                let value = Value::new(&key, &object, expire_at_ms, piece);
                 bytes += key.len() + value.payload.len();
                 batch.notes.extend(
                     left_out.map(|what| format!("{} was imported without {what}", named(database, &key))),
@@ -163,8 +173,86 @@ fn read_batch(mut records: Records) -> Result<(Records, Batch)> {
     Ok((records, batch))
 }
 
-/// Writes the file's keys and function libraries. Each batch is read while the previous one is written.
-pub(crate) async fn copy(file: &File, verified: Verified, sink: &Sink) -> Result<Copied> {
+/// Writes the file's keys and function libraries, unless they cannot fit, and returns once the replicas have them.
+pub(crate) async fn copy(file: &File, verified: &Verified, sink: &Sink) -> Result<Copied> {
+    preflight::check(sink, &verified.demand, async || Ok(find_missing(file, verified, sink).await?.1))
+        .await?;
+    let copied = write_all(file, verified, sink).await?;
+    for passes in 1.. {
+        let lost = sink.confirm().await?;
+        if lost.is_empty() {
+            break;
+        }
+        if passes == MAX_PASSES {
+            bail!("partitions kept changing their primaries during {MAX_PASSES} attempts");
+        }
+        sink.note(format!("{} partitions changed their primary, and get their keys again", lost.len()));
+        write_again(file, verified, sink, &lost).await?;
+    }
+    if sink.had_keys() && sink.report.borrow().skipped.named.is_empty() {
+        let (missing, _) = find_missing(file, verified, sink).await?;
+        sink.report.borrow_mut().missing = missing;
+    }
+    Ok(copied)
+}
+
+/// Calls `visit` with the keys that have not expired, a batch at a time, and with each piece of a large collection alone.
+async fn for_each_batch(
+    file: &File,
+    verified: &Verified,
+    mut visit: impl AsyncFnMut(Vec<(Database, Vec<u8>, Value)>) -> Result<()>,
+) -> Result<()> {
+    let mut next = Some(open(file, verified.piece_size)?.0);
+    while let Some(records) = next {
+        let (records, batch) = spawn_blocking(move || read_batch(records)).await??;
+        next = (!batch.is_last).then_some(records);
+        for values in [batch.values, batch.piece.into_iter().collect()] {
+            let live = values.into_iter().filter(|(_, _, value)| value.deadline.key_ms > now_ms());
+            let in_database =
+                |(number, key, value)| Some((Database::new(i64::try_from(number).ok()?)?, key, value));
+            visit(live.filter_map(in_database).collect()).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes the keys of some partitions once more.
+async fn write_again(
+    file: &File,
+    verified: &Verified,
+    sink: &Sink,
+    partitions: &BTreeSet<PartitionId>,
+) -> Result<()> {
+    let client = sink.client().await?;
+    for_each_batch(file, verified, async |values| {
+        let lost = values.into_iter().filter(|(_, key, _)| partitions.contains(&locate(client, key).0));
+        try_join_all(lost.map(|(database, key, value)| sink.put((database, key), Some(value))))
+            .await
+            .map(drop)
+    })
+    .await
+}
+
+/// Returns the number of the file's keys that the cluster lacks although they have not expired, and the memory that they need.
+async fn find_missing(file: &File, verified: &Verified, sink: &Sink) -> Result<(u64, Demand)> {
+    let mut count = 0;
+    let mut demand = Demand::default();
+    for_each_batch(file, verified, async |values| {
+        let found = try_join_all(values.iter().map(|(database, key, _)| sink.exists(*database, key))).await?;
+        for ((_, key, value), exists) in values.iter().zip(found) {
+            if !exists && !value.deadline.is_due(now_ms()) {
+                count += u64::from(!value.is_continuation());
+                demand.add_bytes(key, value.memory_cost);
+            }
+        }
+        Ok(())
+    })
+    .await?;
+    Ok((count, demand))
+}
+
+/// Writes everything in the file once. Each batch is read while the previous one is written.
+async fn write_all(file: &File, verified: &Verified, sink: &Sink) -> Result<Copied> {
     let size = file.metadata()?.len();
     let mut copied = Copied::default();
     let read = |records: Records| spawn_blocking(move || read_batch(records));

@@ -192,7 +192,8 @@ async fn copy(file: &File, path: &Path, client: Client) -> Result<()> {
         Event::Skipped(message) => tracing::error!("cannot import {message}"),
         Event::Note(message) => tracing::warn!("{message}"),
         _ => {}
-    });
+    })
+    .allow_partial(true);
     let counts = import_file(file, "invalid RDB file", &sink).await?;
     let report = sink.report();
     if let Some(first) = report.skipped.named.first() {

@@ -31,6 +31,8 @@ pub(super) enum Proof {
     Token(TokenDigest),
     /// The RESP server verified a password of the default user. The cluster metadata cannot revoke it.
     Password,
+    /// The Raft leader presented the token that this node had issued for a probe. The identity is valid until it expires.
+    Probe,
 }
 
 impl Identity {
@@ -47,6 +49,11 @@ impl Identity {
     /// Returns a copy of this identity that was authenticated by a password.
     pub(super) fn with_password(&self) -> Identity {
         Identity { proof: Proof::Password, ..self.clone() }
+    }
+
+    /// Returns a copy of this identity for a probe, which expires at `until_ms`.
+    pub(super) fn for_probe(&self, until_ms: u64) -> Identity {
+        Identity { proof: Proof::Probe, expires_at_ms: Some(until_ms), ..self.clone() }
     }
 
     pub(super) fn proof(&self) -> &Proof {

@@ -25,12 +25,19 @@ use directory::Directory;
 use identity::Proof;
 use predis_meta::ClusterState;
 use predis_raft::Published;
+use predis_resp::Role;
 use predis_types::{Clock, TenantId, TokenDigest, lock};
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
 /// The user name of unauthenticated clients, as in Redis. No real user may have this name.
 pub const DEFAULT_USER: &str = "default";
+
+/// The user name with which the Raft leader probes a node's client address during a rollout. It is not a valid name for a real user.
+pub const PROBE_USER: &str = "<probe>";
+
+/// How long the token for a probe is valid, in milliseconds.
+const PROBE_TOKEN_MS: u64 = 10_000;
 
 /// A node's view of users and tenants, with its log of denied requests.
 pub struct Access {
@@ -41,6 +48,8 @@ pub struct Access {
     denials: Mutex<DenialLog>,
     /// Whether this node requires authentication regardless of the cluster setting.
     forces_auth: bool,
+    /// The digest of the unused token of [`PROBE_USER`], and when it expires.
+    probe_token: Mutex<Option<(TokenDigest, u64)>>,
 }
 
 impl Access {
@@ -53,6 +62,7 @@ impl Access {
             update_lock: Mutex::default(),
             denials: Mutex::default(),
             forces_auth,
+            probe_token: Mutex::default(),
         }
     }
 
@@ -108,9 +118,23 @@ impl Access {
                 Some(anonymous) => return Ok(anonymous.clone()),
                 None => None,
             },
+            Some(PROBE_USER) => return self.authenticate_probe(token).ok_or(WrongPass),
             named => named,
         };
         directory.authenticate(user, &TokenDigest::of(token), self.clock.wall_ms()).ok_or(WrongPass)
+    }
+
+    /// Lets [`PROBE_USER`] log in once with the token that has this digest, within the next few seconds.
+    pub fn allow_probe(&self, token: TokenDigest) {
+        *lock(&self.probe_token) = Some((token, self.clock.wall_ms() + PROBE_TOKEN_MS));
+    }
+
+    fn authenticate_probe(&self, token: &[u8]) -> Option<Arc<Identity>> {
+        let presented = TokenDigest::of(token);
+        let (_, until_ms) = lock(&self.probe_token).take_if(|(digest, _)| digest.matches(&presented))?;
+        let identity =
+            Identity::new(Arc::from(PROBE_USER), self.tenant(TenantId::default())?, Role::ReadOnly);
+        self.revalidate(&identity.for_probe(until_ms))
     }
 
     /// Returns the identity of unauthenticated clients, or `None` if authentication is required.
@@ -131,6 +155,9 @@ impl Access {
         match identity.proof() {
             Proof::Token(token) => directory.authenticate(Some(&identity.user), token, self.clock.wall_ms()),
             Proof::Password => directory.default_user.clone(),
+            Proof::Probe => {
+                (identity.expires_at_ms > Some(self.clock.wall_ms())).then(|| Arc::new(identity.clone()))
+            }
             Proof::None => directory.anonymous.clone(),
         }
     }

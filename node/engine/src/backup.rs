@@ -79,7 +79,7 @@ pub enum ReadError {
     #[error("the reader fell too far behind the changes made to the partition")]
     BufferOverflow,
     /// The in-sync replicas did not acknowledge the cut in time.
-    #[error("the in-sync replicas did not acknowledge the data that was read within {COMMIT_TIMEOUT:?}")]
+    #[error("the in-sync replicas did not acknowledge the data within {COMMIT_TIMEOUT:?}")]
     Uncommitted,
 }
 
@@ -199,6 +199,28 @@ impl Backup {
         })
     }
 
+    /// Waits until the in-sync replicas of the partitions `ids` have every change that this node has made to them so far.
+    ///
+    /// # Errors
+    /// Fails if this node stops being the primary of one of them, or if that takes too long.
+    pub async fn wait_until_replicated(&self, ids: &[PartitionId]) -> Result<(), ReadError> {
+        let cut_of = |id: &PartitionId| {
+            let locked = self.partitions.get(*id)?.lock();
+            locked.request_flush();
+            locked
+                .primary()
+                .map(|primary| (*id, Cut { epoch: primary.stream.epoch(), sequence: primary.stream.last() }))
+        };
+        let cuts: Vec<_> = ids.iter().map(cut_of).collect::<Option<_>>().ok_or(ReadError::PrimaryChanged)?;
+        let wait = async {
+            for (id, cut) in cuts {
+                wait_until_committed(&self.partitions, id, cut).await?;
+            }
+            Ok(())
+        };
+        tokio::time::timeout(COMMIT_TIMEOUT, wait).await.unwrap_or(Err(ReadError::Uncommitted))
+    }
+
     /// Returns the partitions that this node serves, and the number of keys that each tenant has in each of them.
     pub fn key_counts(&self) -> (Vec<PartitionId>, Vec<KeyCount>) {
         let mut served = Vec::new();
@@ -231,6 +253,21 @@ fn readable(locked: &mut LockedPartition, epoch: Epoch) -> Option<&mut LocalRepl
                 && state.admission == Admission::Done
         }
     })
+}
+
+/// Waits until every in-sync replica has the changes up to `cut`. Fails if this node stops serving the partition in the cut's
+/// epoch, because it then cannot know.
+async fn wait_until_committed(partitions: &Partitions, id: PartitionId, cut: Cut) -> Result<(), ReadError> {
+    let partition = partitions.get(id).ok_or(ReadError::PrimaryChanged)?;
+    let outcome = |locked: &LockedPartition| {
+        let stream =
+            locked.primary().map(|primary| &primary.stream).filter(|stream| stream.epoch() == cut.epoch);
+        match stream.filter(|_| may_reply(&partitions.local_state(locked), &locked.owner, cut.epoch)) {
+            Some(stream) => (stream.committed() >= cut.sequence).then_some(Ok(())),
+            None => Some(Err(ReadError::PrimaryChanged)),
+        }
+    };
+    partitions.poll_on_commit(partition, outcome).await
 }
 
 /// The progress of a [`PartitionReader`].
@@ -285,7 +322,7 @@ impl PartitionReader {
                     }
                 },
                 Stage::AwaitingCommit { changes, cut } => {
-                    let committed = self.wait_until_committed(cut);
+                    let committed = wait_until_committed(&self.partitions, self.id, cut);
                     match tokio::time::timeout(COMMIT_TIMEOUT, committed)
                         .await
                         .unwrap_or(Err(ReadError::Uncommitted))
@@ -331,27 +368,6 @@ impl PartitionReader {
         if partition.lock().is_occupied() {
             released.await;
         }
-    }
-
-    /// Returns whether every in-sync replica has the changes up to `cut`, or `None` if this node no longer serves the
-    /// partition in the cut's epoch and therefore cannot know.
-    fn is_committed(&self, locked: &LockedPartition, cut: Cut) -> Option<bool> {
-        if !may_reply(&self.partitions.local_state(locked), &locked.owner, cut.epoch) {
-            return None;
-        }
-        let stream = &locked.primary()?.stream;
-        (stream.epoch() == cut.epoch).then(|| stream.committed() >= cut.sequence)
-    }
-
-    /// Waits until `cut` is committed. Fails if this node stops serving the partition in the cut's epoch.
-    async fn wait_until_committed(&self, cut: Cut) -> Result<(), ReadError> {
-        let partition = self.partitions.get(self.id).ok_or(ReadError::PrimaryChanged)?;
-        let outcome = |locked: &LockedPartition| match self.is_committed(locked, cut) {
-            Some(true) => Some(Ok(())),
-            Some(false) => None,
-            None => Some(Err(ReadError::PrimaryChanged)),
-        };
-        self.partitions.poll_on_commit(partition, outcome).await
     }
 
     /// Converts the expiry times in an encoded change from the cluster's steady time to wall-clock time, which is the only

@@ -3,6 +3,7 @@
 //! - `Begin` takes a cluster-wide lock, and returns the fencing token that `Read` and `Write` require on any member.
 //! - `Read` streams a partition's keys, the writes that happened during the scan, and the position at which they end.
 //! - `Write` passes keys to the executor, like any other write.
+//! - `Capacity`, `Count` and `Find` let a restore check beforehand that it can work, and afterwards that it has.
 //!
 //! The caller reads and writes the backup files.
 
@@ -11,14 +12,20 @@ use super::{
     guard::Permit,
 };
 use futures_util::stream::{self, BoxStream};
-use predis_cluster::NodeState;
-use predis_engine::{BackupChunk, KeyspaceCommand, KeyspaceReply, PartitionReader, ReadError, Rejection};
+use predis_access::TenantState;
+use predis_cluster::{NodeState, agent::min_in_sync};
+use predis_engine::{
+    BackupChunk, Caller, KeyspaceCommand, KeyspaceReply, PartitionReader, ReadError, Rejection,
+};
 use predis_meta::{Action, ClusterState, Outcome};
+use predis_policy::PolicyKind;
 use predis_proto::admin::{
-    BackupKey, BackupPart, BeginBackupReply, BeginBackupRequest, CountBackupReply, CountBackupRequest, Cut,
-    EndBackupReply, EndBackupRequest, KeyCount, ReadBackupRequest, ReadLibrariesReply, ReadLibrariesRequest,
+    BackupKey, BackupPart, BeginBackupReply, BeginBackupRequest, CapacityReply, CapacityRequest,
+    CountBackupReply, CountBackupRequest, Cut, EndBackupReply, EndBackupRequest, FindBackupReply,
+    FindBackupRequest, KeyCount, ReadBackupRequest, ReadLibrariesReply, ReadLibrariesRequest, TenantCapacity,
     WriteBackupReply, WriteBackupRequest, WriteLibraryReply, WriteLibraryRequest, backup_server,
 };
+use predis_resp::Protocol;
 use predis_script::Library;
 use predis_shard::{PageEntry, PieceError, Value};
 use predis_types::{PartitionId, TenantId, key_slot, limits::MAX_BULK_BYTES};
@@ -57,24 +64,43 @@ impl Backup {
         Ok(self.running()?.serving.clone())
     }
 
-    /// Returns metadata that satisfies `is_valid`, or `None` if the latest does not. This node's own metadata may lag, so only a
-    /// linearizable read can reject a call for good.
-    async fn state_with(
-        &self,
-        permit: &Permit,
-        is_valid: impl Fn(&ClusterState) -> bool,
-    ) -> Result<Option<Arc<ClusterState>>, Status> {
-        let local = self.admin.shared.meta.published().state;
-        if is_valid(&local) {
-            return Ok(Some(local));
-        }
-        Ok(Some(self.admin.read_for(permit).await?.state).filter(|state| is_valid(state)))
+    /// Returns true if the metadata satisfies `is_valid`. This node's own may lag, so only a linearizable read can reject a call
+    /// for good.
+    async fn holds(&self, permit: &Permit, is_valid: impl Fn(&ClusterState) -> bool) -> Result<bool, Status> {
+        Ok(is_valid(&self.admin.shared.meta.published().state)
+            || is_valid(&self.admin.read_for(permit).await?.state))
     }
 
     /// Checks the fencing token. A node whose metadata lags may accept a token that has just been replaced.
     async fn check_token(&self, permit: &Permit, restore: bool, token: u64) -> Result<(), Status> {
-        let state = self.state_with(permit, |state| holds_lease(state, restore, token)).await?;
-        state.map(drop).ok_or_else(|| token_mismatch(restore, token))
+        let is_held = self.holds(permit, |state| holds_lease(state, restore, token)).await?;
+        is_held.then_some(()).ok_or_else(|| token_mismatch(restore, token))
+    }
+
+    /// Returns a tenant, which the caller may have created a moment ago through another node.
+    async fn tenant(&self, permit: &Permit, id: u32) -> Result<Arc<TenantState>, Status> {
+        if !self.holds(permit, |state| state.tenants().contains_key(&TenantId(id))).await? {
+            return Err(Status::not_found(format!("there is no tenant {id}")));
+        }
+        self.admin.shared.access.tenant(TenantId(id)).ok_or_else(|| tenant_not_applied(id))
+    }
+
+    /// Makes the checks that all calls of a restore on keys have in common, and returns the partition's id.
+    async fn check_keys(
+        &self,
+        permit: &Permit,
+        token: u64,
+        partition: u32,
+        key_count: usize,
+    ) -> Result<PartitionId, Status> {
+        self.check_token(permit, true, token).await?;
+        if key_count > MAX_KEYS {
+            return Err(Status::invalid_argument(format!(
+                "keys: must be at most {MAX_KEYS}, got {key_count}"
+            )));
+        }
+        let count = self.serving()?.engine.partitions.count();
+        Some(partition_id(partition)?).filter(|id| id.0 < count.get()).ok_or_else(|| no_partition(partition))
     }
 
     /// Converts a read error to a gRPC status. If the partition has moved, the message names its primary.
@@ -205,22 +231,10 @@ impl backup_server::Backup for Backup {
     ) -> Result<Response<WriteBackupReply>, Status> {
         let permit = Permit::of(&request)?;
         let WriteBackupRequest { partition, token, tenant, keys, fields_before } = request.into_inner();
-        self.check_token(&permit, true, token).await?;
-        if keys.len() > MAX_KEYS {
-            let got = keys.len();
-            return Err(Status::invalid_argument(format!("keys: must be at most {MAX_KEYS}, got {got}")));
-        }
+        let id = self.check_keys(&permit, token, partition, keys.len()).await?;
+        let tenant_state = self.tenant(&permit, tenant).await?;
         let serving = self.serving()?;
-        let id = partition_id(partition)?;
         let count = serving.engine.partitions.count();
-        if id.0 >= count.get() {
-            return Err(Status::invalid_argument(format!("partition: there is no partition {partition}")));
-        }
-        let state = self.state_with(&permit, |state| state.tenants().contains_key(&TenantId(tenant))).await?;
-        state.ok_or_else(|| Status::not_found(format!("there is no tenant {tenant}")))?;
-        let tenant_state = self.admin.shared.access.tenant(TenantId(tenant)).ok_or_else(|| {
-            Status::aborted(format!("this node has not applied the creation of tenant {tenant} yet"))
-        })?;
         let partition_of =
             |key: &[u8]| tenant_state.colocated.unwrap_or_else(|| count.partition_of(key_slot(key)));
         if let Some(misplaced) = keys.iter().find(|key| partition_of(&key.key) != id) {
@@ -230,19 +244,14 @@ impl backup_server::Backup for Backup {
             );
             return Err(Status::invalid_argument(format!("keys: {rule}")));
         }
-        let metadata_version = serving.meta.published().state.metadata_version();
-        let entries = keys.into_iter().map(|key| entry(key, metadata_version)).collect::<Result<_, _>>()?;
+        let state = serving.meta.published().state;
+        let entries =
+            keys.into_iter().map(|key| entry(key, state.metadata_version())).collect::<Result<_, _>>()?;
         let command = write_command(entries, fields_before)?;
-        match serving
-            .engine
-            .executor
-            .execute_on_keyspace(
-                predis_engine::Caller::new(TenantId(tenant), predis_resp::Protocol::Resp2),
-                id,
-                command,
-            )
-            .await
-        {
+        // A restore is rehearsed on a single node, where a quorum tenant could otherwise never get its keys.
+        let needs_min_in_sync = state.nodes().len() >= min_in_sync(&state);
+        let caller = Caller { needs_min_in_sync, ..Caller::new(TenantId(tenant), Protocol::Resp2) };
+        match serving.engine.executor.execute_on_keyspace(caller, id, command).await {
             Ok(KeyspaceReply::Count(set)) => Ok(Response::new(WriteBackupReply { set })),
             Ok(KeyspaceReply::Appended(Ok(()))) => Ok(Response::new(WriteBackupReply { set: 1 })),
             Ok(KeyspaceReply::Appended(Err(PieceError::NoKey))) => {
@@ -252,8 +261,52 @@ impl backup_server::Backup for Backup {
                 "partition {partition}: cannot restore a large collection of tenant {}: {error}",
                 tenant_state.name
             ))),
-            other => Err(self.write_error(partition, &tenant_state.name, other.err())),
+            other => Err(self.rejection_error(partition, &tenant_state, other.err())),
         }
+    }
+
+    async fn find(&self, request: Request<FindBackupRequest>) -> Result<Response<FindBackupReply>, Status> {
+        let permit = Permit::of(&request)?;
+        let FindBackupRequest { partition, token, tenant, keys } = request.into_inner();
+        let id = self.check_keys(&permit, token, partition, keys.len()).await?;
+        let tenant = self.tenant(&permit, tenant).await?;
+        let caller = Caller::new(tenant.id, Protocol::Resp2);
+        match self
+            .serving()?
+            .engine
+            .executor
+            .execute_on_keyspace(caller, id, KeyspaceCommand::Measure(keys))
+            .await
+        {
+            Ok(KeyspaceReply::Sizes(size_bytes)) => Ok(Response::new(FindBackupReply { size_bytes })),
+            other => Err(self.rejection_error(partition, &tenant, other.err())),
+        }
+    }
+
+    async fn capacity(&self, request: Request<CapacityRequest>) -> Result<Response<CapacityReply>, Status> {
+        let permit = Permit::of(&request)?;
+        let serving = self.serving()?;
+        let memory = &serving.engine.memory;
+        let mut tenants = Vec::new();
+        for id in request.into_inner().tenants {
+            let tenant = self.tenant(&permit, id).await?.id;
+            let budget = memory.budget(tenant).ok_or_else(|| tenant_not_applied(id))?;
+            tenants.push(TenantCapacity {
+                tenant: id,
+                budget_bytes: budget.total_bytes,
+                used_bytes: budget.used_bytes + budget.replica_bytes,
+                policy: budget.policy.name().to_owned(),
+                can_evict: budget.policy != PolicyKind::Noeviction,
+                is_full: memory.is_full(tenant),
+            });
+        }
+        let read_only = serving.engine.partitions.write_gate().reason();
+        Ok(Response::new(CapacityReply {
+            node_bytes: memory.limit_bytes(),
+            tenants,
+            min_in_sync: min_in_sync(&serving.meta.published().state) as u32,
+            read_only: read_only.map(|reason| reason.error_text().to_string()).unwrap_or_default(),
+        }))
     }
 
     async fn read_libraries(
@@ -287,8 +340,16 @@ impl backup_server::Backup for Backup {
         self.admin.change(&permit, change).await.map(|_| Response::new(WriteLibraryReply {}))
     }
 
-    async fn count(&self, _: Request<CountBackupRequest>) -> Result<Response<CountBackupReply>, Status> {
-        let (partitions, counts) = self.serving()?.engine.backup.key_counts();
+    async fn count(
+        &self,
+        request: Request<CountBackupRequest>,
+    ) -> Result<Response<CountBackupReply>, Status> {
+        let serving = self.serving()?;
+        let (partitions, counts) = serving.engine.backup.key_counts();
+        if request.get_ref().wait_for_replicas {
+            let replicated = serving.engine.backup.wait_until_replicated(&partitions).await;
+            replicated.map_err(|error| Status::unavailable(error.to_string()))?;
+        }
         let count = |count: predis_engine::KeyCount| KeyCount {
             partition: u32::from(count.partition.0),
             tenant: count.tenant.0,
@@ -302,15 +363,21 @@ impl backup_server::Backup for Backup {
 }
 
 impl Backup {
-    /// Converts the rejection of a restore's write to a gRPC status. After `Suppressed`, the keys may still have been written.
-    fn write_error(&self, partition: u32, tenant: &str, rejection: Option<Rejection>) -> Status {
+    /// Converts the rejection of a restore's call to a gRPC status. After `Suppressed`, the keys may still have been written.
+    fn rejection_error(&self, partition: u32, tenant: &TenantState, rejection: Option<Rejection>) -> Status {
         let node = self.admin.shared.node;
         let with_partition = |message: &str| format!("partition {partition}: {message}");
         match rejection {
             Some(Rejection::Moved(node)) => self.read_error(partition, ReadError::Moved(node)),
-            Some(Rejection::OutOfMemory) => Status::failed_precondition(with_partition(&format!(
-                "a key is larger than the memory budget of tenant {tenant} on node {node}"
-            ))),
+            Some(Rejection::OutOfMemory) => {
+                let place = format!("tenant {} on node {node}", tenant.name);
+                let is_full = self.serving().is_ok_and(|serving| serving.engine.memory.is_full(tenant.id));
+                Status::failed_precondition(with_partition(&if is_full {
+                    format!("{place} has used up its memory budget, and its eviction policy evicts nothing")
+                } else {
+                    format!("a key is larger than the memory budget of {place}")
+                }))
+            }
             Some(Rejection::ReadOnly(reason)) => Status::failed_precondition(with_partition(&format!(
                 "node {node} rejects writes: {}",
                 reason.error_text()
@@ -331,8 +398,15 @@ impl Backup {
 }
 
 fn partition_id(partition: u32) -> Result<PartitionId, Status> {
-    let id = u16::try_from(partition).map(PartitionId);
-    id.map_err(|_| Status::invalid_argument(format!("partition: there is no partition {partition}")))
+    u16::try_from(partition).map(PartitionId).map_err(|_| no_partition(partition))
+}
+
+fn no_partition(partition: u32) -> Status {
+    Status::invalid_argument(format!("partition: there is no partition {partition}"))
+}
+
+fn tenant_not_applied(id: u32) -> Status {
+    Status::aborted(format!("this node has not applied the creation of tenant {id} yet"))
 }
 
 /// Returns the command that sets whole keys or, if `fields_before` is not 0, appends fields to a partly restored collection.

@@ -51,11 +51,13 @@ fn evaluation(evaluation: &Evaluation) -> GateEvaluation {
 }
 
 fn check(check: &Check) -> GateCheck {
-    let (name, threshold_us, node_id) = match check.measure {
-        Measure::Errors => ("errors", 0, 0),
-        Measure::Latency { threshold_us } => ("latency", threshold_us, 0),
-        Measure::Misses => ("misses", 0, 0),
-        Measure::Probes { node, threshold_us } => ("probes", threshold_us, node.0),
+    let (name, threshold_us) = match check.measure {
+        Measure::Errors => ("errors", 0),
+        Measure::Outages => ("outages", 0),
+        Measure::Latency { threshold_us } => ("latency", threshold_us),
+        Measure::Misses => ("misses", 0),
+        Measure::Traffic => ("traffic", 0),
+        Measure::Probes { threshold_us } => ("probes", threshold_us),
     };
     GateCheck {
         name: name.to_owned(),
@@ -64,8 +66,8 @@ fn check(check: &Check) -> GateCheck {
         old_ratio: check.old.ratio(),
         old_count: check.old.total as u64,
         limit: check.limit,
-        is_exceeded: check.is_exceeded(),
+        is_exceeded: check.is_exceeded,
         threshold_us,
-        node_id,
+        node_id: check.node.map_or(0, |node| node.0),
     }
 }

@@ -246,11 +246,12 @@ impl Node for Membership {
 
     async fn vitals(&self, request: Request<VitalsRequest>) -> Result<Response<VitalsReply>, Status> {
         let running = self.0.status.running().ok_or_else(|| Status::unavailable("this node is not up"))?;
-        Ok(Response::new(if request.get_ref().is_probe {
-            VitalsReply::default()
-        } else {
-            vitals::collect(&running)
-        }))
+        let VitalsRequest { is_probe, needs_token } = request.into_inner();
+        let mut reply = if is_probe { VitalsReply::default() } else { vitals::collect(&running) };
+        if needs_token && let Some(token) = running.server.issue_probe_token() {
+            reply.probe_token = token.expose().to_owned();
+        }
+        Ok(Response::new(reply))
     }
 
     async fn metrics(&self, _: Request<MetricsRequest>) -> Result<Response<MetricsReply>, Status> {

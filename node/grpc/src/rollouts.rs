@@ -19,7 +19,8 @@ impl rollouts_server::Rollouts for Rollouts {
         let last = Rollout::of(&state).map(|last| {
             let moved = last.moved(&state) as u32;
             let partitions = state.partitions().len() as u32;
-            let Rollout { number, terms, phase, share, reason, is_stuck, history } = last;
+            let advice = last.advice(&state);
+            let Rollout { number, terms, phase, share, reason, is_stuck, history, .. } = last;
             let Terms { from, to, step, until, every_ms, patience_ms, health } = terms;
             let terms = Some(RolloutTerms { from, to, step, until, every_ms, patience_ms, health });
             let history = history
@@ -36,6 +37,7 @@ impl rollouts_server::Rollouts for Rollouts {
                 reason,
                 is_stuck,
                 history,
+                advice,
             }
         });
         Ok(Response::new(GetRolloutReply { serving_group: serving_group(&state), last }))
@@ -85,9 +87,10 @@ impl rollouts_server::Rollouts for Rollouts {
             "pause" => Order::Pause,
             "resume" => Order::Resume,
             "back" => Order::Back,
+            "finish" => Order::Finish,
             other => {
                 return Err(Status::invalid_argument(format!(
-                    "order: must be pause, resume or back, got \"{other:.80}\""
+                    "order: must be pause, resume, back or finish, got \"{other:.80}\""
                 )));
             }
         };

@@ -3,6 +3,7 @@
 mod damping;
 mod failover;
 mod failure_detector;
+mod rollouts;
 mod standby;
 mod vacancy;
 mod voters;

@@ -23,14 +23,19 @@ impl Proportion {
         Proportion { bad: bad.min(total) as f64, total: total as f64 }
     }
 
+    pub(crate) fn add(&mut self, other: Proportion) {
+        self.bad += other.bad;
+        self.total += other.total;
+    }
+
     /// Returns the share of bad events, or 0 if there were no events.
     pub fn ratio(self) -> f64 {
-        self.bad / self.total.max(1.0)
+        if self.total > 0.0 { self.bad / self.total } else { 0.0 }
     }
 
     /// Returns the variance of the ratio with one more bad and one more good event (Agresti and Caffo), so that a few events
     /// prove nothing.
-    fn variance(self) -> f64 {
+    pub(crate) fn variance(self) -> f64 {
         let ratio = (self.bad + 1.0) / (self.total + 2.0);
         ratio * (1.0 - ratio) / (self.total + 2.0)
     }
@@ -39,8 +44,10 @@ impl Proportion {
 /// What a [`Check`] counts as bad.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure {
-    /// Calls that failed by what may be the node's fault.
+    /// Calls that failed for any reason.
     Errors,
+    /// Calls that failed because their partition was not served, and connections that were rejected.
+    Outages,
     /// Commands on keys that were slow.
     Latency {
         /// The time beyond which a command is slow, in microseconds.
@@ -48,52 +55,52 @@ pub enum Measure {
     },
     /// Reads that missed.
     Misses,
+    /// Calls that were expected from the traffic before the move, and did not arrive.
+    Traffic,
     /// The leader's probes of one node that were slow.
     Probes {
-        /// The node of the new group.
-        node: NodeId,
         /// The time beyond which a probe is slow, in microseconds.
         threshold_us: u64,
     },
 }
 
-/// One comparison of the new group with the old group. It is displayed as the reason for a rollback.
+/// One comparison of the new group with what is expected of it. It is displayed as the reason for a rollback.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Check {
     /// What is compared.
     pub measure: Measure,
+    /// The node whose result this is, or `None` for the whole group.
+    pub node: Option<NodeId>,
     /// The new group's result.
     pub new: Proportion,
     /// The result to compare with.
     pub old: Proportion,
     /// The highest acceptable ratio of the new group.
     pub limit: f64,
+    /// Whether the result is above the limit, and more than chance or a single burst explains.
+    pub is_exceeded: bool,
 }
 
 impl Check {
-    /// Creates a check that lets the new group's ratio exceed the old one's by `tolerance` and three standard errors.
-    pub(crate) fn new(measure: Measure, new: Proportion, old: Proportion, tolerance: f64) -> Check {
-        let limit = old.ratio() + tolerance + 3.0 * (new.variance() + old.variance()).sqrt();
-        Check { measure, new, old, limit: limit.min(1.0) }
-    }
-
-    /// Returns true if the new group is worse than the limit allows.
-    pub fn is_exceeded(&self) -> bool {
+    /// Creates a check of the whole group.
+    pub(crate) fn new(measure: Measure, new: Proportion, old: Proportion, limit: f64) -> Check {
         // One bad call out of one is beyond three standard errors, but can still be chance.
-        self.new.bad > 1.0 && self.new.ratio() > self.limit
+        let is_exceeded = new.bad > 1.0 && new.ratio() > limit;
+        Check { measure, node: None, new, old, limit: limit.min(1.0), is_exceeded }
     }
 }
 
 impl fmt::Display for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:.1}% of ", 100.0 * self.new.ratio())?;
+        let whose = self.node.map_or_else(|| "its".to_owned(), |node| format!("node {node}'s"));
+        write!(f, "{:.1}% of {whose} ", 100.0 * self.new.ratio())?;
         match self.measure {
-            Measure::Errors => write!(f, "its calls failed"),
-            Measure::Latency { threshold_us } => write!(f, "its calls took over {} ms", threshold_us / 1000),
-            Measure::Misses => write!(f, "its reads missed"),
-            Measure::Probes { node, threshold_us } => {
-                write!(f, "node {node}'s replies took over {} ms", threshold_us / 1000)
-            }
+            Measure::Errors => write!(f, "calls failed"),
+            Measure::Outages => write!(f, "calls failed for lack of service"),
+            Measure::Latency { threshold_us } => write!(f, "calls took over {} ms", threshold_us / 1000),
+            Measure::Misses => write!(f, "reads missed"),
+            Measure::Traffic => return write!(f, "traffic stopped when it moved"),
+            Measure::Probes { threshold_us } => write!(f, "replies took over {} ms", threshold_us / 1000),
         }?;
         write!(f, ", against {:.1}%", 100.0 * self.old.ratio())
     }
@@ -223,21 +230,5 @@ mod tests {
         assert_eq!(times, [0].into_iter().chain(701..=1000).collect::<Vec<_>>());
         log.extend(2, Vec::new());
         assert_eq!((log.number(), log.evaluations().count()), (2, 0));
-    }
-
-    #[test]
-    fn the_limit_tightens_towards_the_tolerance_as_events_accumulate() {
-        let check = |total| {
-            Check::new(
-                Measure::Errors,
-                Proportion::of(total / 20, total),
-                Proportion::of(total / 100, total),
-                0.01,
-            )
-        };
-        assert!(!check(100).is_exceeded());
-        assert!(check(1_000_000).is_exceeded());
-        assert!((0.02..0.021).contains(&check(1_000_000).limit));
-        assert_eq!(check(1_000_000).to_string(), "5.0% of its calls failed, against 1.0%");
     }
 }

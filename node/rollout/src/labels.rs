@@ -4,6 +4,7 @@ use crate::rollout::{Phase, Rollout};
 use predis_meta::{Action, ClusterState, Member};
 use predis_types::NodeId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The group of a node that names none.
 pub const DEFAULT_GROUP: &str = "blue";
@@ -58,17 +59,45 @@ pub fn members_of<'s>(state: &'s ClusterState, group: &str) -> Vec<&'s Member> {
     state.nodes().values().filter(|member| Labels::of(state, member.id).group == group).collect()
 }
 
-/// The group that holds every partition: where the last rollout has left them, else the one with most seats.
+/// Returns the number of in-sync replicas of each group that has any.
+pub(crate) fn in_sync_counts(state: &ClusterState) -> BTreeMap<String, usize> {
+    let mut by_node = BTreeMap::<NodeId, usize>::new();
+    for replica in state.partitions().iter().flat_map(|partition| &partition.in_sync) {
+        *by_node.entry(replica.node).or_default() += 1;
+    }
+    let mut by_group = BTreeMap::new();
+    for (node, count) in by_node {
+        *by_group.entry(Labels::of(state, node).group).or_default() += count;
+    }
+    by_group
+}
+
+/// Returns the group that should hold every partition: the one that the last rollout names, or else the one that has the most.
+///
+/// A group that has lost all its replicas to another does not get them back by itself, so a node that joins it takes nothing.
 pub fn serving_group(state: &ClusterState) -> String {
-    let left = Rollout::of(state)
-        .map(|last| if last.phase == Phase::Done { last.terms.to } else { last.terms.from });
-    let largest = || {
-        let mut seats = std::collections::BTreeMap::<String, usize>::new();
-        state.nodes().keys().for_each(|node| {
-            *seats.entry(Labels::of(state, *node).group).or_default() +=
-                state.assigned_partitions(*node).count()
-        });
-        seats.into_iter().rev().max_by_key(|(_, seats)| *seats).map(|(group, _)| group).unwrap_or_default()
+    let in_sync = in_sync_counts(state);
+    let named = match Rollout::of(state) {
+        Some(last) if !last.is_over() && (last.can_return(state) || in_sync.is_empty()) => {
+            return last.terms.from;
+        }
+        Some(last) if last.phase == Phase::Returned => Some(last.terms.from),
+        Some(last) if last.phase == Phase::Done || last.moved(state) > 0 => Some(last.terms.to),
+        Some(last) => Some(last.terms.from),
+        None => None,
     };
-    left.filter(|group| !members_of(state, group).is_empty()).unwrap_or_else(largest)
+    // While no replica at all is in sync, as after a restart of the whole cluster, no other group has taken over.
+    let is_serving = |group: &String| {
+        in_sync.contains_key(group) || in_sync.is_empty() && !members_of(state, group).is_empty()
+    };
+    named.filter(is_serving).unwrap_or_else(|| {
+        let mut assigned = BTreeMap::<String, usize>::new();
+        for node in state.nodes().keys() {
+            *assigned.entry(Labels::of(state, *node).group).or_default() +=
+                state.assigned_partitions(*node).count();
+        }
+        let largest =
+            assigned.into_iter().rev().max_by_key(|(group, count)| (in_sync.contains_key(group), *count));
+        largest.map(|(group, _)| group).unwrap_or_default()
+    })
 }

@@ -1,11 +1,12 @@
-//! The one rollout of a cluster as it is agreed on, and what operators may do with it.
+//! A cluster's latest rollout as the metadata stores it, and what operators may do with it.
 //!
 //! ```text
 //!   running <--> paused          running --> done          running, paused --> returning --> returned
+//!   running, paused, returning --> done, if an operator finishes it or the old group is gone
 //! ```
 
-use crate::labels::{members_of, serving_group};
-use predis_meta::{Action, ClusterState, Mode, limits};
+use crate::labels::{in_sync_counts, members_of, serving_group};
+use predis_meta::{Action, ClusterState, Member, Mode, limits};
 use predis_types::{
     NodeId,
     planted::{self, Bug},
@@ -72,6 +73,8 @@ pub enum Order {
     Resume,
     /// Go back.
     Back,
+    /// Leave all partitions to the new group, without waiting for the gate.
+    Finish,
 }
 
 /// The last rollout.
@@ -91,6 +94,10 @@ pub struct Rollout {
     pub is_stuck: bool,
     /// The latest changes, also of earlier rollouts: when, in milliseconds since the Unix epoch, and in words.
     pub history: VecDeque<(u64, String)>,
+    /// The highest node id when it started, which tells the old group's nodes from those that join it later. It is `None` once
+    /// a release without this field has changed the rollout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newest_member: Option<NodeId>,
 }
 
 impl Terms {
@@ -130,8 +137,10 @@ impl Rollout {
             last.as_ref().filter(|last| !last.is_over() && !planted::active(Bug::SecondRollout))
         {
             return Err(format!(
-                "rollout {} is {}: only one rollout can be active at a time",
-                last.number, last.phase
+                "rollout {} is {}: only one rollout can be active at a time; {}",
+                last.number,
+                last.phase,
+                last.advice(state)
             ));
         }
         if terms.from != serving {
@@ -165,6 +174,7 @@ impl Rollout {
             reason: String::new(),
             is_stuck: false,
             history,
+            newest_member: state.nodes().keys().next_back().copied(),
         };
         Ok(next.agree(state, at_ms, &words))
     }
@@ -178,7 +188,18 @@ impl Rollout {
         Ok(match (order, now.phase) {
             (Order::Pause, Phase::Paused)
             | (Order::Resume, Phase::Running)
-            | (Order::Back, Phase::Returning | Phase::Returned) => None,
+            | (Order::Back, Phase::Returning | Phase::Returned)
+            | (Order::Finish, Phase::Done) => None,
+            (Order::Finish, Phase::Running | Phase::Paused | Phase::Returning) => {
+                if !in_sync_counts(state).contains_key(&now.terms.to) {
+                    return Err(format!(
+                        "{} has no replica in sync, so it cannot keep the partitions: use `predis ctl rollouts back`",
+                        now.terms.to
+                    ));
+                }
+                now.reason.clear();
+                Some(now.finish(state, at_ms, "an operator has finished it"))
+            }
             (Order::Pause, Phase::Running) => {
                 Some(Rollout { phase: Phase::Paused, ..now }.agree(state, at_ms, "pauses"))
             }
@@ -190,6 +211,9 @@ impl Rollout {
             }
             (Order::Back, Phase::Running | Phase::Paused) => {
                 Some(now.go_back(state, at_ms, "requested by an operator"))
+            }
+            (_, Phase::Returning) => {
+                return Err(format!("rollout {} is returning: {}", now.number, now.advice(state)));
             }
             (_, phase) => {
                 return Err(format!(
@@ -219,6 +243,57 @@ impl Rollout {
             .iter()
             .filter(|one| one.primary.is_some_and(|primary| new.contains(&primary.node)))
             .count()
+    }
+
+    /// Returns the commands that end the rollout from its present state, as a sentence. It is empty once the rollout is over.
+    pub fn advice(&self, state: &ClusterState) -> String {
+        let Terms { from, to, .. } = &self.terms;
+        let keep_new = format!("to keep {to}, run `predis ctl rollouts finish`");
+        match self.phase {
+            Phase::Done | Phase::Returned => String::new(),
+            _ if !self.can_return(state) => {
+                format!(
+                    "{from} has no active node to roll back to: start or activate its nodes, or {keep_new}"
+                )
+            }
+            Phase::Running => "to abandon it, run `predis ctl rollouts back`".to_owned(),
+            Phase::Paused => {
+                "to continue, run `predis ctl rollouts resume`; to abandon it, run `predis ctl rollouts back`"
+                    .to_owned()
+            }
+            Phase::Returning if self.is_stuck => {
+                format!("`predis ctl cluster status` shows what blocks {from}; {keep_new}")
+            }
+            Phase::Returning => format!("it ends when {from} has the partitions again; {keep_new}"),
+        }
+    }
+
+    /// Returns true if the old group has a node that can take the partitions back. One that has joined the group since it lost
+    /// its replicas does not count, because it would take all partitions from the healthy group that has them.
+    pub(crate) fn can_return(&self, state: &ClusterState) -> bool {
+        let has_replicas = in_sync_counts(state).contains_key(&self.terms.from);
+        let is_usable = |member: &&Member| {
+            member.is_up() && member.mode == Mode::Active && (has_replicas || self.was_member(member))
+        };
+        members_of(state, &self.terms.from).iter().any(is_usable)
+    }
+
+    /// Returns true if the old group is gone for good, and the new one has taken over.
+    pub(crate) fn has_lost_old_group(&self, state: &ClusterState) -> bool {
+        let holders = in_sync_counts(state);
+        holders.contains_key(&self.terms.to)
+            && !holders.contains_key(&self.terms.from)
+            && !members_of(state, &self.terms.from).into_iter().any(|member| self.was_member(member))
+    }
+
+    fn was_member(&self, member: &Member) -> bool {
+        self.newest_member.is_none_or(|newest| member.id <= newest)
+    }
+
+    /// Ends the rollout with the new group as the serving one, whatever the gate has seen.
+    pub(crate) fn finish(self, state: &ClusterState, at_ms: u64, cause: &str) -> Action {
+        let event = format!("is done without the gate's verdict, because {cause}");
+        Rollout { phase: Phase::Done, share: 100, is_stuck: false, ..self }.agree(state, at_ms, &event)
     }
 
     pub(crate) fn go_back(self, state: &ClusterState, at_ms: u64, reason: &str) -> Action {

@@ -101,7 +101,11 @@ async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Resu
     let args = &blocked.command.args;
     insight::measure(connection, 1, 0, |_| Some(Executed { spec, args, reply: &[] }));
     let result = result.map(|reply| spec.shape(args.len(), reply, blocked.caller.protocol));
-    Box::pin(connection.complete(spec, result)).await
+    connection.route.push(blocked.location.partition);
+    connection.count_calls(&connection.route, result.is_ok().into(), 0);
+    Box::pin(connection.complete(spec, result)).await?;
+    connection.route.clear();
+    Ok(())
 }
 
 impl Blocked {

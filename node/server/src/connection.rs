@@ -24,6 +24,7 @@ use crate::{
     proxy,
     session::{ListenerKind, Session, Signal},
     subscriber_input::InputWatch,
+    traffic::Route,
     transaction::{self, TransactionState},
     wakeups,
 };
@@ -83,6 +84,8 @@ pub(crate) struct Connection {
     pub(crate) has_subscribed: bool,
     /// The blocking command at which the current pipeline has stopped.
     pub(crate) deferred: Option<Box<Deferred>>,
+    /// The partitions for which an error reply is counted. It is set only while the reply to a command on keys is buffered.
+    pub(crate) route: Route,
     /// When the last read completed, unless a command has been timed from that moment already.
     received_us: Option<u64>,
     /// Whether the node was still loading its keys at this connection's last request. It never becomes true again.
@@ -132,6 +135,7 @@ impl Connection {
             countdown: SamplingCountdown::new(registration.session.id),
             has_subscribed: false,
             deferred: None,
+            route: Route::new(),
             received_us: None,
             socket,
             input: BytesMut::new(),
@@ -497,6 +501,7 @@ impl Connection {
         let reply = Reply::from(error);
         if let Reply::Error(message) = &reply {
             proxy::disconnect_on_failover_error(&self.server, &self.session, message);
+            self.count_error(message, true);
             let stats = self.server.stats.stripe(self.session.id);
             match spec {
                 Some(spec) => stats.record_rejection(spec.id, Some(message)),
@@ -703,6 +708,7 @@ impl Connection {
     #[cold]
     fn record_failure(&self, spec: &CommandSpec, message: &str) {
         self.server.stats.stripe(self.session.id).record_failure(spec.id, Some(message));
+        self.count_error(message, false);
         proxy::disconnect_on_failover_error(&self.server, &self.session, message);
     }
 }

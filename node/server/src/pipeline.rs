@@ -373,7 +373,9 @@ impl<'p> Pipeline<'p> {
         if let Err(rejection) = result {
             let error =
                 Error::from_rejection(rejection, slot, partition, &connection.server.context.topology.load());
+            connection.route.push(partition);
             connection.buffer_rejection(Some(spec), error);
+            connection.route.clear();
         }
         self.buffered.push(BufferedReply { spec, partition, start, executed: result.is_ok() });
         if result.is_err() && ordered::is_halted(connection) {
@@ -462,7 +464,14 @@ impl<'p> Pipeline<'p> {
             connection.record_calls(run[0].spec.id, run.len() as u64, nanos_each);
         }
         for reply in executed() {
-            connection.record_if_error(reply.spec, reply.start);
+            if connection.output.bytes.get(reply.start) == Some(&b'-') {
+                connection.route.push(reply.partition);
+                connection.record_if_error(reply.spec, reply.start);
+                connection.route.clear();
+            }
+        }
+        if connection.counts_traffic() {
+            executed().for_each(|reply| connection.count_calls(&[reply.partition], 1, nanos_each));
         }
     }
 
@@ -480,7 +489,9 @@ impl<'p> Pipeline<'p> {
             if reply.executed && is_suppressed {
                 // A write's outcome is unknown. A read is safe to repeat, and clients retry after CLUSTERDOWN by themselves.
                 let error = if reply.spec.may_write() { Error::Unacknowledged } else { Error::ClusterDown };
+                self.connection.route.push(reply.partition);
                 self.connection.buffer_rejection(Some(reply.spec), error);
+                self.connection.route.clear();
             } else {
                 self.connection.output.append(encoded);
             }
@@ -502,7 +513,10 @@ impl<'p> Pipeline<'p> {
             return Ok(());
         };
         let error = if rejection == Rejection::Busy { Error::Busy } else { Error::TryAgain };
-        self.reject_next(lookup(self.requests.get(self.next)).ok(), error).await
+        self.connection.route.push(partition);
+        self.reject_next(lookup(self.requests.get(self.next)).ok(), error).await?;
+        self.connection.route.clear();
+        Ok(())
     }
 
     /// Rejects the next request and moves past it.

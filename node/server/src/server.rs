@@ -317,6 +317,7 @@ impl Server {
             self.context.tracking.remote.expire(now_us);
             self.expire_pauses();
             self.proxy.refresh_settings();
+            self.follow_rollout();
             let clients = self.clients.all();
             self.revalidate_users(&clients, &mut access_version);
             self.enforce_memory_limits(&clients, now_us);

@@ -411,6 +411,7 @@ impl Session {
             tracking_id: self.tracking_id(),
             tracked_reader: self.tracked_reader(),
             may_block: self.may_block(),
+            needs_min_in_sync: true,
         }
     }
 

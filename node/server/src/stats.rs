@@ -13,6 +13,7 @@ pub use crate::rates::Totals;
 
 use crate::histogram::Histogram;
 use crate::rates::Rates;
+use crate::traffic::TrafficCounters;
 use arc_swap::ArcSwapOption;
 use predis_resp::CommandId;
 use predis_types::lock;
@@ -28,7 +29,7 @@ const STRIPES: usize = 8;
 const INTERNAL_STRIPES: usize = 4;
 
 /// The error codes that have a counter of their own. Any other code is counted under the last one, `OTHER`.
-const ERROR_CODES: [&str; 23] = [
+const ERROR_CODES: [&str; 24] = [
     "AMBIGUOUS",
     "BUSY",
     "BUSYGROUP",
@@ -49,6 +50,7 @@ const ERROR_CODES: [&str; 23] = [
     "READONLY",
     "TRYAGAIN",
     "UNBLOCKED",
+    "WOULDBLOCK",
     "WRONGPASS",
     "WRONGTYPE",
     "OTHER",
@@ -201,6 +203,7 @@ pub struct Stats {
     /// Whether a command has ever failed because its keys were in different slots, indexed by [`CommandId`].
     has_crossed_slots: Box<[AtomicBool]>,
     rates: Mutex<Rates>,
+    pub(crate) traffic: TrafficCounters,
 }
 
 impl Default for Stats {
@@ -210,6 +213,7 @@ impl Default for Stats {
             baseline: ArcSwapOption::empty(),
             has_crossed_slots: CommandId::ALL.iter().map(|_| AtomicBool::new(false)).collect(),
             rates: Mutex::default(),
+            traffic: TrafficCounters::default(),
         }
     }
 }

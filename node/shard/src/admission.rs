@@ -98,6 +98,13 @@ impl Shard {
         !is_out_of_memory(cx.pool) && entries.iter().all(fits)
     }
 
+    /// Returns the memory that a key takes, or 0 if it does not exist. This does not count as an access.
+    pub fn memory_cost_of(&mut self, cx: &Context<'_>, key: &[u8], effects: &mut dyn Journal) -> u64 {
+        self.with_store(cx, effects, |store| {
+            store.lookup(store.key(key)).map_or(0, |at| Cost::Memory.of_entry(&store.entry(at)))
+        })
+    }
+
     /// Returns true if a string of these sizes may be stored, by the same rules as for SET.
     pub fn admits_string(&self, cx: &Context<'_>, key_bytes: usize, value_bytes: usize) -> bool {
         let cost = Cost::Memory.of(key_bytes, value_bytes, false);

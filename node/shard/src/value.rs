@@ -3,10 +3,11 @@
 //! Knows nothing of keys, expiry or commands.
 
 use bytes::{Bytes, BytesMut};
-use predis_types::packed::Unpack;
+use predis_types::packed::{Field, Unpack};
 
 use crate::collection::{Limit, Limits};
-use crate::types::Kind;
+use crate::cost::{Cost, INLINE_BYTES, of_field};
+use crate::types::{Kind, field_expiry};
 
 /// Past this length a growing string gets this much spare room instead of as much again.
 const MAX_SPARE_BYTES: usize = 1024 * 1024;
@@ -47,6 +48,30 @@ impl Value {
     /// The length of what is stored, in bytes.
     pub fn size_bytes(&self) -> usize {
         self.parts().1.len()
+    }
+
+    /// Returns the memory that a key of `key_bytes` takes at least if it holds this value.
+    pub fn memory_cost(&self, key_bytes: usize, expires: bool) -> u64 {
+        match self {
+            Value::Collection(kind, packed) if packed.len() > 2 * INLINE_BYTES => {
+                let cost = |(name, value): Field<'_>| {
+                    of_field(kind.order(), name.len(), value.map_or(0, <[u8]>::len))
+                };
+                Cost::Memory.of(key_bytes, 0, expires) + Unpack(packed).map(cost).sum::<u64>()
+            }
+            // How a small collection is stored depends on its fields, so only their contents are certain to count.
+            Value::Collection(_, packed) => {
+                let bytes = Unpack(packed).map(|(name, value)| name.len() + value.map_or(0, <[u8]>::len));
+                Cost::Memory.of(key_bytes, bytes.sum::<usize>().min(INLINE_BYTES), expires)
+            }
+            Value::String(bytes) => Cost::Memory.of(key_bytes, bytes.len(), expires),
+        }
+    }
+
+    /// Returns the wall-clock time at which the last field expires, if this is a hash of which all fields do.
+    pub fn last_field_expiry_ms(&self) -> Option<u64> {
+        let Value::Collection(kind @ Kind::EXPIRING_HASH, packed) = self else { return None };
+        Unpack(packed).try_fold(0, |last, (_, value)| Some(field_expiry::split(*kind, value?).0?.max(last)))
     }
 
     /// Whether a key can hold it: a collection from outside must be whole, and neither empty nor too large.

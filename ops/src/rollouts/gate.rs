@@ -40,8 +40,10 @@ pub(super) enum Verdict {
 #[serde(rename_all = "lowercase")]
 pub(super) enum Measure {
     Errors,
+    Outages,
     Latency,
     Misses,
+    Traffic,
     Probes,
     #[default]
     Unknown,

@@ -13,7 +13,7 @@ import { badge, card, empty, grid, notice, quantity, table } from "../lib/widget
 
 /**
  * @typedef {object} Check
- * @property {"errors" | "latency" | "misses" | "probes" | "unknown"} name
+ * @property {"errors" | "outages" | "latency" | "misses" | "traffic" | "probes" | "unknown"} name
  * @property {number} old_ratio
  * @property {number} old_count
  * @property {number} new_ratio
@@ -40,7 +40,7 @@ const VERDICTS = {
   baseline: { label: "Measuring the baseline", tone: "info" },
   moving: { label: "Waiting for partitions", tone: "info" },
   observing: { label: "Observing", tone: "info" },
-  doubtful: { label: "Waiting after a strike", tone: "warn" },
+  doubtful: { label: "Waiting after an exceeded limit", tone: "warn" },
   paused: { label: "Watching while paused", tone: "info" },
   passed: { label: "Passed", tone: "good" },
   failed: { label: "Failed", tone: "bad" },
@@ -49,8 +49,10 @@ const VERDICTS = {
 
 const MEASURES = {
   errors: { title: "Failed calls", note: "Without errors that are the client's own, such as WRONGTYPE." },
-  latency: { title: "Slow commands", note: "Slower than both 8 ms and four times the old group's p99." },
+  outages: { title: "Unserved calls", note: "Failures that no application causes, such as rejected connections." },
+  latency: { title: "Slow commands", note: "Slower than both 8 ms and four times the partitions' p99 before the move." },
   misses: { title: "Missed reads", note: "The moved partitions, against what they would have missed on the old group." },
+  traffic: { title: "Missing traffic", note: "Calls that did not follow their partitions, on the worst new node." },
   probes: { title: "Slow probes", note: "The leader's requests to the worst new node, and to the old group." },
 };
 
@@ -125,7 +127,7 @@ export function gateCard(rollout) {
     h(
       "p",
       { class: "note" },
-      `A limit is the figure of ${from}, plus the tolerance, plus three standard errors, so it tightens with more traffic. `,
+      `A limit is the moved partitions' own figure on ${from}, plus the tolerance, plus three standard errors. `,
       rule && `${latest.strikes} of the last ${rule.windows} windows exceeded a limit; ${rule.strikes} reverse the rollout.`,
     ),
   );

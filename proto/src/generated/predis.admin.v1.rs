@@ -812,8 +812,72 @@ pub struct WriteLibraryRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteLibraryReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CapacityRequest {
+    /// The ids of the tenants to report on.
+    #[prost(uint32, repeated, tag = "1")]
+    pub tenants: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CapacityReply {
+    /// The node's memory budget. Absent if there is no limit.
+    #[prost(uint64, optional, tag = "1")]
+    pub node_bytes: ::core::option::Option<u64>,
+    #[prost(message, repeated, tag = "2")]
+    pub tenants: ::prost::alloc::vec::Vec<TenantCapacity>,
+    /// The number of in-sync replicas, including the primary, that a `quorum` write needs.
+    #[prost(uint32, tag = "3")]
+    pub min_in_sync: u32,
+    /// Why the node rejects writes, or empty if it accepts them.
+    #[prost(string, tag = "4")]
+    pub read_only: ::prost::alloc::string::String,
+}
+/// A tenant's memory on one node, for primaries and replicas together.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TenantCapacity {
+    #[prost(uint32, tag = "1")]
+    pub tenant: u32,
+    /// Absent if there is no limit.
+    #[prost(uint64, optional, tag = "2")]
+    pub budget_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "3")]
+    pub used_bytes: u64,
+    /// The name of the eviction policy.
+    #[prost(string, tag = "4")]
+    pub policy: ::prost::alloc::string::String,
+    /// False if the policy never evicts.
+    #[prost(bool, tag = "5")]
+    pub can_evict: bool,
+    /// True if the budget is used up and no key may be evicted, so that every write of a restore would be rejected.
+    #[prost(bool, tag = "6")]
+    pub is_full: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindBackupRequest {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The token that Begin returned for a restore.
+    #[prost(uint64, tag = "2")]
+    pub token: u64,
+    #[prost(uint32, tag = "3")]
+    pub tenant: u32,
+    /// Up to 1024 keys, as in BackupKey.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindBackupReply {
+    /// The memory that each key takes, or 0 for one that does not exist.
+    #[prost(uint64, repeated, tag = "1")]
+    pub size_bytes: ::prost::alloc::vec::Vec<u64>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CountBackupRequest {}
+pub struct CountBackupRequest {
+    /// If true, the node replies only once the in-sync replicas of its partitions have every write that it has acknowledged. Older
+    /// releases ignore this field.
+    #[prost(bool, tag = "1")]
+    pub wait_for_replicas: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CountBackupReply {
     /// The partitions that the node serves.
@@ -1467,6 +1531,9 @@ pub struct Rollout {
     /// The latest changes. Only `at_ms` and `subject` are set.
     #[prost(message, repeated, tag = "9")]
     pub history: ::prost::alloc::vec::Vec<Event>,
+    /// A sentence with the commands that end the rollout from its present state. Empty once it is over.
+    #[prost(string, tag = "10")]
+    pub advice: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRolloutRequest {}
@@ -1528,8 +1595,9 @@ pub struct GateEvaluation {
 /// One comparison of the new group with the old group. Ratios are from 0 to 1, and lower is better.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GateCheck {
-    /// `errors` (calls that failed), `latency` (commands on keys that took longer than `threshold_us`), `misses` (reads that
-    /// missed), or `probes` (the leader's requests to the worst node of the new group that took longer than `threshold_us`).
+    /// `errors` (calls that failed), `outages` (those of them that failed for lack of service), `latency` (commands on keys that
+    /// took longer than `threshold_us`), `misses` (reads that missed), `traffic` (expected calls that did not arrive), or `probes`
+    /// (the leader's requests to the worst node of the new group that took longer than `threshold_us`).
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     #[prost(double, tag = "2")]
@@ -1537,8 +1605,8 @@ pub struct GateCheck {
     /// The number of events on which `new_ratio` is based.
     #[prost(uint64, tag = "3")]
     pub new_count: u64,
-    /// The ratio to compare with. It is the old group's, from before the first step if that group serves no keys now. For
-    /// `misses`, it is what the moved partitions missed before, plus any increase that the old group has seen since.
+    /// The ratio to compare with: that of the moved partitions before they moved, plus a bounded allowance for any increase on
+    /// the other partitions. For `probes`, it is the old group's.
     #[prost(double, tag = "4")]
     pub old_ratio: f64,
     /// The number of events on which `old_ratio` is based.
@@ -1547,13 +1615,13 @@ pub struct GateCheck {
     /// The highest acceptable `new_ratio`: `old_ratio`, plus the tolerance that `health` sets, plus three standard errors.
     #[prost(double, tag = "6")]
     pub limit: f64,
-    /// True if `new_ratio` is above the limit and stands for more than one event.
+    /// True if `new_ratio` is above the limit, and more than chance or a single burst explains.
     #[prost(bool, tag = "7")]
     pub is_exceeded: bool,
     /// For `latency` and `probes`, the time beyond which a request counts as slow, in microseconds.
     #[prost(uint64, tag = "8")]
     pub threshold_us: u64,
-    /// For `probes`, the id of the node.
+    /// The id of the node that the figures are for, or 0 if they are for the whole group.
     #[prost(uint64, tag = "9")]
     pub node_id: u64,
 }
@@ -1566,7 +1634,7 @@ pub struct StartRolloutRequest {
 pub struct StartRolloutReply {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SteerRolloutRequest {
-    /// `pause`, `resume`, or `back` to roll back.
+    /// `pause`, `resume`, `back` to roll back, or `finish` to leave all partitions to the new group without the gate's verdict.
     #[prost(string, tag = "1")]
     pub order: ::prost::alloc::string::String,
 }
@@ -6862,7 +6930,8 @@ pub mod backup_client {
         }
         /// Writes keys of one tenant to a partition on its primary, replacing any existing values. The write is acknowledged
         /// according to the tenant's `ack` setting, and is safe to retry. After ABORTED or UNAVAILABLE, retry, possibly on
-        /// another node. FAILED_PRECONDITION means that a key is larger than the tenant's memory budget. Role: admin.
+        /// another node. FAILED_PRECONDITION means that the node has no memory for the keys, or rejects writes. In a cluster with
+        /// fewer members than `min-in-sync`, a `quorum` tenant accepts the keys without replicas. Role: admin.
         pub async fn write(
             &mut self,
             request: impl tonic::IntoRequest<super::WriteBackupRequest>,
@@ -6910,6 +6979,53 @@ pub mod backup_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("predis.admin.v1.Backup", "Count"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reports what the node can accept, so that a restore which cannot work is refused in advance. Role: admin.
+        pub async fn capacity(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CapacityRequest>,
+        ) -> std::result::Result<tonic::Response<super::CapacityReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Backup/Capacity",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Backup", "Capacity"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Looks up keys of one tenant in a partition on its primary, without counting as an access. Role: admin.
+        pub async fn find(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindBackupReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Backup/Find",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Backup", "Find"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns a tenant's function libraries. Role: admin.
@@ -7007,7 +7123,8 @@ pub mod backup_server {
         ) -> std::result::Result<tonic::Response<Self::ReadStream>, tonic::Status>;
         /// Writes keys of one tenant to a partition on its primary, replacing any existing values. The write is acknowledged
         /// according to the tenant's `ack` setting, and is safe to retry. After ABORTED or UNAVAILABLE, retry, possibly on
-        /// another node. FAILED_PRECONDITION means that a key is larger than the tenant's memory budget. Role: admin.
+        /// another node. FAILED_PRECONDITION means that the node has no memory for the keys, or rejects writes. In a cluster with
+        /// fewer members than `min-in-sync`, a `quorum` tenant accepts the keys without replicas. Role: admin.
         async fn write(
             &self,
             request: tonic::Request<super::WriteBackupRequest>,
@@ -7023,6 +7140,16 @@ pub mod backup_server {
             tonic::Response<super::CountBackupReply>,
             tonic::Status,
         >;
+        /// Reports what the node can accept, so that a restore which cannot work is refused in advance. Role: admin.
+        async fn capacity(
+            &self,
+            request: tonic::Request<super::CapacityRequest>,
+        ) -> std::result::Result<tonic::Response<super::CapacityReply>, tonic::Status>;
+        /// Looks up keys of one tenant in a partition on its primary, without counting as an access. Role: admin.
+        async fn find(
+            &self,
+            request: tonic::Request<super::FindBackupRequest>,
+        ) -> std::result::Result<tonic::Response<super::FindBackupReply>, tonic::Status>;
         /// Returns a tenant's function libraries. Role: admin.
         async fn read_libraries(
             &self,
@@ -7327,6 +7454,92 @@ pub mod backup_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CountSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Backup/Capacity" => {
+                    #[allow(non_camel_case_types)]
+                    struct CapacitySvc<T: Backup>(pub Arc<T>);
+                    impl<T: Backup> tonic::server::UnaryService<super::CapacityRequest>
+                    for CapacitySvc<T> {
+                        type Response = super::CapacityReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CapacityRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::capacity(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CapacitySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Backup/Find" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindSvc<T: Backup>(pub Arc<T>);
+                    impl<T: Backup> tonic::server::UnaryService<super::FindBackupRequest>
+                    for FindSvc<T> {
+                        type Response = super::FindBackupReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindBackupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::find(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -194,6 +194,9 @@ pub struct VitalsRequest {
     /// If true, the caller only measures the response time, and the reply is empty.
     #[prost(bool, tag = "1")]
     pub is_probe: bool,
+    /// If true, the caller is about to probe the node's client address, and needs `probe_token`.
+    #[prost(bool, tag = "2")]
+    pub needs_token: bool,
 }
 /// The node's counters since it started.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -207,6 +210,40 @@ pub struct VitalsReply {
     pub latency: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, repeated, tag = "4")]
     pub reads: ::prost::alloc::vec::Vec<Reads>,
+    /// Absent if the node runs a release that does not count it.
+    #[prost(message, optional, tag = "5")]
+    pub traffic: ::core::option::Option<Traffic>,
+    /// A token for the user `<probe>` that expires within seconds. It is set only on request, during a rollout, and if the node's
+    /// clients have to authenticate.
+    #[prost(string, tag = "6")]
+    pub probe_token: ::prost::alloc::string::String,
+}
+/// The outcomes of the commands that clients sent to the node, whichever node executed them. `predis_rollout::Traffic` describes
+/// the fields.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Traffic {
+    #[prost(uint64, tag = "1")]
+    pub lifetime_calls: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionTraffic>,
+    #[prost(uint64, tag = "3")]
+    pub unrouted_errors: u64,
+    #[prost(uint64, tag = "4")]
+    pub unrouted_outages: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionTraffic {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(uint64, tag = "2")]
+    pub calls: u64,
+    #[prost(uint64, tag = "3")]
+    pub errors: u64,
+    #[prost(uint64, tag = "4")]
+    pub outages: u64,
+    /// Trailing zeros are left out.
+    #[prost(uint64, repeated, tag = "5")]
+    pub slow: ::prost::alloc::vec::Vec<u64>,
 }
 /// The number of keys that were read in a partition, and how many of them were misses.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -124,11 +124,17 @@ pub enum Bug {
     NearTrustIgnored,
     /// The smart client's subscriber reconnects without reporting that it may have missed messages.
     GapNotReported,
+    /// The health gate expects the same errors of every partition, whatever its own past.
+    GateIgnoresOwnPast,
+    /// A rollout keeps waiting for an old group whose nodes have all been forgotten.
+    RollbackWithoutOldGroup,
+    /// A restore trusts the writes that a partition acknowledged before it failed over.
+    RestoreIgnoresFailover,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 59] = [
+    pub const ALL: [Bug; 62] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -188,6 +194,9 @@ impl Bug {
         Bug::StreamIdNotPinned,
         Bug::NearTrustIgnored,
         Bug::GapNotReported,
+        Bug::GateIgnoresOwnPast,
+        Bug::RollbackWithoutOldGroup,
+        Bug::RestoreIgnoresFailover,
     ];
 }
 

@@ -77,7 +77,7 @@ pub use mark::{EXCLUSIVE_CONNECTION, ORDERED_CONNECTION};
 pub use metrics::{Metrics, Sample};
 pub use net::{BoxedStream, Connecting, Connector, Stream, Tcp};
 pub use predis_resp::{CommandSpec, Protocol, Reply};
-pub use predis_router::{CrossSlot, Endpoint, NodeInfo, Owner, Route, Topology};
+pub use predis_router::{CrossSlot, Endpoint, NodeInfo, Owner, Route, Topology, WriteEpochs};
 pub use predis_types::{
     ClusterId, Database, Epoch, NodeId, PartitionCount, PartitionId, Rng, Secret, Sequence, Slot, SplitMix64,
     TenantId, TraceParent, key_slot,

@@ -374,7 +374,7 @@ pub(crate) const CRATES: &[Crate] = &[
         package: "predis-import",
         folder: "cli/import",
         is_pure: false,
-        may_use: &["predis-client", "predis-rdb", "predis-resp", "predis-types"],
+        may_use: &["predis-client", "predis-rdb", "predis-resp", "predis-shard", "predis-types"],
     },
     Crate {
         package: "predis-redis-conf",

@@ -47,7 +47,7 @@ fn make(directory: &Path) -> Index {
     let files = vec![write(&create, 1), write(&create, 0)];
     let tenants = vec![tenant(3, "together", "colocated"), tenant(0, "default", "spread")];
     let settings = BTreeMap::from([("min-in-sync".to_owned(), "auto".to_owned())]);
-    create.finish(files, tenants, settings, 20).unwrap()
+    create.finish(files, tenants, settings, Vec::new(), 20).unwrap()
 }
 
 /// What checking a whole backup says.
@@ -123,14 +123,14 @@ fn one_that_is_given_up_or_unfinished_is_none() {
     let files = vec![write(&create, 0), write(&create, 1)];
     let refused = Backup::open(&path).unwrap_err().to_string();
     assert!(refused.contains("is not a backup, or is an unfinished one: it has no index.json"), "{refused}");
-    let refused = create.finish(files, vec![tenant(0, "default", "spread")], BTreeMap::new(), 20);
+    let refused = create.finish(files, vec![tenant(0, "default", "spread")], BTreeMap::new(), Vec::new(), 20);
     assert!(matches!(refused, Err(CreateError::Tenant(3))));
     create.give_up();
     assert!(!path.exists());
     let create = Create::begin(&path, CLUSTER, PartitionCount::new(2).unwrap(), 10).unwrap();
     let tenants = vec![tenant(0, "default", "spread"), tenant(3, "together", "colocated")];
     let files = vec![write(&create, 0), write(&create, 1)];
-    create.finish(files, tenants, BTreeMap::new(), 20).unwrap();
+    create.finish(files, tenants, BTreeMap::new(), Vec::new(), 20).unwrap();
     create.give_up();
     assert!(!path.exists(), "one that was finished can be given up as well");
     let create = Create::begin(&path, CLUSTER, PartitionCount::new(2).unwrap(), 10).unwrap();

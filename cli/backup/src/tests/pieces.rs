@@ -41,7 +41,7 @@ fn make(directory: &Path, changes: Vec<Kind>) -> Index {
     }
     changes.into_iter().for_each(|effect| file.change(&change(0, vec![effect])).unwrap());
     let files = vec![file.finish(1, 7).unwrap()];
-    create.finish(files, vec![tenant(0, "default", "spread")], BTreeMap::new(), 20).unwrap()
+    create.finish(files, vec![tenant(0, "default", "spread")], BTreeMap::new(), Vec::new(), 20).unwrap()
 }
 
 /// The pieces of the hash as a restore gets them: the number of earlier fields, the fields, and the expiry time.

@@ -3,7 +3,7 @@
 //! A partition is retried a few times if its primary changes, or if this command falls too far behind its changes.
 
 use super::{
-    CONCURRENCY, bar,
+    CONCURRENCY, bar, incomplete,
     members::{Asked, CallFailure, Members, PAUSE, RETRY_TIMEOUT},
     parents::Parents,
     right::Right,
@@ -54,11 +54,12 @@ pub(super) async fn run(session: &Session, args: &CreateArgs) -> Result<Answer, 
         ))
     };
     let parents = Parents::make(&args.to).map_err(unmade)?;
-    let made = make(session, args, members, signals).await;
-    if made.is_err() {
-        parents.give_up();
-    }
-    made
+    let index = make(session, args, members, signals).await.inspect_err(|_| parents.give_up())?;
+    let answer = answer(args, &index);
+    let Some(lack) = incomplete(&index) else { return Ok(answer) };
+    // The other partitions may be all that is left of the data, so the backup is kept.
+    crate::show(&answer, session.json)?;
+    Err(Failure::failed(anyhow!("{lack}; keep your previous backup")))
 }
 
 async fn make(
@@ -66,7 +67,7 @@ async fn make(
     args: &CreateArgs,
     members: Members<'_>,
     mut signals: Signals,
-) -> Result<Answer, Failure> {
+) -> Result<Index, Failure> {
     let (cluster, partitions) = identity(&members.status())?;
     let create = Create::begin(&args.to, cluster, partitions, now_ms()).map_err(unwritten)?;
     let right = match Right::take(session, false).await {
@@ -86,13 +87,7 @@ async fn make(
     };
     making.bar.finish_and_clear();
     right.give_back().await;
-    match made {
-        Ok(index) => Ok(answer(args, &index)),
-        Err(failure) => {
-            create.give_up();
-            Err(failure)
-        }
-    }
+    made.inspect_err(|_| create.give_up())
 }
 
 /// Returns the cluster's ID and partition count.
@@ -126,7 +121,8 @@ struct Making<'a> {
 impl Making<'_> {
     async fn all(&self, partitions: PartitionCount) -> Result<Index, Failure> {
         // Fetch these first, while the contacted node is known to be up. Copying the partitions may take an hour.
-        let (before, settings) = (tenants(&self.members.status()), self.settings().await?);
+        let first_status = self.members.status();
+        let (before, settings) = (tenants(&first_status), self.settings().await?);
         let mut libraries = BTreeMap::new();
         for id in before.keys() {
             libraries.insert(*id, self.libraries(*id).await?);
@@ -135,9 +131,11 @@ impl Making<'_> {
         let files: Vec<Written> = copies.buffer_unordered(CONCURRENCY).try_collect().await?;
         // Tenants that were created or removed during the backup may have keys in some partitions.
         let mut named = before;
-        named.extend(tenants(&*self.members.now().await?));
+        let last_status = self.members.now().await?;
+        named.extend(tenants(&last_status));
         named.iter_mut().for_each(|(id, tenant)| tenant.libraries = libraries.remove(id).unwrap_or_default());
-        self.create.finish(files, named.into_values().collect(), settings, now_ms()).map_err(unwritten)
+        let lost = lost_partitions(&first_status, &last_status, &files);
+        self.create.finish(files, named.into_values().collect(), settings, lost, now_ms()).map_err(unwritten)
     }
 
     async fn libraries(&self, tenant: u32) -> Result<Vec<String>, Failure> {
@@ -228,6 +226,21 @@ impl Making<'_> {
     }
 }
 
+/// Returns the partitions that lost data between two statuses. One whose file is from its first epoch was read before that.
+fn lost_partitions(first: &StatusReply, last: &StatusReply, files: &[Written]) -> Vec<u16> {
+    let has_lost = |file: &&FileEntry| {
+        let states = first
+            .partitions
+            .get(usize::from(file.partition))
+            .zip(last.partitions.get(usize::from(file.partition)));
+        states.is_some_and(|(first, last)| last.lost != first.lost && file.epoch != first.epoch)
+    };
+    let mut lost: Vec<u16> =
+        files.iter().map(|(file, _)| file).filter(has_lost).map(|file| file.partition).collect();
+    lost.sort_unstable();
+    lost
+}
+
 fn tenants(status: &StatusReply) -> BTreeMap<u32, Tenant> {
     let tenant = |of: &predis_proto::admin::Tenant| Tenant {
         id: of.id,
@@ -257,7 +270,7 @@ fn answer(args: &CreateArgs, index: &Index) -> Answer {
     let json = json!({
         "directory": directory, "cluster": cluster, "begun_at_ms": begun_at_ms, "finished_at_ms": finished_at_ms,
         "partitions": index.files.len(), "tenants": index.tenants.len(), "size_bytes": bytes,
-        "paged_keys": keys, "changes": changes,
+        "paged_keys": keys, "changes": changes, "lost_partitions": index.lost_partitions,
     });
     Answer::new(text, json)
 }

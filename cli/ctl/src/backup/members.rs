@@ -7,8 +7,8 @@ use anyhow::anyhow;
 use predis_cli_common::failure::Failure;
 use predis_client::AdminChannel;
 use predis_proto::admin::{
-    CountBackupRequest, Node, StatusReply, StatusRequest, backup_client::BackupClient,
-    cluster_client::ClusterClient,
+    CapacityReply, CapacityRequest, CountBackupRequest, KeyCount, Node, StatusReply, StatusRequest,
+    backup_client::BackupClient, cluster_client::ClusterClient,
 };
 use predis_types::{limits::MAX_MESSAGE_BYTES, lock};
 use std::{
@@ -146,24 +146,58 @@ impl<'a> Members<'a> {
         with_retries("cannot get the cluster's status", || self.look()).await
     }
 
-    /// Counts each tenant's keys in the whole cluster, retrying until every partition is served.
-    pub(super) async fn counts(&self) -> Result<BTreeMap<u32, u64>, Failure> {
-        with_retries("cannot count keys", || self.count_once()).await
+    /// Counts each tenant's keys in each partition, retrying until every partition is served.
+    pub(super) async fn counts(&self) -> Result<Vec<KeyCount>, Failure> {
+        with_retries("cannot count keys", || self.count_once(false)).await
     }
 
-    async fn count_once(&self) -> Result<BTreeMap<u32, u64>, CallFailure> {
+    /// Like [`Members::counts`], but also waits until the in-sync replicas have all acknowledged writes.
+    pub(super) async fn replicated_counts(&self) -> Result<Vec<KeyCount>, Failure> {
+        with_retries("cannot confirm that the keys are replicated", || self.count_once(true)).await
+    }
+
+    /// Asks a node what it can accept for `tenants`. Returns `None` if its release does not report that.
+    pub(super) async fn capacity(
+        &self,
+        node: &Node,
+        tenants: Vec<u32>,
+    ) -> Result<Option<CapacityReply>, Failure> {
+        let asked = Asked::of(node, None);
+        let ask = async || {
+            let request = CapacityRequest { tenants: tenants.clone() };
+            let reply = match self.channel(&asked).await {
+                Ok(channel) => client(channel).capacity(request).await,
+                Err(failure) => return self.unless_down(node, failure).await,
+            };
+            match reply {
+                Ok(reply) => Ok(Some(reply.into_inner())),
+                Err(status) if status.code() == Code::Unimplemented => Ok(None),
+                Err(status) => self.unless_down(node, self.refused(&asked, &status)).await,
+            }
+        };
+        with_retries("cannot get a node's capacity", ask).await
+    }
+
+    /// Returns `failure`, unless the node has been declared down meanwhile and so no longer matters.
+    async fn unless_down<T>(&self, node: &Node, failure: CallFailure) -> Result<Option<T>, CallFailure> {
+        let is_up = self.look().await?.nodes.iter().any(|now| now.id == node.id && now.status == node.status);
+        if is_up { Err(failure) } else { Ok(None) }
+    }
+
+    async fn count_once(&self, wait_for_replicas: bool) -> Result<Vec<KeyCount>, CallFailure> {
         let status = self.look().await?;
         let primaries: BTreeSet<u64> = status.partitions.iter().map(|of| of.primary).collect();
-        let (mut seen, mut counts) = (BTreeSet::new(), BTreeMap::new());
+        let (mut seen, mut counts) = (BTreeSet::new(), Vec::new());
         for node in status.nodes.iter().filter(|node| primaries.contains(&node.id)) {
             let asked = Asked::of(node, None);
             let mut client = client(self.channel(&asked).await?);
-            let counted = client.count(CountBackupRequest {}).await;
+            let counted = client.count(CountBackupRequest { wait_for_replicas }).await;
             let counted = counted.map_err(|status| self.refused(&asked, &status))?.into_inner();
-            seen.extend(counted.partitions);
-            for count in counted.counts {
-                *counts.entry(count.tenant).or_default() += count.keys;
-            }
+            // A partition that has moved since the status was read could otherwise be counted twice.
+            let is_own =
+                |id: &u32| status.partitions.get(*id as usize).is_some_and(|of| of.primary == node.id);
+            seen.extend(counted.partitions.into_iter().filter(is_own));
+            counts.extend(counted.counts.into_iter().filter(|count| is_own(&count.partition)));
         }
         match status.partitions.iter().find(|of| !seen.contains(&of.id)) {
             Some(missing) => Err(CallFailure::Retryable(format!("partition {} has no primary", missing.id))),
@@ -172,8 +206,32 @@ impl<'a> Members<'a> {
     }
 }
 
+/// Retries a call to a primary after transient errors until the retry timeout expires, and looks the primaries up in between.
+pub(super) async fn retry<T>(
+    members: &Members<'_>,
+    call: impl AsyncFn() -> Result<T, CallFailure>,
+) -> Result<T, Failure> {
+    let until = Instant::now() + RETRY_TIMEOUT;
+    loop {
+        let last = match call().await {
+            Ok(reply) => return Ok(reply),
+            Err(CallFailure::Final(failure)) => return Err(failure),
+            Err(CallFailure::Retryable(message)) => message,
+        };
+        if Instant::now() >= until {
+            return Err(Failure::failed(anyhow!("{last}; giving up after retrying for {RETRY_TIMEOUT:?}")));
+        }
+        tokio::time::sleep(PAUSE).await;
+        // If no node responds, the next attempt reports that.
+        let _ = members.look().await;
+    }
+}
+
 /// Retries a call after transient errors until the retry timeout expires.
-async fn with_retries<T>(what: &str, ask: impl AsyncFn() -> Result<T, CallFailure>) -> Result<T, Failure> {
+pub(super) async fn with_retries<T>(
+    what: &str,
+    ask: impl AsyncFn() -> Result<T, CallFailure>,
+) -> Result<T, Failure> {
     let until = Instant::now() + RETRY_TIMEOUT;
     loop {
         let last = match ask().await {

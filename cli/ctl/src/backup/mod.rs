@@ -16,12 +16,15 @@ mod verify;
 
 use super::{answer::Answer, bar::bar, session::Session};
 use clap::Subcommand;
-use predis_backup::OpenError;
+use predis_backup::{Index, OpenError};
 use predis_cli_common::failure::Failure;
 use std::path::PathBuf;
 
 /// The number of partitions that are transferred concurrently.
 const CONCURRENCY: usize = 4;
+
+/// The number of partitions that a message lists.
+const NAMED_PARTITIONS: usize = 8;
 
 /// Create, verify and restore backups.
 #[derive(Debug, Subcommand)]
@@ -41,15 +44,15 @@ pub(super) enum BackupCommand {
     },
     /// Restore a backup into a cluster of any size.
     ///
-    /// The whole backup is verified before any key is written.
+    /// The whole backup is verified before any key is written. Exits with 1 if any key is missing at the end.
     #[command(after_help = crate::examples::BACKUP_RESTORE)]
     Restore(restore::RestoreArgs),
 }
 
 /// Runs a subcommand that needs no cluster. Returns `None` for the others.
-pub(super) fn run_here(command: &BackupCommand) -> Result<Option<Answer>, Failure> {
+pub(super) fn run_here(command: &BackupCommand, as_json: bool) -> Result<Option<Answer>, Failure> {
     match command {
-        BackupCommand::Verify { directory } => verify::run(directory).map(Some),
+        BackupCommand::Verify { directory } => verify::run(directory, as_json).map(Some),
         BackupCommand::Show { directory } => show::run(directory).map(Some),
         BackupCommand::Create(_) | BackupCommand::Restore(_) => Ok(None),
     }
@@ -60,8 +63,19 @@ pub(super) async fn run(session: &Session, command: &BackupCommand) -> Result<Op
     match command {
         BackupCommand::Create(args) => create::run(session, args).await.map(Some),
         BackupCommand::Restore(args) => restore::run(session, args).await.map(Some),
-        here => run_here(here),
+        here => run_here(here, session.json),
     }
+}
+
+/// Describes what a backup lacks, or returns `None` if it is complete.
+fn incomplete(index: &Index) -> Option<String> {
+    let lost = &index.lost_partitions;
+    let mut named: Vec<String> = lost.iter().take(NAMED_PARTITIONS).map(u16::to_string).collect();
+    named.extend((lost.len() > NAMED_PARTITIONS).then(|| "...".to_owned()));
+    (!lost.is_empty()).then(|| {
+        let count = crate::blocked::partitions(lost.len());
+        format!("the backup is incomplete: {count} lost data while it was taken ({})", named.join(", "))
+    })
 }
 
 /// Converts an error from reading a backup into a command failure.

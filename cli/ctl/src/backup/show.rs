@@ -1,6 +1,6 @@
 //! `predis ctl backup show`: describes a backup from its index alone.
 
-use super::unusable;
+use super::{incomplete, unusable};
 use crate::{answer::Answer, table, time::utc};
 use indicatif::HumanBytes;
 use predis_backup::{Backup, Index, Tenant};
@@ -16,9 +16,10 @@ pub(super) fn run(directory: &Path) -> Result<Answer, Failure> {
         "format": index.format, "product_version": index.product_version, "cluster": index.cluster,
         "begun_at_ms": index.begun_at_ms, "finished_at_ms": index.finished_at_ms,
         "partition_count": index.partition_count, "tenants": index.tenants, "settings": index.settings,
-        "files": index.files,
+        "files": index.files, "lost_partitions": index.lost_partitions,
     });
-    Ok(Answer::new(text(index), json))
+    let paragraphs: Vec<String> = [text(index)].into_iter().chain(incomplete(index)).collect();
+    Ok(Answer::new(paragraphs.join("\n\n"), json))
 }
 
 fn text(index: &Index) -> String {

@@ -1,15 +1,16 @@
 //! `predis ctl backup verify`: checks every file against the index, and counts the keys.
 
-use super::{bar, unusable};
+use super::{bar, incomplete, unusable};
 use crate::{answer::Answer, table};
+use anyhow::anyhow;
 use indicatif::HumanBytes;
 use predis_backup::{Backup, Checked};
 use predis_cli_common::failure::Failure;
 use serde_json::json;
 use std::{collections::BTreeMap, path::Path};
 
-/// Verifies the backup and counts its keys by tenant.
-pub(super) fn run(directory: &Path) -> Result<Answer, Failure> {
+/// Verifies the backup and counts its keys by tenant. For an incomplete backup, the summary is printed before the error.
+pub(super) fn run(directory: &Path, as_json: bool) -> Result<Answer, Failure> {
     let backup = Backup::open(directory).map_err(unusable)?;
     let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
     for checked in check(&backup)? {
@@ -29,7 +30,8 @@ pub(super) fn run(directory: &Path) -> Result<Answer, Failure> {
     let tenants: Vec<_> =
         tenants.map(|(tenant, keys)| json!({ "id": tenant.id, "name": tenant.name, "keys": keys })).collect();
     let text = format!(
-        "the backup is intact: {} of cluster {}, {}, {keys} keys\n\n{}",
+        "{} intact: {} of cluster {}, {}, {keys} keys\n\n{}",
+        if index.lost_partitions.is_empty() { "the backup is" } else { "the files are" },
         crate::blocked::partitions(index.files.len()),
         index.cluster,
         HumanBytes(bytes),
@@ -37,9 +39,12 @@ pub(super) fn run(directory: &Path) -> Result<Answer, Failure> {
     );
     let json = json!({
         "directory": directory.display().to_string(), "cluster": index.cluster, "partitions": index.files.len(),
-        "size_bytes": bytes, "keys": keys, "tenants": tenants,
+        "size_bytes": bytes, "keys": keys, "tenants": tenants, "lost_partitions": index.lost_partitions,
     });
-    Ok(Answer::new(text, json))
+    let answer = Answer::new(text, json);
+    let Some(lack) = incomplete(index) else { return Ok(answer) };
+    crate::show(&answer, as_json)?;
+    Err(Failure::failed(anyhow!(lack)))
 }
 
 /// Checks every file against the index.

@@ -25,8 +25,9 @@ pub(super) fn add(mut answer: Answer, rollout: Option<&Rollout>, gate: Result<Ga
         }
         Err(status) => status.message().to_owned(),
     };
-    // The summary of the rollout stays the last line.
-    let summary_at = answer.text.rfind('\n').map_or(0, |at| at + 1);
+    // The advice and the summary of the rollout stay the last lines.
+    let last_lines = if rollout.advice.is_empty() { 1 } else { 2 };
+    let summary_at = answer.text.rmatch_indices('\n').nth(last_lines - 1).map_or(0, |(at, _)| at + 1);
     answer.text.insert_str(summary_at, &format!("\n{text}\n\n"));
     answer
 }
@@ -72,13 +73,16 @@ fn describe(gate: &GateReply, shown: &[&GateEvaluation]) -> String {
 
 fn label(check: &GateCheck) -> String {
     let threshold_ms = check.threshold_us / 1000;
-    match check.name.as_str() {
+    let what = match check.name.as_str() {
         "errors" => "failed calls".to_owned(),
+        "outages" => "unserved calls".to_owned(),
         "misses" => "missed reads".to_owned(),
+        "traffic" => "missing traffic".to_owned(),
         "latency" => format!("calls over {threshold_ms} ms"),
-        "probes" => format!("probes of node {} over {threshold_ms} ms", check.node_id),
+        "probes" => return format!("probes of node {} over {threshold_ms} ms", check.node_id),
         other => other.to_owned(),
-    }
+    };
+    if check.node_id == 0 { what } else { format!("{what} on node {}", check.node_id) }
 }
 
 fn percent(ratio: f64) -> String {

@@ -72,6 +72,7 @@ const ROWS: &[Row] = &[
     Row("rollouts pause", &["Rollouts/Get", "Rollouts/Steer"]),
     Row("rollouts resume", &["Rollouts/Get", "Rollouts/Steer"]),
     Row("rollouts back", &["Rollouts/Get", "Rollouts/Steer"]),
+    Row("rollouts finish", &["Rollouts/Get", "Rollouts/Steer"]),
     Row("experiments list", &["Models/List", "Models/Experiments"]),
     Row("experiments show ab", &["Models/List", "Models/Experiments"]),
     Row("experiments start ab --share 5% --max-duration 2h", &["Models/List", "Models/Try"]),
@@ -93,13 +94,15 @@ const ROWS: &[Row] = &[
         ],
     ),
     Row(
-        "backup restore --from DIR/made",
+        "backup restore --from DIR/made --overwrite",
         &[
             "Cluster/Status",
             "Backup/Count",
             "Tenants/Create",
             "Backup/Begin",
+            "Backup/Capacity",
             "Backup/Write",
+            "Backup/Find",
             "Backup/WriteLibrary",
             "Backup/End",
         ],
@@ -127,7 +130,7 @@ fn make_backup(directory: &Path) {
         max_connections: None,
         libraries: vec!["#!lua name=one".into()],
     };
-    create.finish(vec![file.finish(1, 1).unwrap()], vec![tenant], BTreeMap::new(), 1).unwrap();
+    create.finish(vec![file.finish(1, 1).unwrap()], vec![tenant], BTreeMap::new(), Vec::new(), 1).unwrap();
 }
 
 /// The commands of a tree that do something, by their path.

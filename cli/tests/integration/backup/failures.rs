@@ -143,5 +143,5 @@ fn what_is_no_backup_is_said_to_be_none() {
     }
     fs::write(directory.path().join("index.json"), "{\"format\": 9}").unwrap();
     let said = refused(&mut here(&format!("backup show {path}")), 1);
-    assert!(said.contains("index.json has format version 9, but this release reads only up to 4"), "{said}");
+    assert!(said.contains("index.json has format version 9, but this release reads only up to 5"), "{said}");
 }

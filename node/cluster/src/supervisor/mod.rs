@@ -9,6 +9,7 @@
 //! The supervisor runs on every member, but acts only on the leader. Its commands contain the results of its decisions, so the
 //! members that apply them compute nothing.
 
+mod address_probe;
 mod lease_manager;
 mod members;
 mod read_index;

@@ -1,13 +1,13 @@
 //! Drives a rollout, which moves the partitions from an old group of nodes to a new one in steps. The leader measures the health
 //! of both groups, and proposes what `predis_rollout` decides.
 
-use super::ACTOR;
+use super::{ACTOR, address_probe};
 use crate::{Profile, vitals};
 use futures_util::future::join_all;
 use predis_leader::placement::count_pending_replicas;
 use predis_meta::MetaCommand;
 use predis_raft::MetaRaft;
-use predis_rollout::{GateLog, Now, Phase, Rollout, Steering};
+use predis_rollout::{AddressProbe, GateLog, Now, Phase, Rollout, Steering};
 use predis_types::{Clock, lock};
 use std::{
     sync::{Arc, Mutex},
@@ -23,6 +23,9 @@ const PROBES: u32 = 20;
 
 /// The timeout of one health request to a node during a rollout, on a local network.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The timeout for connecting to a node's client address and executing a few commands there, on a local network.
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Drives rollouts whenever this member is the leader, and records each health comparison of old and new nodes in `log`.
 pub async fn drive_rollouts(
@@ -50,7 +53,7 @@ pub async fn drive_rollouts(
         if rollout.phase == Phase::Returning {
             sleep(profile.supervise).await;
         } else {
-            measure_window(&meta, &rollout, steering, PROBE_TIMEOUT + 4 * profile.round_trip).await;
+            measure_window(&meta, &rollout, steering, profile.round_trip).await;
         }
         let state = meta.published().state;
         let at_ms = clock.wall_ms();
@@ -84,9 +87,11 @@ fn log_last_event(rollout: Option<Rollout>) {
 }
 
 /// Samples the nodes' health for one time window. Probes do not wait for earlier replies, so a slow node is sampled as often.
-async fn measure_window(meta: &MetaRaft, rollout: &Rollout, steering: &mut Steering, timeout: Duration) {
+async fn measure_window(meta: &MetaRaft, rollout: &Rollout, steering: &mut Steering, round_trip: Duration) {
+    let timeout = PROBE_TIMEOUT + 4 * round_trip;
     let window = Duration::from_millis(MAX_WINDOW_MS.min(rollout.terms.every_ms / 2));
-    let nodes = Steering::watched(&meta.published().state, rollout);
+    let state = meta.published().state;
+    let nodes = Steering::watched(&state, rollout);
     let probes = nodes.into_iter().flat_map(|(node, side)| {
         (1..=PROBES).map(move |number| async move {
             // The jitter keeps the probes from synchronising with a container's CPU throttling period.
@@ -106,10 +111,23 @@ async fn measure_window(meta: &MetaRaft, rollout: &Rollout, steering: &mut Steer
             )
         })
     });
-    for (node, side, latency, vitals) in join_all(probes).await {
+    let addresses = steering.addresses_to_probe(&state, rollout, meta.node());
+    let addresses = addresses.into_iter().map(|(member, side)| async move {
+        let error = address_probe::probe(meta, member, ADDRESS_TIMEOUT + 8 * round_trip).await.err();
+        AddressProbe {
+            node: member.id,
+            side,
+            region: member.region.clone(),
+            address: member.addrs.resp.clone(),
+            error,
+        }
+    });
+    let (samples, addresses) = tokio::join!(join_all(probes), join_all(addresses));
+    for (node, side, latency, vitals) in samples {
         match vitals {
-            Some(vitals) => steering.gate.heard(node, side, vitals),
-            None => steering.gate.probed(node, side, latency.as_micros() as u64),
+            Some(vitals) => steering.gate.record_vitals(node, side, vitals),
+            None => steering.gate.record_response_time(node, side, latency.as_micros() as u64),
         }
     }
+    addresses.into_iter().for_each(|probe| steering.gate.record_address(probe));
 }

@@ -340,7 +340,7 @@ impl<'e> Batch<'e> {
                 partition: id,
                 epoch,
                 observed: stream.last(),
-                wrote: writes && self.is_quorum,
+                wrote: writes && self.is_quorum && self.caller.needs_min_in_sync,
             }));
         }
 
@@ -380,7 +380,11 @@ impl<'e> Batch<'e> {
                 && locked.is_occupied_for_long(partitions.clock.mono_us());
             return Err(if would_block { Rejection::WouldBlock } else { decision.into() });
         };
-        if writes && self.is_quorum && !replication.has_min_in_sync(&primary.stream) {
+        if writes
+            && self.is_quorum
+            && self.caller.needs_min_in_sync
+            && !replication.has_min_in_sync(&primary.stream)
+        {
             return Err(Rejection::NoReplicas);
         }
         if writes && !partitions.write_gate().is_open() {

@@ -31,6 +31,8 @@ pub enum KeyspaceCommand {
         /// The number of fields in the earlier pieces.
         fields_before: u64,
     },
+    /// Looks up keys, which carry their database's prefix. Returns [`KeyspaceReply::Sizes`].
+    Measure(Vec<Bytes>),
     /// Runs one iteration of SCAN. Returns [`KeyspaceReply::Page`].
     Scan {
         /// The position in hash order at which to continue.
@@ -69,6 +71,8 @@ pub enum KeyspaceReply {
     Key(Option<Bytes>),
     /// Whether a piece was added to its collection.
     Appended(Result<(), PieceError>),
+    /// The memory that each key takes, in bytes, or 0 for one that does not exist.
+    Sizes(Vec<u64>),
     /// The command succeeded and has no result.
     Done,
 }
@@ -79,6 +83,9 @@ impl KeyspaceReply {
         let array = |keys: Vec<Bytes>| Reply::Array(keys.into_iter().map(Reply::Bulk).collect());
         match self {
             KeyspaceReply::Count(count) => Reply::Integer(count as i64),
+            KeyspaceReply::Sizes(sizes) => {
+                Reply::Array(sizes.into_iter().map(|size| Reply::Integer(size as i64)).collect())
+            }
             KeyspaceReply::Keys(keys) => array(keys),
             KeyspaceReply::Key(key) => key.map_or(Reply::Null, Reply::Bulk),
             // Cursor 0 means that the partition is finished. This is unambiguous, because a scan never continues at 0.
@@ -184,6 +191,9 @@ impl KeyspaceCommand {
                 let piece =
                     PageEntry { expire_at_ms: steady_expiry(cx, piece.expire_at_ms), ..piece.clone() };
                 KeyspaceReply::Appended(shard.append_piece(cx, &piece, *fields_before, effects))
+            }
+            KeyspaceCommand::Measure(keys) => {
+                KeyspaceReply::Sizes(keys.iter().map(|key| shard.memory_cost_of(cx, key, effects)).collect())
             }
             KeyspaceCommand::Scan { from, options } => {
                 KeyspaceReply::Page(shard.scan(cx, database, *from, options, effects))

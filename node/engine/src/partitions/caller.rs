@@ -24,6 +24,8 @@ pub struct Caller {
     pub tracked_reader: Option<u64>,
     /// Whether the client may wait for a long-running command or script. A connection that many callers share may not.
     pub may_block: bool,
+    /// Whether quorum writes need `min-in-sync` replicas. Only a restore into a cluster with fewer members does without.
+    pub needs_min_in_sync: bool,
 }
 
 impl Caller {
@@ -39,6 +41,7 @@ impl Caller {
             tracking_id: None,
             tracked_reader: None,
             may_block: true,
+            needs_min_in_sync: true,
         }
     }
 }

@@ -114,7 +114,7 @@ async fn reads_and_writes_require_the_lease() {
     // With a valid token, the call fails only because the test node does not serve keys.
     let error = rig.backup().read(read(token)).await.err().unwrap();
     assert_eq!((error.code(), error.message()), (Code::Unavailable, "this node is not serving"));
-    let error = rig.backup().count(as_user("admin", CountBackupRequest {})).await.unwrap_err();
+    let error = rig.backup().count(as_user("admin", CountBackupRequest::default())).await.unwrap_err();
     assert_eq!(error.code(), Code::Unavailable);
     let error = rig.backup().begin(as_user("operator", BeginBackupRequest::default())).await.unwrap_err();
     assert_eq!(error.message(), "Backup.Begin needs role admin, user operator has operator");

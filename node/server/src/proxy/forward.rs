@@ -51,6 +51,10 @@ struct PartitionCommands {
 struct Finished {
     command: OwnedCommand,
     outcome: Outcome,
+    /// The command's partition, if it has exactly one.
+    partition: Option<PartitionId>,
+    /// How long the command took, if that was measured apart from the other partitions of its segment.
+    nanos: Option<u64>,
 }
 
 /// What became of a command at the proxy.
@@ -177,7 +181,7 @@ pub(crate) async fn forward(connection: &mut Connection, command: OwnedCommand) 
         Ok(upstream) => Outcome::Forwarded(with_trace(connection.trace, upstream.call(&command.args)).await),
         Err(error) => Outcome::Rejected(error),
     };
-    reply_all(connection, vec![Finished { command, outcome }]).await
+    reply_all(connection, vec![Finished { command, outcome, partition: None, nanos: None }]).await
 }
 
 /// Counts a forwarded command. This node will not learn when the keys that the command read change, so a client that tracks them
@@ -230,6 +234,7 @@ async fn execute_segment(connection: &mut Connection, segment: Segment) -> io::R
         trace: connection.trace,
         now_us: connection.started_us,
     };
+    let is_timed = connection.counts_traffic();
     let groups = segment.partitions.into_iter().map(
         |(partition, PartitionCommands { commands, positions })| async move {
             let outcomes = if reads_from_replicas {
@@ -237,8 +242,15 @@ async fn execute_segment(connection: &mut Connection, segment: Segment) -> io::R
             } else {
                 router.execute(partition, &commands).await
             };
+            // The health gate must not blame one partition for the delay of another.
+            let nanos = is_timed.then(|| {
+                1000 * router.server.context.clock.mono_us().saturating_sub(router.now_us)
+                    / commands.len() as u64
+            });
+            let partition = Some(partition);
+            let finished = commands.into_iter().zip(outcomes);
             let finished =
-                commands.into_iter().zip(outcomes).map(|(command, outcome)| Finished { command, outcome });
+                finished.map(move |(command, outcome)| Finished { command, outcome, partition, nanos });
             positions.into_iter().zip(finished)
         },
     );
@@ -377,7 +389,7 @@ async fn reply_all(connection: &mut Connection, finished: Vec<Finished>) -> io::
     let nanos_each = connection.lap_ns(connection.now_us()) / finished.len().max(1) as u64;
     // A forwarded command is monitored and sampled by the node that executed it.
     let local = |index: usize| match finished.get(index)? {
-        Finished { command, outcome: Outcome::Local(reply) } => {
+        Finished { command, outcome: Outcome::Local(reply), .. } => {
             Some(Executed { spec: command.spec, args: &command.args, reply: &reply.bytes })
         }
         _ => None,
@@ -400,10 +412,13 @@ async fn reply_all(connection: &mut Connection, finished: Vec<Finished>) -> io::
     }
     connection.session.clear_caching_override();
 
-    for Finished { command: OwnedCommand { spec, args }, outcome } in finished {
+    for Finished { command, outcome, partition, nanos } in finished {
+        connection.route = connection.route_of(partition, std::slice::from_ref(&command));
+        let OwnedCommand { spec, args } = command;
         if !matches!(outcome, Outcome::Rejected(_)) {
             connection.session.record_command(spec.id);
             connection.record_calls(spec.id, 1, nanos_each);
+            connection.count_calls(&connection.route, 1, nanos.unwrap_or(nanos_each));
         }
         match outcome {
             Outcome::Local(reply) => connection.reply_encoded(spec, reply).await?,
@@ -413,6 +428,7 @@ async fn reply_all(connection: &mut Connection, finished: Vec<Finished>) -> io::
             Outcome::Rejected(error) => connection.reject(Some(spec), error).await?,
         }
     }
+    connection.route.clear();
     Ok(())
 }
 

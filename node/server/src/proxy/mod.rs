@@ -18,7 +18,7 @@ pub(crate) use disconnect::disconnect_on_failover_error;
 pub use failover::Failovers;
 pub(crate) use forward::{execute_pipeline, forward, record_forwarded, retry_elsewhere};
 pub(crate) use local_reads::{holds_replica, is_replica_read};
-pub(crate) use upstream::Upstream;
+pub(crate) use upstream::{FAILURE_PREFIX, Upstream};
 
 use super::error::Error;
 use super::session::Session;

@@ -24,6 +24,9 @@ const SCRIPT_TIMEOUT: Duration = TIMEOUT.saturating_add(Duration::from_micros(SC
 /// How long a read waits for a replica in this node's region before it is sent elsewhere.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The start of the error for a command that the proxy could not deliver.
+pub(crate) const FAILURE_PREFIX: &str = "ERR proxy: ";
+
 /// A client of this node's own cluster, authenticated as one user.
 pub(crate) struct Upstream(Client);
 
@@ -128,7 +131,7 @@ impl Upstream {
 fn to_reply(result: Result<Reply, CallError>) -> Reply {
     result.unwrap_or_else(|error| match error {
         CallError::CrossSlot(_) | CallError::Server(_) => Reply::error(error.to_string()),
-        error => Reply::error(format!("ERR proxy: {error}")),
+        error => Reply::error(format!("{FAILURE_PREFIX}{error}")),
     })
 }
 

@@ -96,6 +96,23 @@ pub(super) async fn complete_unit(
     unit: Unit,
     outcome: Result<Outcome, Error>,
 ) -> io::Result<()> {
+    connection.route = connection.route_of(Some(unit.location.partition), &unit.commands);
+    if connection.counts_traffic() && outcome.is_ok() {
+        let calls = unit.commands.len().max(1) as u64;
+        let nanos = 1000 * connection.now_us().saturating_sub(connection.started_us);
+        connection.count_calls(&connection.route, calls, nanos / calls);
+    }
+    buffer_replies(connection, spec, unit, outcome).await?;
+    connection.route.clear();
+    Ok(())
+}
+
+async fn buffer_replies(
+    connection: &mut Connection,
+    spec: &'static CommandSpec,
+    unit: Unit,
+    outcome: Result<Outcome, Error>,
+) -> io::Result<()> {
     let is_exec = is_exec(spec);
     connection.session.clear_caching_override();
     let is_local = matches!(outcome, Ok(Outcome::Local(_)));

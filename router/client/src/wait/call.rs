@@ -4,6 +4,7 @@ use super::{Condition, Goal, Holders, LOG_DISABLED, Poller, Writes, fewest_repli
 use crate::{
     all_keys::is_unknown_subcommand,
     call::{Call, Place},
+    client::Client,
     core::Core,
     error::CallError,
     upstream::Mode,
@@ -11,8 +12,9 @@ use crate::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_resp::{CommandId, CommandSpec, FOR_EVER, Reply};
-use predis_types::PartitionId;
-use std::time::Duration;
+use predis_router::WriteEpochs;
+use predis_types::{Epoch, PartitionId};
+use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
 /// Waits for all writes that were acknowledged to the client before the call. `limit` applies to each poll.
@@ -68,6 +70,47 @@ pub(crate) async fn call(
     };
     core.written.forget_reported_losses(&snapshot);
     Ok(holders.into_reply(goal))
+}
+
+impl Client {
+    /// Waits until the in-sync replicas have all writes that were acknowledged in the partitions of `writes`. Returns the
+    /// partitions that have changed their primary instead, so that the writes may be lost. Nodes of release 0.2.0 cannot confirm
+    /// writes, so with them only the epochs are compared.
+    ///
+    /// # Errors
+    /// [`CallError::Deadline`] if neither has happened to some partition within `limit`.
+    pub async fn wait_for_replicas(
+        &self,
+        writes: &WriteEpochs,
+        limit: Duration,
+    ) -> Result<BTreeSet<PartitionId>, CallError> {
+        let core = self.core();
+        let mut poller =
+            Poller::new(writes.iter().map(|(id, epoch)| (id, Writes { epoch, sequence: None })).collect());
+        let wait = async {
+            while poll(core, Goal::Replicated, &mut poller, limit).await?.is_none() {
+                let view = self.view();
+                let is_settled = |((id, _), holders): ((PartitionId, Epoch), Option<Holders>)| {
+                    let in_sync = view.topology.owner(id).map_or(0, |owner| owner.replicas.len());
+                    holders.is_none_or(|holders| holders.has_primary && holders.replicas >= in_sync)
+                };
+                if writes.iter().zip(poller.holders()).all(is_settled) {
+                    break;
+                }
+                poller.next_poll().await;
+            }
+            Ok(())
+        };
+        timeout_at(Instant::now() + limit.min(FOR_EVER), wait)
+            .await
+            .unwrap_or(Err(CallError::Deadline { limit, last: None }))?;
+        Ok(writes
+            .iter()
+            .zip(poller.holders())
+            .filter(|(_, holders)| holders.is_none())
+            .map(|((id, _), _)| id)
+            .collect())
+    }
 }
 
 /// Returns the error line of a node if the append-only log is off.

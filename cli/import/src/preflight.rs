@@ -1,0 +1,155 @@
+//! Refuses an import that cannot work, before it writes anything.
+//!
+//! The memory that keys need is estimated from below, so an import that would fit is never refused.
+
+use crate::sink::Sink;
+use anyhow::{Result, bail};
+use predis_client::{Client, Command, NodeId, Reply};
+use predis_rdb::{Entry, Object};
+use predis_shard::Cost;
+use predis_types::{Slot, key_slot};
+use std::collections::BTreeMap;
+
+/// The memory that some keys need, in bytes, by hash slot.
+#[derive(Clone, Default)]
+pub(crate) struct Demand(BTreeMap<Slot, u64>);
+
+impl Demand {
+    /// Adds a key, or a piece of one.
+    pub(crate) fn add(&mut self, entry: &Entry) {
+        if let Ok(object) = &entry.object {
+            self.add_bytes(&entry.key, memory_cost(&entry.key, object, entry.expire_at_ms.is_some()));
+        }
+    }
+
+    pub(crate) fn add_bytes(&mut self, key: &[u8], bytes: u64) {
+        *self.0.entry(key_slot(key)).or_default() += bytes;
+    }
+
+    /// Returns the memory that the keys take on one node, in its primaries and in its replicas.
+    fn bytes_on(&self, client: &Client, node: NodeId) -> u64 {
+        let view = client.view();
+        let is_held = |slot: &Slot| {
+            let partition = view.colocated_in.unwrap_or_else(|| view.topology.partitions.partition_of(*slot));
+            view.topology
+                .owner(partition)
+                .is_some_and(|owner| owner.primary == Some(node) || owner.replicas.contains(&node))
+        };
+        self.0.iter().filter(|(slot, _)| is_held(slot)).map(|(_, bytes)| bytes).sum()
+    }
+}
+
+/// Returns the memory that a key takes at least.
+pub(crate) fn memory_cost(key: &[u8], object: &Object, expires: bool) -> u64 {
+    let sum = |elements: &[Vec<u8>]| elements.iter().map(Vec::len).sum::<usize>();
+    let element_bytes = match object {
+        Object::String(value) => return Cost::Memory.of(key.len(), value.len(), expires),
+        Object::List(elements) | Object::Set(elements) => sum(elements),
+        Object::SortedSet(members) => members.iter().map(|(member, _)| member.len() + size_of::<f64>()).sum(),
+        Object::Hash(fields) => fields.iter().map(|field| field.name.len() + field.value.len()).sum(),
+        Object::Stream(stream) => {
+            stream.entries.iter().flat_map(|(_, pairs)| pairs.iter().skip(1).step_by(2)).map(Vec::len).sum()
+        }
+    };
+    Cost::Memory.of(key.len(), 0, expires) + element_bytes as u64
+}
+
+/// The tenant's memory on one node.
+pub(crate) struct Budget {
+    node: NodeId,
+    total_bytes: u64,
+    used_bytes: u64,
+    can_evict: bool,
+}
+
+fn mebibytes(bytes: u64) -> String {
+    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
+}
+
+/// Returns the tenant's budget on each node that reports one.
+async fn budgets(client: &Client) -> Vec<Budget> {
+    let mut budgets = Vec::new();
+    for (node, _) in client.view().topology.nodes.iter().filter(|(_, info)| info.up) {
+        let Some(info) = client.call_on(*node, &Command::new("INFO").arg("memory")).await.ok().and_then(text)
+        else {
+            continue;
+        };
+        let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        let bytes = |name: &str| field(name).and_then(|value| value.parse::<u64>().ok());
+        if let (Some(total_bytes @ 1..), Some(used_bytes)) = (bytes("maxmemory"), bytes("used_memory")) {
+            let can_evict = field("maxmemory_policy") != Some("noeviction");
+            budgets.push(Budget { node: *node, total_bytes, used_bytes, can_evict });
+        }
+    }
+    budgets
+}
+
+fn text(reply: Reply) -> Option<String> {
+    match reply {
+        Reply::Bulk(text) | Reply::Verbatim { text, .. } => Some(String::from_utf8_lossy(&text).into_owned()),
+        _ => None,
+    }
+}
+
+/// Checks that the cluster can store `demand`. `new_keys` returns the demand of the keys that the cluster does not have yet,
+/// which takes long, so it is only called if that decides.
+pub(crate) async fn check(
+    sink: &Sink,
+    demand: &Demand,
+    new_keys: impl AsyncFnOnce() -> Result<Demand>,
+) -> Result<()> {
+    if demand.0.is_empty() {
+        return Ok(());
+    }
+    let client = sink.client().await?;
+    check_quorum(client).await?;
+    let mut tight = Vec::new();
+    for budget in budgets(client).await {
+        let needed = demand.bytes_on(client, budget.node);
+        if needed > budget.total_bytes && !(budget.can_evict && sink.allows_partial) {
+            let remedy = if budget.can_evict {
+                "add memory or nodes, or pass --allow-partial to let it evict keys"
+            } else {
+                "its policy is noeviction, so add memory or nodes"
+            };
+            let (needed, total) = (mebibytes(needed), mebibytes(budget.total_bytes));
+            bail!(
+                "the keys need at least {needed} of memory on node {}, where the tenant's maxmemory is {total}: {remedy}",
+                budget.node
+            );
+        }
+        if !budget.can_evict && budget.used_bytes + needed > budget.total_bytes {
+            tight.push(budget);
+        }
+    }
+    if tight.is_empty() {
+        return Ok(());
+    }
+    let new_keys = new_keys().await?;
+    for Budget { node, total_bytes, used_bytes, .. } in tight {
+        let (growth, free) = (new_keys.bytes_on(client, node), total_bytes.saturating_sub(used_bytes));
+        if growth >= free {
+            let (growth, free) = (mebibytes(growth), mebibytes(free));
+            bail!(
+                "the keys need at least {growth} more memory on node {node}, where the tenant has {free} free: its policy is \
+                 noeviction, so free or add memory"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the tenant's writes need a replica, and the cluster has no node for one.
+async fn check_quorum(client: &Client) -> Result<()> {
+    let view = client.view();
+    if view.quorum && view.topology.nodes.len() == 1 {
+        // The node rejects a write for lack of replicas before it looks at the payload, so this one changes nothing either way.
+        let reply = client.call(&Command::new("RESTORE").arg("predis-import").number(0).arg("")).await;
+        if reply.is_err_and(|error| error.to_string().contains("NOREPLICAS")) {
+            bail!(
+                "the tenant uses quorum, and one node is too few for that: add a node, or run `predis ctl config set min-in-sync 1`"
+            );
+        }
+    }
+    Ok(())
+}

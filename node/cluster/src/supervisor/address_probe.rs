@@ -1,0 +1,87 @@
+//! Sends real commands to the address that a node announces to clients, to learn whether a client could use it.
+
+use crate::vitals;
+use bytes::BytesMut;
+use predis_client::EXCLUSIVE_CONNECTION;
+use predis_io::Connector;
+use predis_meta::{ClusterState, Member};
+use predis_raft::MetaRaft;
+use predis_resp::{Reply, ReplyDecoder, encode_command};
+use predis_server::PROBE_USER;
+use predis_types::{NodeId, Secret, key_slot};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+/// A node that replies with one of these errors is serving, although not this key at this moment.
+const TRANSIENT_ERRORS: [&str; 3] = ["MOVED ", "TRYAGAIN ", "BUSY "];
+
+/// Logs in at a member's client address, checks that the member is the node that replies, and reads a key from it.
+///
+/// # Errors
+/// Returns what a client would run into.
+pub(super) async fn probe(meta: &MetaRaft, member: &Member, timeout: Duration) -> Result<(), String> {
+    let token = vitals::fetch_probe_token(meta, member.id, timeout).await;
+    let key = key_served_by(&meta.published().state, member.id);
+    let exchange = converse(meta, member, token.as_ref(), key.as_deref());
+    tokio::time::timeout(timeout, exchange).await.map_err(|_| format!("no reply within {timeout:?}"))?
+}
+
+/// Returns a key in one of the partitions of which `node` is the primary, if there are any.
+fn key_served_by(state: &ClusterState, node: NodeId) -> Option<String> {
+    let partitions = state.cluster()?.partitions;
+    let is_served = |id| {
+        state
+            .partition(id)
+            .and_then(|partition| partition.primary)
+            .is_some_and(|primary| primary.node == node)
+    };
+    partitions.iter().find(|id| is_served(*id))?;
+    (0u32..)
+        .map(|number| format!("predis:probe:{number}"))
+        .find(|key| is_served(partitions.partition_of(key_slot(key.as_bytes()))))
+}
+
+async fn converse(
+    meta: &MetaRaft,
+    member: &Member,
+    token: Option<&Secret>,
+    key: Option<&str>,
+) -> Result<(), String> {
+    let mut commands: Vec<Vec<&str>> = Vec::new();
+    commands.extend(token.map(|token| vec!["AUTH", PROBE_USER, token.expose()]));
+    // The mark keeps the probe from counting as the traffic of a client.
+    commands.push(vec!["CLIENT", "SETINFO", "LIB-NAME", EXCLUSIVE_CONNECTION]);
+    commands.push(vec!["CLUSTER", "MYID"]);
+    // Unlike other reads, this one does not count as a miss, which the gate would hold against the node.
+    commands.extend(key.map(|key| vec!["OBJECT", "ENCODING", key]));
+    let mut request = BytesMut::new();
+    commands.iter().for_each(|args| encode_command(args, &mut request));
+
+    let connecting = meta.channels().connector().connect(&member.addrs.resp);
+    let mut stream = connecting.await.map_err(|error| error.to_string())?;
+    stream.write_all(&request).await.map_err(|error| error.to_string())?;
+    stream.flush().await.map_err(|error| error.to_string())?;
+    let mut decoder = ReplyDecoder::default();
+    let mut input = BytesMut::new();
+    for args in &commands {
+        let reply = loop {
+            if let Some(reply) = decoder.decode(&mut input).map_err(|_| "the reply is not RESP")? {
+                break reply;
+            }
+            if stream.read_buf(&mut input).await.map_err(|error| error.to_string())? == 0 {
+                return Err("the connection was closed".to_owned());
+            }
+        };
+        match reply {
+            // A node of an older release issues no token, so this is as far as the probe gets.
+            Reply::Error(line) if token.is_none() && line.starts_with("NOAUTH") => return Ok(()),
+            Reply::Error(line) if TRANSIENT_ERRORS.iter().any(|code| line.starts_with(code)) => {}
+            Reply::Error(line) => return Err(format!("{:.100}", line.escape_debug().to_string())),
+            id if args[0] == "CLUSTER" && id != Reply::bulk(member.id.to_cluster_hex()) => {
+                return Err("another server replies there".to_owned());
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
