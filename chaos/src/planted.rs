@@ -88,6 +88,8 @@ pub const CASES: &[Case] = &[
     case(Bug::StreamIdNotPinned, "smart-client", &["stream-skips-nothing"], 1),
     case(Bug::NearTrustIgnored, "smart-client", &["near-cache-bounded"], 1),
     case(Bug::GapNotReported, "smart-client", &["gaps-reported"], 1),
+    case(Bug::RollbackWithoutOldGroup, "rollout-old-group-lost", &["rollouts"], 1),
+    case(Bug::RestoreIgnoresFailover, "restore-under-faults", &["restore-complete"], 1),
 ];
 
 const fn case(bug: Bug, scenario: &'static str, invariants: &'static [&'static str], seed: u64) -> Case {
@@ -107,8 +109,9 @@ mod tests {
     use crate::invariant;
 
     /// What would show with messages in an order that the calls of one node to another hardly ever have: replication's
-    /// state machines are explored with it (`node/replica/tests/integration/stream`).
-    const EXPLORED: [Bug; 2] = [Bug::EpochIgnored, Bug::LogGapIgnored];
+    /// state machines are explored with it (`node/replica/tests/integration/stream`). The health gate needs far more
+    /// traffic than a simulation has, so its bug is caught with modelled nodes (`node/rollout/tests/gate`).
+    const EXPLORED: [Bug; 3] = [Bug::EpochIgnored, Bug::LogGapIgnored, Bug::GateIgnoresOwnPast];
 
     #[test]
     fn every_bug_and_every_invariant_has_a_case() {

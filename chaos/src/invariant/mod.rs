@@ -33,6 +33,7 @@ mod recovered;
 mod remote_catches_up;
 mod replica_resumes;
 mod replicas_equal;
+mod restore_complete;
 mod rollouts;
 mod smart_client;
 mod staleness;
@@ -124,5 +125,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(smart_client::StreamSkipsNothing::default()),
         Box::new(smart_client::NearCacheBounded::default()),
         Box::new(smart_client::GapsReported::default()),
+        Box::new(restore_complete::RestoreComplete::default()),
     ]
 }

@@ -3,7 +3,7 @@
 use super::Invariant;
 use crate::world::World;
 use predis_meta::ClusterState;
-use predis_rollout::{Phase, Rollout};
+use predis_rollout::{Phase, Rollout, members_of};
 use std::sync::Arc;
 
 fn last(world: &World) -> Option<(Rollout, Arc<ClusterState>)> {
@@ -28,6 +28,9 @@ impl Invariant for Rollouts {
         }
         match (last.phase, last.moved(&state)) {
             (Phase::Done, moved) if moved == state.partitions().len() => Ok(()),
+            // The other group takes over by itself if the serving one is lost after the rollout.
+            (Phase::Returned, _) if members_of(&state, &last.terms.from).is_empty() => Ok(()),
+            (Phase::Done, 0) if members_of(&state, &last.terms.to).is_empty() => Ok(()),
             (Phase::Returned, 0) if !last.reason.is_empty() => Ok(()),
             (phase, moved) => {
                 Err(format!("rollout {} is {phase}, and {moved} partitions are moved", last.number))

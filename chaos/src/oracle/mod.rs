@@ -215,6 +215,13 @@ pub enum Observed {
         /// Whether it is.
         there: bool,
     },
+    /// A restore has ended, and its keys were looked up.
+    Restored {
+        /// When it began.
+        started: Duration,
+        /// The keys that were not found.
+        missing: Vec<String>,
+    },
     /// The smart client's blocking XREAD got a reply.
     StreamRead {
         /// When the call began.

@@ -49,6 +49,7 @@ mod region_cut_off;
 mod region_links;
 mod region_lost;
 mod restart_when_ready;
+mod restore_under_faults;
 mod rolling_restart;
 mod rolling_upgrade;
 mod rollouts_under_faults;
@@ -186,6 +187,8 @@ pub const ALL: &[Scenario] = &[
     region_links::STALE_STANDBY,
     region_bandwidth::SCENARIO,
     smart_client::SCENARIO,
+    rollouts_under_faults::OLD_GROUP_LOST,
+    restore_under_faults::SCENARIO,
 ];
 
 /// How many nodes most scenarios start with.
@@ -225,6 +228,7 @@ const fn near(count: u64) -> Nodes {
         has_lists: false,
         has_large_value: false,
         has_smart_client: false,
+        has_restore: false,
         transfers: Transfers::None,
         log: LogMode::Off,
         settings: &[],

@@ -1,11 +1,13 @@
-//! Operators start rollouts, several at once and again and again, while nodes are cut off and crash, and leaders are lost.
+//! Operators start rollouts, several at once and again and again, while nodes are cut off and crash, leaders are lost, or
+//! the old group disappears.
 
-use super::{FIVE, Nodes, Scenario, Script, between, during, scatter};
+use super::{FIVE, Nodes, Scenario, Script, at, between, during, scatter};
 use crate::{
     fault::{self, Victim},
     world::{Layout, World},
 };
 use predis_types::{Rng, SplitMix64};
+use std::time::Duration;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "rollouts-under-faults",
@@ -26,5 +28,33 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     };
     during(&mut script, between(rng, 2_000, 7_000), lasts, episode);
     scatter(&mut script, rng, (&fault::passing(), nodes), 2, (3_000, 9_000));
+    script
+}
+
+pub(super) const OLD_GROUP_LOST: Scenario = Scenario {
+    name: "rollout-old-group-lost",
+    about: "the old group is gone for good in the middle of a rollout, and an operator forgets it",
+    nodes: Nodes { layout: Layout { green: &[4, 5], ..FIVE.layout }, ..FIVE },
+    excuses: &[],
+    script: lose_old_group,
+};
+
+fn lose_old_group(rng: &mut SplitMix64, _: u64) -> Script {
+    let mut script = Script::new();
+    // The Raft voters must survive, so the group that is lost is green, on the way back.
+    script.push(at(between(rng, 2_000, 2_500), World::roll_out));
+    let started = between(rng, 9_000, 9_500);
+    script.push(at(started, World::roll_out));
+    let lost = started + between(rng, 500, 4_000);
+    for node in [4, 5] {
+        script.push(at(lost, move |world: &mut World| {
+            world.crash(node);
+            world.never_return(node);
+        }));
+        // The cluster refuses until the node has neither a vote nor a replica.
+        for attempt in 1..=6 {
+            script.push(at(lost + Duration::from_secs(attempt), move |world: &mut World| world.forget(node)));
+        }
+    }
     script
 }

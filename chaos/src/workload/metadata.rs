@@ -1,6 +1,6 @@
 //! Metadata writes and reads from inside each node, through the same calls that its own agents use.
 
-use super::{models, settings, tenant};
+use super::{models, restore, settings, tenant};
 use crate::{
     oracle::{Observed, Oracle},
     world::{CacheUse, Layout},
@@ -35,6 +35,9 @@ pub async fn metadata(node: u64, meta: MetaRaft, layout: Layout, seed: u64, orac
     }
     if layout.has_models {
         tokio::spawn(models::models(meta.clone(), !seed, oracle.clone()));
+    }
+    if layout.has_restore && node == 1 {
+        tokio::spawn(restore::run(node, meta.clone(), oracle.clone()));
     }
     settings::make(&meta, layout.settings).await;
     let mut rng = SplitMix64::new(seed);

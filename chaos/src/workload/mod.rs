@@ -14,7 +14,7 @@
 //!         21     journal: large keys in one partition  tenant q, quorum    durable, log-durable
 //!         22     large_value: one value of several MiB default tenant, async     remote-catches-up
 //!         23     smart_client: an application          tenant q, quorum    stream-skips-nothing, near-cache-bounded, gaps-reported
-//! inside nodes   metadata, models; and one of them makes the tenants
+//! inside nodes   metadata, models, restore; and one of them makes the tenants
 //! ```
 //! Clients 2, 5, 12 and 14 to 18 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
 //! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
@@ -33,6 +33,7 @@ mod models;
 mod pairs;
 mod queue;
 mod registers;
+mod restore;
 mod session;
 mod settings;
 mod smart_client;

@@ -46,6 +46,8 @@ pub struct Layout {
     pub has_large_value: bool,
     /// Whether an application uses `predis-client`.
     pub has_smart_client: bool,
+    /// Whether node 1 restores keys through the admin API. It must not fail.
+    pub has_restore: bool,
     /// Whether clients transfer amounts between accounts in different slots.
     pub transfers: Transfers,
     /// Whether the append-only log is on, and when it syncs.

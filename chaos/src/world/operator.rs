@@ -30,6 +30,14 @@ impl World {
         self.note("rollout".to_owned());
     }
 
+    /// Has an operator ask the leader to forget a node.
+    pub fn forget(&mut self, node: u64) {
+        let leader = self.leader().and_then(|leader| self.hosts.get(&leader));
+        if let Some((leader, id)) = leader.zip(self.hosts.get(&node).and_then(Host::id)) {
+            leader.order(Order::Forget(id.0));
+        }
+    }
+
     /// Looks after the cluster, if it is time to.
     pub(super) fn attend(&mut self) {
         let now = self.elapsed();

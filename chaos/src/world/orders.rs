@@ -6,8 +6,8 @@ use predis_meta::{Action, MetaCommand};
 use predis_node::Status;
 use predis_proto::admin::WaitReason;
 use predis_proto::admin::{
-    AcceptLossReply, AcceptLossRequest, RecoverReply, RecoverRequest, RolloutTerms, SetConfigReply,
-    SetConfigRequest, StartRolloutReply, StartRolloutRequest, StatusRequest, Wait,
+    AcceptLossReply, AcceptLossRequest, ForgetRequest, RecoverReply, RecoverRequest, RolloutTerms,
+    SetConfigReply, SetConfigRequest, StartRolloutReply, StartRolloutRequest, StatusRequest, Wait,
     cluster_client::ClusterClient, config_client::ConfigClient, rollouts_client::RolloutsClient,
 };
 use predis_raft::{CallError, MetaRaft};
@@ -32,6 +32,8 @@ pub(crate) enum Order {
     Set(&'static str, String),
     /// A rollout to the group that does not hold the partitions.
     RollOut,
+    /// That the member with this id is forgotten.
+    Forget(u64),
     /// That partitions which only have asynchronous copies left go on from those in a region, the members that are named
     /// being given up.
     Recover(&'static str, Vec<u64>),
@@ -73,6 +75,14 @@ impl Orders {
                 }
                 Some(Order::RollOut) => {
                     let _ = roll_out(node, meta).await;
+                }
+                Some(Order::Forget(node_id)) => {
+                    let request = ForgetRequest { node_id };
+                    let forget = |line| async move { ClusterClient::new(line).forget(request).await };
+                    let _ = meta
+                        .channels()
+                        .call(&format!("{}:{GRPC_PORT}", host_name(node)), LIMIT, forget)
+                        .await;
                 }
                 Some(Order::Recover(region, lost)) => {
                     let _ = recover(node, meta, region, lost).await;
