@@ -2,6 +2,7 @@
 
 import itertools
 from collections import Counter
+from contextlib import suppress
 
 import pytest
 import redis
@@ -124,8 +125,28 @@ def test_failures_at_blues_proxy_count_against_the_green_node(lab):
     with repeating(*(reader(first.connect(), outcomes) for _ in range(40)), interval=0.05):
         status = run_rollout(first, "--step", "50%", "--every", "20s")
     assert status["last"]["phase"] == "returned"
-    assert "calls failed for lack of service" in status["last"]["reason"]
+    assert "calls failed because they were not served" in status["last"]["reason"]
     assert "moves 100%" not in history(status)
+
+
+def test_rejected_transactions_fail_the_gate(lab):
+    blue = lab.cluster(size=1, bootstrap_flags=["--policy", "noeviction", "--partitions", "32"])
+    green = add_green(lab, blue, size=1)[0]
+    numbers = itertools.count()
+
+    def transact():
+        key = f"key:{next(numbers) % KEYS}"
+        transaction = blue[0].client.pipeline()
+        for _ in range(10):
+            transaction.set(key, "v" * 1000)
+        with suppress(redis.ResponseError):
+            transaction.execute()
+
+    with repeating(transact):
+        blue[0].ctl(*START, "--step", "50%", "--until", "50%", "--every", "5s")
+        green.client.config_set("maxmemory", "64kb")
+        wait_until(lambda: last(blue[0])["phase"] != "paused", "the gate has failed")
+    assert "calls failed" in last(blue[0])["reason"]
 
 
 def test_traffic_that_cannot_follow_its_partitions_fails_the_gate(lab, cluster):

@@ -51,7 +51,7 @@ fn lose_old_group(rng: &mut SplitMix64, _: u64) -> Script {
             world.crash(node);
             world.never_return(node);
         }));
-        // The cluster refuses until the node has neither a vote nor a replica.
+        // The cluster rejects this until the node has neither a vote nor a replica.
         for attempt in 1..=6 {
             script.push(at(lost + Duration::from_secs(attempt), move |world: &mut World| world.forget(node)));
         }

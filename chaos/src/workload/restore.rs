@@ -27,7 +27,7 @@ struct Restore {
     keys: Vec<String>,
 }
 
-/// Restores new keys until told to be quiet.
+/// Restores new keys until the faults have healed.
 pub(super) async fn run(node: u64, meta: MetaRaft, oracle: Arc<Mutex<Oracle>>) {
     let Some(partitions) = meta.published().state.cluster().map(|cluster| cluster.partitions) else { return };
     let mut restore = Restore { meta, partitions, token: 0, keys: Vec::new() };

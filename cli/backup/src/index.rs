@@ -30,7 +30,7 @@ pub struct Index {
     pub settings: BTreeMap<String, String>,
     /// Its files, by partition.
     pub files: Vec<FileEntry>,
-    /// The partitions that lost keys while the backup was taken, so that their files may lack them. Left out if there are none.
+    /// The partitions that lost keys while the backup was taken, so that their files may lack them. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_partitions: Vec<u16>,
     /// SHA-256 of this index as compact JSON with an empty checksum, in hexadecimal digits.

@@ -1,6 +1,6 @@
 //! `predis ctl import`: the arguments, signal handling and output of an import. `predis_import` does the work.
 
-use crate::{answer::Answer, bar::Steps, session::Session, target::Target};
+use crate::{answer::Answer, backup::Members, bar::Steps, session::Session, target::Target};
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use predis_cli_common::{failure::Failure, output, stop::Signals};
@@ -79,8 +79,9 @@ async fn from_file(path: &str, sink: &Sink) -> anyhow::Result<Vec<Count>> {
 
 /// Imports from a server. The first signal finishes the import, and a second one aborts it.
 async fn from_server(session: &Session, source: &Source, sink: &Sink) -> anyhow::Result<Vec<Count>> {
-    let losses = async || session.status(false).await.ok().map(|status| status.partitions_lost);
-    let losses_before = losses().await;
+    // Only an operator's token may read the cluster's status.
+    let members = Members::find(session).await.ok();
+    let losses_before = members.as_ref().map(|members| members.status().partitions_lost);
     let mut signals = Signals::install()?;
     let stopping = Cell::new(false);
     let second_signal = async {
@@ -94,8 +95,14 @@ async fn from_server(session: &Session, source: &Source, sink: &Sink) -> anyhow:
         signal = second_signal => bail!("{signal}"),
     };
     // The counts can agree although replayed commands have recreated lost collections only in part.
-    if losses_before.is_some() && losses().await > losses_before {
-        bail!("a partition lost its data meanwhile: flush the tenant and start the import again");
+    match members {
+        Some(members) => {
+            let status = members.now().await.map_err(|failure| anyhow!("{failure}"))?;
+            if Some(status.partitions_lost) > losses_before {
+                bail!("a partition lost its data meanwhile: flush the tenant and start the import again");
+            }
+        }
+        None => sink.note_failovers().await,
     }
     Ok(counts)
 }

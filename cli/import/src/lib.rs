@@ -14,6 +14,7 @@
 mod deadlines;
 mod feed;
 mod framing;
+mod info;
 mod live;
 mod plan;
 mod preflight;

@@ -3,6 +3,7 @@
 use crate::{
     Event,
     feed::Feed,
+    info::Info,
     plan::{Plan, Step, plan},
     replay::Replay,
     report::Count,
@@ -12,6 +13,7 @@ use crate::{
 };
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use predis_client::NodeId;
 use std::{
     cell::Cell,
     time::{Duration, Instant},
@@ -39,6 +41,8 @@ pub async fn import_live(source: &Source, sink: &Sink, stopping: &Cell<bool>) ->
     let mut replay = Replay::new(sink, source.connect().await?, copied.selected);
     let keys = sink.report.borrow().keys;
     sink.emit(Event::Following { addr: &source.addr, keys });
+    let client = sink.client().await?;
+    let stats_before = Info::of_nodes(client, "stats").await;
     let mut asked = Instant::now();
     while !stopping.get() {
         advance(&mut feed, &mut replay, u64::MAX).await?;
@@ -64,6 +68,13 @@ pub async fn import_live(source: &Source, sink: &Sink, stopping: &Cell<bool>) ->
             break;
         }
     }
+    // A replayed command may have recreated an evicted key in part, which no count reveals.
+    let evicted = |(node, now): (NodeId, Info)| {
+        let before = stats_before.get(&node).and_then(|before| before.number("evicted_keys"));
+        Some(now.number("evicted_keys")?.saturating_sub(before.unwrap_or(0)))
+    };
+    let evictions = Info::of_nodes(client, "stats").await.into_iter().filter_map(evicted).sum::<u64>();
+    sink.report.borrow_mut().missing += evictions;
     if feed.batch(u64::MAX).await.is_ok_and(|later| later.iter().any(|args| is_clients_write(args))) {
         sink.note(
             "the source is still receiving writes: those after the end of the import are not in the cluster",

@@ -1,10 +1,10 @@
-//! Refuses an import that cannot work, before it writes anything.
+//! Rejects an import that cannot work, before it writes anything.
 //!
-//! The memory that keys need is estimated from below, so an import that would fit is never refused.
+//! The memory that keys need is estimated from below, so an import that would fit is never rejected.
 
-use crate::sink::Sink;
+use crate::{info::Info, sink::Sink};
 use anyhow::{Result, bail};
-use predis_client::{Client, Command, NodeId, Reply};
+use predis_client::{Client, Command, NodeId};
 use predis_rdb::{Entry, Object};
 use predis_shard::Cost;
 use predis_types::{Slot, key_slot};
@@ -12,31 +12,37 @@ use std::collections::BTreeMap;
 
 /// The memory that some keys need, in bytes, by hash slot.
 #[derive(Clone, Default)]
-pub(crate) struct Demand(BTreeMap<Slot, u64>);
+pub(crate) struct Demand {
+    all: BTreeMap<Slot, u64>,
+    /// The part of it that keys without an expiry time need.
+    lasting: BTreeMap<Slot, u64>,
+}
 
 impl Demand {
     /// Adds a key, or a piece of one.
     pub(crate) fn add(&mut self, entry: &Entry) {
         if let Ok(object) = &entry.object {
-            self.add_bytes(&entry.key, memory_cost(&entry.key, object, entry.expire_at_ms.is_some()));
+            let expires = entry.expire_at_ms.is_some();
+            self.add_bytes(&entry.key, memory_cost(&entry.key, object, expires), expires);
         }
     }
 
-    pub(crate) fn add_bytes(&mut self, key: &[u8], bytes: u64) {
-        *self.0.entry(key_slot(key)).or_default() += bytes;
+    pub(crate) fn add_bytes(&mut self, key: &[u8], bytes: u64, expires: bool) {
+        *self.all.entry(key_slot(key)).or_default() += bytes;
+        *self.lasting.entry(key_slot(key)).or_default() += if expires { 0 } else { bytes };
     }
+}
 
-    /// Returns the memory that the keys take on one node, in its primaries and in its replicas.
-    fn bytes_on(&self, client: &Client, node: NodeId) -> u64 {
-        let view = client.view();
-        let is_held = |slot: &Slot| {
-            let partition = view.colocated_in.unwrap_or_else(|| view.topology.partitions.partition_of(*slot));
-            view.topology
-                .owner(partition)
-                .is_some_and(|owner| owner.primary == Some(node) || owner.replicas.contains(&node))
-        };
-        self.0.iter().filter(|(slot, _)| is_held(slot)).map(|(_, bytes)| bytes).sum()
-    }
+/// Returns how much of `bytes` one node stores, in its primaries and in its replicas.
+fn bytes_on(client: &Client, node: NodeId, bytes: &BTreeMap<Slot, u64>) -> u64 {
+    let view = client.view();
+    let is_held = |slot: &Slot| {
+        let partition = view.colocated_in.unwrap_or_else(|| view.topology.partitions.partition_of(*slot));
+        view.topology
+            .owner(partition)
+            .is_some_and(|owner| owner.primary == Some(node) || owner.replicas.contains(&node))
+    };
+    bytes.iter().filter(|(slot, _)| is_held(slot)).map(|(_, bytes)| bytes).sum()
 }
 
 /// Returns the memory that a key takes at least.
@@ -60,6 +66,8 @@ pub(crate) struct Budget {
     total_bytes: u64,
     used_bytes: u64,
     can_evict: bool,
+    /// Whether only keys with an expiry time may be evicted.
+    is_volatile: bool,
 }
 
 fn mebibytes(bytes: u64) -> String {
@@ -68,44 +76,43 @@ fn mebibytes(bytes: u64) -> String {
 
 /// Returns the tenant's budget on each node that reports one.
 async fn budgets(client: &Client) -> Vec<Budget> {
-    let mut budgets = Vec::new();
-    for (node, _) in client.view().topology.nodes.iter().filter(|(_, info)| info.up) {
-        let Some(info) = client.call_on(*node, &Command::new("INFO").arg("memory")).await.ok().and_then(text)
-        else {
-            continue;
-        };
-        let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        let bytes = |name: &str| field(name).and_then(|value| value.parse::<u64>().ok());
-        if let (Some(total_bytes @ 1..), Some(used_bytes)) = (bytes("maxmemory"), bytes("used_memory")) {
-            let can_evict = field("maxmemory_policy") != Some("noeviction");
-            budgets.push(Budget { node: *node, total_bytes, used_bytes, can_evict });
-        }
-    }
-    budgets
-}
-
-fn text(reply: Reply) -> Option<String> {
-    match reply {
-        Reply::Bulk(text) | Reply::Verbatim { text, .. } => Some(String::from_utf8_lossy(&text).into_owned()),
-        _ => None,
-    }
+    let budget = |(node, info): (NodeId, Info)| {
+        let policy = info.field("maxmemory_policy")?;
+        Some(Budget {
+            node,
+            total_bytes: info.number("maxmemory").filter(|bytes| *bytes > 0)?,
+            used_bytes: info.number("used_memory")?,
+            can_evict: policy != "noeviction",
+            is_volatile: policy.starts_with("volatile-"),
+        })
+    };
+    Info::of_nodes(client, "memory").await.into_iter().filter_map(budget).collect()
 }
 
 /// Checks that the cluster can store `demand`. `new_keys` returns the demand of the keys that the cluster does not have yet,
-/// which takes long, so it is only called if that decides.
+/// which takes long, so it is called only if the result depends on it.
 pub(crate) async fn check(
     sink: &Sink,
     demand: &Demand,
     new_keys: impl AsyncFnOnce() -> Result<Demand>,
 ) -> Result<()> {
-    if demand.0.is_empty() {
+    if demand.all.is_empty() {
         return Ok(());
     }
     let client = sink.client().await?;
     check_quorum(client).await?;
     let mut tight = Vec::new();
     for budget in budgets(client).await {
-        let needed = demand.bytes_on(client, budget.node);
+        let needed = bytes_on(client, budget.node, &demand.all);
+        let lasting = bytes_on(client, budget.node, &demand.lasting);
+        if budget.is_volatile && lasting > budget.total_bytes {
+            let (lasting, total) = (mebibytes(lasting), mebibytes(budget.total_bytes));
+            bail!(
+                "keys without an expiry time need at least {lasting} of memory on node {}, where the tenant's maxmemory is \
+                 {total}: its policy cannot evict them, so add memory or nodes",
+                budget.node
+            );
+        }
         if needed > budget.total_bytes && !(budget.can_evict && sink.allows_partial) {
             let remedy = if budget.can_evict {
                 "add memory or nodes, or pass --allow-partial to let it evict keys"
@@ -127,7 +134,7 @@ pub(crate) async fn check(
     }
     let new_keys = new_keys().await?;
     for Budget { node, total_bytes, used_bytes, .. } in tight {
-        let (growth, free) = (new_keys.bytes_on(client, node), total_bytes.saturating_sub(used_bytes));
+        let (growth, free) = (bytes_on(client, node, &new_keys.all), total_bytes.saturating_sub(used_bytes));
         if growth >= free {
             let (growth, free) = (mebibytes(growth), mebibytes(free));
             bail!(

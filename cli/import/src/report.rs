@@ -91,8 +91,8 @@ pub struct Report {
     pub replayed: u64,
     /// The number of times that a key was copied because a command on it could not be replayed.
     pub copied_again: u64,
-    /// The number of keys of the snapshot that were written, and that a lookup afterwards did not find. The lookup is only made if
-    /// the tenant had other keys, which would make up for them in the counts.
+    /// The number of keys that the counts may not reveal as missing: those of the snapshot that a lookup did not find in a tenant
+    /// that had other keys, and those that the cluster evicted during the replay.
     pub missing: u64,
     /// Data that could not be imported. Any entry makes the import fail at its end.
     pub skipped: Messages,

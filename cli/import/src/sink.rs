@@ -92,6 +92,8 @@ struct Opened {
     client: Client,
     /// The number of keys that it had before the import.
     before: Cell<u64>,
+    /// The sum of the partitions' epochs at that time.
+    epochs: u64,
 }
 
 /// How a sink reaches the cluster.
@@ -112,7 +114,7 @@ pub struct Sink {
     written: Cell<bool>,
     /// The partitions with writes that their replicas are not known to have.
     unconfirmed: RefCell<WriteEpochs>,
-    /// Whether keys may be evicted to make room for others.
+    /// Whether keys may be evicted to free memory for others.
     pub(crate) allows_partial: bool,
     /// Whether the cluster accepts collections in pieces, once that has been asked.
     accepts_pieces: OnceCell<bool>,
@@ -182,6 +184,17 @@ impl Sink {
         }
     }
 
+    /// Adds a note if a primary has changed since the import began. Call it if there is no other way to rule out a loss of data.
+    pub async fn note_failovers(&self) {
+        if self
+            .open(Database::FIRST)
+            .await
+            .is_ok_and(|opened| opened.client.view().topology.epochs() != opened.epochs)
+        {
+            self.note("primaries changed during the import: have an operator check that `predis ctl cluster status` shows no new loss");
+        }
+    }
+
     /// Returns true if any write was sent to the cluster.
     pub fn has_written(&self) -> bool {
         self.written.get()
@@ -206,7 +219,7 @@ impl Sink {
             Target::Client(client) => client.select(database),
         };
         let before = Cell::new(size(&client).await?);
-        Ok(Opened { client, before })
+        Ok(Opened { epochs: client.view().topology.epochs(), client, before })
     }
 
     /// Checks that the cluster is reachable and accepts the credentials.

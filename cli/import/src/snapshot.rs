@@ -1,7 +1,9 @@
 //! Loads an RDB file. It is read once to verify it, once to write its keys, and again to repeat or check those writes.
 
 use crate::{
-    Event, framing, now_ms,
+    Event,
+    deadlines::NEVER,
+    framing, now_ms,
     preflight::{self, Demand},
     report::{Count, named},
     sink::{FLIGHT_BYTES, FLIGHT_CALLS, MAX_PASSES, PIECE_SIZE, Sink, Value, locate},
@@ -186,7 +188,10 @@ pub(crate) async fn copy(file: &File, verified: &Verified, sink: &Sink) -> Resul
         if passes == MAX_PASSES {
             bail!("partitions kept changing their primaries during {MAX_PASSES} attempts");
         }
-        sink.note(format!("{} partitions changed their primary, and get their keys again", lost.len()));
+        sink.note(format!(
+            "the primary changed in {} of the partitions: writing their keys again",
+            lost.len()
+        ));
         write_again(file, verified, sink, &lost).await?;
     }
     if sink.had_keys() && sink.report.borrow().skipped.named.is_empty() {
@@ -242,7 +247,7 @@ async fn find_missing(file: &File, verified: &Verified, sink: &Sink) -> Result<(
         for ((_, key, value), exists) in values.iter().zip(found) {
             if !exists && !value.deadline.is_due(now_ms()) {
                 count += u64::from(!value.is_continuation());
-                demand.add_bytes(key, value.memory_cost);
+                demand.add_bytes(key, value.memory_cost, value.deadline.key_ms != NEVER);
             }
         }
         Ok(())

@@ -96,7 +96,7 @@ impl fmt::Display for Check {
         write!(f, "{:.1}% of {whose} ", 100.0 * self.new.ratio())?;
         match self.measure {
             Measure::Errors => write!(f, "calls failed"),
-            Measure::Outages => write!(f, "calls failed for lack of service"),
+            Measure::Outages => write!(f, "calls failed because they were not served"),
             Measure::Latency { threshold_us } => write!(f, "calls took over {} ms", threshold_us / 1000),
             Measure::Misses => write!(f, "reads missed"),
             Measure::Traffic => return write!(f, "traffic stopped when it moved"),

@@ -94,8 +94,8 @@ pub struct Rollout {
     pub is_stuck: bool,
     /// The latest changes, also of earlier rollouts: when, in milliseconds since the Unix epoch, and in words.
     pub history: VecDeque<(u64, String)>,
-    /// The highest node id when it started, which tells the old group's nodes from those that join it later. It is `None` once
-    /// a release without this field has changed the rollout.
+    /// The highest node id when it started, which tells the old group's nodes from those that join it later. An older release
+    /// drops the field, and the next leader that knows it sets it again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub newest_member: Option<NodeId>,
 }
@@ -174,7 +174,7 @@ impl Rollout {
             reason: String::new(),
             is_stuck: false,
             history,
-            newest_member: state.nodes().keys().next_back().copied(),
+            newest_member: None,
         };
         Ok(next.agree(state, at_ms, &words))
     }
@@ -253,7 +253,7 @@ impl Rollout {
             Phase::Done | Phase::Returned => String::new(),
             _ if !self.can_return(state) => {
                 format!(
-                    "{from} has no active node to roll back to: start or activate its nodes, or {keep_new}"
+                    "{from} has too few active nodes for a rollback: start or activate its nodes, or {keep_new}"
                 )
             }
             Phase::Running => "to abandon it, run `predis ctl rollouts back`".to_owned(),
@@ -268,14 +268,17 @@ impl Rollout {
         }
     }
 
-    /// Returns true if the old group has a node that can take the partitions back. One that has joined the group since it lost
-    /// its replicas does not count, because it would take all partitions from the healthy group that has them.
+    /// Returns true if the old group can take the partitions back. Once it has lost its replicas, that needs enough of its own
+    /// nodes for the replication factor. A newcomer, or the first node to return, would take all partitions from a healthy group.
     pub(crate) fn can_return(&self, state: &ClusterState) -> bool {
-        let has_replicas = in_sync_counts(state).contains_key(&self.terms.from);
-        let is_usable = |member: &&Member| {
-            member.is_up() && member.mode == Mode::Active && (has_replicas || self.was_member(member))
-        };
-        members_of(state, &self.terms.from).iter().any(is_usable)
+        let is_usable = |member: &&Member| member.is_up() && member.mode == Mode::Active;
+        let mut members = members_of(state, &self.terms.from);
+        if in_sync_counts(state).contains_key(&self.terms.from) {
+            return members.iter().any(is_usable);
+        }
+        members.retain(|member| self.was_member(member));
+        let replication_factor = state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
+        members.iter().copied().filter(is_usable).count() >= members.len().clamp(1, replication_factor)
     }
 
     /// Returns true if the old group is gone for good, and the new one has taken over.
@@ -305,6 +308,12 @@ impl Rollout {
     /// What puts this in place of the state's.
     pub(crate) fn agree(mut self, state: &ClusterState, at_ms: u64, words: &str) -> Action {
         self.history.push_back((at_ms, format!("rollout {} {words}", self.number)));
+        self.store(state)
+    }
+
+    /// Returns the change that stores the rollout, with as much of its history as fits.
+    pub(crate) fn store(mut self, state: &ClusterState) -> Action {
+        self.newest_member = self.newest_member.or(state.nodes().keys().next_back().copied());
         loop {
             let text = serde_json::to_string(&self).unwrap_or_default();
             if text.len() <= limits::MAX_CONFIG_VALUE_BYTES || self.history.pop_front().is_none() {

@@ -278,7 +278,7 @@ fn continue_rollback(
             let event = format!("is stuck: {moved} partitions have not come back to {}", rollout.terms.from);
             Some(Rollout { is_stuck: true, ..rollout }.agree(state, at_ms, &event))
         }
-        _ => None,
+        _ => rollout.newest_member.is_none().then(|| rollout.store(state)),
     }
 }
 

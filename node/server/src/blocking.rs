@@ -102,7 +102,9 @@ async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Resu
     insight::measure(connection, 1, 0, |_| Some(Executed { spec, args, reply: &[] }));
     let result = result.map(|reply| spec.shape(args.len(), reply, blocked.caller.protocol));
     connection.route.push(blocked.location.partition);
-    connection.count_calls(&connection.route, result.is_ok().into(), 0);
+    if result.is_ok() {
+        connection.count_call(&connection.route, 0);
+    }
     Box::pin(connection.complete(spec, result)).await?;
     connection.route.clear();
     Ok(())

@@ -103,7 +103,7 @@ enum BatchEnd {
     /// The batch has buffered many replies, made eviction necessary, kept its thread for long, or halted its connection.
     Full,
     /// The next request exceeds the tenant's rate limit.
-    OverQuota(&'static CommandSpec, Error),
+    OverQuota(&'static CommandSpec, PartitionId, Error),
     /// The next request has to wait for this partition. At the proxy, it may have been rejected for any other reason too.
     Wait(PartitionId),
     /// The next request is not a plain command on keys. At the proxy, it may also be one that another node serves.
@@ -197,7 +197,9 @@ impl<'p> Pipeline<'p> {
                     self.connection.flush_if_full().await?;
                     yield_now().await;
                 }
-                BatchEnd::OverQuota(spec, error) => self.reject_next(Some(spec), error).await?,
+                BatchEnd::OverQuota(spec, partition, error) => {
+                    self.reject_next(Some(spec), partition, error).await?
+                }
                 BatchEnd::Wait(_) if is_proxy => return self.forward_remaining().await,
                 BatchEnd::Other(plan) if is_proxy && self.connection.segment_partition(&plan).is_some() => {
                     return self.forward_remaining().await;
@@ -297,7 +299,7 @@ impl<'p> Pipeline<'p> {
                         Err(reason) => break 'batch reason,
                     }
                 } else if let Some(error) = dispatch::over_quota(command.spec, identity, now_us) {
-                    break 'batch BatchEnd::OverQuota(command.spec, error);
+                    break 'batch BatchEnd::OverQuota(command.spec, command.partition, error);
                 } else {
                     self.execute_command(&mut batch, &mut kept, command, is_readonly)
                 };
@@ -471,7 +473,7 @@ impl<'p> Pipeline<'p> {
             }
         }
         if connection.counts_traffic() {
-            executed().for_each(|reply| connection.count_calls(&[reply.partition], 1, nanos_each));
+            executed().for_each(|reply| connection.count_call(&[reply.partition], nanos_each));
         }
     }
 
@@ -513,17 +515,22 @@ impl<'p> Pipeline<'p> {
             return Ok(());
         };
         let error = if rejection == Rejection::Busy { Error::Busy } else { Error::TryAgain };
-        self.connection.route.push(partition);
-        self.reject_next(lookup(self.requests.get(self.next)).ok(), error).await?;
-        self.connection.route.clear();
-        Ok(())
+        self.reject_next(lookup(self.requests.get(self.next)).ok(), partition, error).await
     }
 
-    /// Rejects the next request and moves past it.
-    async fn reject_next(&mut self, spec: Option<&CommandSpec>, error: Error) -> io::Result<()> {
+    /// Rejects the next request, which concerns `partition`, and moves past it.
+    async fn reject_next(
+        &mut self,
+        spec: Option<&CommandSpec>,
+        partition: PartitionId,
+        error: Error,
+    ) -> io::Result<()> {
         self.connection.session.clear_caching_override();
         self.next += 1;
-        self.connection.reject(spec, error).await
+        self.connection.route.push(partition);
+        self.connection.reject(spec, error).await?;
+        self.connection.route.clear();
+        Ok(())
     }
 
     /// Hands the remaining requests to the proxy, which sends each to the node that serves it.

@@ -112,14 +112,14 @@ impl Connection {
         route
     }
 
-    /// Counts `calls` commands on `route` that took `nanos` each.
+    /// Counts a command or a transaction on `route` that took `nanos`.
     #[inline]
-    pub(crate) fn count_calls(&self, route: &[PartitionId], calls: u64, nanos: u64) {
+    pub(crate) fn count_call(&self, route: &[PartitionId], nanos: u64) {
         if self.counts_traffic() {
             for counters in route.iter().map(|partition| self.counters(*partition)) {
-                counters.calls.fetch_add(calls, Relaxed);
+                counters.calls.fetch_add(1, Relaxed);
                 if let Some(bucket) = slow_bucket(nanos / 1000) {
-                    counters.slow[bucket].fetch_add(calls, Relaxed);
+                    counters.slow[bucket].fetch_add(1, Relaxed);
                 }
             }
         }
@@ -128,6 +128,8 @@ impl Connection {
     /// Counts an error reply for the partitions in [`Connection::route`]. A rejected command is also counted as a call.
     #[cold]
     pub(crate) fn count_error(&self, message: &str, is_rejection: bool) {
+        // A transaction that the node rejected counts by the reason for that.
+        let message = message.strip_prefix("EXECABORT Transaction discarded because of: ").unwrap_or(message);
         let code = message.split(' ').next().unwrap_or_default();
         if HARMLESS_ERRORS.contains(&code) || self.session.is_from_proxy.load(Relaxed) {
             return;
@@ -137,7 +139,9 @@ impl Connection {
         for counters in self.route.iter().map(|partition| self.counters(*partition)).chain(unrouted) {
             if is_outage { &counters.outages } else { &counters.errors }.fetch_add(1, Relaxed);
         }
-        self.count_calls(&self.route, is_rejection.into(), 0);
+        if is_rejection {
+            self.count_call(&self.route, 0);
+        }
     }
 
     fn counters(&self, partition: PartitionId) -> &Counters {

@@ -1595,7 +1595,7 @@ pub struct GateEvaluation {
 /// One comparison of the new group with the old group. Ratios are from 0 to 1, and lower is better.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GateCheck {
-    /// `errors` (calls that failed), `outages` (those of them that failed for lack of service), `latency` (commands on keys that
+    /// `errors` (calls that failed), `outages` (those of them that failed because they were not served), `latency` (commands on keys that
     /// took longer than `threshold_us`), `misses` (reads that missed), `traffic` (expected calls that did not arrive), or `probes`
     /// (the leader's requests to the worst node of the new group that took longer than `threshold_us`).
     #[prost(string, tag = "1")]
@@ -3018,7 +3018,7 @@ pub mod rollouts_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Rollouts", "Start"));
             self.inner.unary(req, path, codec).await
         }
-        /// Pauses, resumes or rolls back the current rollout. Role: admin.
+        /// Pauses, resumes, rolls back or finishes the current rollout. Role: admin.
         pub async fn steer(
             &mut self,
             request: impl tonic::IntoRequest<super::SteerRolloutRequest>,
@@ -3077,7 +3077,7 @@ pub mod rollouts_server {
             tonic::Response<super::StartRolloutReply>,
             tonic::Status,
         >;
-        /// Pauses, resumes or rolls back the current rollout. Role: admin.
+        /// Pauses, resumes, rolls back or finishes the current rollout. Role: admin.
         async fn steer(
             &self,
             request: tonic::Request<super::SteerRolloutRequest>,
@@ -6981,7 +6981,7 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Backup", "Count"));
             self.inner.unary(req, path, codec).await
         }
-        /// Reports what the node can accept, so that a restore which cannot work is refused in advance. Role: admin.
+        /// Reports what the node can accept, so that a restore which cannot work is rejected in advance. Role: admin.
         pub async fn capacity(
             &mut self,
             request: impl tonic::IntoRequest<super::CapacityRequest>,
@@ -7140,7 +7140,7 @@ pub mod backup_server {
             tonic::Response<super::CountBackupReply>,
             tonic::Status,
         >;
-        /// Reports what the node can accept, so that a restore which cannot work is refused in advance. Role: admin.
+        /// Reports what the node can accept, so that a restore which cannot work is rejected in advance. Role: admin.
         async fn capacity(
             &self,
             request: tonic::Request<super::CapacityRequest>,

@@ -213,7 +213,7 @@ pub struct VitalsReply {
     /// Absent if the node runs a release that does not count it.
     #[prost(message, optional, tag = "5")]
     pub traffic: ::core::option::Option<Traffic>,
-    /// A token for the user `<probe>` that expires within seconds. It is set only on request, during a rollout, and if the node's
+    /// A token for the user `<probe>` that expires within seconds. It is set only on request, and only if the node's
     /// clients have to authenticate.
     #[prost(string, tag = "6")]
     pub probe_token: ::prost::alloc::string::String,
@@ -241,7 +241,7 @@ pub struct PartitionTraffic {
     pub errors: u64,
     #[prost(uint64, tag = "4")]
     pub outages: u64,
-    /// Trailing zeros are left out.
+    /// Trailing zeros are omitted.
     #[prost(uint64, repeated, tag = "5")]
     pub slow: ::prost::alloc::vec::Vec<u64>,
 }

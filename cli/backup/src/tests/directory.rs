@@ -213,8 +213,8 @@ fn what_is_foreign_newer_or_missing_is_said_by_name() {
     for (from, to, words) in [
         (
             "\"format\": 3",
-            "\"format\": 5",
-            "index.json has format version 5, but this release reads only up to 4",
+            "\"format\": 6",
+            "index.json has format version 6, but this release reads only up to 5",
         ),
         ("\"default\"", "\"defaults\"", "index.json is damaged: it fails its checksum"),
         ("\"files\"", "\"filed\"", "index.json is damaged: unknown field"),

@@ -57,7 +57,7 @@ fn a_backup_with_pieces_has_its_own_format_and_these_bytes() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("backup");
     let index = make(&path, Vec::new());
-    assert_eq!((index.format, FORMAT), (4, 4));
+    assert_eq!((index.format, FORMAT), (4, 5));
     assert_eq!((index.files[0].paged_keys, index.files[0].pieces), (2, 2));
     assert_eq!(
         hex(&std::fs::read(path.join(file_name(0))).unwrap()),

@@ -57,7 +57,7 @@ pub(super) enum CallFailure {
 }
 
 /// The latest known status of the cluster, with cached connections to its nodes.
-pub(super) struct Members<'a> {
+pub(crate) struct Members<'a> {
     session: &'a Session,
     status: Mutex<Arc<StatusReply>>,
     channels: Mutex<BTreeMap<String, AdminChannel>>,
@@ -65,13 +65,13 @@ pub(super) struct Members<'a> {
 
 impl<'a> Members<'a> {
     /// Fetches the initial status.
-    pub(super) async fn find(session: &'a Session) -> Result<Members<'a>, Failure> {
+    pub(crate) async fn find(session: &'a Session) -> Result<Members<'a>, Failure> {
         let status = Mutex::new(Arc::new(session.status(false).await?));
         Ok(Members { session, status, channels: Mutex::default() })
     }
 
     /// Returns the latest known status.
-    pub(super) fn status(&self) -> Arc<StatusReply> {
+    pub(crate) fn status(&self) -> Arc<StatusReply> {
         lock(&self.status).clone()
     }
 
@@ -142,7 +142,7 @@ impl<'a> Members<'a> {
     }
 
     /// Refreshes the status, retrying until a node responds.
-    pub(super) async fn now(&self) -> Result<Arc<StatusReply>, Failure> {
+    pub(crate) async fn now(&self) -> Result<Arc<StatusReply>, Failure> {
         with_retries("cannot get the cluster's status", || self.look()).await
     }
 

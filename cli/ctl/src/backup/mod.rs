@@ -14,6 +14,8 @@ mod right;
 mod show;
 mod verify;
 
+pub(crate) use members::Members;
+
 use super::{answer::Answer, bar::bar, session::Session};
 use clap::Subcommand;
 use predis_backup::{Index, OpenError};

@@ -15,11 +15,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 /// A node that replies with one of these errors is serving, although not this key at this moment.
 const TRANSIENT_ERRORS: [&str; 3] = ["MOVED ", "TRYAGAIN ", "BUSY "];
 
-/// Logs in at a member's client address, checks that the member is the node that replies, and reads a key from it.
+const OVER_QUOTA: &str = "ERR max number of clients of tenant";
+
+/// Logs in at a member's client address, checks that the member is the node that replies, and reads a key from it. Returns false
+/// if the node rejects the probe for a reason that says nothing about its address.
 ///
 /// # Errors
 /// Returns what a client would run into.
-pub(super) async fn probe(meta: &MetaRaft, member: &Member, timeout: Duration) -> Result<(), String> {
+pub(super) async fn probe(meta: &MetaRaft, member: &Member, timeout: Duration) -> Result<bool, String> {
     let token = vitals::fetch_probe_token(meta, member.id, timeout).await;
     let key = key_served_by(&meta.published().state, member.id);
     let exchange = converse(meta, member, token.as_ref(), key.as_deref());
@@ -46,7 +49,7 @@ async fn converse(
     member: &Member,
     token: Option<&Secret>,
     key: Option<&str>,
-) -> Result<(), String> {
+) -> Result<bool, String> {
     let mut commands: Vec<Vec<&str>> = Vec::new();
     commands.extend(token.map(|token| vec!["AUTH", PROBE_USER, token.expose()]));
     // The mark keeps the probe from counting as the traffic of a client.
@@ -73,8 +76,12 @@ async fn converse(
             }
         };
         match reply {
-            // A node of an older release issues no token, so this is as far as the probe gets.
-            Reply::Error(line) if token.is_none() && line.starts_with("NOAUTH") => return Ok(()),
+            // A node of an older release issues no token, and a tenant's clients may hold all of its connections.
+            Reply::Error(line)
+                if token.is_none() && line.starts_with("NOAUTH") || line.starts_with(OVER_QUOTA) =>
+            {
+                return Ok(false);
+            }
             Reply::Error(line) if TRANSIENT_ERRORS.iter().any(|code| line.starts_with(code)) => {}
             Reply::Error(line) => return Err(format!("{:.100}", line.escape_debug().to_string())),
             id if args[0] == "CLUSTER" && id != Reply::bulk(member.id.to_cluster_hex()) => {
@@ -83,5 +90,5 @@ async fn converse(
             _ => {}
         }
     }
-    Ok(())
+    Ok(true)
 }

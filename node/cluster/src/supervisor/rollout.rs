@@ -113,14 +113,16 @@ async fn measure_window(meta: &MetaRaft, rollout: &Rollout, steering: &mut Steer
     });
     let addresses = steering.addresses_to_probe(&state, rollout, meta.node());
     let addresses = addresses.into_iter().map(|(member, side)| async move {
-        let error = address_probe::probe(meta, member, ADDRESS_TIMEOUT + 8 * round_trip).await.err();
-        AddressProbe {
+        let result = address_probe::probe(meta, member, ADDRESS_TIMEOUT + 8 * round_trip).await;
+        let is_conclusive = result != Ok(false);
+        let error = result.err();
+        is_conclusive.then(|| AddressProbe {
             node: member.id,
             side,
             region: member.region.clone(),
             address: member.addrs.resp.clone(),
             error,
-        }
+        })
     });
     let (samples, addresses) = tokio::join!(join_all(probes), join_all(addresses));
     for (node, side, latency, vitals) in samples {
@@ -129,5 +131,5 @@ async fn measure_window(meta: &MetaRaft, rollout: &Rollout, steering: &mut Steer
             None => steering.gate.record_response_time(node, side, latency.as_micros() as u64),
         }
     }
-    addresses.into_iter().for_each(|probe| steering.gate.record_address(probe));
+    addresses.into_iter().flatten().for_each(|probe| steering.gate.record_address(probe));
 }

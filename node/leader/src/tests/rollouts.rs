@@ -141,7 +141,14 @@ fn a_stuck_rollback_continues_when_the_old_group_returns() {
     (0..6).for_each(|_| fixture.steer(&mut steering));
     assert!(fixture.rollout().is_stuck);
     assert!(fixture.order(Order::Resume).unwrap_err().contains("rollouts finish"));
-    BLUE.into_iter().for_each(|node| fixture.boot(node, ""));
+    fixture.boot(BLUE[0], "");
+    fixture.steer(&mut steering);
+    assert_eq!(
+        fixture.state.assigned_partitions(NodeId(BLUE[0])).count(),
+        0,
+        "one node is too few for two replicas"
+    );
+    fixture.boot(BLUE[1], "");
     (0..2).for_each(|_| fixture.steer(&mut steering));
     fixture.assert_served_by("blue", BLUE);
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 pub(super) struct Baseline<'a> {
     measure: Measure,
     past: &'a Span,
-    /// The ratio of a typical partition. It stands in where a partition had few events.
+    /// The ratio of a typical partition. It is the fallback where a partition had few events.
     typical: f64,
     /// The number of events on the partitions that stayed.
     pub(super) control_total: f64,

@@ -109,7 +109,7 @@ pub struct Outcome {
     pub health: Health,
 }
 
-/// A past window, as far as later ones need it.
+/// The length and the worst finding of a past window.
 struct Mark {
     ms: u64,
     severity: Severity,

@@ -254,8 +254,11 @@ impl Reference<'_> {
             nodes.map(|(node, (_, counts))| (*node, count(counts))).collect()
         };
         let (old, new) = (on(past, Side::Old), on(now, Side::New));
-        let per_ms = old.iter().map(|(_, count)| count).sum::<f64>() / past.ms.max(1.0);
-        let allowed = UNROUTED_FACTOR * per_ms * now.ms / old.len().min(new.len()).max(1) as f64;
+        // A colocated tenant's clients all move to one node, and a smaller group has more clients on each.
+        let worst = old.iter().map(|(_, count)| *count).fold(0.0, f64::max);
+        let average =
+            old.iter().map(|(_, count)| count).sum::<f64>() / old.len().min(new.len()).max(1) as f64;
+        let allowed = UNROUTED_FACTOR * worst.max(average) * now.ms / past.ms.max(1.0);
         let row = |(node, count): (NodeId, f64)| {
             let excess = count - allowed;
             Row { node: Some(node), now: Proportion { bad: excess, total: excess }, ..Row::default() }

@@ -35,7 +35,7 @@ fn an_identical_group_passes() {
 fn each_fault_is_rolled_back_in_the_first_step_with_its_reason() {
     let reasons = [
         "of its calls failed, against",
-        "of its calls failed for lack of service",
+        "of its calls failed because they were not served",
         "of node 4's calls failed, against",
         "of its calls failed, against",
         "of its calls failed, against",

@@ -51,7 +51,7 @@ impl Pipeline<'_> {
             .and_then(|identity| server.cached_program(identity.tenant, spec, args))
             .ok_or_else(|| BatchEnd::Other(Plan::Unbatched(spec, Some(slot))))?;
         if let Some(error) = dispatch::over_quota(spec, identity, now_us) {
-            return Err(BatchEnd::OverQuota(spec, error));
+            return Err(BatchEnd::OverQuota(spec, command.partition, error));
         }
 
         let command = KeyCommand {

@@ -102,7 +102,13 @@ pub(crate) async fn execute_plan(
         Plan::FanOut(spec) | Plan::Keys(spec, _) => {
             Box::pin(proxy::forward(connection, OwnedCommand { spec, args })).await?
         }
-        Plan::Rejected { spec, error } => connection.reject(spec, error).await?,
+        Plan::Rejected { spec, error } => {
+            if let Some(spec) = spec.filter(|spec| spec.check_arity(args.len()).is_ok()) {
+                connection.route = connection.route_of(None, &[OwnedCommand { spec, args }]);
+            }
+            connection.reject(spec, error).await?;
+            connection.route.clear();
+        }
         Plan::Http => return Err(connection.abort_http()),
     }
     if !keeps_caching_override {

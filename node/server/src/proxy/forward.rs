@@ -418,7 +418,7 @@ async fn reply_all(connection: &mut Connection, finished: Vec<Finished>) -> io::
         if !matches!(outcome, Outcome::Rejected(_)) {
             connection.session.record_command(spec.id);
             connection.record_calls(spec.id, 1, nanos_each);
-            connection.count_calls(&connection.route, 1, nanos.unwrap_or(nanos_each));
+            connection.count_call(&connection.route, nanos.unwrap_or(nanos_each));
         }
         match outcome {
             Outcome::Local(reply) => connection.reply_encoded(spec, reply).await?,

@@ -98,9 +98,9 @@ pub(super) async fn complete_unit(
 ) -> io::Result<()> {
     connection.route = connection.route_of(Some(unit.location.partition), &unit.commands);
     if connection.counts_traffic() && outcome.is_ok() {
-        let calls = unit.commands.len().max(1) as u64;
+        // A transaction fails as a whole, so it is one call. Its latency is that of its average command.
         let nanos = 1000 * connection.now_us().saturating_sub(connection.started_us);
-        connection.count_calls(&connection.route, calls, nanos / calls);
+        connection.count_call(&connection.route, nanos / unit.commands.len().max(1) as u64);
     }
     buffer_replies(connection, spec, unit, outcome).await?;
     connection.route.clear();

@@ -146,7 +146,7 @@ impl Queue {
         Ok(Some(answer))
     }
 
-    /// Puts commands in, next to each other; `None` when there is no room yet. Room for one command is enough,
+    /// Puts commands in, next to each other; `None` when there is no room yet. Capacity for one command is enough,
     /// because a run that waited for more could be overtaken by single calls for ever.
     pub(super) fn push_run(
         &self,

@@ -17,6 +17,9 @@ use predis_types::{Epoch, PartitionId};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
+/// The writes about which one primary is asked.
+type Query = Vec<(PartitionId, Writes)>;
+
 /// Waits for all writes that were acknowledged to the client before the call. `limit` applies to each poll.
 pub(crate) async fn call(
     core: &Core,
@@ -38,7 +41,7 @@ pub(crate) async fn call(
     // As in Redis, the reply has the current counts however short the timeout is, so the first poll is never cut short.
     let mut error = match goal {
         Goal::Synced if !poller.is_due() => check_log(core, limit).await?,
-        _ => poll(core, goal, &mut poller, limit).await?,
+        _ => poll_for_wait(core, goal, &mut poller, limit).await?,
     };
     let holders = loop {
         if let Some(line) = error {
@@ -64,7 +67,7 @@ pub(crate) async fn call(
         }
         let next = async {
             poller.next_poll().await;
-            poll(core, goal, &mut poller, limit).await
+            poll_for_wait(core, goal, &mut poller, limit).await
         };
         error = timeout_at(until, next).await.unwrap_or(Ok(None))?;
     };
@@ -87,29 +90,33 @@ impl Client {
         let core = self.core();
         let mut poller =
             Poller::new(writes.iter().map(|(id, epoch)| (id, Writes { epoch, sequence: None })).collect());
+        let mut unconfirmable = BTreeSet::new();
         let wait = async {
-            while poll(core, Goal::Replicated, &mut poller, limit).await?.is_none() {
+            loop {
+                for (query, reply) in poll(core, Goal::Replicated, &mut poller, limit).await? {
+                    match reply {
+                        _ if is_unknown_subcommand(&reply) => {
+                            unconfirmable.extend(query.iter().map(|(id, _)| *id))
+                        }
+                        reply => _ = CallError::check(reply)?,
+                    }
+                }
                 let view = self.view();
                 let is_settled = |((id, _), holders): ((PartitionId, Epoch), Option<Holders>)| {
                     let in_sync = view.topology.owner(id).map_or(0, |owner| owner.replicas.len());
-                    holders.is_none_or(|holders| holders.has_primary && holders.replicas >= in_sync)
+                    unconfirmable.contains(&id)
+                        || holders.is_none_or(|holders| holders.has_primary && holders.replicas >= in_sync)
                 };
                 if writes.iter().zip(poller.holders()).all(is_settled) {
-                    break;
+                    return Ok(());
                 }
                 poller.next_poll().await;
             }
-            Ok(())
         };
-        timeout_at(Instant::now() + limit.min(FOR_EVER), wait)
-            .await
-            .unwrap_or(Err(CallError::Deadline { limit, last: None }))?;
-        Ok(writes
-            .iter()
-            .zip(poller.holders())
-            .filter(|(_, holders)| holders.is_none())
-            .map(|((id, _), _)| id)
-            .collect())
+        let waited = timeout_at(Instant::now() + limit.min(FOR_EVER), wait).await;
+        waited.unwrap_or(Err(CallError::Deadline { limit, last: None }))?;
+        let partitions = writes.iter().zip(poller.holders());
+        Ok(partitions.filter(|(_, holders)| holders.is_none()).map(|((id, _), _)| id).collect())
     }
 }
 
@@ -120,13 +127,15 @@ async fn check_log(core: &Core, limit: Duration) -> Result<Option<String>, CallE
     Ok(final_error(&core.call(Place::Any, &call, limit).await?))
 }
 
-/// Asks each primary once. One that cannot reply is asked again by the next poll. Returns an error line that ends the wait.
+/// Asks each primary once. One that cannot reply is asked again by the next poll. Returns the queries that were rejected for
+/// good, each with its error reply.
 async fn poll(
     core: &Core,
     goal: Goal,
     poller: &mut Poller,
     limit: Duration,
-) -> Result<Option<String>, CallError> {
+) -> Result<Vec<(Query, Reply)>, CallError> {
+    let mut rejected = Vec::new();
     let queries = poller.queries(&core.routing().view.topology);
     let polls = queries.into_iter().map(|(node, query)| async move {
         let sent = core.call_on(node, Mode::Primary, &encode(goal, &query), limit).await;
@@ -144,13 +153,23 @@ async fn poll(
                     return Err(CallError::Unexpected(CommandId::PartitionAcks.name()));
                 }
             }
-            Ok(reply) if final_error(&reply).is_some() => return Ok(final_error(&reply)),
+            Ok(reply) if final_error(&reply).is_some() => rejected.push((query, reply)),
             Err(error @ CallError::Auth(_)) => return Err(error),
             Ok(_) | Err(_) => {}
         }
     }
     poller.schedule_next();
-    Ok(None)
+    Ok(rejected)
+}
+
+/// Polls once, and returns an error line that ends the wait.
+async fn poll_for_wait(
+    core: &Core,
+    goal: Goal,
+    poller: &mut Poller,
+    limit: Duration,
+) -> Result<Option<String>, CallError> {
+    Ok(poll(core, goal, poller, limit).await?.first().and_then(|(_, reply)| final_error(reply)))
 }
 
 /// Returns the error line for the caller, if `reply` is an error that another poll would get too.

@@ -25,7 +25,7 @@ const CALL_KEYS: usize = 1024;
 const BUFFERED_BYTES: usize = 1 << 20;
 
 /// How far a node's clock may be ahead of this one, in milliseconds.
-const CLOCK_SKEW_MS: u64 = 2_000;
+pub(super) const CLOCK_SKEW_MS: u64 = 2_000;
 
 /// A key, and when it expires.
 type Wanted = (Bytes, Option<u64>);

@@ -67,7 +67,7 @@ struct Restored {
     written: Written,
     /// The number of restored keys that the cluster no longer has, by tenant.
     missing: BTreeMap<u32, u64>,
-    /// What the operator has to know besides.
+    /// Limitations of the result, which the summary prints.
     notes: Vec<String>,
 }
 
@@ -154,7 +154,13 @@ impl Restore<'_> {
         } else {
             match lookup::find_keys(self.members, self.source, &layout, self.token).await? {
                 Some(found) => found.missing,
-                None => written.shortfall(self.source, &layout),
+                None => {
+                    notes.push(
+                        "some nodes run an older release, so the result was checked only by counting keys"
+                            .to_owned(),
+                    );
+                    written.shortfall(self.source, &layout)
+                }
             }
         };
         notes.extend(incomplete(index));
@@ -182,7 +188,7 @@ impl Restore<'_> {
         ];
         if !written.resent.is_empty() {
             paragraphs.push(format!(
-                "{} changed primary, and got their keys again",
+                "wrote the keys again for {} whose primary had changed",
                 crate::blocked::partitions(written.resent.len())
             ));
         }
@@ -203,15 +209,15 @@ impl Restore<'_> {
 
 /// Adds to `failure` what the interrupted restore has already changed, if anything.
 fn unfinished(failure: Failure, sent: u64, created: &[String]) -> Failure {
-    let made = match created {
+    let tenants = match created {
         [] => String::new(),
         created => format!("; tenants created: {}", created.join(", ")),
     };
-    let part = match sent {
+    let keys = match sent {
         0 => String::new(),
         _ => format!("; the restore is incomplete ({sent} keys were sent): run it again with --overwrite"),
     };
-    failure.map_message(|words| format!("{words}{made}{part}"))
+    failure.map_message(|message| format!("{message}{tenants}{keys}"))
 }
 
 #[cfg(test)]
@@ -219,16 +225,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_stopped_says_what_came_of_it() {
-        let say = |sent, created: &[&str]| {
+    fn an_interrupted_restore_reports_what_it_has_changed() {
+        let report = |sent, created: &[&str]| {
             let created: Vec<String> = created.iter().map(|name| (*name).to_owned()).collect();
             unfinished(Failure::usage(anyhow!("no")), sent, &created)
         };
-        let said = say(0, &[]);
-        assert!(matches!(said, Failure::Usage(_)) && said.to_string() == "no", "{said}");
-        assert_eq!(say(0, &["a", "b"]).to_string(), "no; tenants created: a, b");
-        let part = "the restore is incomplete (3 keys were sent): run it again with --overwrite";
-        assert_eq!(say(3, &[]).to_string(), format!("no; {part}"));
-        assert_eq!(say(3, &["a"]).to_string(), format!("no; tenants created: a; {part}"));
+        let unchanged = report(0, &[]);
+        assert!(matches!(unchanged, Failure::Usage(_)) && unchanged.to_string() == "no", "{unchanged}");
+        assert_eq!(report(0, &["a", "b"]).to_string(), "no; tenants created: a, b");
+        let keys = "the restore is incomplete (3 keys were sent): run it again with --overwrite";
+        assert_eq!(report(3, &[]).to_string(), format!("no; {keys}"));
+        assert_eq!(report(3, &["a"]).to_string(), format!("no; tenants created: a; {keys}"));
     }
 }

@@ -1,6 +1,6 @@
-//! Refuses a restore that cannot work, before it writes anything.
+//! Rejects a restore that cannot work, before it writes anything.
 //!
-//! The memory that keys need is estimated from below, so a restore that would fit is never refused.
+//! The memory that keys need is estimated from below, so a restore that would fit is never rejected.
 
 use super::{
     RestoreArgs, lookup,
@@ -58,11 +58,12 @@ pub(super) struct Preflight<'a> {
     pub(super) args: &'a RestoreArgs,
 }
 
-/// Returns the memory that a tenant's keys need in each partition. A tenant that does not exist yet has no `target`.
-fn bytes_by_partition(demand: &Demand, target: Option<&Target>) -> BTreeMap<u32, u64> {
+/// Returns the memory that a tenant's keys need in each partition, given what they would need if they were spread by slot. A tenant
+/// that does not exist yet has no `target`.
+fn bytes_by_partition(by_slot: &BTreeMap<u32, u64>, target: Option<&Target>) -> BTreeMap<u32, u64> {
     match target.and_then(|target| target.colocated_in) {
-        Some(partition) => BTreeMap::from([(partition, demand.partition_bytes.values().sum())]),
-        None => demand.partition_bytes.clone(),
+        Some(partition) => BTreeMap::from([(partition, by_slot.values().sum())]),
+        None => by_slot.clone(),
     }
 }
 
@@ -72,7 +73,7 @@ fn bytes_on(node: &Node, status: &StatusReply, bytes: &BTreeMap<u32, u64>) -> u6
     held.filter_map(|partition| bytes.get(&partition.id)).sum()
 }
 
-fn refusal(reason: String) -> Failure {
+fn rejection(reason: String) -> Failure {
     Failure::failed(anyhow!("{reason}; nothing was restored"))
 }
 
@@ -81,7 +82,7 @@ impl Preflight<'_> {
     pub(super) async fn check(&self, layout: &Layout) -> Result<Vec<String>, Failure> {
         let status = self.members.now().await?;
         for kind in &self.source.kinds {
-            kind.ensure_known(status.metadata_version).map_err(refusal)?;
+            kind.ensure_known(status.metadata_version).map_err(rejection)?;
         }
         let mut min_in_sync = 0;
         let mut replaced = None;
@@ -98,7 +99,11 @@ impl Preflight<'_> {
                 let Some(budget) = capacity.tenants.iter().find(|budget| budget.tenant == target.id) else {
                     continue;
                 };
-                let needed = bytes_on(node, &status, &bytes_by_partition(demand, Some(target)));
+                let needed =
+                    bytes_on(node, &status, &bytes_by_partition(&demand.partition_bytes, Some(target)));
+                let lasting =
+                    bytes_on(node, &status, &bytes_by_partition(&demand.lasting_bytes, Some(target)));
+                check_volatile(node, target, budget, lasting)?;
                 self.check_budget(node, target, budget, demand, needed)?;
                 if !budget.can_evict
                     && budget.budget_bytes.is_some_and(|total| budget.used_bytes + needed > total)
@@ -125,7 +130,7 @@ impl Preflight<'_> {
         layout: &Layout,
     ) -> Result<(), Failure> {
         if !capacity.read_only.is_empty() && node.primaries > 0 {
-            return Err(refusal(format!("node {} rejects writes: {}", node.name, capacity.read_only)));
+            return Err(rejection(format!("node {} rejects writes: {}", node.name, capacity.read_only)));
         }
         // A colocated tenant that does not exist yet may end up on other nodes.
         let is_placed = |id: u32| {
@@ -134,17 +139,21 @@ impl Preflight<'_> {
         };
         let placed = self.source.demands.iter().filter(|(id, _)| is_placed(**id));
         let needed: u64 = placed
-            .map(|(id, demand)| bytes_on(node, status, &bytes_by_partition(demand, layout.target_of(*id))))
+            .map(|(id, demand)| {
+                bytes_on(node, status, &bytes_by_partition(&demand.partition_bytes, layout.target_of(*id)))
+            })
             .sum();
-        // The advice below is wrong for a tenant that never evicts, which the check of its own budget covers.
-        let can_evict = capacity.tenants.iter().all(|tenant| tenant.can_evict);
+        // The advice below is wrong for a tenant that cannot evict every key, which the check of its own budget covers.
+        let can_evict = capacity.tenants.iter().all(|tenant| tenant.can_evict && !is_volatile(tenant));
         match capacity.node_bytes {
-            Some(total) if needed > total && !self.args.allow_partial && can_evict => Err(refusal(format!(
-                "the backup needs {} on node {}, whose memory budget is {}: add memory or nodes, or pass --allow-partial to let it evict keys",
-                HumanBytes(needed),
-                node.name,
-                HumanBytes(total)
-            ))),
+            Some(total) if needed > total && !self.args.allow_partial && can_evict => {
+                Err(rejection(format!(
+                    "the backup needs {} on node {}, whose memory budget is {}: add memory or nodes, or pass --allow-partial to let it evict keys",
+                    HumanBytes(needed),
+                    node.name,
+                    HumanBytes(total)
+                )))
+            }
             _ => Ok(()),
         }
     }
@@ -166,19 +175,19 @@ impl Preflight<'_> {
             "its policy is noeviction, so add memory or nodes"
         };
         if budget.is_full {
-            Err(refusal(format!(
+            Err(rejection(format!(
                 "{place} has used up its memory budget of {}, and its policy {} evicts nothing: free or add memory",
                 HumanBytes(total),
                 budget.policy
             )))
         } else if demand.largest_bytes > total && demand.largest_bytes <= needed {
-            Err(refusal(format!(
+            Err(rejection(format!(
                 "a key of {} is larger than the memory budget of {place}, which is {}",
                 HumanBytes(demand.largest_bytes),
                 HumanBytes(total)
             )))
         } else if needed > total && !(budget.can_evict && self.args.allow_partial) {
-            Err(refusal(format!(
+            Err(rejection(format!(
                 "the backup needs {} of memory for {place}, whose budget is {}: {remedy}",
                 HumanBytes(needed),
                 HumanBytes(total)
@@ -204,7 +213,7 @@ impl Preflight<'_> {
                 ));
                 continue;
             }
-            let used = bytes_by_partition(demand, target);
+            let used = bytes_by_partition(&demand.partition_bytes, target);
             let has_replicas = async || {
                 let status = self.members.look().await?;
                 let short = status
@@ -220,13 +229,38 @@ impl Preflight<'_> {
                 })
             };
             let waited = with_retries(&format!("tenant {} uses quorum", tenant.name), has_replicas).await;
-            waited.map_err(|failure| refusal(failure.to_string()))?;
+            waited.map_err(|failure| rejection(failure.to_string()))?;
         }
         Ok(notes)
     }
 }
 
-/// Checks that a tenant which never evicts has room for `needed` bytes, of which `replaced` take the place of existing keys.
+/// Checks that a tenant which evicts only keys with an expiry time can hold the `lasting` bytes of the others.
+fn check_volatile(
+    node: &Node,
+    target: &Target,
+    budget: &TenantCapacity,
+    lasting: u64,
+) -> Result<(), Failure> {
+    match budget.budget_bytes.filter(|total| is_volatile(budget) && lasting > *total) {
+        Some(total) => Err(rejection(format!(
+            "keys without an expiry time need {} of memory for tenant {} on node {}, whose budget is {}: its policy {} cannot \
+             evict them, so add memory or nodes",
+            HumanBytes(lasting),
+            target.name,
+            node.name,
+            HumanBytes(total),
+            budget.policy
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn is_volatile(budget: &TenantCapacity) -> bool {
+    budget.policy.starts_with("volatile-")
+}
+
+/// Checks that a tenant which never evicts has free memory for `needed` bytes, of which `replaced` take the place of existing keys.
 fn check_free_memory(
     node: &Node,
     status: &StatusReply,
@@ -245,7 +279,7 @@ fn check_free_memory(
     if growth <= free {
         return Ok(());
     }
-    Err(refusal(format!(
+    Err(rejection(format!(
         "the backup needs {} more memory for tenant {} on node {}, which has {} free: its policy is noeviction, so free or add memory",
         HumanBytes(growth),
         target.name,

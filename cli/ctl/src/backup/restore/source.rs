@@ -16,6 +16,9 @@ use tokio::{sync::mpsc, task::JoinHandle};
 const CHUNK_KEYS: usize = 128;
 const CHUNK_BYTES: usize = 64 << 10;
 
+/// Later expiry times are not told apart, which bounds the memory for them.
+const DAY_MS: u64 = 86_400_000;
+
 /// What the keys of one tenant that have not expired need.
 #[derive(Clone, Default)]
 pub(super) struct Demand {
@@ -23,8 +26,17 @@ pub(super) struct Demand {
     pub(super) partition_bytes: BTreeMap<u32, u64>,
     /// The memory that the largest key takes.
     pub(super) largest_bytes: u64,
-    /// The number of keys that can expire.
-    pub(super) expiring: u64,
+    /// The part of `partition_bytes` that keys without an expiry time take.
+    pub(super) lasting_bytes: BTreeMap<u32, u64>,
+    /// The number of keys that expire in each second of the next day, by Unix time.
+    expiries: BTreeMap<u64, u64>,
+}
+
+impl Demand {
+    /// Returns how many of the keys may have expired by `at_ms`.
+    pub(super) fn expired_by(&self, at_ms: u64) -> u64 {
+        self.expiries.range(..=at_ms / 1000).map(|(_, count)| count).sum()
+    }
 }
 
 /// A backup whose files have been verified.
@@ -85,12 +97,15 @@ impl Source {
                 let bytes = value.memory_cost(key.key.len(), key.expire_at_ms.is_some());
                 key_bytes = if is_first_piece { bytes } else { key_bytes + bytes };
                 let demand = source.demands.entry(key.tenant).or_default();
-                *demand
-                    .partition_bytes
-                    .entry(partitions.partition_of(key_slot(&key.key)).0.into())
-                    .or_default() += bytes;
+                let partition = partitions.partition_of(key_slot(&key.key)).0.into();
+                *demand.partition_bytes.entry(partition).or_default() += bytes;
+                if key.expire_at_ms.is_none() {
+                    *demand.lasting_bytes.entry(partition).or_default() += bytes;
+                }
                 demand.largest_bytes = demand.largest_bytes.max(key_bytes);
-                demand.expiring += u64::from(is_first_piece && expiry_ms.is_some());
+                if let Some(at_ms) = expiry_ms.filter(|_| is_first_piece) {
+                    *demand.expiries.entry(at_ms.min(now_ms + DAY_MS) / 1000).or_default() += 1;
+                }
             }
             bar.inc(1);
         }

@@ -4,6 +4,7 @@
 //! up, and only if the partition has had the same primary since its first write.
 
 use super::{
+    lookup::CLOCK_SKEW_MS,
     preflight::supports_pieces,
     source::Source,
     tenants::{Layout, Place},
@@ -12,6 +13,7 @@ use crate::backup::{
     CONCURRENCY, bar,
     members::{Members, retry},
 };
+use crate::time::now_ms;
 use anyhow::anyhow;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
@@ -259,14 +261,20 @@ impl Written {
         self.tallies.iter().all(|(place, tally)| self.counts.get(place).copied().unwrap_or(0) == tally.set)
     }
 
-    /// Returns how many keys each tenant lacks at least, judging by the counts alone.
+    /// Returns how many keys each tenant lacks at least, according to the counts alone.
     pub(super) fn shortfall(&self, source: &Source, layout: &Layout) -> BTreeMap<u32, u64> {
         let tenants = source
             .demands
             .iter()
             .filter_map(|(tenant, demand)| Some((layout.target_of(*tenant)?.id, demand)));
         tenants
-            .map(|(id, demand)| (id, self.set_in(id).saturating_sub(self.keys_now_in(id) + demand.expiring)))
+            .map(|(id, demand)| {
+                (
+                    id,
+                    self.set_in(id)
+                        .saturating_sub(self.keys_now_in(id) + demand.expired_by(now_ms() + CLOCK_SKEW_MS)),
+                )
+            })
             .collect()
     }
 }
