@@ -131,20 +131,21 @@ def test_failures_at_blues_proxy_count_against_the_green_node(lab):
 
 def test_rejected_transactions_fail_the_gate(lab):
     blue = lab.cluster(size=1, bootstrap_flags=["--policy", "noeviction", "--partitions", "32"])
-    green = add_green(lab, blue, size=1)[0]
+    add_green(lab, blue, "--memory", "256kb", size=1)
     numbers = itertools.count()
+    value = "small"
 
     def transact():
         key = f"key:{next(numbers) % KEYS}"
         transaction = blue[0].client.pipeline()
         for _ in range(10):
-            transaction.set(key, "v" * 1000)
+            transaction.set(key, value)
         with suppress(redis.ResponseError):
             transaction.execute()
 
     with repeating(transact):
         blue[0].ctl(*START, "--step", "50%", "--until", "50%", "--every", "5s")
-        green.client.config_set("maxmemory", "64kb")
+        value = "large" * 400
         wait_until(lambda: last(blue[0])["phase"] != "paused", "the gate has failed")
     assert "calls failed" in last(blue[0])["reason"]
 

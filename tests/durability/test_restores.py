@@ -52,7 +52,10 @@ def test_keys_are_sent_again_after_a_failover(copy_of, cluster):
     assert missing_keys(cluster[0].client, MANY_KEYS) == 0
 
 
-@pytest.mark.parametrize(("policy", "advice"), [("noeviction", "its policy is noeviction"), ("volatile-lru", "cannot evict them"), ("lru", "--allow-partial")])
+@pytest.mark.parametrize(
+    ("policy", "advice"),
+    [("noeviction", "its policy is noeviction"), ("volatile-lru", "cannot evict them"), ("lru", "--allow-partial")],
+)
 def test_keys_that_cannot_fit_are_refused_before_the_first_write(lab, copy_of, policy, advice):
     load = copy_of(3000, size=1000)
     node = lab.cluster("--memory", "2mb", size=1, bootstrap_flags=["--policy", policy])[0]

@@ -275,15 +275,19 @@ impl Reference<'_> {
             return None;
         }
         let tolerance = self.tolerance_of(measure);
-        let bound = if is_bounded { MAX_ALLOWANCE * tolerance } else { 1.0 };
+        let bound = MAX_ALLOWANCE * tolerance;
         let (own, rise) = (sum(|row| row.expected) / new.total, sum(|row| row.rise) / new.total);
-        // No application causes an outage, so those of the past excuse nothing either.
-        let expected =
-            if measure == Measure::Outages { (own + rise).min(bound) } else { own + rise.min(bound) };
+        let expected = match measure {
+            // When all nodes get much worse, they also differ more from each other.
+            _ if !is_bounded => own + rise + (rise - bound).max(0.0),
+            // No application causes an outage, so those of the past excuse no more than the control does.
+            Measure::Outages => (own + rise).min(bound),
+            _ => own + rise.min(bound),
+        };
         let borderline = (expected + tolerance).min(0.5);
         let of_reference = (sum(|row| row.variance) + sum(|row| row.rise_error).powi(2)) / new.total.powi(2);
         let variance = borderline * (1.0 - borderline) / new.total + of_reference;
-        let past_total = sum(|row| row.past_total).max(1.0);
+        let past_total = sum(|row| row.past_total).max(expected.ceil());
         let old = Proportion { bad: expected.min(1.0) * past_total, total: past_total };
         Some(Check::new(measure, new, old, expected + tolerance + 3.0 * variance.sqrt()))
     }

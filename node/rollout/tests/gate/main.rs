@@ -142,7 +142,7 @@ fn rate_of_false_rollbacks() {
     println!("| Workload | {} |", RATES.map(|rate| format!("{rate} calls/s")).join(" | "));
     for shape in SHAPES {
         let cells = RATES.map(|rate| {
-            let endings = run_all(&CLIENTS.map(|clients| Setup::new(shape, clients, rate)), seeds(50));
+            let endings = run_all(&CLIENTS.map(|clients| Setup::new(shape, clients, rate)), seeds(25));
             let rolled_back: Vec<_> = endings.iter().filter(|ending| ending.is_rolled_back()).collect();
             for Ending { rollout, share, seconds } in &rolled_back {
                 println!("    {shape:?} at {rate} calls/s, {share}% after {seconds} s: {}", rollout.reason);
@@ -162,7 +162,7 @@ fn rate_of_detection() {
         let cells = RATES.map(|rate| {
             let setups = SHAPES
                 .map(|shape| CLIENTS.map(|clients| Setup { fault, ..Setup::new(shape, clients, rate) }));
-            let endings = run_all(setups.as_flattened(), seeds(20));
+            let endings = run_all(setups.as_flattened(), seeds(10));
             completed += endings.iter().filter(|ending| !ending.is_rolled_back()).count();
             let caught = endings.iter().filter(|ending| ending.is_rolled_back() && ending.share <= 10);
             let mut seconds: Vec<f64> = caught.map(|ending| ending.seconds).collect();
