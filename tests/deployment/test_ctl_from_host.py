@@ -75,6 +75,7 @@ CASES = [
     Case("predis ctl rollouts pause", "rollout", 1),
     Case("predis ctl rollouts resume", "rollout", 1),
     Case("predis ctl rollouts back", "rollout", 1),
+    Case("predis ctl rollouts finish", "rollout", 1),
     Case("predis ctl metrics memory"),
     Case("predis ctl hotkeys"),
     Case("predis ctl audit", "admin"),
