@@ -303,6 +303,11 @@ impl World {
         self.host_of(partitions.get(at)?.primary?.node)
     }
 
+    /// Returns true if the node's process is running.
+    pub(crate) fn is_running(&self, node: u64) -> bool {
+        self.hosts.get(&node).is_some_and(Host::is_running)
+    }
+
     /// The nodes that vote, as the leader knows it.
     pub(crate) fn voters(&self) -> Vec<u64> {
         let leader = self.leader().and_then(|leader| self.hosts.get(&leader));
