@@ -211,6 +211,24 @@ pub(super) async fn retry<T>(
     members: &Members<'_>,
     call: impl AsyncFn() -> Result<T, CallFailure>,
 ) -> Result<T, Failure> {
+    let describe = |last| format!("{last}; giving up after retrying for {RETRY_TIMEOUT:?}");
+    retry_until_timeout(Some(members), call, describe).await
+}
+
+/// Retries a call after transient errors until the retry timeout expires.
+pub(super) async fn with_retries<T>(
+    what: &str,
+    call: impl AsyncFn() -> Result<T, CallFailure>,
+) -> Result<T, Failure> {
+    retry_until_timeout(None, call, |last| format!("{what}: {last}")).await
+}
+
+/// Refreshes the status of `members` before each retry. After the timeout, `describe` turns the last error into the failure.
+async fn retry_until_timeout<T>(
+    members: Option<&Members<'_>>,
+    call: impl AsyncFn() -> Result<T, CallFailure>,
+    describe: impl FnOnce(String) -> String,
+) -> Result<T, Failure> {
     let until = Instant::now() + RETRY_TIMEOUT;
     loop {
         let last = match call().await {
@@ -219,30 +237,13 @@ pub(super) async fn retry<T>(
             Err(CallFailure::Retryable(message)) => message,
         };
         if Instant::now() >= until {
-            return Err(Failure::failed(anyhow!("{last}; giving up after retrying for {RETRY_TIMEOUT:?}")));
+            return Err(Failure::failed(anyhow!(describe(last))));
         }
         tokio::time::sleep(PAUSE).await;
-        // If no node responds, the next attempt reports that.
-        let _ = members.look().await;
-    }
-}
-
-/// Retries a call after transient errors until the retry timeout expires.
-pub(super) async fn with_retries<T>(
-    what: &str,
-    ask: impl AsyncFn() -> Result<T, CallFailure>,
-) -> Result<T, Failure> {
-    let until = Instant::now() + RETRY_TIMEOUT;
-    loop {
-        let last = match ask().await {
-            Ok(answer) => return Ok(answer),
-            Err(CallFailure::Final(failure)) => return Err(failure),
-            Err(CallFailure::Retryable(words)) => words,
-        };
-        if Instant::now() >= until {
-            return Err(Failure::failed(anyhow!("{what}: {last}")));
+        if let Some(members) = members {
+            // If no node responds, the next attempt reports that.
+            let _ = members.look().await;
         }
-        tokio::time::sleep(PAUSE).await;
     }
 }
 
