@@ -21,7 +21,7 @@ use crate::types::Kind;
 
 /// Returns true if the pool is over budget and its policy has nothing to evict. As in Redis, the check uses the current
 /// usage, so the data may exceed the budget somewhat.
-fn is_out_of_memory(pool: &Pool) -> bool {
+pub(crate) fn is_out_of_memory(pool: &Pool) -> bool {
     pool.over() && !pool.has_victims()
 }
 

@@ -23,9 +23,10 @@ use crate::arena::Place;
 use crate::context::Context;
 use crate::cost::Cost;
 use crate::data::{Data, Discarded, Tiered};
-use crate::effect::DeleteReason;
+use crate::effect::{DeleteReason, Effect};
 use crate::entry::{Entry, has_expired};
 use crate::expiring::Expiring;
+use crate::export::Exports;
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::IndexPage;
 use crate::machine::{CacheLines, address_of};
@@ -56,6 +57,8 @@ pub(crate) struct Keyspace {
     pub(crate) counters: Counters,
     /// Set if other threads prefetch the keys.
     publisher: Option<Publisher>,
+    /// The snapshots and the feed in Redis's formats. They must be told of every change before it is made.
+    pub(crate) exports: Option<Box<Exports>>,
 }
 
 // Every tenant has a keyspace in every partition, so what few of them need is allocated on demand. The limit is a size class of
@@ -95,6 +98,7 @@ impl Keyspace {
             databases: Default::default(),
             counters: Counters::default(),
             publisher,
+            exports: None,
         }
     }
 
@@ -122,6 +126,11 @@ impl Keyspace {
     /// Returns true if the arena can hold more records. This limit is independent of the budget.
     pub(crate) fn has_key_capacity(&self) -> bool {
         self.data.arena.has_room()
+    }
+
+    /// Returns the index and the records.
+    pub(crate) fn data(&self) -> &Data {
+        &self.data
     }
 
     /// Returns the entry at a place obtained from [`Keyspace::find`] or from a page.
@@ -253,6 +262,7 @@ impl Keyspace {
                 self.counters.count_delete(DeleteReason::Evicted);
                 let (key, cost) = (Bytes::copy_from_slice(self.data.entry(at).key()), self.data.cost_of(at));
                 let hash = self.data.hasher.hash(&key);
+                self.before_change(cx, hash, &Effect::Delete { key: &key, reason: DeleteReason::Evicted });
                 self.forget(hash, at);
                 self.changed(cx, hash, &key);
                 Eviction::Victim((key, cost))
@@ -264,6 +274,9 @@ impl Keyspace {
 
     /// Removes every key and returns the entries, so that the caller can free them later.
     pub(crate) fn clear(&mut self, cx: &Context<'_>) -> Discarded {
+        if self.len() > 0 {
+            self.before_change(cx, 0, &Effect::Flush);
+        }
         if let Some(watched) = &mut self.watched {
             watched.flushed(|hash| self.data.has_hash(hash));
         }

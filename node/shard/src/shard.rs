@@ -61,6 +61,8 @@ pub struct Shard {
     prefetch_directory: Option<Arc<dyn SharedDirectory>>,
     pub(crate) tuning: Arc<Tuning>,
     reclaimer: Option<Reclaimer>,
+    /// Whether a keyspace may have exports.
+    pub(crate) has_exports: bool,
 }
 
 impl Shard {
@@ -79,6 +81,7 @@ impl Shard {
             prefetch_directory: None,
             tuning: Arc::default(),
             reclaimer: None,
+            has_exports: false,
         }
     }
 
@@ -176,7 +179,7 @@ impl Shard {
         work: impl FnOnce(&mut Store<'_>) -> R,
     ) -> R {
         let now_ms = self.time.told(cx.now_ms);
-        self.with_store_at(cx, now_ms, (effects, false), work)
+        self.with_store_at(cx, now_ms, (effects, self.tuning.follows_redis(cx.tenant)), work)
     }
 
     #[cold]
@@ -220,6 +223,7 @@ impl Shard {
             effects,
             frozen,
             touches: true,
+            replayed_at_ms: 0,
             tuning: &self.tuning,
         };
         let result = work(&mut store);

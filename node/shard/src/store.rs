@@ -26,6 +26,8 @@ pub(crate) struct Store<'a> {
     pub(crate) frozen: bool,
     /// Whether hits are reported to the eviction policy.
     pub(crate) touches: bool,
+    /// The time of the wall clock while a command is replayed, for which `cx.now_ms` is 0. Otherwise this is 0.
+    pub(crate) replayed_at_ms: u64,
     pub(crate) tuning: &'a Tuning,
 }
 
@@ -38,6 +40,11 @@ impl Store<'_> {
     /// Returns the partition's time converted to the wall clock, which is the time that clients see.
     pub(crate) fn wall_ms(&self) -> u64 {
         self.cx.now_ms.saturating_add_signed(self.cx.wall_ahead_ms)
+    }
+
+    /// Returns the time of the wall clock for what does not expire, such as the deliveries of a stream.
+    pub(crate) fn activity_ms(&self) -> u64 {
+        self.wall_ms().max(self.replayed_at_ms)
     }
 
     /// Hashes `bytes` and returns them as a key.

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
-use predis_types::Database;
+use predis_types::{Database, TenantId};
 
 use crate::collection::{Limit, Limits};
 
@@ -19,6 +19,8 @@ pub struct Tuning {
     /// Whether every member of the cluster can back up and restore collections that do not fit into one change.
     allows_large_collections: AtomicBool,
     base_limit: Limit,
+    /// Whether the default tenant's keys are a replica of a Redis.
+    follows_redis: AtomicBool,
 }
 
 impl Default for Tuning {
@@ -39,6 +41,7 @@ impl Tuning {
             databases: (Database::COUNT as i64).into(),
             allows_large_collections: false.into(),
             base_limit,
+            follows_redis: false.into(),
         }
     }
 
@@ -50,6 +53,17 @@ impl Tuning {
     /// Records the metadata version of the oldest cluster member.
     pub fn set_metadata_version(&self, version: u32) {
         self.allows_large_collections.store(version >= Tuning::LARGE_COLLECTIONS_VERSION, Relaxed);
+    }
+
+    /// Records whether the default tenant's keys are a replica of a Redis.
+    pub fn set_follows_redis(&self, follows: bool) {
+        self.follows_redis.store(follows, Relaxed);
+    }
+
+    /// Returns true if the tenant's keys are a replica of a Redis. Expired keys are then hidden, and only that Redis removes them.
+    #[inline]
+    pub fn follows_redis(&self, tenant: TenantId) -> bool {
+        self.follows_redis.load(Relaxed) && tenant == TenantId::default()
     }
 
     /// Returns the limits on collections that are in force.

@@ -120,6 +120,18 @@ impl Shard {
         pair: [Database; 2],
         effects: &mut dyn Journal,
     ) -> Result<(), &'static str> {
+        let now_ms = self.time.told(cx.now_ms);
+        self.swap_databases_at(cx, now_ms, pair, effects)
+    }
+
+    /// Like [`Shard::swap_databases`], for the keys that have not expired at `now_ms`.
+    pub(crate) fn swap_databases_at(
+        &mut self,
+        cx: &Context<'_>,
+        now_ms: u64,
+        pair: [Database; 2],
+        effects: &mut dyn Journal,
+    ) -> Result<(), &'static str> {
         if self.stats(cx.tenant).cost > SWAPPED_BYTES {
             return Err("SWAPDB rewrites every key, so the tenant's keys may take at most 16 MiB");
         }
@@ -127,7 +139,7 @@ impl Shard {
             .iterate(cx.tenant, HashPosition::START, usize::MAX, u64::MAX)
             .map_err(|_| "the device has failed")?
             .entries;
-        self.with_store(cx, effects, |store| {
+        self.with_store_at(cx, now_ms, (effects, false), |store| {
             entries.retain(|entry| {
                 pair[0] != pair[1]
                     && pair.contains(&Database::split(&entry.key).0)

@@ -3,7 +3,7 @@
 use crate::{
     error::{Error, ensure, shown},
     foreign,
-    format::{CRC, REDIS_VERSIONS, VALKEY_VERSION, mark},
+    format::{CRC, Dialect, VALKEY_VERSION, mark},
     input::Input,
     object::Object,
     pieces::{Piece, PieceSize, Pieces},
@@ -81,6 +81,7 @@ impl<R: Read> Read for Summed<R> {
 /// none behind the file's end.
 pub struct Reader<R> {
     input: Input<Summed<R>>,
+    version: u16,
     database: u64,
     ended: bool,
     piece_size: Option<PieceSize>,
@@ -88,23 +89,30 @@ pub struct Reader<R> {
 }
 
 impl<R: Read> Reader<R> {
-    /// Reads the head of a file.
+    /// Reads the header of a file. A version that is newer than any known one is accepted, because the format has so far only
+    /// gained encodings, and an unknown encoding is an error where it occurs.
     ///
     /// # Errors
-    /// When it is no RDB file, or of a version that is not known.
+    /// Fails if it is no RDB file.
     pub fn open(source: R) -> Result<Reader<R>, Error> {
-        let mut input = Input::new(Summed { source, sum: CRC.digest(), count: 0 }, 0);
+        let mut input = Input::new(Summed { source, sum: CRC.digest(), count: 0 }, Dialect::Redis);
         let head: [u8; 9] = input.array()?;
-        let behind = |name: &str| std::str::from_utf8(&head).ok()?.strip_prefix(name)?.parse::<u16>().ok();
-        input.version = match (behind("REDIS"), behind("VALKEY")) {
-            (Some(version), _) if REDIS_VERSIONS.contains(&version) => version,
-            (_, Some(VALKEY_VERSION)) => VALKEY_VERSION,
+        let version_after = |name: &str| {
+            let digits = std::str::from_utf8(&head).ok()?.strip_prefix(name)?;
+            digits.parse::<u16>().ok().filter(|_| !digits.starts_with('+'))
+        };
+        let version = match (version_after("REDIS"), version_after("VALKEY")) {
+            (Some(version @ 1..), _) => version,
+            (_, Some(version @ VALKEY_VERSION..)) => {
+                input.dialect = Dialect::Valkey;
+                version
+            }
             _ => {
-                let rule = "must be an RDB signature: REDIS0001 to REDIS0014, or VALKEY080";
+                let rule = "must be an RDB signature, such as REDIS0012 or VALKEY080";
                 return Err(Error::invalid("the file header", shown(&head), rule));
             }
         };
-        Ok(Reader { input, database: 0, ended: false, piece_size: None, open_key: None })
+        Ok(Reader { input, version, database: 0, ended: false, piece_size: None, open_key: None })
     }
 
     /// Returns each large collection as consecutive entries of the same key, which lifts the limits on its size.
@@ -117,6 +125,11 @@ impl<R: Read> Reader<R> {
     /// How many bytes were read.
     pub fn position(&self) -> u64 {
         self.input.source.count
+    }
+
+    /// Returns the source. After the last record, it stands directly behind the RDB data.
+    pub fn into_source(self) -> R {
+        self.input.source.source
     }
 
     fn record(&mut self) -> Result<Option<Record>, Error> {
@@ -196,7 +209,7 @@ impl<R: Read> Reader<R> {
     }
 
     fn check_sum(&mut self) -> Result<(), Error> {
-        if self.input.version < SUMMED_VERSION {
+        if self.version < SUMMED_VERSION {
             return Ok(());
         }
         let found = std::mem::replace(&mut self.input.source.sum, CRC.digest()).finalize();

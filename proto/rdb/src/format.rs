@@ -5,10 +5,20 @@ use std::ops::RangeInclusive;
 
 pub(crate) static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
-/// Up to Redis 8.8; Valkey 7 and 8 write 11.
+/// The versions of payloads that are accepted. Up to Redis 8.8; Valkey 7 and 8 write 11.
 pub(crate) const REDIS_VERSIONS: RangeInclusive<u16> = 1..=14;
 /// Valkey 9. Types from 22 on and marks below 244 mean something else than in Redis.
 pub(crate) const VALKEY_VERSION: u16 = 80;
+
+/// Whose encoding is used where Redis and Valkey differ, which is only for hashes with expiring fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Dialect {
+    /// That of Redis 7.4 and later.
+    #[default]
+    Redis,
+    /// That of Valkey 9.
+    Valkey,
+}
 
 /// Types of values.
 pub(crate) mod kind {

@@ -1,6 +1,6 @@
 //! Lengths, strings and times as the format has them, and how much one object may still take. Knows no type of value.
 
-use crate::{error::Error, format::VALKEY_VERSION, lzf, packed::Item};
+use crate::{error::Error, format::Dialect, lzf, packed::Item};
 use std::io::Read;
 
 /// The most bytes that the strings of one object expand to.
@@ -15,10 +15,10 @@ const TRUSTED_BYTES: usize = 64 << 10;
 const TOO_MANY_BYTES: Error = Error::TooLarge { unit: "bytes", limit: MAX_BYTES };
 const TOO_MANY_ELEMENTS: Error = Error::TooLarge { unit: "elements", limit: MAX_ELEMENTS };
 
-/// Bytes of a known version.
+/// Bytes of a known dialect.
 pub(crate) struct Input<R> {
     pub(crate) source: R,
-    pub(crate) version: u16,
+    pub(crate) dialect: Dialect,
     /// What the object had that an `Object` has no place for.
     pub(crate) left_out: Option<&'static str>,
     bytes_left: usize,
@@ -26,8 +26,8 @@ pub(crate) struct Input<R> {
 }
 
 impl<R: Read> Input<R> {
-    pub(crate) fn new(source: R, version: u16) -> Self {
-        Input { source, version, left_out: None, bytes_left: MAX_BYTES, elements_left: MAX_ELEMENTS }
+    pub(crate) fn new(source: R, dialect: Dialect) -> Self {
+        Input { source, dialect, left_out: None, bytes_left: MAX_BYTES, elements_left: MAX_ELEMENTS }
     }
 
     /// Another object begins.
@@ -46,7 +46,7 @@ impl<R: Read> Input<R> {
     }
 
     pub(crate) fn is_valkey(&self) -> bool {
-        self.version == VALKEY_VERSION
+        self.dialect == Dialect::Valkey
     }
 
     pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {

@@ -3,22 +3,26 @@
 use crate::{
     error::{Error, ensure},
     foreign,
-    format::{CRC, REDIS_VERSIONS, VALKEY_VERSION, mark},
+    format::{CRC, Dialect, REDIS_VERSIONS, VALKEY_VERSION, mark},
     input::Input,
     object::Object,
     pieces::{Piece, PieceSize, Pieces},
     read,
-    write::{Output, plainest},
+    write::{Encoder, plainest},
 };
 
 /// The first version with functions.
 const FUNCTIONS_VERSION: u16 = 10;
 
-/// The payload of an object, for as many servers as can hold it. Fields with expiry are written as Redis 7.4 does, which
-/// Valkey does not read.
+/// Returns the payload of an object in Redis's dialect.
 pub fn dump(object: &Object) -> Vec<u8> {
-    let (code, version) = plainest(object);
-    let mut out = Output::default();
+    dump_for(Dialect::Redis, object)
+}
+
+/// Returns the payload of an object, in the oldest version that can hold it.
+pub fn dump_for(dialect: Dialect, object: &Object) -> Vec<u8> {
+    let (code, version) = plainest(object, dialect);
+    let mut out = Encoder::default();
     out.object(code, object);
     seal(out.0, version)
 }
@@ -83,11 +87,8 @@ fn close_value(input: &Input<&[u8]>) -> Result<Option<&'static str>, Error> {
 
 /// The payload of libraries, each given by its source.
 pub fn dump_functions(libraries: &[&[u8]]) -> Vec<u8> {
-    let mut out = Output::default();
-    for library in libraries {
-        out.0.push(mark::LIBRARY);
-        out.string(library);
-    }
+    let mut out = Encoder::default();
+    libraries.iter().for_each(|library| out.library(library));
     seal(out.0, FUNCTIONS_VERSION)
 }
 
@@ -122,5 +123,5 @@ fn open(payload: &[u8]) -> Result<Input<&[u8]>, Error> {
     if !known || CRC.checksum(summed) != u64::from_le_bytes(*sum) {
         return Err(Error::Envelope);
     }
-    Ok(Input::new(body, version))
+    Ok(Input::new(body, if version == VALKEY_VERSION { Dialect::Valkey } else { Dialect::Redis }))
 }

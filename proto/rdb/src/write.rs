@@ -1,30 +1,69 @@
-//! Writes an object as the oldest type that holds all of it. Compresses nothing and checks nothing.
+//! Encodes values, either as whole objects or element by element. It compresses nothing and checks nothing.
 
 use crate::{
-    format::{flag, integer_of, kind},
+    format::{Dialect, VALKEY_VERSION, flag, integer_of, kind},
     listpack::Listpack,
     object::{Group, HashField, Object, Pending, Stream},
 };
 
-/// How many entries, and about how many bytes, a node of a stream has: Redis keeps the nodes that it is given.
-const NODE_ENTRIES: usize = 100;
-const NODE_BYTES: usize = 4096;
+/// The most entries in a node of a stream. Redis keeps the nodes that it is given, so they have its usual size.
+pub const NODE_ENTRIES: usize = 100;
+
+/// The approximate size of a node of a stream, in bytes.
+pub const NODE_BYTES: usize = 4096;
 
 type Entries = [(u128, Vec<Vec<u8>>)];
 
-/// Bytes in the making.
-#[derive(Default)]
-pub(crate) struct Output(pub(crate) Vec<u8>);
+/// A buffer to which parts of a payload or of a file are appended.
+#[derive(Debug, Default)]
+pub struct Encoder(pub(crate) Vec<u8>);
+
+/// How the fields of a hash are encoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HashEncoding {
+    /// No field expires.
+    Plain,
+    /// Expiry times precede the fields, and are relative to the earliest one.
+    Redis {
+        /// The earliest expiry time of any field, in milliseconds since the Unix epoch.
+        earliest_ms: u64,
+    },
+    /// Expiry times follow the fields.
+    Valkey,
+}
+
+impl HashEncoding {
+    /// Returns the encoding of a hash whose first field expires at `earliest_ms`, if any does.
+    pub fn new(earliest_ms: Option<u64>, dialect: Dialect) -> HashEncoding {
+        match (earliest_ms, dialect) {
+            (None, _) => HashEncoding::Plain,
+            (Some(earliest_ms), Dialect::Redis) => HashEncoding::Redis { earliest_ms },
+            (Some(_), Dialect::Valkey) => HashEncoding::Valkey,
+        }
+    }
+
+    fn of(fields: &[HashField], dialect: Dialect) -> HashEncoding {
+        HashEncoding::new(fields.iter().filter_map(|field| field.expire_at_ms).min(), dialect)
+    }
+
+    /// Returns the type's number, and the first version with DUMP that has it.
+    pub(crate) fn code_and_version(self) -> (u8, u16) {
+        match self {
+            HashEncoding::Plain => (kind::HASH, 6),
+            HashEncoding::Redis { .. } => (kind::EXPIRING, 12),
+            HashEncoding::Valkey => (kind::VALKEY_EXPIRING, VALKEY_VERSION),
+        }
+    }
+}
 
 /// The type that an object is written as, and the first version with DUMP that has it.
-pub(crate) fn plainest(object: &Object) -> (u8, u16) {
+pub(crate) fn plainest(object: &Object, dialect: Dialect) -> (u8, u16) {
     match object {
         Object::String(_) => (kind::STRING, 6),
         Object::List(_) => (kind::LIST, 6),
         Object::Set(_) => (kind::SET, 6),
         Object::SortedSet(_) => (kind::SORTED, 8),
-        Object::Hash(fields) if fields.iter().all(|field| field.expire_at_ms.is_none()) => (kind::HASH, 6),
-        Object::Hash(_) => (kind::EXPIRING, 12),
+        Object::Hash(fields) => HashEncoding::of(fields, dialect).code_and_version(),
         Object::Stream(stream) => {
             let mut consumers = stream.groups.iter().flat_map(|group| &group.consumers);
             if consumers.any(|consumer| consumer.active_ms != Some(consumer.seen_ms)) {
@@ -41,7 +80,17 @@ pub(crate) fn plainest(object: &Object) -> (u8, u16) {
     }
 }
 
-impl Output {
+impl Encoder {
+    /// Returns the number of bytes in the buffer.
+    pub fn size_bytes(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns the buffer.
+    pub fn into_bytes(self) -> Vec<u8> {
+        self.0
+    }
+
     /// Writes the type that [`plainest`] chose, and the value.
     pub(crate) fn object(&mut self, code: u8, object: &Object) {
         self.0.push(code);
@@ -50,11 +99,13 @@ impl Output {
             Object::List(strings) | Object::Set(strings) => {
                 self.many(strings, |out, string| out.string(string))
             }
-            Object::SortedSet(members) => self.many(members, |out, (member, score)| {
-                out.string(member);
-                out.0.extend(score.to_le_bytes());
-            }),
-            Object::Hash(fields) => self.hash(fields),
+            Object::SortedSet(members) => self.many(members, |out, (member, score)| out.scored(member, *score)),
+            Object::Hash(fields) => {
+                let dialect = if code == kind::VALKEY_EXPIRING { Dialect::Valkey } else { Dialect::Redis };
+                let encoding = HashEncoding::of(fields, dialect);
+                self.hash_header(encoding, fields.len());
+                fields.iter().for_each(|field| self.field(encoding, &field.name, &field.value, field.expire_at_ms));
+            }
             Object::Stream(stream) => self.stream(code, stream),
         }
     }
@@ -64,7 +115,7 @@ impl Output {
         self.0.extend_from_slice(rest);
     }
 
-    fn number(&mut self, number: u64) {
+    pub(crate) fn number(&mut self, number: u64) {
         let bytes = number.to_be_bytes();
         match number {
             0..0x40 => self.0.push(bytes[7]),
@@ -74,7 +125,13 @@ impl Output {
         }
     }
 
-    pub(crate) fn string(&mut self, string: &[u8]) {
+    /// Appends the length of a string whose bytes the caller sends after this buffer.
+    pub fn string_length(&mut self, length: usize) {
+        self.number(length as u64);
+    }
+
+    /// Appends a string: a value, an element of a list or a member of a set.
+    pub fn string(&mut self, string: &[u8]) {
         match integer_of(string).and_then(|integer| i32::try_from(integer).ok()) {
             Some(small) if i8::try_from(small).is_ok() => self.headed(0xc0, &small.to_le_bytes()[..1]),
             Some(small) if i16::try_from(small).is_ok() => self.headed(0xc1, &small.to_le_bytes()[..2]),
@@ -88,25 +145,36 @@ impl Output {
         }
     }
 
-    fn many<T>(&mut self, elements: &[T], one: impl Fn(&mut Output, &T)) {
+    fn many<T>(&mut self, elements: &[T], one: impl Fn(&mut Encoder, &T)) {
         self.number(elements.len() as u64);
         for element in elements {
             one(self, element);
         }
     }
 
-    fn hash(&mut self, fields: &[HashField]) {
-        let earliest = fields.iter().filter_map(|field| field.expire_at_ms).min();
-        if let Some(earliest) = earliest {
-            self.0.extend(earliest.to_le_bytes());
+    /// Appends a member of a sorted set.
+    pub fn scored(&mut self, member: &[u8], score: f64) {
+        self.string(member);
+        self.0.extend(score.to_le_bytes());
+    }
+
+    pub(crate) fn hash_header(&mut self, encoding: HashEncoding, count: usize) {
+        if let HashEncoding::Redis { earliest_ms } = encoding {
+            self.0.extend(earliest_ms.to_le_bytes());
         }
-        self.many(fields, |out, field| {
-            if let Some(earliest) = earliest {
-                out.number(field.expire_at_ms.map_or(0, |at| (at - earliest).saturating_add(1)));
-            }
-            out.string(&field.name);
-            out.string(&field.value);
-        });
+        self.number(count as u64);
+    }
+
+    /// Appends a field of a hash.
+    pub fn field(&mut self, encoding: HashEncoding, name: &[u8], value: &[u8], expire_at_ms: Option<u64>) {
+        if let HashEncoding::Redis { earliest_ms } = encoding {
+            self.number(expire_at_ms.map_or(0, |at_ms| (at_ms - earliest_ms).saturating_add(1)));
+        }
+        self.string(name);
+        self.string(value);
+        if encoding == HashEncoding::Valkey {
+            self.0.extend(expire_at_ms.unwrap_or(u64::MAX).to_le_bytes());
+        }
     }
 
     fn id(&mut self, id: u128) {
@@ -115,24 +183,35 @@ impl Output {
     }
 
     fn stream(&mut self, code: u8, stream: &Stream) {
-        self.many(&nodes(&stream.entries), |out, entries| out.node(entries));
-        self.number(stream.entries.len() as u64);
+        self.many(&nodes(&stream.entries), |out, entries| out.stream_node(entries));
+        self.counters_and_groups(code, stream, stream.entries.len(), stream.first_id());
+    }
+
+    /// Appends what follows the nodes of a [`Shape::Stream`](crate::Shape::Stream) with `count` entries, the first of which has
+    /// the id `first_id`. The entries of `stream` are ignored.
+    pub fn stream_end(&mut self, stream: &Stream, count: usize, first_id: u128) {
+        self.counters_and_groups(kind::STREAM_ACTIVE, stream, count, first_id);
+    }
+
+    fn counters_and_groups(&mut self, code: u8, stream: &Stream, count: usize, first_id: u128) {
+        self.number(count as u64);
         self.id(stream.last_id);
         if code >= kind::STREAM_COUNTERS {
-            self.id(stream.first_id());
+            self.id(first_id);
             self.id(stream.max_deleted_id);
             self.number(stream.entries_added);
         }
         self.many(&stream.groups, |out, group| out.group(code, group));
     }
 
-    fn node(&mut self, entries: &Entries) {
+    /// Appends a node of a stream. Each entry is an id, and names and values in turn. There must be at least one.
+    pub fn stream_node<T: AsRef<[u8]> + PartialEq>(&mut self, entries: &[(u128, Vec<T>)]) {
         let Some((base, first)) = entries.first() else { return };
         let mut pack = Listpack::default();
         for count in [entries.len(), 0, first.len() / 2] {
             pack.integer(count as i64);
         }
-        first.iter().step_by(2).for_each(|name| pack.text(name));
+        first.iter().step_by(2).for_each(|name| pack.text(name.as_ref()));
         pack.integer(0);
         for (id, fields) in entries {
             let began = pack.count;
@@ -141,10 +220,10 @@ impl Output {
             pack.integer((id >> 64).wrapping_sub(base >> 64) as i64);
             pack.integer(id.wrapping_sub(*base) as i64);
             if same {
-                fields.iter().skip(1).step_by(2).for_each(|value| pack.text(value));
+                fields.iter().skip(1).step_by(2).for_each(|value| pack.text(value.as_ref()));
             } else {
                 pack.integer((fields.len() / 2) as i64);
-                fields.iter().for_each(|text| pack.text(text));
+                fields.iter().for_each(|text| pack.text(text.as_ref()));
             }
             pack.integer((pack.count - began) as i64);
         }

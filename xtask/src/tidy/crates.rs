@@ -26,7 +26,7 @@ pub(crate) const CRATES: &[Crate] = &[
     Crate { package: FEATURES, folder: "xtask/features", is_pure: false, may_use: &[] },
     Crate { package: "predis-types", folder: "proto/types", is_pure: true, may_use: &[] },
     Crate { package: "predis-resp", folder: "proto/resp", is_pure: true, may_use: &["predis-types"] },
-    Crate { package: "predis-rdb", folder: "proto/rdb", is_pure: true, may_use: &["predis-types"] },
+    Crate { package: "predis-rdb", folder: "proto/rdb", is_pure: true, may_use: &["predis-types", "predis-resp"] },
     Crate {
         package: "predis-script",
         folder: "node/script",

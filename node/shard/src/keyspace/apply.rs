@@ -30,6 +30,10 @@ impl Keyspace {
         effect: &Effect<&[u8]>,
         owned: Option<&Bytes>,
     ) {
+        // `clear` reports a flush itself, because it is also called without an effect.
+        if self.exports.is_some() && !matches!(effect, Effect::Flush) {
+            self.before_change(cx, hash, effect);
+        }
         match effect {
             Effect::Set { key, value: Value::String(value), expire_at_ms } => {
                 self.set(cx, (hash, key), (value, owned), *expire_at_ms)
@@ -58,11 +62,22 @@ impl Keyspace {
         kind: Kind,
         fields: &[u8],
     ) -> (i64, bool) {
+        if self.exports.is_some() {
+            self.before_change(cx, key.hash, &Effect::Edit { key: key.bytes, kind, fields });
+        }
         let edited = self.edit(cx, (key.hash, key.bytes), kind, fields);
         if self.tracks_changes() {
             self.changed(cx, key.hash, key.bytes);
         }
         edited
+    }
+
+    /// Tells the exports of a change that is about to be made.
+    #[cold]
+    pub(super) fn before_change(&mut self, cx: &Context<'_>, hash: u64, effect: &Effect<&[u8]>) {
+        if let Some(exports) = &mut self.exports {
+            exports.before(&self.data, cx, hash, effect);
+        }
     }
 
     /// Returns false if [`Keyspace::changed`] has nothing to do.
@@ -100,7 +115,8 @@ impl Keyspace {
         self.put(cx, (hash, key), found, (Content::string(value, owned), Form::STRING), expire_at_ms);
     }
 
-    /// Sets a key to a string that has been stored on the device without passing through the host.
+    /// Sets a key to a string that has been stored on the device without passing through the host. The keyspace must have
+    /// no exports, because they need the string.
     pub(crate) fn set_resident(
         &mut self,
         cx: &Context<'_>,
@@ -166,6 +182,9 @@ impl Keyspace {
         expire_at_ms: Option<u64>,
     ) {
         let Some(at) = self.data.find(from.hash, from.bytes) else { return };
+        if let Some(exports) = &mut self.exports {
+            exports.before_move(&self.data, cx, [from, to], expire_at_ms);
+        }
         let (before, empty) = (self.data.cost_of(at), Table::new(kind.order(), self.data.hasher));
         let Some(table) = self.data.apart_mut(at) else { return };
         let table = Content::Apart(std::mem::replace(table, Apart::Table(Box::new(empty))));

@@ -27,6 +27,11 @@ impl Keyspace {
         self.due_fields.is_some()
     }
 
+    /// Returns true if a field of some hash has an expiry time.
+    pub(crate) fn has_expiring_fields(&self) -> bool {
+        self.due_fields.as_ref().is_some_and(|due| !due.by_key.is_empty())
+    }
+
     /// Looks when the first field of a key expires.
     pub(crate) fn note_due_fields(&mut self, cx: &Context<'_>, hash: u64, key: &[u8]) {
         let Some(due) = &mut self.due_fields else { return };

@@ -3,6 +3,7 @@
 mod budget;
 mod collections;
 mod defragment;
+mod export;
 mod generate;
 mod large;
 mod leaves;

@@ -1,12 +1,11 @@
 //! DUMP and RESTORE: values of every type as [`predis_rdb`] has them.
 
-use std::borrow::Cow;
-
 use predis_policy::History;
 use predis_rdb::{HashField, Object};
 use predis_resp::Reply;
 use predis_types::packed::pack;
 
+use super::stream::EarlierPieces;
 use super::{Kind, field_expiry, list, sorted_set, stream};
 use crate::collection::Fields;
 use crate::commands::object::TICKS_PER_SECOND;
@@ -14,7 +13,6 @@ use crate::commands::{ensure, integer, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
 use crate::store::Store;
-use crate::value::Value;
 
 /// `DUMP key`
 pub(crate) fn dump(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
@@ -119,16 +117,16 @@ pub(crate) fn restore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
         }
         return Ok(Reply::ok());
     }
-    let earlier = if offset > 0 { store.lookup_fields(key, Kind::STREAM).ok() } else { None };
-    match packed(&object, offset, has_field_expiry, earlier.unwrap_or(Fields::NONE))? {
-        Value::String(_) if offset > 0 => {
-            return Err(CommandError::Other("ERR a string cannot be restored in pieces"));
-        }
-        Value::String(string) => store.set(key, &string[..], expire_at_ms),
-        Value::Collection(kind, fields) if offset > 0 => {
-            store.append_piece(key, kind, &fields, offset.unsigned_abs(), expire_at_ms)?;
-        }
-        Value::Collection(kind, fields) => store.set_result(key, kind, &fields, expire_at_ms)?,
+    if let Object::String(string) = &object {
+        ensure(offset == 0, "ERR a string cannot be restored in pieces")?;
+        store.set(key, &string[..], expire_at_ms);
+    } else if offset > 0 {
+        let mut earlier = EarlierPieces::of(store.lookup_fields(key, Kind::STREAM).unwrap_or(Fields::NONE));
+        let (kind, fields) = pack_collection(&object, offset, has_field_expiry, &mut earlier)?;
+        store.append_piece(key, kind, &fields, offset.unsigned_abs(), expire_at_ms)?;
+    } else {
+        let (kind, fields) = pack_collection(&object, 0, has_field_expiry, &mut EarlierPieces::default())?;
+        store.set_result(key, kind, &fields, expire_at_ms)?;
     }
     if let Some((history, at)) = history.zip(store.lookup(key)) {
         store.keyspace.restore_history(&store.cx, (key.hash, at), history);
@@ -136,15 +134,15 @@ pub(crate) fn restore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
     Ok(Reply::ok())
 }
 
-/// Converts an object, or the piece of one that begins at element `offset`. For a stream, `earlier` holds the earlier pieces.
-fn packed<'a>(
-    object: &'a Object,
+/// Converts a collection, or the piece of one that begins at element `offset`, to its type and its packed fields.
+pub(crate) fn pack_collection(
+    object: &Object,
     offset: i64,
     has_field_expiry: bool,
-    earlier: Fields<'_>,
-) -> Result<Value<Cow<'a, [u8]>>, CommandError> {
-    let (kind, fields) = match object {
-        Object::String(string) => return Ok(Value::String(Cow::Borrowed(string))),
+    earlier: &mut EarlierPieces,
+) -> Result<(Kind, Vec<u8>), CommandError> {
+    Ok(match object {
+        Object::String(_) => return Err(CommandError::WrongType),
         Object::List(elements) => (Kind::LIST, list::pack(elements.iter().map(Vec::as_slice), offset)),
         Object::Set(members) => (Kind::SET, pack(members.iter().map(|member| (&member[..], Some(&[][..]))))),
         Object::SortedSet(members) => {
@@ -162,6 +160,5 @@ fn packed<'a>(
             ),
         ),
         Object::Stream(stream) => (Kind::STREAM, stream::import(stream, earlier)?),
-    };
-    Ok(Value::Collection(kind, Cow::Owned(fields)))
+    })
 }

@@ -50,9 +50,9 @@ pub struct Kind(u8);
 
 impl Kind {
     pub(crate) const HASH: Kind = Kind(1);
-    const SET: Kind = Kind(2);
-    const LIST: Kind = Kind(3);
-    const SORTED_SET: Kind = Kind(4);
+    pub(crate) const SET: Kind = Kind(2);
+    pub(crate) const LIST: Kind = Kind(3);
+    pub(crate) const SORTED_SET: Kind = Kind(4);
     pub(crate) const STREAM: Kind = Kind(5);
     pub(crate) const EXPIRING_HASH: Kind = Kind(6);
 

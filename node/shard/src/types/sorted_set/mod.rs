@@ -96,7 +96,7 @@ fn seventeen_digits(value: f64) -> String {
 /// A member and its score.
 pub(super) type Scored<'a> = (&'a [u8], f64);
 
-pub(super) fn score(value: &[u8]) -> f64 {
+pub(crate) fn score(value: &[u8]) -> f64 {
     let bits = u64::from_be_bytes(ordinal::padded(value));
     f64::from_bits(if bits & SIGN == 0 { bits.wrapping_neg() } else { bits ^ SIGN })
 }

@@ -87,7 +87,7 @@ impl<'a> Claim<'a> {
 
 /// `XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]`
 pub(crate) fn claim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (now_ms, stream) = (store.wall_ms(), lookup(store, request)?);
+    let (now_ms, stream) = (store.activity_ms(), lookup(store, request)?);
     let group = find_group(stream, request, request.args[1], request.args[2])?;
     let mut claim = Claim::new(request, now_ms)?;
     let ids: Vec<Id> = request.args[5..].iter().map_while(|id| parse_id(id, 0).ok()).collect();
@@ -125,7 +125,7 @@ pub(crate) fn claim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
 pub(crate) fn claim_idle(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     const BAD_COUNT: &str = "ERR COUNT must be > 0";
-    let mut claim = Claim::new(request, store.wall_ms())?;
+    let mut claim = Claim::new(request, store.activity_ms())?;
     let (ids, args, mut count) = (parse_range(request.args[5], b"+")?, &mut &request.args[6..], 100);
     while let Ok(option) = next(args) {
         match &*word(option) {

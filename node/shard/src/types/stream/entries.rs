@@ -142,7 +142,7 @@ fn add_entry(store: &mut Store<'_>, request: &Request<'_>) -> Result<Option<Id>,
     let mut args = &request.args[2..];
     let (options, arity) = (Options::take(&mut args)?, WrongArity { name: request.command.name });
     let (least, most) = match next(&mut args).map_err(|_| arity)? {
-        b"*" => (Id::from(store.wall_ms()) << 64, Id::MAX),
+        b"*" => (Id::from(store.activity_ms()) << 64, Id::MAX),
         [ms @ .., b'-', b'*'] if !ms.contains(&b'-') => (parse_id(ms, 0)?, parse_id(ms, u64::MAX)?),
         id => parse_id(id, 0).map(|id| (id, id))?,
     };

@@ -130,7 +130,7 @@ pub(crate) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
 
 /// `XGROUP CREATECONSUMER key group consumer`
 pub(crate) fn create_consumer(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (group, name, now_ms) = (request.args[3], request.args[4], store.wall_ms());
+    let (group, name, now_ms) = (request.args[3], request.args[4], store.activity_ms());
     let (stream, mut edit) = (lookup(store, request)?, Edit::default());
     ensure(!stream.0.is_empty(), NO_KEY)?;
     find_group(stream, request, request.args[2], group)?;

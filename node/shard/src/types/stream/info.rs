@@ -118,7 +118,7 @@ pub(crate) fn groups(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
 
 /// `XINFO CONSUMERS key group`
 pub(crate) fn consumers(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (now_ms, stream, group) = (store.wall_ms(), existing(read(store, request)?)?, request.args[3]);
+    let (now_ms, stream, group) = (store.activity_ms(), existing(read(store, request)?)?, request.args[3]);
     find_group(stream, request, request.args[2], group)?;
     let since = |at_ms| number(now_ms.saturating_sub(at_ms));
     let consumers = stream.consumers(group).map(|(name, consumer)| {
@@ -164,7 +164,7 @@ pub(crate) fn pending(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
         _ => return Err(CommandError::Syntax),
     };
     let limit = store.limits().reply();
-    let (now_ms, stream, group) = (store.wall_ms(), read(store, request)?, request.args[2]);
+    let (now_ms, stream, group) = (store.activity_ms(), read(store, request)?, request.args[2]);
     find_group(stream, request, request.args[1], group)?;
     let Some((count, ids)) = asked else { return Ok(summary(stream, group)) };
     let said = stream.all_pending(group, args.get(3).copied(), ids).filter_map(|one| {

@@ -29,7 +29,7 @@ const CONSUMER: u8 = 3;
 const PENDING: u8 = 4;
 const OWNED: u8 = 5;
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) last: Id,
     pub(super) max_deleted: Id,
@@ -103,6 +103,22 @@ pub(super) fn id_of((mut name, _): Pair<'_>) -> Id {
     take_id(&mut name)
 }
 
+/// Returns the names and values of an entry in turn, given the usual names of its stream.
+pub(super) fn contents_of<'a>(usual_names: Option<&'a [u8]>, entry: &'a [u8]) -> Vec<&'a [u8]> {
+    match usual_names.filter(|_| entry.first() == Some(&1)) {
+        Some(names) => texts(names).zip(texts(entry)).flat_map(<[_; 2]>::from).collect(),
+        None => texts(entry).collect(),
+    }
+}
+
+fn head_of(mut value: &[u8]) -> Head {
+    Head { last: take_id(&mut value), max_deleted: take_id(&mut value), added: take(&mut value) }
+}
+
+fn pending_of(id: Id, mut value: &[u8]) -> Pending<'_> {
+    Pending { id, delivered_ms: take(&mut value), deliveries: take(&mut value), consumer: value }
+}
+
 fn group_of(mut value: &[u8]) -> Group {
     Group { last: take_id(&mut value), read: take(&mut value).checked_sub(1) }
 }
@@ -115,14 +131,47 @@ fn pending_prefix(group: &[u8], consumer: Option<&[u8]>) -> Short {
     consumer.map_or_else(|| tagged(PENDING, [group]), |consumer| tagged(OWNED, [group, consumer]))
 }
 
+/// The meaning of one field of an edit. `None` stands for a removal.
+pub(super) enum Change<'a> {
+    Head(Head),
+    UsualNames(&'a [u8]),
+    Group(&'a [u8], Option<Group>),
+    Consumer { group: &'a [u8], name: &'a [u8], exists: bool },
+    Pending { group: &'a [u8], id: Id, pending: Option<Pending<'a>> },
+    Entry(Id, Option<&'a [u8]>),
+}
+
+impl<'a> Change<'a> {
+    /// Returns `None` for a field that only repeats what another one says.
+    pub(super) fn of((name, value): packed::Field<'a>) -> Option<Change<'a>> {
+        let (tag, mut rest) = name.split_first()?;
+        let mut take_group = || {
+            let len = take(&mut rest);
+            rest.split_off(..len as usize)
+        };
+        Some(match *tag {
+            _ if name == HEAD => Change::Head(head_of(value?)),
+            _ if name == NAMES => Change::UsualNames(value?),
+            GROUP => Change::Group(rest, value.map(group_of)),
+            CONSUMER => Change::Consumer { group: take_group()?, name: rest, exists: value.is_some() },
+            PENDING => {
+                let group = take_group()?;
+                let id = take_id(&mut rest);
+                Change::Pending { group, id, pending: value.map(|value| pending_of(id, value)) }
+            }
+            OWNED => return None,
+            _ => Change::Entry(id_of((name, &[])), value),
+        })
+    }
+}
+
 /// A stream as it is read.
 #[derive(Clone, Copy)]
 pub(super) struct Stream<'a>(pub(super) Fields<'a>);
 
 impl<'a> Stream<'a> {
     pub(super) fn head(self) -> Head {
-        let value = &mut self.0.at(0).unwrap_or_default().1;
-        Head { last: take_id(value), max_deleted: take_id(value), added: take(value) }
+        head_of(self.0.at(0).unwrap_or_default().1)
     }
 
     pub(super) fn usual_names(self) -> Option<&'a [u8]> {
@@ -167,10 +216,7 @@ impl<'a> Stream<'a> {
 
     /// The names and values of an entry, in turn.
     pub(super) fn contents(self, entry: &'a [u8]) -> Vec<&'a [u8]> {
-        match self.usual_names().filter(|_| entry.first() == Some(&1)) {
-            Some(names) => texts(names).zip(texts(entry)).flat_map(<[_; 2]>::from).collect(),
-            None => texts(entry).collect(),
-        }
+        contents_of(self.usual_names(), entry)
     }
 
     pub(super) fn group(self, name: &[u8]) -> Option<Group> {
@@ -190,8 +236,7 @@ impl<'a> Stream<'a> {
     }
 
     pub(super) fn pending(self, group: &[u8], id: Id) -> Option<Pending<'a>> {
-        let mut value = self.0.get(&with_id(pending_prefix(group, None), id))?;
-        Some(Pending { id, delivered_ms: take(&mut value), deliveries: take(&mut value), consumer: value })
+        self.0.get(&with_id(pending_prefix(group, None), id)).map(|value| pending_of(id, value))
     }
 
     /// What is pending of these ids in a group, or for one of its consumers.

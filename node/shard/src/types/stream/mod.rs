@@ -3,6 +3,7 @@
 pub(crate) mod claim;
 pub(crate) mod entries;
 mod estimate;
+mod feed;
 pub(crate) mod groups;
 pub(crate) mod info;
 mod layout;
@@ -24,6 +25,8 @@ use crate::store::Store;
 use layout::{ALL, Id, Stream};
 
 pub(crate) use estimate::visited_entries;
+pub(crate) use feed::translate_edit;
+pub(crate) use rdb::{EarlierPieces, StreamWriter, payload_of};
 pub(super) use rdb::{export, import};
 pub(crate) use read::pin_ids;
 

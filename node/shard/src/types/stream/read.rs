@@ -185,7 +185,7 @@ fn deliver(
 
 /// `[GROUP group consumer] [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]`
 pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (options, now_ms) = (options(request)?, store.wall_ms());
+    let (options, now_ms) = (options(request)?, store.activity_ms());
     let mut starts = Vec::with_capacity(options.keys.len());
     for (key, id) in options.keys.iter().zip(options.ids) {
         let stream = Stream(store.read_fields(store.key(key), STREAM)?);

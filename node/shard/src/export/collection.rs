@@ -1,0 +1,195 @@
+//! Writes the RDB record of a collection as it was at one moment, in pieces between which the collection may be edited.
+//!
+//! Before an edit, the old state of each field that it names is kept, unless that field is already written. Reading then merges
+//! the current fields with those old states.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use predis_rdb::{Dialect, HashEncoding, Shape};
+use predis_types::packed::Unpack;
+
+use super::output::Output;
+use crate::collection::{Fields, Order, Pair};
+use crate::hashing::{HashPosition, KeyHasher};
+use crate::types::stream::StreamWriter;
+use crate::types::{Kind, field_expiry, sorted_set};
+
+/// The approximate memory that an old field takes besides its name and value.
+const UNDO_OVERHEAD_BYTES: usize = 64;
+
+/// The fields that remain to be written.
+enum Unwritten {
+    /// Those of a type without an order by name, from this position in hash order on.
+    From(HashPosition),
+    /// Those with names from `first` to `last`. Fields that are appended later are beyond it, so they cost nothing.
+    Named { first: Vec<u8>, last: Vec<u8> },
+    None,
+}
+
+pub(super) struct CollectionWriter {
+    kind: Kind,
+    shape: Shape,
+    /// The key's expiry time by the wall clock.
+    expire_at_ms: Option<u64>,
+    has_begun: bool,
+    unwritten: Unwritten,
+    /// The old value of each unwritten field that has changed, or `None` if it did not exist.
+    undo: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    undo_bytes: usize,
+    stream: Option<Box<StreamWriter>>,
+}
+
+impl CollectionWriter {
+    /// Prepares the record of a collection as it is now.
+    pub(super) fn new(kind: Kind, fields: Fields<'_>, expire_at_ms: Option<u64>, dialect: Dialect) -> Self {
+        let stream = (kind == Kind::STREAM).then(|| Box::new(StreamWriter::new(fields)));
+        let count = stream.as_ref().map_or(fields.len(), |stream| stream.entries_left());
+        let shape = match kind {
+            Kind::LIST => Shape::List(count),
+            Kind::SET => Shape::Set(count),
+            Kind::SORTED_SET => Shape::SortedSet(count),
+            Kind::STREAM => Shape::Stream(stream.as_ref().map_or(0, |stream| stream.nodes_left())),
+            Kind::EXPIRING_HASH => {
+                let earliest_ms = fields.at(0).and_then(|(_, value)| field_expiry::split(kind, value).0);
+                Shape::Hash(count, HashEncoding::new(earliest_ms, dialect))
+            }
+            _ => Shape::Hash(count, HashEncoding::Plain),
+        };
+        let name_at = |rank| fields.at(rank).unwrap_or_default().0.to_vec();
+        let unwritten = match kind.order() {
+            _ if count == 0 => Unwritten::None,
+            // A stream's entries are its last fields.
+            Order::Name => Unwritten::Named { first: name_at(fields.len() - count), last: name_at(fields.len() - 1) },
+            _ => Unwritten::From(HashPosition::START),
+        };
+        let undo = BTreeMap::new();
+        CollectionWriter { kind, shape, expire_at_ms, has_begun: false, unwritten, undo, undo_bytes: 0, stream }
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// Returns the sum of what [`CollectionWriter::preserve`] has returned.
+    pub(super) fn undo_bytes(&self) -> usize {
+        self.undo_bytes
+    }
+
+    /// Keeps the fields that `edit` is about to change. Returns the memory that this takes, in bytes.
+    pub(super) fn preserve(&mut self, fields: Fields<'_>, edit: &[u8], hasher: KeyHasher) -> usize {
+        let bytes_before = self.undo_bytes;
+        for (name, _) in Unpack(edit) {
+            let is_unwritten = match &self.unwritten {
+                Unwritten::From(from) => HashPosition::of_hash(hasher.hash(name)) >= *from,
+                Unwritten::Named { first, last } => (&first[..]..=&last[..]).contains(&name),
+                Unwritten::None => false,
+            };
+            if is_unwritten && !self.undo.contains_key(name) {
+                let old = fields.get(name);
+                self.undo_bytes += name.len() + old.map_or(0, <[u8]>::len) + UNDO_OVERHEAD_BYTES;
+                self.undo.insert(name.to_vec(), old.map(<[u8]>::to_vec));
+            }
+        }
+        self.undo_bytes - bytes_before
+    }
+
+    /// Writes about `size_bytes` more of the record. `fields` are the collection's current fields. Returns true if the record is
+    /// complete.
+    pub(super) fn write(
+        &mut self,
+        key: &[u8],
+        fields: Fields<'_>,
+        hasher: KeyHasher,
+        out: &mut Output,
+        size_bytes: u64,
+    ) -> bool {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            out.key(key, self.expire_at_ms, self.shape);
+        }
+        let count = (size_bytes.saturating_mul(fields.len() as u64) / fields.cost().max(1)).max(1);
+        let count = if size_bytes >= fields.cost() { usize::MAX } else { count as usize };
+        let undo = std::mem::take(&mut self.undo);
+        self.unwritten = match std::mem::replace(&mut self.unwritten, Unwritten::None) {
+            Unwritten::From(from) => self.write_hashed(fields, &undo, hasher, from, count, out),
+            Unwritten::Named { first, last } => self.write_named(fields, &undo, first..=last, count, out),
+            Unwritten::None => Unwritten::None,
+        };
+        self.undo = undo;
+        let is_complete = matches!(self.unwritten, Unwritten::None);
+        if is_complete && let Some(stream) = self.stream.take() {
+            stream.finish(&mut out.encoder);
+        }
+        is_complete
+    }
+
+    fn write_hashed(
+        &mut self,
+        fields: Fields<'_>,
+        undo: &BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+        hasher: KeyHasher,
+        from: HashPosition,
+        count: usize,
+        out: &mut Output,
+    ) -> Unwritten {
+        let is_unchanged = |(name, _): &Pair<'_>| !undo.contains_key(*name);
+        if from == HashPosition::START && count == usize::MAX {
+            fields.iter().filter(is_unchanged).for_each(|field| self.write_field(field, out));
+        } else {
+            let (page, next) = fields.page(from, count);
+            // A collection that has shrunk to a leaf returns all of its fields.
+            let is_leaf = matches!(fields, Fields::Leaf(_));
+            let is_unwritten = |(name, _): &Pair<'_>| !is_leaf || HashPosition::of_hash(hasher.hash(name)) >= from;
+            page.into_iter().filter(is_unwritten).filter(is_unchanged).for_each(|field| self.write_field(field, out));
+            if let Some(next) = next {
+                return Unwritten::From(next);
+            }
+        }
+        undo.iter().filter_map(old_field).for_each(|field| self.write_field(field, out));
+        Unwritten::None
+    }
+
+    fn write_named(
+        &mut self,
+        fields: Fields<'_>,
+        undo: &BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+        names: std::ops::RangeInclusive<Vec<u8>>,
+        count: usize,
+        out: &mut Output,
+    ) -> Unwritten {
+        let (first, last) = names.into_inner();
+        let start = fields.rank_of(Order::Name, (&first, &[]));
+        let end = start.saturating_add(count).min(fields.len());
+        let next = fields.range(end..fields.len()).next().map(|(name, _)| name).filter(|name| *name <= &last[..]);
+        let piece = (Included(&first[..]), next.map_or(Unbounded, Excluded));
+        let mut old = undo.range::<[u8], _>(piece).filter_map(old_field).peekable();
+        for field in fields.range(start..end).take_while(|(name, _)| *name <= &last[..]) {
+            while let Some(earlier) = old.next_if(|(name, _)| *name <= field.0) {
+                self.write_field(earlier, out);
+            }
+            if !undo.contains_key(field.0) {
+                self.write_field(field, out);
+            }
+        }
+        old.for_each(|field| self.write_field(field, out));
+        next.map_or(Unwritten::None, |next| Unwritten::Named { first: next.to_vec(), last })
+    }
+
+    fn write_field(&mut self, field @ (name, value): Pair<'_>, out: &mut Output) {
+        let encoder = &mut out.encoder;
+        match (self.shape, &mut self.stream) {
+            (_, Some(stream)) => stream.add(field, encoder),
+            (Shape::Set(_), _) => encoder.string(name),
+            (Shape::SortedSet(_), _) => encoder.scored(name, sorted_set::score(value)),
+            (Shape::Hash(_, encoding), _) => {
+                let (expire_at_ms, value) = field_expiry::split(self.kind, value);
+                encoder.field(encoding, name, value, expire_at_ms);
+            }
+            _ => encoder.string(value),
+        }
+    }
+}
+
+fn old_field<'a>((name, value): (&'a Vec<u8>, &'a Option<Vec<u8>>)) -> Option<Pair<'a>> {
+    Some((name, value.as_deref()?))
+}

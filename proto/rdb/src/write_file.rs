@@ -1,0 +1,113 @@
+//! Encodes the records of an RDB file. The elements of a value are appended with the methods in `write.rs`.
+//!
+//! ```text
+//! header | aux ... | library ... | (database | key, elements ...) ... | end | CRC-64
+//! ```
+
+use crate::{
+    format::{CRC, Dialect, kind, mark},
+    write::{Encoder, HashEncoding},
+};
+use crc::{Digest, Table};
+
+/// The type of a value, with what precedes its elements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shape {
+    /// One [`Encoder::string`].
+    String,
+    /// This many [`Encoder::string`]s.
+    List(usize),
+    /// This many [`Encoder::string`]s.
+    Set(usize),
+    /// This many [`Encoder::scored`] members.
+    SortedSet(usize),
+    /// This many [`Encoder::field`]s.
+    Hash(usize, HashEncoding),
+    /// This many [`Encoder::stream_node`]s, and then [`Encoder::stream_end`].
+    Stream(usize),
+}
+
+impl Encoder {
+    /// Begins a file. Unless a hash has expiring fields, it gets version 11, which Redis since 7.2 and every Valkey can read.
+    pub fn header(&mut self, dialect: Dialect, has_field_expiry: bool) {
+        self.0.extend_from_slice(match (has_field_expiry, dialect) {
+            (false, _) => b"REDIS0011",
+            (true, Dialect::Redis) => b"REDIS0012",
+            (true, Dialect::Valkey) => b"VALKEY080",
+        });
+    }
+
+    /// Appends a fact about the file. Readers ignore the names that they do not know.
+    pub fn aux(&mut self, name: &str, value: &str) {
+        self.0.push(mark::AUX);
+        self.string(name.as_bytes());
+        self.string(value.as_bytes());
+    }
+
+    /// Appends the source code of a function library.
+    pub fn library(&mut self, code: &[u8]) {
+        self.0.push(mark::LIBRARY);
+        self.string(code);
+    }
+
+    /// Selects the database of the following keys. A database may be selected more than once.
+    pub fn select(&mut self, database: u8) {
+        self.0.push(mark::DATABASE);
+        self.number(database.into());
+    }
+
+    /// Announces the size of the selected database, so that a reader can allocate its tables at once.
+    pub fn sizes(&mut self, keys: u64, expiring_keys: u64) {
+        self.0.push(mark::SIZES);
+        self.number(keys);
+        self.number(expiring_keys);
+    }
+
+    /// Begins a key. The elements that `shape` announces must follow.
+    pub fn key(&mut self, key: &[u8], expire_at_ms: Option<u64>, shape: Shape) {
+        if let Some(at_ms) = expire_at_ms {
+            self.0.push(mark::EXPIRY_MS);
+            self.0.extend(i64::try_from(at_ms).unwrap_or(i64::MAX).to_le_bytes());
+        }
+        self.0.push(match shape {
+            Shape::String => kind::STRING,
+            Shape::List(_) => kind::LIST,
+            Shape::Set(_) => kind::SET,
+            Shape::SortedSet(_) => kind::SORTED,
+            Shape::Hash(_, encoding) => encoding.code_and_version().0,
+            Shape::Stream(_) => kind::STREAM_ACTIVE,
+        });
+        self.string(key);
+        match shape {
+            Shape::String => {}
+            Shape::Hash(count, encoding) => self.hash_header(encoding, count),
+            Shape::List(count) | Shape::Set(count) | Shape::SortedSet(count) | Shape::Stream(count) => {
+                self.number(count as u64);
+            }
+        }
+    }
+}
+
+/// The checksum of a file that is being written.
+pub struct Checksum(Digest<'static, u64, Table<16>>);
+
+impl Default for Checksum {
+    fn default() -> Checksum {
+        Checksum(CRC.digest())
+    }
+}
+
+impl Checksum {
+    /// Adds the next bytes of the file.
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    /// Returns the last bytes of the file: the end mark and the checksum.
+    pub fn into_trailer(mut self) -> [u8; 9] {
+        let mut trailer = [mark::END; 9];
+        self.0.update(&trailer[..1]);
+        trailer[1..].copy_from_slice(&self.0.finalize().to_le_bytes());
+        trailer
+    }
+}
