@@ -49,6 +49,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     let access = Arc::new(Access::new(io.clock.clone(), config.exposed));
     let load = |tls| Tls::load(tls, io.clock.clone(), access.clone());
     let tls = config.tls.clone().map(load).transpose()?;
+    let external_connector = io.connector.clone();
     if let Some(tls) = &tls {
         io.connector = tls.connector(io.connector);
     }
@@ -83,8 +84,9 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     let (stop, stopped) = watch::channel(false);
     let tunables = config.tunables();
     let standalone = config.standalone.clone().zip(user_sockets);
-    let standalone =
-        standalone.map(|(config, sockets)| Arc::new(Standalone::new(config, sockets, &tunables)));
+    let standalone = standalone.map(|(config, sockets)| {
+        Arc::new(Standalone::new(config, sockets, io.scratch_directory.clone(), &tunables))
+    });
     let status =
         Arc::new(Status::new(meta.clone(), lease_manager.clone(), tls, tunables).with_standalone(standalone));
     let announcer = announcer(identity.node, io.random());
@@ -122,6 +124,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         lease_manager,
         time,
         io,
+        external_connector,
         resp,
         proxy,
         status: status.clone(),

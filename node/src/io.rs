@@ -28,6 +28,10 @@ pub struct Io {
     pub data_directory: Arc<dyn Directory>,
     /// Holds the append-only log.
     pub log_directory: Arc<dyn Directory>,
+    /// Holds the RDB file of a standalone node.
+    pub rdb_directory: Arc<dyn Directory>,
+    /// Holds the snapshots of Redis's replication while a standalone node transfers them.
+    pub scratch_directory: Arc<dyn Directory>,
     /// Runs long computations.
     pub worker: Arc<dyn Worker>,
     /// The runtime of Raft, leases and health checks. With `None`, they share the runtime that serves clients.

@@ -17,6 +17,7 @@ mod node;
 pub mod panics;
 mod planes;
 mod standalone;
+mod stored;
 pub mod system;
 
 pub use boot::{BootError, boot};
@@ -30,3 +31,4 @@ pub use predis_leader::damping::Damping;
 pub use predis_server::tunables::Tunables;
 pub use predis_status::Status;
 pub use predis_tls as tls;
+pub use stored::StoredState;

@@ -14,6 +14,7 @@ use crate::config::NodeConfig;
 use crate::identity::Identity;
 use crate::io::Io;
 use crate::planes::Planes;
+use crate::standalone::follow_redis;
 use bytes::Bytes;
 use predis_access::{self as access, Access};
 use predis_cluster::{
@@ -25,11 +26,11 @@ use predis_cluster::{
 use predis_engine::Lease;
 use predis_engine::steady::SteadyTime;
 use predis_engine::{Engine, EngineConfig};
-use predis_io::SharedListener;
+use predis_io::{Connector, SharedListener};
 use predis_meta::{Action, Addresses, MetaCommand};
 use predis_persistence::{
     append_log::LogService,
-    saving::{self, Saves},
+    saving::{self, Saves, rdb::RdbPath},
 };
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
 use predis_server::standalone::Standalone;
@@ -78,6 +79,8 @@ pub struct Lifecycle {
     pub time: Arc<SteadyTime>,
     /// The network, clocks, disk and randomness.
     pub io: Io,
+    /// Opens connections to servers outside the cluster.
+    pub external_connector: Arc<dyn Connector>,
     /// The listener of the RESP port for Redis Cluster clients.
     pub resp: SharedListener,
     /// The listener of the RESP port for clients without cluster support, if there is one.
@@ -191,9 +194,13 @@ impl Lifecycle {
         let saves = match &previous {
             Some(previous) => previous.saves.clone(),
             None => {
-                let saves = Saves::new(self.io.data_directory.clone(), self.io.clock.wall_ms());
-                let opened =
-                    saves.open(self.meta.disk(), incarnation, self.config.standalone.is_some()).await;
+                let rdb = self.config.standalone.as_ref().map(|standalone| RdbPath {
+                    directory: self.io.rdb_directory.clone(),
+                    name: standalone.dbfilename.clone(),
+                });
+                let saves = Saves::new(self.io.data_directory.clone(), rdb, self.io.clock.wall_ms());
+                let standalone = self.status.standalone().map(AsRef::as_ref);
+                let opened = saves.open(self.meta.disk(), incarnation, standalone).await;
                 Arc::new(opened.map_err(|error| format!("data directory: {error}"))?)
             }
         };
@@ -218,7 +225,7 @@ impl Lifecycle {
 
     /// Commits those settings of standalone mode that are part of the cluster metadata, and returns metadata that has them.
     async fn apply_startup_settings(&self, standalone: &Standalone) -> Result<Published, String> {
-        standalone.check_log_settings(&self.meta.published().state)?;
+        standalone.check_startup_settings(&self.meta.published().state)?;
         loop {
             let published = self.meta.published();
             let Some(action) = standalone.next_startup_action(&published.state) else { return Ok(published) };
@@ -238,6 +245,9 @@ impl Lifecycle {
         let server = node.new_server(std::mem::take(&mut self.counters), self.handover.clone());
         server.restore_loaded_scripts(std::mem::take(&mut self.loaded_scripts));
         let mut agents = self.spawn_agents(&node);
+        if let Some(standalone) = node.standalone.clone() {
+            agents.spawn(follow_redis(node.storage.clone(), server.clone(), standalone));
+        }
         let (stop_listeners, stopped) = watch::channel(false);
         let mut accepting = JoinSet::new();
         accepting.spawn(server.clone().serve(
@@ -379,6 +389,7 @@ impl Lifecycle {
                 tracking,
                 channels,
                 connector: self.meta.channels().connector(),
+                external_connector: self.external_connector.clone(),
                 meta: self.meta.clone(),
                 access: self.access.clone(),
                 tunables: self.status.tunables().clone(),

@@ -83,7 +83,7 @@ impl Node {
     /// Lets clients access keys, if the node was started in standalone mode and told to reply LOADING until this call.
     pub fn finish_loading(&self) {
         if let Some(standalone) = self.standalone() {
-            standalone.finish_loading();
+            standalone.set_importing(false);
         }
     }
 
@@ -184,8 +184,13 @@ impl Node {
         let Some(node) = self.status.latest.swap(None) else { return Ok(()) };
         node.lease.release_permanently();
         retain_replicas(&node).await;
-        // Without a `save` rule, a standalone node leaves its last snapshot as it is, as Redis does.
-        if node.standalone.as_ref().is_some_and(|standalone| !standalone.saves_at_stop()) {
+        // Without a `save` rule, a standalone node leaves its last snapshot as it is, as Redis does. So does one that
+        // has only a part of an import.
+        if node
+            .standalone
+            .as_ref()
+            .is_some_and(|standalone| !standalone.saves_at_stop() || standalone.is_importing())
+        {
             return closed.map(drop);
         }
         let saved = saving::at_stop(&node, matches!(closed, Ok(true))).await;

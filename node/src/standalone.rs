@@ -1,9 +1,12 @@
-//! The node's part of standalone mode: the sockets of the client port, and what happens before a client is served on them.
+//! The node's part of standalone mode: the sockets of the client port, what happens before a client is served on them, and
+//! the link to a Redis that the node follows.
 //!
 //! The settings and their effect on clients are in [`predis_server::standalone`].
 
+mod follower;
 mod sockets;
 
+pub(crate) use follower::follow_redis;
 pub(crate) use sockets::UserSockets;
 
 use predis_io::SharedListener;

@@ -10,7 +10,10 @@ pub use unixsocket::listen_locally;
 
 use crate::{identity, io::Io};
 use predis_device::Rings;
-use predis_io::{Binder, BoxedStream, Connector, FileDirectory, Incoming, Listener, Pending, Worker};
+use predis_io::{
+    Binder, BoxedStream, Connector, Directory, Disk, FileDirectory, Incoming, Listener, MemoryDirectory,
+    MemoryDisk, Pending, Worker,
+};
 use predis_log::DEFAULT_DIRECTORY;
 use predis_raft::FileDisk;
 use predis_types::{Clock, Rng, SplitMix64, probe::NoProbe};
@@ -76,13 +79,36 @@ pub fn open(data_dir: &Path) -> Result<Io, DataDirError> {
     DirBuilder::new().recursive(true).mode(0o700).create(data_dir).map_err(unusable)?;
     ensure_not_foreign(data_dir)?;
     let disk = open_disk(data_dir)?;
+    let data_directory = Arc::new(disk.directory());
+    with_disk(data_dir, Arc::new(disk), data_directory)
+}
+
+/// Returns an [`Io`] that keeps the node's identity and metadata in memory, so that `data_dir` need not exist.
+///
+/// # Errors
+/// Fails if threads cannot be started.
+pub fn open_in_memory(data_dir: &Path) -> Result<Io, DataDirError> {
+    let disk = Arc::new(MemoryDisk::new());
+    Ok(Io {
+        scratch_directory: Arc::new(MemoryDirectory::default()),
+        ..with_disk(data_dir, disk.clone(), disk)?
+    })
+}
+
+fn with_disk(
+    data_dir: &Path,
+    disk: Arc<dyn Disk>,
+    data_directory: Arc<dyn Directory>,
+) -> Result<Io, DataDirError> {
     Ok(Io {
         binder: Arc::new(Tcp),
         connector: Arc::new(Tcp),
         clock: Arc::new(SystemClock),
         rng: Mutex::new(os_rng()),
-        data_directory: Arc::new(disk.directory()),
-        disk: Arc::new(disk),
+        rdb_directory: data_directory.clone(),
+        scratch_directory: data_directory.clone(),
+        data_directory,
+        disk,
         log_directory: Arc::new(FileDirectory::new(data_dir.join(DEFAULT_DIRECTORY))),
         worker: Arc::new(Threads),
         control: Some(crate::ControlRuntime::start().map_err(DataDirError::NoThreads)?),

@@ -81,6 +81,7 @@ CASES = [
     Case("predis ctl audit", "admin"),
     Case("timeout 2 predis ctl watch", code=STILL_RUNNING),
     Case("predis ctl import $WORK/dump.rdb", "imported 1 keys"),
+    Case("predis ctl export $WORK/exported.rdb", "exported"),
     Case("predis ctl backup create --to $WORK/backup"),
     Case("predis ctl backup verify $WORK/backup"),
     Case("predis ctl backup show $WORK/backup"),

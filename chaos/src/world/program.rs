@@ -89,6 +89,8 @@ impl Boot {
             rng: Mutex::new(Box::new(SplitMix64::new(mix64(seed ^ 1)))),
             disk: Arc::new(self.disk.clone()),
             data_directory: Arc::new(self.disk.clone()),
+            rdb_directory: Arc::new(self.disk.clone()),
+            scratch_directory: Arc::new(MemoryDirectory::default()),
             log_directory: Arc::new(self.log_directory),
             worker: Arc::new(SimWorker(self.map.layout.calculates_ms)),
             control: self.control.map(ControlRuntime::borrowed),

@@ -177,6 +177,7 @@ impl Backup {
                 source: Source::Pages(Box::new(contents), fates),
                 page: (0, Vec::new().into_iter()),
                 pieces: Pieces::default(),
+                are_earlier_keys_complete: true,
             }),
             Err(damage) => Err(OpenError::File { path, damage }),
         }
@@ -213,6 +214,7 @@ pub struct Keys {
     source: Source,
     page: (u32, std::vec::IntoIter<predis_proto::replica::Effect>),
     pieces: Pieces,
+    are_earlier_keys_complete: bool,
 }
 
 impl Keys {
@@ -238,7 +240,13 @@ impl Keys {
         Ok((Contents::begin(BufReader::new(File::open(path)?))?, fates))
     }
 
+    /// Returns true if no further piece can follow for any key before the one that was returned last.
+    pub fn are_earlier_keys_complete(&self) -> bool {
+        self.are_earlier_keys_complete
+    }
+
     fn advance(&mut self) -> Result<Option<Key>, OpenError> {
+        self.are_earlier_keys_complete = matches!(self.source, Source::Rest(_));
         loop {
             let (contents, fates) = match &mut self.source {
                 Source::Rest(rest) => return Ok(rest.next()),
@@ -261,6 +269,7 @@ impl Keys {
                 Some(Item::Page(page)) => {
                     if key_count(&page) > 0 {
                         self.pieces.begin_page();
+                        self.are_earlier_keys_complete = true;
                     }
                     self.page = (page.tenant, page.effects.into_iter());
                 }

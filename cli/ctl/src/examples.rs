@@ -263,7 +263,18 @@ Examples:
   predis ctl import dump.rdb
 
   # Replicate a running server. To finish, stop its writers and press Ctrl-C
-  predis ctl import redis://old-cache:6379 --source-password-file password";
+  predis ctl import redis://old-cache:6379 --source-password-file password
+
+  # Replace the tenant's keys with those in Redis's append-only files
+  predis ctl import --replace appendonlydir";
+
+pub(crate) const EXPORT: &str = "\
+Examples:
+  # Write the default tenant to a file that Redis loads
+  predis ctl export dump.rdb
+
+  # Write one tenant of a backup, for Valkey
+  predis ctl export shop.rdb --tenant shop --backup backups/monday --dialect valkey";
 
 pub(crate) const WATCH: &str = "\
 Examples:

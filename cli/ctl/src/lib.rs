@@ -14,6 +14,7 @@ pub mod compliance;
 mod config;
 mod context;
 mod contexts;
+mod conversion;
 pub mod doctor;
 mod drain;
 pub mod drill;
@@ -21,6 +22,7 @@ mod events;
 pub mod evidence;
 mod examples;
 pub mod experiments;
+mod export;
 pub mod federate;
 mod follow;
 mod hotkeys;
@@ -108,6 +110,8 @@ enum CtlCommand {
     Backup(backup::BackupCommand),
     #[command(after_help = examples::IMPORT)]
     Import(import::ImportArgs),
+    #[command(after_help = examples::EXPORT)]
+    Export(export::ExportArgs),
     #[command(after_help = examples::WATCH)]
     Watch(events::WatchArgs),
     #[command(subcommand, after_help = examples::CONTEXT)]
@@ -126,6 +130,11 @@ pub fn run(args: &CtlArgs) -> Result<(), Failure> {
     }
     if let CtlCommand::Backup(command) = &args.command
         && let Some(answer) = backup::run_here(command, args.cluster.json)?
+    {
+        return show(&answer, args.cluster.json);
+    }
+    if let CtlCommand::Export(export) = &args.command
+        && let Some(answer) = export::from_backup(export, args.cluster.json)?
     {
         return show(&answer, args.cluster.json);
     }
@@ -150,6 +159,7 @@ async fn ask(session: &Session, command: &CtlCommand) -> Result<Option<Answer>, 
         CtlCommand::Audit(args) => audit::run(session, args).await?,
         CtlCommand::Backup(command) => return backup::run(session, command).await,
         CtlCommand::Import(args) => import::run(session, args).await?,
+        CtlCommand::Export(args) => export::from_cluster(session, args).await?,
         CtlCommand::Topology(args) => {
             topology::run(session, args).await?;
             return Ok(None);

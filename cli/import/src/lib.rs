@@ -1,8 +1,9 @@
 //! Imports keys and function libraries from a running Redis or Valkey server, or from an RDB file, into one tenant.
 //!
 //! ```text
-//! import_file:  a file ---------------> snapshot.rs: verify, then RESTORE -----> sink.rs --> the cluster
-//! import_live:  a server --> feed.rs --> snapshot.rs, then plan.rs -> replay.rs --^
+//! import_file:  a file ----------------------> snapshot.rs: verify, then RESTORE -----> sink.rs --> the cluster
+//! import_live:  primaries.rs --> PSYNC ------> snapshot.rs, then plan.rs -> replay.rs --^
+//!                            '-> no PSYNC ---> scan.rs ---------------------------------^
 //! ```
 //!
 //! Nothing is written before `preflight.rs` has found that the keys can fit. Writes are repeated if a failover may have lost them.
@@ -12,14 +13,15 @@
 //! import by dropping its future.
 
 mod deadlines;
-mod feed;
-mod framing;
+mod dump;
 mod info;
 mod live;
 mod plan;
 mod preflight;
+mod primaries;
 mod replay;
 mod report;
+mod scan;
 mod sink;
 mod snapshot;
 mod source;
@@ -27,8 +29,8 @@ mod source;
 pub use live::import_live;
 pub use report::{Count, Messages, Report};
 pub use sink::Sink;
-pub use snapshot::import_file;
-pub use source::Source;
+pub use snapshot::{HasCommands, import_file};
+pub use source::{Source, SourceOptions};
 
 use predis_types::Database;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -59,7 +61,7 @@ pub enum Event<'a> {
     },
     /// The snapshot has been copied, and the import now follows the source's writes.
     Following {
-        /// The source's address.
+        /// The source's address, or the number of its primaries.
         addr: &'a str,
         /// The number of keys written from the snapshot.
         keys: u64,
@@ -71,7 +73,21 @@ pub enum Event<'a> {
         /// The replication lag in bytes.
         bytes_behind: u64,
     },
-    /// Downloading, verifying, copying or replaying has ended.
+    /// Keys are being read with SCAN.
+    Scanning {
+        /// The number of keys read so far in this pass.
+        keys: u64,
+        /// The number of keys that the source had when the pass began.
+        total: u64,
+    },
+    /// The first pass of SCAN has ended, and the import now waits for the source's writers to stop.
+    Scanned {
+        /// The source's address, or the number of its primaries.
+        addr: &'a str,
+        /// The number of keys written.
+        keys: u64,
+    },
+    /// Downloading, verifying, copying, replaying or scanning has ended.
     PhaseEnded,
     /// A message was added to [`Report::skipped`].
     Skipped(&'a str),

@@ -27,6 +27,13 @@ impl Demand {
         }
     }
 
+    /// Adds the demand of other keys.
+    pub(crate) fn merge(&mut self, other: &Demand) {
+        for (mine, theirs) in [(&mut self.all, &other.all), (&mut self.lasting, &other.lasting)] {
+            theirs.iter().for_each(|(slot, bytes)| *mine.entry(*slot).or_default() += bytes);
+        }
+    }
+
     pub(crate) fn add_bytes(&mut self, key: &[u8], bytes: u64, expires: bool) {
         *self.all.entry(key_slot(key)).or_default() += bytes;
         *self.lasting.entry(key_slot(key)).or_default() += if expires { 0 } else { bytes };
@@ -125,7 +132,7 @@ pub(crate) async fn check(
                 budget.node
             );
         }
-        if !budget.can_evict && budget.used_bytes + needed > budget.total_bytes {
+        if !budget.can_evict && !sink.replaces && budget.used_bytes + needed > budget.total_bytes {
             tight.push(budget);
         }
     }
@@ -147,7 +154,7 @@ pub(crate) async fn check(
 }
 
 /// Fails if the tenant's writes need a replica, and the cluster has no node for one.
-async fn check_quorum(client: &Client) -> Result<()> {
+pub(crate) async fn check_quorum(client: &Client) -> Result<()> {
     let view = client.view();
     if view.quorum && view.topology.nodes.len() == 1 {
         // The node rejects a write for lack of replicas before it looks at the payload, so this one changes nothing either way.

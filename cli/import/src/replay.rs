@@ -6,17 +6,17 @@
 use crate::{
     Key,
     deadlines::{Deadline, option},
-    feed::strings,
+    dump::Dumps,
     now_ms,
     plan::{Plan, Step, plan},
-    report::named,
-    sink::{FLIGHT_BYTES, FLIGHT_CALLS, MAX_PASSES, PIECE_SIZE, Sink, Value, locate},
-    source::Link,
+    primaries::{Primaries, RESHARDED},
+    sink::{FLIGHT_BYTES, FLIGHT_CALLS, MAX_PASSES, Sink, locate},
 };
-use anyhow::{Result, bail};
-use bytes::{Bytes, BytesMut};
+use anyhow::{Result, bail, ensure};
+use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
-use predis_resp::{Reply, encode_command};
+use predis_psync::strings;
+use predis_resp::Reply;
 use predis_types::{Database, Slot};
 use std::{
     cell::RefCell,
@@ -49,9 +49,7 @@ impl Copies {
 /// The state of a replay.
 pub(crate) struct Replay<'a> {
     sink: &'a Sink,
-    /// A second connection to the source, for queries.
-    pub(crate) link: Link,
-    selected: i64,
+    pub(crate) primaries: Primaries,
     lanes: BTreeMap<Option<Slot>, Vec<Step>>,
     copies: RefCell<Copies>,
     /// The keys with writes that their replicas are not known to have.
@@ -59,21 +57,26 @@ pub(crate) struct Replay<'a> {
 }
 
 impl<'a> Replay<'a> {
-    pub(crate) fn new(sink: &'a Sink, link: Link, selected: i64) -> Replay<'a> {
+    pub(crate) fn new(sink: &'a Sink, primaries: Primaries) -> Replay<'a> {
         Replay {
             sink,
-            link,
-            selected,
+            primaries,
             lanes: BTreeMap::new(),
             copies: RefCell::default(),
             unconfirmed: RefCell::default(),
         }
     }
 
-    /// Applies a batch of commands. When it returns, the cluster has their effects.
-    pub(crate) async fn apply(&mut self, commands: Vec<Vec<Bytes>>) -> Result<()> {
+    /// Applies a batch of commands of the primary at `index`, which has `selected` a database. When it returns, the cluster has
+    /// their effects.
+    pub(crate) async fn apply(
+        &mut self,
+        index: usize,
+        selected: &mut i64,
+        commands: Vec<Vec<Bytes>>,
+    ) -> Result<()> {
         for args in commands {
-            self.command(&args).await?;
+            self.command(index, selected, &args).await?;
         }
         self.run_lanes().await?;
         self.copy_stale().await
@@ -105,19 +108,24 @@ impl<'a> Replay<'a> {
         bail!("partitions kept changing their primaries during {MAX_PASSES} attempts")
     }
 
-    async fn command(&mut self, args: &[Bytes]) -> Result<()> {
+    async fn command(&mut self, index: usize, selected: &mut i64, args: &[Bytes]) -> Result<()> {
         let sink = self.sink;
-        match plan(self.selected, args) {
+        let is_cluster = self.primaries.all.len() > 1;
+        ensure!(!(is_cluster && args[0].eq_ignore_ascii_case(b"RESTORE-ASKING")), RESHARDED);
+        match plan(*selected, args) {
             Plan::Nothing => {}
             Plan::Note(words) => sink.note(words),
-            Plan::Select(number) => self.selected = number,
+            Plan::Select(number) => *selected = number,
             Plan::Steps(steps) => self.queue(steps),
-            Plan::Unknown(database) => self.ask_keys(database, args).await?,
+            Plan::Unknown(database) => self.ask_keys(index, database, args).await?,
             Plan::Script(database) => {
                 sink.note(
                     "the source replicates scripts verbatim: only the keys that they declare are copied",
                 );
-                self.ask_keys(database, args).await?;
+                self.ask_keys(index, database, args).await?;
+            }
+            Plan::Flush(_) if is_cluster => {
+                bail!("a primary of the Redis Cluster was flushed: start the import again with --replace")
             }
             Plan::Flush(only) => {
                 self.run_lanes().await?;
@@ -129,13 +137,15 @@ impl<'a> Replay<'a> {
                 }
             }
             Plan::Load(code) => sink.load(code).await?,
+            // Every primary of a cluster gets the same FUNCTION commands, and a second DELETE would fail.
+            Plan::Function if index > 0 => {}
             Plan::Function => {
                 sink.write(Database::FIRST, args, || "a FUNCTION command".to_owned()).await?;
             }
             Plan::Outside => sink.skip(format!("writes to databases {} and above", Database::COUNT)),
             Plan::Swap => {
                 bail!(
-                    "the source ran SWAPDB, which cannot be replayed: flush the tenant and start the import again"
+                    "the source ran SWAPDB, which cannot be replayed: start the import again with --replace"
                 )
             }
         }
@@ -149,10 +159,10 @@ impl<'a> Replay<'a> {
     }
 
     /// Asks the source which keys a command has, and queues them for copying.
-    async fn ask_keys(&mut self, database: Database, args: &[Bytes]) -> Result<()> {
+    async fn ask_keys(&mut self, index: usize, database: Database, args: &[Bytes]) -> Result<()> {
         let mut question = vec![Bytes::from("COMMAND"), Bytes::from("GETKEYS")];
         question.extend_from_slice(args);
-        match strings(self.link.ask(&question).await?) {
+        match strings(self.primaries.all[index].link.ask(&question).await?) {
             Some(keys) => self.queue(keys.iter().map(|key| Step::Copy((database, key.to_vec())))),
             None => {
                 let words = format!("command {}: COMMAND GETKEYS returned no keys", args[0].escape_ascii());
@@ -218,78 +228,40 @@ impl<'a> Replay<'a> {
     }
 
     async fn copy_stale(&mut self) -> Result<()> {
-        let stale: Vec<Key> = take(&mut self.copies.get_mut().stale).into_iter().collect();
-        for keys in stale.chunk_by(|a, b| a.0 == b.0).flat_map(|keys| keys.chunks(DUMPS)) {
-            self.copy(keys[0].0, keys).await?;
+        let mut groups: BTreeMap<(usize, Database), Vec<Key>> = BTreeMap::new();
+        for key in take(&mut self.copies.get_mut().stale) {
+            groups.entry((self.primaries.index_of(&key.1), key.0)).or_default().push(key);
+        }
+        for ((index, _), keys) in groups {
+            for keys in keys.chunks(DUMPS) {
+                self.copy(index, keys).await?;
+            }
         }
         Ok(())
     }
 
-    /// Copies keys of one database. A key that changes between DUMP and PTTL has a command in the stream, so it is copied again.
-    async fn copy(&mut self, database: Database, keys: &[Key]) -> Result<()> {
+    /// Copies keys of one database from the primary at `index`. A key that changes between DUMP and PTTL has a command in the
+    /// stream, so it is copied again.
+    async fn copy(&mut self, index: usize, keys: &[Key]) -> Result<()> {
         let sink = self.sink;
         self.unconfirmed.get_mut().extend(keys.iter().cloned());
-        let mut questions = BytesMut::new();
-        encode_command(&["SELECT", database.number().to_string().as_str()], &mut questions);
-        for (_, key) in keys {
-            for name in ["DUMP", "PEXPIRETIME", "PTTL"] {
-                encode_command(&[name.as_bytes(), key.as_slice()], &mut questions);
-            }
-        }
-        self.link.send(&questions).await?;
-        if let Reply::Error(line) = self.link.reply().await? {
-            bail!("the source rejected SELECT: {line}");
-        }
-        let (mut writes, mut bytes, asked_ms) = (Vec::new(), 0, now_ms());
+        let mut dumps = Dumps::request(&mut self.primaries.all[index].link, keys).await?;
+        let mut writes = Vec::new();
+        let mut size_bytes = 0;
         for key in keys {
-            let pieces = self.fetch(key, asked_ms).await?;
-            bytes += pieces.iter().map(|piece| piece.payload.len()).sum::<usize>();
+            let pieces = match dumps.next(key).await? {
+                Some(dump) => dump.pieces(key, sink).await?,
+                None => Vec::new(),
+            };
+            size_bytes += pieces.iter().map(|piece| piece.payload.len()).sum::<usize>();
             writes.push(sink.put_pieces(key.clone(), pieces));
-            if bytes >= FLIGHT_BYTES {
+            if size_bytes >= FLIGHT_BYTES {
                 try_join_all(take(&mut writes)).await?;
-                bytes = 0;
+                size_bytes = 0;
             }
         }
         try_join_all(writes).await?;
         sink.report.borrow_mut().copied_again += keys.len() as u64;
         Ok(())
-    }
-
-    /// Reads the three replies for a key. Returns the pieces of its value, or none if it is gone or unsupported.
-    async fn fetch(&mut self, key: &Key, asked_ms: u64) -> Result<Vec<Value>> {
-        let name = || named(key.0.number(), &key.1);
-        let replies = (self.link.reply().await?, self.link.reply().await?, self.link.reply().await?);
-        let (payload, at) = match replies {
-            (Reply::Error(line), _, _) => bail!("the source rejected DUMP of {}: {line}", name()),
-            (Reply::Null, _, _) | (_, _, Reply::Integer(-2)) => return Ok(Vec::new()),
-            (Reply::Bulk(payload), Reply::Integer(at), _) => (payload, u64::try_from(at).ok()),
-            // PEXPIRETIME came with Redis 7.
-            (Reply::Bulk(payload), _, Reply::Integer(left)) => {
-                (payload, u64::try_from(left).ok().map(|left| asked_ms + left))
-            }
-            _ => bail!("the source did not return the value and expiry of {}", name()),
-        };
-        let mut pieces = Vec::new();
-        let mut read = predis_rdb::undump_pieces(&payload, PIECE_SIZE, |object, piece| {
-            pieces.push(Value::new(&key.1, &object, at, piece))
-        });
-        if pieces.iter().any(Value::is_piece) && self.sink.piece_size().await?.is_none() {
-            read = predis_rdb::undump_noting(&payload).map(|(object, left_out)| {
-                pieces = vec![Value::new(&key.1, &object, at, None)];
-                left_out
-            });
-        }
-        match read {
-            Ok(left_out) => {
-                if let Some(what) = left_out {
-                    self.sink.note(format!("{} was imported without {what}", name()));
-                }
-                Ok(pieces)
-            }
-            Err(why) => {
-                self.sink.skip(format!("{}: {why}", name()));
-                Ok(Vec::new())
-            }
-        }
     }
 }

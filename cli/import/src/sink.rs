@@ -96,26 +96,21 @@ struct Opened {
     epochs: u64,
 }
 
-/// How a sink reaches the cluster.
-enum Target {
-    /// It connects once for each database.
-    Config {
-        config: Box<Config>,
-        address_map: AddressMap,
-    },
-    Client(Client),
-}
-
 /// The tenant that an import writes to. It is not `Send`: an import runs on one task.
 pub struct Sink {
     on_event: Box<dyn Fn(Event<'_>)>,
-    target: Target,
+    config: Config,
+    address_map: AddressMap,
     databases: [OnceCell<Opened>; Database::COUNT],
     written: Cell<bool>,
     /// The partitions with writes that their replicas are not known to have.
     unconfirmed: RefCell<WriteEpochs>,
     /// Whether keys may be evicted to free memory for others.
     pub(crate) allows_partial: bool,
+    /// Whether the tenant's keys and functions are deleted before the first write.
+    pub(crate) replaces: bool,
+    /// The first lines of the libraries that have been loaded.
+    libraries: RefCell<BTreeSet<Vec<u8>>>,
     /// Whether the cluster accepts collections in pieces, once that has been asked.
     accepts_pieces: OnceCell<bool>,
     pub(crate) deadlines: RefCell<Deadlines>,
@@ -127,26 +122,18 @@ impl Sink {
     ///
     /// `on_event` receives progress and messages as they occur.
     pub fn new(mut config: Config, address_map: AddressMap, on_event: impl Fn(Event<'_>) + 'static) -> Sink {
-        config.settings.silence_limit = Sink::SILENCE_LIMIT;
-        Sink::of(Target::Config { config: Box::new(config), address_map }, on_event)
-    }
-
-    /// The `silence_limit` of a sink's client. A large value can keep a node busy for seconds.
-    pub const SILENCE_LIMIT: Duration = Duration::from_secs(CALL_LIMIT.as_secs() / 2);
-
-    /// Creates a sink that writes through `client`, whose settings should have [`Sink::SILENCE_LIMIT`].
-    pub fn with_client(client: Client, on_event: impl Fn(Event<'_>) + 'static) -> Sink {
-        Sink::of(Target::Client(client), on_event)
-    }
-
-    fn of(target: Target, on_event: impl Fn(Event<'_>) + 'static) -> Sink {
+        // A large value can keep a node busy for seconds.
+        config.settings.silence_limit = CALL_LIMIT / 2;
         Sink {
             on_event: Box::new(on_event),
-            target,
+            config,
+            address_map,
             databases: Default::default(),
             written: Cell::new(false),
             unconfirmed: RefCell::default(),
             allows_partial: false,
+            replaces: false,
+            libraries: RefCell::default(),
             accepts_pieces: OnceCell::new(),
             deadlines: RefCell::default(),
             report: RefCell::default(),
@@ -159,9 +146,20 @@ impl Sink {
         Sink { allows_partial: allow, ..self }
     }
 
+    /// With `replace`, deletes the tenant's keys and functions once the source has been found usable.
+    #[must_use]
+    pub fn replace(self, replace: bool) -> Sink {
+        Sink { replaces: replace, ..self }
+    }
+
     /// Returns what the import has done so far. Drop the guard before the import continues.
     pub fn report(&self) -> Ref<'_, Report> {
         self.report.borrow()
+    }
+
+    /// Ends the progress display of a phase that an error has interrupted.
+    pub fn end_phase(&self) {
+        self.emit(Event::PhaseEnded);
     }
 
     pub(crate) fn emit(&self, event: Event<'_>) {
@@ -177,7 +175,7 @@ impl Sink {
     }
 
     /// Records an omission that does not make the import fail.
-    pub(crate) fn note(&self, message: impl AsRef<str>) {
+    pub fn note(&self, message: impl AsRef<str>) {
         let is_listed = self.report.borrow_mut().notes.add(message.as_ref());
         if is_listed {
             self.emit(Event::Note(message.as_ref()));
@@ -209,15 +207,8 @@ impl Sink {
     }
 
     async fn connect(&self, database: Database) -> Result<Opened> {
-        let client = match &self.target {
-            Target::Config { config, address_map } => {
-                Client::connect_mapped(Config::clone(config), address_map.clone())
-                    .await
-                    .context("cannot connect to the cluster")?
-                    .select(database)
-            }
-            Target::Client(client) => client.select(database),
-        };
+        let client = Client::connect_mapped(self.config.clone(), self.address_map.clone()).await;
+        let client = client.context("cannot connect to the cluster")?.select(database);
         let before = Cell::new(size(&client).await?);
         Ok(Opened { epochs: client.view().topology.epochs(), client, before })
     }
@@ -369,7 +360,17 @@ impl Sink {
         let args: [Bytes; 4] = ["FUNCTION".into(), "LOAD".into(), "REPLACE".into(), code];
         let taken =
             self.write(Database::FIRST, &args, || format!("library \"{}\"", head.escape_ascii())).await?;
-        self.report.borrow_mut().libraries += u64::from(taken);
+        self.report.borrow_mut().libraries += u64::from(taken && self.libraries.borrow_mut().insert(head));
+        Ok(())
+    }
+
+    /// Deletes the tenant's keys and functions if the import is to replace them.
+    pub(crate) async fn clear_if_replacing(&self) -> Result<()> {
+        if self.replaces {
+            self.flush(None).await?;
+            let flush = ["FUNCTION", "FLUSH"].map(Bytes::from);
+            self.write(Database::FIRST, &flush, || "FUNCTION FLUSH".to_owned()).await?;
+        }
         Ok(())
     }
 

@@ -3,14 +3,17 @@
 use crate::{
     Event,
     deadlines::NEVER,
-    framing, now_ms,
+    now_ms,
     preflight::{self, Demand},
     report::{Count, named},
     sink::{FLIGHT_BYTES, FLIGHT_CALLS, MAX_PASSES, PIECE_SIZE, Sink, Value, locate},
 };
 use anyhow::{Context, Result, bail, ensure};
 use futures_util::future::try_join_all;
-use predis_rdb::{Entry, Error, PieceSize, Reader, Record};
+use predis_rdb::{
+    Entry, Error, PieceSize, Reader, Record,
+    framing::{self, Trailer},
+};
 use predis_resp::parse_integer;
 use predis_types::{Database, PartitionId};
 use std::{
@@ -42,9 +45,21 @@ pub(crate) struct Copied {
 /// Fails if the file is corrupt, in which case nothing is written, or if the cluster stops accepting writes.
 pub async fn import_file(file: &File, name: &str, sink: &Sink) -> Result<Vec<Count>> {
     let verified = verify(file, sink).await.with_context(|| name.to_owned())?;
-    let copied = copy(file, &verified, sink).await?;
-    sink.count(&copied.keys).await
+    let copied = copy(&[verified], sink).await?;
+    sink.count(&copied[0].keys).await
 }
+
+/// The error for a file in which commands follow the RDB data. It is an append-only file, and has to be converted first.
+#[derive(Clone, Copy, Debug)]
+pub struct HasCommands;
+
+impl std::fmt::Display for HasCommands {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("commands follow the RDB data")
+    }
+}
+
+impl std::error::Error for HasCommands {}
 
 /// Opens the file's records. Also returns the offset at which the RDB data begins.
 fn open(file: &File, piece_size: Option<PieceSize>) -> Result<(Records, u64)> {
@@ -57,15 +72,16 @@ fn open(file: &File, piece_size: Option<PieceSize>) -> Result<(Records, u64)> {
     Ok((if let Some(size) = piece_size { records.in_pieces(size) } else { records }, start))
 }
 
-/// How a file that has been verified is to be read.
-pub(crate) struct Verified {
+/// A file that has been verified, and how it is to be read.
+pub(crate) struct Verified<'f> {
+    file: &'f File,
     piece_size: Option<PieceSize>,
     /// The memory that its keys need.
     demand: Demand,
 }
 
 /// Parses the whole file and checks its checksum.
-pub(crate) async fn verify(file: &File, sink: &Sink) -> Result<Verified> {
+pub(crate) async fn verify<'f>(file: &'f File, sink: &Sink) -> Result<Verified<'f>> {
     let (has_pieces, demand) = verify_with(file, Some(PIECE_SIZE), sink).await?;
     let piece_size = if has_pieces { sink.piece_size().await? } else { Some(PIECE_SIZE) };
     if piece_size.is_none() {
@@ -73,7 +89,7 @@ pub(crate) async fn verify(file: &File, sink: &Sink) -> Result<Verified> {
         verify_with(file, None, sink).await.context(context)?;
     }
     sink.emit(Event::PhaseEnded);
-    Ok(Verified { piece_size, demand })
+    Ok(Verified { file, piece_size, demand })
 }
 
 /// The progress of a verification.
@@ -123,8 +139,15 @@ async fn verify_with(mut file: &File, piece_size: Option<PieceSize>, sink: &Sink
         verification = spawn_blocking(move || verification.advance()).await??;
     }
     let end = file.seek(SeekFrom::Start(verification.position()))?;
-    if let Some(note) = framing::check_trailer(file, end, size.saturating_sub(end))? {
-        sink.note(note);
+    match framing::read_trailer(file)? {
+        Trailer::Nothing => {}
+        Trailer::Commands => bail!(HasCommands),
+        Trailer::Unexplained => {
+            sink.note(format!(
+                "{} bytes after the end of the RDB data were ignored",
+                size.saturating_sub(end)
+            ));
+        }
     }
     Ok((verification.has_pieces, verification.demand))
 }
@@ -175,11 +198,16 @@ fn read_batch(mut records: Records) -> Result<(Records, Batch)> {
     Ok((records, batch))
 }
 
-/// Writes the file's keys and function libraries, unless they cannot fit, and returns once the replicas have them.
-pub(crate) async fn copy(file: &File, verified: &Verified, sink: &Sink) -> Result<Copied> {
-    preflight::check(sink, &verified.demand, async || Ok(find_missing(file, verified, sink).await?.1))
-        .await?;
-    let copied = write_all(file, verified, sink).await?;
+/// Writes the files' keys and function libraries, unless they cannot fit, and returns once the replicas have them.
+pub(crate) async fn copy(snapshots: &[Verified<'_>], sink: &Sink) -> Result<Vec<Copied>> {
+    let mut demand = Demand::default();
+    snapshots.iter().for_each(|snapshot| demand.merge(&snapshot.demand));
+    preflight::check(sink, &demand, async || Ok(find_missing(snapshots, sink).await?.1)).await?;
+    sink.clear_if_replacing().await?;
+    let mut copied = Vec::new();
+    for snapshot in snapshots {
+        copied.push(write_all(snapshot, sink).await?);
+    }
     for passes in 1.. {
         let lost = sink.confirm().await?;
         if lost.is_empty() {
@@ -192,10 +220,10 @@ pub(crate) async fn copy(file: &File, verified: &Verified, sink: &Sink) -> Resul
             "the primary changed in {} of the partitions: writing their keys again",
             lost.len()
         ));
-        write_again(file, verified, sink, &lost).await?;
+        write_again(snapshots, sink, &lost).await?;
     }
     if sink.had_keys() && sink.report.borrow().skipped.named.is_empty() {
-        let (missing, _) = find_missing(file, verified, sink).await?;
+        let (missing, _) = find_missing(snapshots, sink).await?;
         sink.report.borrow_mut().missing = missing;
     }
     Ok(copied)
@@ -203,19 +231,20 @@ pub(crate) async fn copy(file: &File, verified: &Verified, sink: &Sink) -> Resul
 
 /// Calls `visit` with the keys that have not expired, a batch at a time, and with each piece of a large collection alone.
 async fn for_each_batch(
-    file: &File,
-    verified: &Verified,
+    snapshots: &[Verified<'_>],
     mut visit: impl AsyncFnMut(Vec<(Database, Vec<u8>, Value)>) -> Result<()>,
 ) -> Result<()> {
-    let mut next = Some(open(file, verified.piece_size)?.0);
-    while let Some(records) = next {
-        let (records, batch) = spawn_blocking(move || read_batch(records)).await??;
-        next = (!batch.is_last).then_some(records);
-        for values in [batch.values, batch.piece.into_iter().collect()] {
-            let live = values.into_iter().filter(|(_, _, value)| value.deadline.key_ms > now_ms());
-            let in_database =
-                |(number, key, value)| Some((Database::new(i64::try_from(number).ok()?)?, key, value));
-            visit(live.filter_map(in_database).collect()).await?;
+    for snapshot in snapshots {
+        let mut next = Some(open(snapshot.file, snapshot.piece_size)?.0);
+        while let Some(records) = next {
+            let (records, batch) = spawn_blocking(move || read_batch(records)).await??;
+            next = (!batch.is_last).then_some(records);
+            for values in [batch.values, batch.piece.into_iter().collect()] {
+                let live = values.into_iter().filter(|(_, _, value)| value.deadline.key_ms > now_ms());
+                let in_database =
+                    |(number, key, value)| Some((Database::new(i64::try_from(number).ok()?)?, key, value));
+                visit(live.filter_map(in_database).collect()).await?;
+            }
         }
     }
     Ok(())
@@ -223,13 +252,12 @@ async fn for_each_batch(
 
 /// Writes the keys of some partitions once more.
 async fn write_again(
-    file: &File,
-    verified: &Verified,
+    snapshots: &[Verified<'_>],
     sink: &Sink,
     partitions: &BTreeSet<PartitionId>,
 ) -> Result<()> {
     let client = sink.client().await?;
-    for_each_batch(file, verified, async |values| {
+    for_each_batch(snapshots, async |values| {
         let lost = values.into_iter().filter(|(_, key, _)| partitions.contains(&locate(client, key).0));
         try_join_all(lost.map(|(database, key, value)| sink.put((database, key), Some(value))))
             .await
@@ -238,11 +266,11 @@ async fn write_again(
     .await
 }
 
-/// Returns the number of the file's keys that the cluster lacks although they have not expired, and the memory that they need.
-async fn find_missing(file: &File, verified: &Verified, sink: &Sink) -> Result<(u64, Demand)> {
+/// Returns the number of the files' keys that the cluster lacks although they have not expired, and the memory that they need.
+async fn find_missing(snapshots: &[Verified<'_>], sink: &Sink) -> Result<(u64, Demand)> {
     let mut count = 0;
     let mut demand = Demand::default();
-    for_each_batch(file, verified, async |values| {
+    for_each_batch(snapshots, async |values| {
         let found = try_join_all(values.iter().map(|(database, key, _)| sink.exists(*database, key))).await?;
         for ((_, key, value), exists) in values.iter().zip(found) {
             if !exists && !value.deadline.is_due(now_ms()) {
@@ -257,11 +285,11 @@ async fn find_missing(file: &File, verified: &Verified, sink: &Sink) -> Result<(
 }
 
 /// Writes everything in the file once. Each batch is read while the previous one is written.
-async fn write_all(file: &File, verified: &Verified, sink: &Sink) -> Result<Copied> {
+async fn write_all(Verified { file, piece_size, .. }: &Verified<'_>, sink: &Sink) -> Result<Copied> {
     let size = file.metadata()?.len();
     let mut copied = Copied::default();
     let read = |records: Records| spawn_blocking(move || read_batch(records));
-    let (records, start) = open(file, verified.piece_size)?;
+    let (records, start) = open(file, *piece_size)?;
     let mut reading = Some(read(records));
     while let Some(next) = reading {
         let (records, batch) = next.await??;

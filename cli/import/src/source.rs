@@ -1,50 +1,60 @@
-//! The Redis or Valkey server to import from: its address, credentials and a plain RESP connection.
+//! The server to import from: its address and credentials, and what it reports about itself.
 
 use crate::database_of;
 use anyhow::{Context, Result, bail, ensure};
-use bytes::BytesMut;
-use predis_resp::{Reply, ReplyDecoder, ReplyLimits, encode_command};
+use bytes::Bytes;
+use predis_io::{BoxedStream, Connector, Pending};
+use predis_psync::{Endpoint, Link, Tls, printable};
+use predis_resp::Reply;
 use predis_types::{Database, Secret};
-use std::{collections::BTreeMap, path::Path, time::Duration};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    time::timeout,
-};
+use std::{collections::BTreeMap, path::Path};
+use tokio::net::TcpStream;
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const FORM: &str = "a source server must be given as redis://[USER@]HOST[:PORT], or as rediss://... for TLS";
 
-/// How long the source may be silent. This is the default `repl-timeout` of Redis.
-pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(60);
-
-/// The size of one read from the socket.
-pub(crate) const READ_BYTES: usize = 64 << 10;
-
-/// The largest DUMP payload that is accepted from the source.
-const MAX_DUMP_BYTES: usize = 16 << 30;
-
-const FORM: &str = "a source server must be given as redis://[USER@]HOST[:PORT]";
+/// The options that apply only to a running server.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SourceOptions<'a> {
+    /// The file with the password.
+    pub password_file: Option<&'a Path>,
+    /// The CA of the server's certificate. Without it, the system's CAs are trusted.
+    pub tls_ca: Option<&'a Path>,
+    /// The client certificate and its private key.
+    pub tls_identity: Option<(&'a Path, &'a Path)>,
+    /// Whether to leave the other primaries of a Redis Cluster alone.
+    pub is_single_node: bool,
+}
 
 /// The address and credentials of a running source server.
 pub struct Source {
-    pub(crate) addr: String,
-    user: Option<String>,
-    password: Option<Secret>,
+    endpoint: Endpoint,
+    pub(crate) is_single_node: bool,
 }
 
 impl Source {
-    /// Parses a source URL and reads the password file. Returns `None` if `text` is a file path instead.
+    /// Parses a source URL, and reads the files that `options` name. Returns `None` if `text` is a file path instead.
     ///
     /// # Errors
-    /// Fails if the URL is invalid or the password file is unusable. No error repeats the URL, which may contain a password.
-    pub fn parse(text: &str, password_file: Option<&Path>) -> Result<Option<Source>> {
+    /// Fails if the URL is invalid or a file is unusable. No error repeats the URL, which may contain a password.
+    pub fn parse(text: &str, options: SourceOptions<'_>) -> Result<Option<Source>> {
+        let SourceOptions { password_file, tls_ca, tls_identity, is_single_node } = options;
+        let has_tls_files = tls_ca.is_some() || tls_identity.is_some();
         let Some((scheme, rest)) = text.split_once("://") else {
             ensure!(password_file.is_none(), "--source-password-file does not apply to an RDB file; {FORM}");
+            ensure!(
+                !has_tls_files && !is_single_node,
+                "the options for a server do not apply to a file; {FORM}"
+            );
             return Ok(None);
         };
         let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
         ensure!(!user.contains(':'), "a password must not be in the URL: use --source-password-file");
-        ensure!(scheme == "redis", "{FORM}");
+        let tls = match scheme {
+            "rediss" | "valkeys" => Some(Tls::read(tls_ca, tls_identity).map_err(anyhow::Error::msg)?),
+            "redis" | "valkey" if has_tls_files => bail!("the --source-tls options need a rediss:// address"),
+            "redis" | "valkey" => None,
+            _ => bail!("{FORM}"),
+        };
         let place = place.trim_end_matches('/');
         ensure!(
             !place.contains(['/', '?', '#']),
@@ -53,36 +63,40 @@ impl Source {
         let (host, port) =
             place.rsplit_once(':').filter(|_| !place.ends_with(']')).unwrap_or((place, "6379"));
         ensure!(!host.is_empty() && port.parse::<u16>().is_ok(), "{FORM}");
-        let password = password_file.map(read_password).transpose()?;
-        let user = (!user.is_empty()).then(|| user.to_owned());
-        Ok(Some(Source { addr: format!("{host}:{port}"), user, password }))
+        let endpoint = Endpoint {
+            addr: format!("{host}:{port}"),
+            user: (!user.is_empty()).then(|| user.to_owned()),
+            password: password_file.map(read_password).transpose()?,
+            tls,
+        };
+        Ok(Some(Source { endpoint, is_single_node }))
     }
 
-    /// Connects and authenticates.
-    pub(crate) async fn connect(&self) -> Result<Link> {
-        let unreachable = || format!("the source {} cannot be reached", self.addr);
-        let stream = timeout(CONNECT_LIMIT, TcpStream::connect(self.addr.as_str())).await;
-        let stream = stream.with_context(unreachable)?.with_context(unreachable)?;
-        stream.set_nodelay(true)?;
-        // The DUMP payload of a large collection is longer than any string.
-        let decoder =
-            ReplyDecoder::new(ReplyLimits { max_bulk_bytes: MAX_DUMP_BYTES, ..ReplyLimits::default() });
-        let mut link = Link { stream, buffer: BytesMut::new(), decoder };
-        if self.user.is_some() || self.password.is_some() {
-            let mut words = vec!["AUTH"];
-            words.extend(self.user.as_deref());
-            words.push(self.password.as_ref().map_or("", Secret::expose));
-            // Report only the error code, because a server that lacks AUTH echoes the arguments, including the password.
-            if let Reply::Error(line) = link.ask(&words).await? {
-                let code = line.split(' ').next().unwrap_or_default();
-                bail!("the source rejected the user or the password: {code}");
-            }
-        }
-        Ok(link)
+    /// Returns the address that the user gave.
+    pub(crate) fn addr(&self) -> &str {
+        &self.endpoint.addr
+    }
+
+    /// Connects to this server or to another node of its cluster, and authenticates.
+    pub(crate) async fn connect(&self, addr: &str) -> Result<Link> {
+        Ok(Link::connect(&Tcp, &Endpoint { addr: addr.to_owned(), ..self.endpoint.clone() }).await?)
     }
 }
 
-fn read_password(path: &Path) -> Result<Secret> {
+struct Tcp;
+
+impl Connector for Tcp {
+    fn connect(&self, addr: &str) -> Pending<'static, std::io::Result<BoxedStream>> {
+        let addr = addr.to_owned();
+        Box::pin(async move {
+            let stream = TcpStream::connect(addr).await?;
+            stream.set_nodelay(true)?;
+            Ok(Box::new(stream) as BoxedStream)
+        })
+    }
+}
+
+fn read_password(path: &Path) -> Result<Bytes> {
     let text = std::fs::read_to_string(path).map(Secret::new);
     let text = text.with_context(|| format!("--source-password-file: cannot read {}", path.display()))?;
     let password = text.expose().trim_end_matches(['\r', '\n']);
@@ -91,91 +105,47 @@ fn read_password(path: &Path) -> Result<Secret> {
         "--source-password-file: {} is empty; it must contain a password",
         path.display()
     );
-    Ok(Secret::new(password))
+    Ok(Bytes::copy_from_slice(password.as_bytes()))
 }
 
-/// The source's replication offset and key counts at one instant.
+/// What a server reports at one instant.
 pub(crate) struct Moment {
-    /// The replication offset.
-    pub(crate) offset: u64,
-    /// The number of keys in each database.
+    /// The replication offset, which a managed service may hide.
+    pub(crate) offset: Option<u64>,
+    /// The number of keys in each database that Predis has too.
     pub(crate) keys: BTreeMap<Database, u64>,
+    /// Whether a database with a higher number has keys.
+    pub(crate) has_further_databases: bool,
+    /// Whether the server is a node of a Redis Cluster.
+    pub(crate) is_cluster: bool,
 }
 
 impl Moment {
-    fn of(info: &str) -> Option<Moment> {
-        let offset = info.lines().find_map(|line| line.strip_prefix("master_repl_offset:"))?.parse().ok()?;
-        let keys = info.lines().filter_map(|line| {
-            let (number, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
-            Some((database_of(number.as_bytes())?, rest.split(',').next()?.parse::<u64>().ok()?))
-        });
-        Some(Moment { offset, keys: keys.collect() })
-    }
-}
-
-/// A connection to a source.
-pub(crate) struct Link {
-    pub(crate) stream: TcpStream,
-    /// Bytes that were received but not consumed yet.
-    pub(crate) buffer: BytesMut,
-    decoder: ReplyDecoder,
-}
-
-impl Link {
-    /// Sends encoded commands.
-    pub(crate) async fn send(&mut self, commands: &[u8]) -> Result<()> {
-        let sent = timeout(SILENCE_LIMIT, self.stream.write_all(commands)).await;
-        sent.context("timed out writing to the source")?.context("the connection to the source broke")
-    }
-
-    /// Waits for more bytes.
-    pub(crate) async fn fill(&mut self) -> Result<()> {
-        self.buffer.reserve(READ_BYTES);
-        let read = timeout(SILENCE_LIMIT, self.stream.read_buf(&mut self.buffer)).await;
-        let count = read
-            .context("timed out reading from the source")?
-            .context("the connection to the source broke")?;
-        ensure!(count > 0, "the source closed the connection");
-        Ok(())
-    }
-
-    /// Reads the next reply, which may be an error reply.
-    pub(crate) async fn reply(&mut self) -> Result<Reply> {
-        loop {
-            if let Some(reply) =
-                self.decoder.decode(&mut self.buffer).context("the source sent invalid RESP")?
-            {
-                return Ok(reply);
-            }
-            self.fill().await?;
-        }
-    }
-
-    /// Sends one command and reads its reply.
-    pub(crate) async fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Reply> {
-        self.send(&encoded(args)).await?;
-        self.reply().await
-    }
-
-    /// Reads the offset and the key counts from a single INFO reply, so that they are consistent.
-    pub(crate) async fn moment(&mut self) -> Result<Moment> {
-        let moment = match self.ask(&["INFO"]).await? {
-            Reply::Bulk(info) => Moment::of(&String::from_utf8_lossy(&info)),
+    /// Reads everything from a single INFO reply, so that it is consistent.
+    pub(crate) async fn of(link: &mut Link) -> Result<Moment> {
+        match link.ask(&["INFO"]).await? {
+            Reply::Bulk(info) => Ok(Moment::parse(&String::from_utf8_lossy(&info))),
             Reply::Error(line) if line.starts_with("NOAUTH") => {
                 bail!("the source requires a password: use --source-password-file")
             }
-            Reply::Error(line) => bail!("the source rejected INFO: {line}"),
-            _ => None,
-        };
-        moment.context("the source's INFO reply has no master_repl_offset")
+            Reply::Error(line) => bail!("the source rejected INFO: {}", printable(line.as_bytes())),
+            _ => bail!("the source's reply to INFO is not a text"),
+        }
     }
-}
 
-/// Encodes a command as RESP.
-pub(crate) fn encoded<A: AsRef<[u8]>>(args: &[A]) -> BytesMut {
-    let mut bytes = BytesMut::new();
-    encode_command(args, &mut bytes);
-    bytes
+    fn parse(info: &str) -> Moment {
+        let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        let databases = info.lines().filter_map(|line| {
+            let (number, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
+            Some((database_of(number.as_bytes()), rest.split(',').next()?.parse::<u64>().ok()?))
+        });
+        Moment {
+            offset: field("master_repl_offset").and_then(|offset| offset.parse().ok()),
+            keys: databases.clone().filter_map(|(database, count)| Some((database?, count))).collect(),
+            has_further_databases: databases.into_iter().any(|(database, _)| database.is_none()),
+            is_cluster: field("cluster_enabled") == Some("1"),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -184,14 +154,15 @@ mod tests {
 
     #[test]
     fn a_url_names_a_place_and_no_password() {
-        let addr = |text: &str| Source::parse(text, None).unwrap().map(|source| source.addr);
+        let parse = |text: &str| Source::parse(text, SourceOptions::default());
+        let addr = |text: &str| parse(text).unwrap().map(|source| source.addr().to_owned());
         assert_eq!(addr("dump.rdb"), None);
         assert_eq!(addr("redis://ann@old:7000/").unwrap(), "old:7000");
         assert_eq!(addr("redis://[::1]").unwrap(), "[::1]:6379");
         for text in
-            ["redis://:hush@old", "rediss://old", "redis://old?password=hush", "redis://old:hush", "redis://"]
+            ["redis://:hush@old", "http://old", "redis://old?password=hush", "redis://old:hush", "redis://"]
         {
-            assert!(!Source::parse(text, None).err().unwrap().to_string().contains("hush"));
+            assert!(!parse(text).err().unwrap().to_string().contains("hush"));
         }
     }
 }

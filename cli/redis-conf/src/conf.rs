@@ -3,7 +3,7 @@
 use crate::arguments::Arguments;
 use crate::directive::{Directive, Error, Origin};
 use crate::{default_user, reader};
-use predis_settings::{Conf, Harmless, REQUIREPASS, Setting, Type, find_directive};
+use predis_settings::{Conf, Harmless, REQUIREPASS, RedisPrimary, Setting, Type, find_directive};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -38,6 +38,8 @@ pub struct RedisConf {
     pub unixsocket: Option<PathBuf>,
     /// The mode of the Unix socket; `None` for the default.
     pub unixsocketperm: Option<u32>,
+    /// The Redis to follow.
+    pub replicaof: Option<RedisPrimary>,
     /// The server's parameters, in the order in which they are to be set.
     pub parameters: Vec<Parameter>,
     /// The directives that have no effect, with their values. Passwords are replaced by the empty string.
@@ -63,6 +65,7 @@ impl RedisConf {
             logs_json: false,
             unixsocket: None,
             unixsocketperm: None,
+            replicaof: None,
             parameters: Vec::new(),
             ignored: BTreeMap::new(),
             warnings: Vec::new(),
@@ -121,6 +124,12 @@ impl RedisConf {
             }
             "unixsocket" => self.unixsocket = directive.path()?,
             "unixsocketperm" => self.unixsocketperm = mode(directive)?,
+            "replicaof" | "slaveof" => {
+                let [host, port] = directive.words()?[..] else {
+                    return Err(directive.error("takes a host and a port, or `no one`"));
+                };
+                self.replicaof = RedisPrimary::parse(host, port).map_err(|reason| directive.error(reason))?;
+            }
             "user" => {}
             _ => return Err(unknown(directive)),
         }
@@ -172,7 +181,6 @@ fn is_harmless(directive: &Directive, harmless: Harmless, later: &[Directive]) -
         Harmless::No => !directive.switch()?,
         Harmless::Empty => directive.bytes()?.is_empty(),
         Harmless::Keyword(keyword) => directive.text()?.eq_ignore_ascii_case(keyword),
-        Harmless::Phrase(phrase) => directive.words()?.join(" ").eq_ignore_ascii_case(phrase),
         Harmless::Listing(required) => {
             let words = directive.words()?;
             words.is_empty() || words.iter().any(|word| word.eq_ignore_ascii_case(required))

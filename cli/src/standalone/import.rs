@@ -1,235 +1,229 @@
-//! Imports the RDB file in `dir` at a node's first start. The file is only read.
+//! Loads the files of Redis at a start: an RDB file that this node did not write, or an append-only file.
 //!
-//! A marker file exists from before the node has an identity until the imported keys are in a snapshot, and in the append-only
-//! log if that is on. Clients get LOADING during that time, so nothing else has been written, and a start that finds the marker
-//! can safely begin again.
+//! ```text
+//! prepare:  decide -> verify or convert the files -> write the marker
+//! run:      load the keys -> record the RDB file as the node's own -> set the append-only file aside -> remove the marker
+//! ```
+//! Clients get LOADING until the marker is removed, so nothing else has been written, and a start that finds the marker can safely
+//! begin again. No decision depends on a file's time.
 
-use super::settings::Settings;
-use crate::server::{self, has_identity};
-use anyhow::{Context, Result, bail, ensure};
-use bytes::Bytes;
-use predis_cli_common::addresses::Addresses;
-use predis_client::{Client, Config, Credentials, Parts, Reply, Tcp, Tls, exchange};
-use predis_import::{Event, Sink, import_file};
-use predis_node::{Status, system::ADMIN_TOKEN_FILE};
-use predis_server::append_log;
-use predis_types::SplitMix64;
-use std::{
-    cell::Cell,
-    fs::{self, File},
-    io::ErrorKind,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::{Duration, Instant, SystemTime},
-};
-use tokio::sync::watch;
+use super::{redis_files, settings::Settings};
+use anyhow::{Context, Result, anyhow, bail};
+use predis_convert::AppendOnlyFiles;
+use predis_io::Directory;
+use predis_node::{Io, Status, StoredState, system::SystemClock};
+use predis_persistence::saving::rdb::{self, FileState, IMPORT_MARKER, RdbPath};
+use predis_shard::ExpiredKeys;
+use predis_types::Clock;
+use std::{path::Path, time::Instant};
 
-const MARKER_FILE: &str = "import-pending";
-
-/// How often progress is logged.
-const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
-
-/// The timeout for flushing or saving all keys. It only has to end a hang; a signal ends the wait earlier.
-const KEYSPACE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// The file in the data directory which says that the RDB file beside that directory is the node's snapshot. Without it, the
+/// directory is from a release that read the RDB file once and then left it alone.
+const LAYOUT_MARKER: &str = "saves-rdb";
 
 /// An import that has to finish before clients are served.
 pub(super) struct Import {
-    marker: PathBuf,
-    /// Whether an earlier attempt may have left keys.
-    is_retry: bool,
+    rdb: RdbPath,
+    source: Source,
+}
+
+enum Source {
+    /// The RDB file has been removed, so the node starts empty.
+    Nothing,
+    RdbFile,
+    /// These files, which have been converted to the RDB file's temporary name.
+    AppendOnly(AppendOnlyFiles),
+}
+
+/// What a start does with the RDB file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Decision {
+    /// The node recovers from its own files.
+    Recover,
+    Import,
+    /// The file is a restore that would overwrite newer data elsewhere, for this reason.
+    Reject(&'static str),
+}
+
+/// `keeps_log` is false if the node was told to turn its log off. `is_unfinished` says whether the import marker exists.
+fn decide(stored: StoredState, keeps_log: bool, is_unfinished: bool) -> Decision {
+    let conflict = if stored.has_other_members {
+        Some("other nodes have replicas of the present keys")
+    } else if stored.has_log && keeps_log && !is_unfinished {
+        Some("the present keys are in the append-only log")
+    } else {
+        None
+    };
+    match (stored.rdb, conflict) {
+        (FileState::Foreign, Some(reason)) => Decision::Reject(reason),
+        (_, Some(_)) => Decision::Recover,
+        _ if is_unfinished => Decision::Import,
+        (FileState::Foreign, None) => Decision::Import,
+        // The log is newer than any file of this node, even if it is about to be turned off.
+        _ if stored.has_log => Decision::Recover,
+        (
+            FileState::Absent
+            | FileState::Own { has_replica: true }
+            | FileState::Unrecorded { has_replica: true },
+            None,
+        ) => Decision::Recover,
+        (FileState::Removed | FileState::Own { .. } | FileState::Unrecorded { .. }, None) => Decision::Import,
+    }
 }
 
 impl Import {
     /// Decides whether to import, and if so records that on disk. The data directory must be locked.
-    pub(super) fn prepare(settings: &Settings) -> Result<Option<Import>> {
-        let file = &settings.node.file;
-        let marker = file.data_dir.join(MARKER_FILE);
-        let rdb = settings.rdb_path();
-        let has_rdb = rdb.try_exists().with_context(|| format!("cannot read {}", rdb.display()))?;
-        if has_identity(&file.data_dir) {
-            if marker.exists() {
-                return Ok(Some(Import { marker, is_retry: true }));
-            }
-            if has_rdb {
-                tracing::info!(file = %rdb.display(), "not reading the RDB file: it is imported only at the first start");
-            }
-            return Ok(None);
-        }
-        check_redis_aof(settings)?;
-        if has_rdb && file.join.is_none() {
-            File::create(&marker)
-                .and_then(|_| sync_parent(&marker))
-                .context("cannot write to the data directory")?;
-            return Ok(Some(Import { marker, is_retry: false }));
-        }
-        if has_rdb {
-            tracing::warn!(file = %rdb.display(), "not importing the RDB file: a node that joins gets the cluster's keys");
-        }
-        remove_marker(&marker)?;
-        Ok(None)
-    }
+    pub(super) async fn prepare(settings: &Settings, io: &Io) -> Result<Option<Import>> {
+        let rdb = RdbPath { directory: io.rdb_directory.clone(), name: settings.server.dbfilename.clone() };
+        let data_directory = &*io.data_directory;
+        let names = data_directory.names().await?;
+        let has = |wanted: &str| names.iter().any(|name| name == wanted);
+        let is_unfinished = has(IMPORT_MARKER);
+        let read_state = async || StoredState::read(io, &rdb).await.context("cannot read the RDB file");
+        let mut stored = read_state().await?;
+        remove_temporary_files(data_directory, &names, &rdb).await;
 
-    /// Imports the file into a node that is ready, and saves the keys.
-    pub(super) async fn run(self, status: &Status, addresses: &Addresses, settings: &Settings) -> Result<()> {
-        let rdb = settings.rdb_path();
-        self.import(&rdb, status, addresses, settings).await.map_err(|error| {
-            anyhow::anyhow!(
-                "cannot import {}: {error:#}. The next start tries again; to start empty, move the file away",
-                rdb.display()
-            )
-        })
-    }
-
-    async fn import(
-        &self,
-        rdb: &Path,
-        status: &Status,
-        addresses: &Addresses,
-        settings: &Settings,
-    ) -> Result<()> {
-        let file = &settings.node.file;
-        let tls = server::tls(file).map(|tls| Tls::read(&tls.authority, Some((&tls.certificate, &tls.key))));
-        let tls = tls.transpose()?;
-        // The admin API has the topology, but does not accept the token that the cluster port requires.
-        let mut config = Config::new([addresses.grpc.as_str()]);
-        config.tls.clone_from(&tls);
-        config.settings.silence_limit = Sink::SILENCE_LIMIT;
-        let admin_token = file.data_dir.join(ADMIN_TOKEN_FILE);
-        if admin_token.exists() {
-            config.credentials = Credentials::File { user: None, path: admin_token };
+        let is_joining = stored.is_new && settings.node.file.join.is_some();
+        let has_old_layout = !stored.is_new && !has(LAYOUT_MARKER) && !is_unfinished;
+        if is_joining || has_old_layout && !rdb::is_recorded(data_directory).await {
+            let reason = if is_joining {
+                "a node that joins gets the cluster's keys"
+            } else {
+                "it is from before the first start, and the data directory has the newer keys"
+            };
+            redis_files::set_all_aside(settings, reason)?;
+            stored = read_state().await?;
         }
-        let client_settings = config.settings.clone();
-        let (_view, view) = watch::channel(Client::connect(config).await?.view());
-        let client = Client::with_parts(Parts {
-            view,
-            connector: Arc::new(Tcp),
-            tls: tls.clone(),
-            credentials: Credentials::Token {
-                user: Some("default".to_owned()),
-                token: settings.internal_token.clone(),
+        if !has(LAYOUT_MARKER)
+            && let Err(error) = data_directory.replace(LAYOUT_MARKER, Vec::new()).await
+        {
+            // A full disk must not stop an upgrade. The first snapshot has the same effect as the marker.
+            tracing::warn!(%error, "until keys have been saved, a restored RDB file is set aside instead of loaded");
+        }
+
+        let decision = decide(stored, settings.append_only() != Some(false), is_unfinished && !is_joining);
+        let may_import = stored.is_new && !is_joining || decision == Decision::Import;
+        let source = match redis_files::find_append_only(settings, may_import)? {
+            Some(files) => {
+                redis_files::convert(&files, &settings.dir.join(&rdb.temporary().name)).await?;
+                Source::AppendOnly(files)
+            }
+            None => match decision {
+                Decision::Recover => {
+                    data_directory.remove(IMPORT_MARKER).await?;
+                    return Ok(None);
+                }
+                Decision::Reject(reason) => bail!("{}", rejection(settings, reason)),
+                Decision::Import if !settings.rdb_path().exists() => Source::Nothing,
+                Decision::Import => {
+                    // A new node has nothing to lose, and is spared the time for a second reading.
+                    if !stored.is_new {
+                        rdb::verify(&rdb).await.map_err(|reason| failure(&rdb, &reason))?;
+                    }
+                    Source::RdbFile
+                }
             },
-            settings: client_settings,
-            // Only the pauses between retries are random, and this is the only client.
-            rng: Box::new(SplitMix64::new(0)),
-        });
-        if self.is_retry {
-            tracing::warn!("the previous import did not finish: discarding its keys");
-            call(&client, &["FLUSHALL"]).await?;
-            call(&client, &["FUNCTION", "FLUSH"]).await?;
+        };
+        // Without the log, no part of an import reaches the disk, so a full disk need not stop it.
+        if let Err(error) = data_directory.replace(IMPORT_MARKER, Vec::new()).await
+            && (stored.has_log || settings.append_only() == Some(true))
+        {
+            return Err(error).context("cannot write to the data directory");
         }
-        match File::open(rdb) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            opened => copy(&opened?, rdb, client).await?,
-        }
-        let request = format!("AUTH default {}\r\nSAVE\r\nQUIT\r\n", settings.internal_token.expose());
-        let replies =
-            exchange(&addresses.cluster, tls.as_ref(), request.as_bytes(), KEYSPACE_TIMEOUT).await?;
-        ensure!(
-            replies == "+OK\r\n".repeat(3),
-            "cannot save the keys: {}",
-            replies.replace("+OK\r\n", "").trim()
-        );
-        // After a crash the node recovers from the log, so the snapshot alone is not enough.
-        let running = status.running().context("the node has stopped serving")?;
-        if let Err(reason) = append_log::sync_all(&running.serving).await {
-            bail!("cannot write the keys to the append-only log: {reason}");
-        }
-        remove_marker(&self.marker)
+        Ok(Some(Import { rdb, source }))
     }
-}
 
-/// Handles an append-only file that Redis has left, which Predis cannot read.
-///
-/// With `appendonly yes`, Redis would start from that file, so the start fails unless the RDB file was saved after it. In any
-/// other case there is a warning, because modification times do not prove that the RDB file has every write.
-fn check_redis_aof(settings: &Settings) -> Result<()> {
-    let rdb = settings.rdb_path();
-    for aof in settings.redis_aof_paths().iter().filter(|path| path.exists()) {
-        if settings.is_append_only() && settings.node.file.join.is_none() {
-            let written_at =
-                |path: &Path| last_written(path).with_context(|| format!("cannot read {}", path.display()));
-            ensure!(
-                written_at(aof)? <= written_at(&rdb)?,
-                "Predis cannot read Redis's append-only file {aof}, and {rdb} is missing or older. To keep the data, \
-                 start Redis on this directory and run SHUTDOWN SAVE; Predis then imports the RDB file. To start \
-                 without those writes, move {aof} away",
-                aof = aof.display(),
-                rdb = rdb.display()
+    /// Loads the keys into a node that is ready.
+    pub(super) async fn run(self, status: &Status, settings: &Settings) -> Result<()> {
+        let Import { rdb, source } = self;
+        let running = status.running().context("the node has stopped serving")?;
+        let storage = &running.serving.storage;
+        let (file, origin) = match &source {
+            Source::Nothing => (None, rdb.to_string()),
+            Source::RdbFile => (Some(rdb.clone()), rdb.to_string()),
+            Source::AppendOnly(files) => {
+                (Some(rdb.temporary()), redis_files::name_of(files).display().to_string())
+            }
+        };
+        if file.is_some() {
+            tracing::info!(file = origin, "loading keys; clients get LOADING meanwhile");
+        }
+        let began = Instant::now();
+        let expired_keys = ExpiredKeys::DropAt(SystemClock.wall_ms());
+        let loaded = rdb::replace_keys(storage, &running.server, file.as_ref(), expired_keys).await;
+        let contents = loaded.map_err(|reason| failure(&origin, &reason))?;
+        if let Source::AppendOnly(_) = &source {
+            redis_files::set_aside(&settings.rdb_path(), "the append-only file has the newer keys")?;
+            rdb.directory.rename(&rdb.temporary().name, &rdb.name).await?;
+        }
+        rdb::adopt(storage).await.map_err(|reason| failure(&origin, &reason))?;
+        if let Source::AppendOnly(files) = &source {
+            redis_files::set_append_only_aside(files, "its keys have been loaded")?;
+        }
+        rdb::end_import(storage).await.map_err(|reason| failure(&origin, &reason))?;
+        if file.is_some() {
+            tracing::info!(
+                keys = contents.keys,
+                expired = contents.expired,
+                libraries = contents.libraries.sources().len(),
+                elapsed_ms = began.elapsed().as_millis() as u64,
+                "loaded the keys"
             );
         }
-        tracing::warn!(
-            file = %aof.display(),
-            "not importing the append-only file: only the writes that Redis saved in its RDB file are kept"
-        );
+        Ok(())
     }
-    Ok(())
 }
 
-/// Returns when a file, or the newest file in a directory, was last modified. Returns `None` if there is no file.
-fn last_written(path: &Path) -> std::io::Result<Option<SystemTime>> {
-    if !path.try_exists()? {
-        return Ok(None);
-    }
-    if !path.is_dir() {
-        return fs::metadata(path)?.modified().map(Some);
-    }
-    let mut newest = None;
-    for entry in fs::read_dir(path)? {
-        newest = Option::max(newest, Some(fs::metadata(entry?.path())?.modified()?));
-    }
-    Ok(newest)
+fn failure(file: &dyn std::fmt::Display, reason: &str) -> anyhow::Error {
+    anyhow!("cannot load {file}: {reason}. The next start tries again; to start without it, move it away")
 }
 
-async fn copy(file: &File, path: &Path, client: Client) -> Result<()> {
-    tracing::info!(file = %path.display(), "importing the RDB file; clients get LOADING meanwhile");
-    let began = Instant::now();
-    let logged_at = Cell::new(began);
-    let sink = Sink::with_client(client, move |event| match event {
-        Event::Copying { position, size, keys } if logged_at.get().elapsed() >= PROGRESS_PERIOD => {
-            logged_at.set(Instant::now());
-            tracing::info!(keys, percent = position * 100 / size.max(1), "importing");
+fn rejection(settings: &Settings, reason: &str) -> String {
+    let file = settings.rdb_path();
+    let moved = file.with_extension("restore");
+    let [file, moved, dir] = [&file, &moved, &settings.dir].map(|path| Path::display(path));
+    format!(
+        "{file} is not the file that this node wrote last, so it is a restore, but {reason}. To keep the present keys, \
+         run `mv {file} {moved}` and start again. To restore the file, do the same, and then run \
+         `predis ctl --dir {dir} import --replace {moved}`"
+    )
+}
+
+/// Frees the space of files that a crash has left behind. A failure is ignored, because each is replaced when it is needed.
+async fn remove_temporary_files(data_directory: &dyn Directory, names: &[String], rdb: &RdbPath) {
+    for name in names.iter().filter(|name| name.starts_with("temp-") && name.ends_with(".rdb")) {
+        let _ = data_directory.remove(name).await;
+    }
+    let _ = rdb.directory.remove(&rdb.temporary().name).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ALONE: StoredState =
+        StoredState { is_new: false, has_other_members: false, has_log: false, rdb: FileState::Foreign };
+    const LOGGED: StoredState = StoredState { has_log: true, ..ALONE };
+    const REPLICATED: StoredState = StoredState { has_other_members: true, ..ALONE };
+
+    #[test]
+    fn a_restore_is_loaded_only_if_no_newer_keys_exist_elsewhere() {
+        assert_eq!(decide(ALONE, true, false), Decision::Import);
+        assert_eq!(decide(LOGGED, false, false), Decision::Import);
+        assert_eq!(decide(LOGGED, true, true), Decision::Import);
+        assert!(matches!(decide(LOGGED, true, false), Decision::Reject(_)));
+        assert!(matches!(decide(REPLICATED, false, true), Decision::Reject(_)));
+    }
+
+    #[test]
+    fn the_nodes_own_file_never_replaces_a_log_or_a_replica() {
+        let unlisted = [FileState::Own { has_replica: false }, FileState::Unrecorded { has_replica: false }];
+        for rdb in unlisted.into_iter().chain([FileState::Removed]) {
+            assert_eq!(decide(StoredState { rdb, ..ALONE }, true, false), Decision::Import);
+            for keeps_log in [false, true] {
+                assert_eq!(decide(StoredState { rdb, ..LOGGED }, keeps_log, false), Decision::Recover);
+                assert_eq!(decide(StoredState { rdb, ..REPLICATED }, keeps_log, true), Decision::Recover);
+            }
         }
-        Event::Skipped(message) => tracing::error!("cannot import {message}"),
-        Event::Note(message) => tracing::warn!("{message}"),
-        _ => {}
-    })
-    .allow_partial(true);
-    let counts = import_file(file, "invalid RDB file", &sink).await?;
-    let report = sink.report();
-    if let Some(first) = report.skipped.named.first() {
-        bail!("{first}");
     }
-    for count in counts.iter().filter(|count| !count.agrees()) {
-        tracing::warn!("keys were evicted to stay within maxmemory: {count}");
-    }
-    tracing::info!(
-        keys = report.keys,
-        expired = report.expired,
-        libraries = report.libraries,
-        elapsed_ms = began.elapsed().as_millis() as u64,
-        "imported the RDB file"
-    );
-    Ok(())
-}
-
-async fn call(client: &Client, words: &[&'static str]) -> Result<()> {
-    let args: Vec<Bytes> = words.iter().copied().map(Bytes::from).collect();
-    match client.call_raw(&args, KEYSPACE_TIMEOUT).await? {
-        Reply::Error(error) => bail!("{} failed: {error}", words.join(" ")),
-        _ => Ok(()),
-    }
-}
-
-/// Removes the marker durably. If it came back after a power loss, the next start would discard the clients' writes.
-fn remove_marker(marker: &Path) -> Result<()> {
-    match fs::remove_file(marker) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed
-            .and_then(|()| sync_parent(marker))
-            .with_context(|| format!("cannot remove {}", marker.display())),
-    }
-}
-
-fn sync_parent(path: &Path) -> std::io::Result<()> {
-    File::open(path.parent().unwrap_or(path))?.sync_all()
 }

@@ -2,23 +2,26 @@
 //!
 //! ```text
 //! invocation.rs: is this command line meant for us?
-//!   -> settings.rs: redis.conf and flags -> process.rs: daemonize, log -> ports.rs, join.rs: addresses
-//!   -> boot -> import.rs: dump.rdb -> serve until a signal or SHUTDOWN
+//!   -> settings.rs: redis.conf and flags -> process.rs: daemonize, log -> directories.rs -> ports.rs, join.rs: addresses
+//!   -> boot -> import.rs, redis_files.rs: dump.rdb and Redis's append-only file -> serve until a signal or SHUTDOWN
 //! ```
 
+mod directories;
 mod import;
 pub(crate) mod invocation;
 mod join;
 mod ports;
 mod process;
+mod redis_files;
 mod settings;
 
 pub(crate) use settings::PROTECTED_MODE_VARIABLE;
 
-use crate::server::{self, device, founding, log_directory};
+use crate::server::{self, founding};
 use crate::threads;
 use anyhow::{Context, anyhow};
 use clap::Args;
+use directories::Storage;
 use import::Import;
 use predis_cli_common::{
     addresses::Addresses,
@@ -26,14 +29,12 @@ use predis_cli_common::{
     output,
     stop::{Hangups, Signals},
 };
-use predis_node::{
-    ExitReason, IDENTITY_FILE, Io, Node, NodeConfig, Status,
-    system::{DataDirError, Orphaned},
-};
+use predis_node::{ExitReason, Node, NodeConfig, Status};
 use predis_redis_conf::Arguments;
+use predis_server::standalone::redis_primary;
 use process::Process;
 use settings::Settings;
-use std::{ffi::OsString, os::unix::fs::PermissionsExt, time::Duration};
+use std::{ffi::OsString, time::Duration};
 
 /// How often a starting node is polled for readiness.
 const READY_POLL: Duration = Duration::from_millis(5);
@@ -48,7 +49,7 @@ const STARTER_WAIT: Duration = Duration::from_secs(5);
 #[command(after_help = "Common directives (flags override the file):
       --port <PORT>                 Port for clients [default: 6379]
       --bind <ADDRESS>...           Addresses for clients [default: * -::*]
-      --dir <DIR>                   Directory for data; a dump.rdb in it is imported at the first start [default: .]
+      --dir <DIR>                   Directory for dump.rdb and the node's other files [default: .]
       --requirepass <PASSWORD>      Password for clients
       --protected-mode <yes|no>     Without a password, accept only local clients [default: yes]
       --maxmemory <SIZE>            Memory limit for keys, such as 100mb
@@ -57,6 +58,8 @@ const STARTER_WAIT: Duration = Duration::from_secs(5);
       --appendonly <yes|no>         Record every write in an append-only log [default: no]
       --appendfsync <POLICY>        When to sync the log to disk: always, everysec or no [default: everysec]
       --append-log-dir <DIR>        Directory for the log, relative to --dir [default: dump.predis/append-log]
+      --replicaof <HOST> <PORT>     Follow a Redis or Valkey until REPLICAOF NO ONE
+      --masterauth <PASSWORD>       Password for that server
   -v, --version                     Print the version as redis-server does
 
 Replicas and internal ports:
@@ -118,24 +121,33 @@ fn version() -> String {
 
 async fn serve(mut settings: Settings, process: &mut Process, began_small: bool) -> Result<(), Failure> {
     let (mut signals, hangups) = Signals::of_server().map_err(Failure::failed)?;
-    let io = tokio::select! {
+    let (io, storage) = tokio::select! {
         biased;
-        opened = open(&settings) => opened?,
+        opened = directories::open(&settings) => opened?,
         _ = signals.next() => return Ok(()),
     };
     process.write_pidfile(&settings.conf);
-    let import = Import::prepare(&settings).map_err(Failure::failed)?;
     let boot = async {
-        let config = node_config(&mut settings, import.is_some()).await?;
-        predis_node::boot(config, io).await.map_err(server::boot_failure)
+        if let Some(primary) = &settings.server.replicaof {
+            let checked =
+                redis_primary::ensure_is_redis(&*io.connector, &settings.server.settings, primary).await;
+            checked.map_err(|reason| Failure::usage(anyhow!("replicaof: {reason}")))?;
+        }
+        let mut config = node_config(&mut settings, storage).await?;
+        let import = Import::prepare(&settings, &io).await.map_err(Failure::failed)?;
+        config.standalone = Some(settings.server.clone());
+        config.standalone.iter_mut().for_each(|standalone| standalone.is_loading = import.is_some());
+        let node = predis_node::boot(config, io).await.map_err(server::boot_failure)?;
+        Ok::<_, Failure>((node, import))
     };
-    let mut node = tokio::select! {
+    let (mut node, import) = tokio::select! {
         booted = boot => booted?,
         signal = signals.next() => {
             tracing::info!(signal, "stopped before the node was up");
             return Ok(());
         }
     };
+    record_addresses(&node, &settings, storage);
     tokio::spawn(crate::allocator::tend(node.status().clone(), began_small));
     tokio::spawn(founding::compare(&node, &settings.node));
     let standalone = node.standalone().expect("the node was booted in standalone mode").clone();
@@ -174,61 +186,38 @@ async fn stop_signal(signals: &mut Signals, status: &Status) {
     }
 }
 
-/// Makes way for a new node in a data directory that has lost its identity, unless the keys there may be the only copy.
-async fn replace_orphaned(orphaned: Orphaned, settings: &Settings) -> Result<(), Failure> {
-    let file = &settings.node.file;
-    if file.join.is_some() {
-        // The files stay in place unless another node is there to provide the keys.
-        join::admin_addresses(settings).await?;
-    } else if orphaned.has_keys() {
-        let alternative = match orphaned.rebuild_identity().await {
-            Some(path) => format!("rename {path} to take its place"),
-            None => "use --join to take the keys from a replica".to_owned(),
-        };
-        return Err(Failure::failed(anyhow!(
-            "{} is missing, and the keys beside it cannot be loaded without it. Put the file back, or {alternative}. \
-             To start empty, move {} away",
-            file.data_dir.join(IDENTITY_FILE).display(),
-            file.data_dir.display()
-        )));
-    }
-    orphaned.set_aside().map_err(server::data_dir_failure)
-}
-
-/// Locks the data directory, and opens the GPU and the Unix socket.
-async fn open(settings: &Settings) -> Result<Io, Failure> {
-    let file = &settings.node.file;
-    let cuda = device::open(file)?;
-    let failure = |error| match error {
-        DataDirError::InUse { .. } => Failure::failed(anyhow!("{error}: give each instance its own --dir")),
-        error => server::data_dir_failure(error),
-    };
-    if let Some(orphaned) = Orphaned::find(&file.data_dir, file.append_log_dir.as_deref()).map_err(failure)? {
-        replace_orphaned(orphaned, settings).await?;
-    }
-    let mut io = predis_node::system::open(&file.data_dir).map_err(failure)?;
-    log_directory::attach(&mut io, file).await.map_err(Failure::failed)?;
-    device::attach(&mut io, file, cuda).map_err(Failure::failed)?;
-    if let (Some(path), Some(mode)) = (&file.unixsocket, settings.conf.unixsocketperm) {
-        std::fs::set_permissions(path, PermissionsExt::from_mode(mode))
-            .with_context(|| format!("cannot set unixsocketperm on {}", path.display()))
-            .map_err(Failure::failed)?;
-    }
-    Ok(io)
-}
-
 /// Settles the addresses that depend on the data directory and on other nodes, and returns what the node boots with.
-async fn node_config(settings: &mut Settings, is_loading: bool) -> Result<NodeConfig, Failure> {
-    ports::reuse_previous(&mut settings.node.file, &settings.server);
+async fn node_config(settings: &mut Settings, storage: Storage) -> Result<NodeConfig, Failure> {
+    match storage {
+        Storage::Disk => ports::reuse_previous(&mut settings.node.file, &settings.server),
+        Storage::Memory => ports::prefer_defaults(&mut settings.node.file, &settings.server),
+    }
     let bootstraps = settings.node.file.join.is_none();
     if !bootstraps {
         settings.node.file.join = join::admin_addresses(settings).await?;
     }
-    let mut config = server::config(&settings.node, bootstraps)?;
-    let mut standalone = settings.server.clone();
-    standalone.is_loading = is_loading;
-    config.standalone = Some(standalone);
-    Ok(config)
+    server::config(&settings.node, bootstraps)
+}
+
+/// Logs the internal ports, and stores them where `predis ctl` and `predis health` look.
+fn record_addresses(node: &Node, settings: &Settings, storage: Storage) {
+    let bound = node.addresses();
+    let addresses =
+        Addresses { cluster: bound.resp.clone(), grpc: bound.grpc.clone(), metrics: bound.metrics.clone() };
+    let data_dir = &settings.node.file.data_dir;
+    // A full disk must not keep the node from serving reads.
+    if storage == Storage::Disk
+        && Addresses::read(data_dir).ok().as_ref() != Some(&addresses)
+        && let Err(error) = addresses.write(data_dir)
+    {
+        tracing::warn!(%error, "cannot record the internal ports, so `predis ctl` and `predis health` need them as flags");
+    }
+    tracing::info!(
+        grpc = addresses.grpc,
+        metrics = addresses.metrics,
+        cluster = addresses.cluster,
+        "internal ports"
+    );
 }
 
 /// Why a node stops.
@@ -269,27 +258,11 @@ async fn complete_start(
     import: Option<Import>,
     process: &Process,
 ) -> Result<(), Stop> {
-    let bound = node.addresses();
-    let addresses =
-        Addresses { cluster: bound.resp.clone(), grpc: bound.grpc.clone(), metrics: bound.metrics.clone() };
-    let data_dir = &settings.node.file.data_dir;
-    // A full disk must not keep the node from serving reads.
-    if Addresses::read(data_dir).ok().as_ref() != Some(&addresses)
-        && let Err(error) = addresses.write(data_dir)
-    {
-        tracing::warn!(%error, "cannot record the internal ports, so `predis ctl` and `predis health` need them as flags");
-    }
-    tracing::info!(
-        grpc = addresses.grpc,
-        metrics = addresses.metrics,
-        cluster = addresses.cluster,
-        "internal ports"
-    );
     if let Some(import) = import {
         until_ready(node).await?;
         let status = node.status().clone();
         tokio::select! {
-            imported = import.run(&status, &addresses, settings) => imported.map_err(Stop::StartFailed)?,
+            imported = import.run(&status, settings) => imported.map_err(Stop::StartFailed)?,
             ending = node.ended() => return Err(Stop::Ended(ending)),
         }
         node.finish_loading();

@@ -53,25 +53,38 @@ pub(super) fn choose_hosts(resolved: &mut Resolved) -> anyhow::Result<()> {
 /// Replaces each port 0 by the port of the previous run if that is free, so that other nodes and scrapers find this node again.
 pub(super) fn reuse_previous(file: &mut File, server: &StandaloneConfig) {
     let Ok(previous) = Addresses::read(&file.data_dir) else { return };
+    for previous in prefer(previous, file, server) {
+        tracing::warn!(previous, "an internal port of the previous run is in use, choosing another");
+    }
+}
+
+/// Takes the default ports of `predis server` if they are free. A node without a data directory cannot record its ports, and
+/// `predis ctl` and `predis health` find these without flags.
+pub(super) fn prefer_defaults(file: &mut File, server: &StandaloneConfig) {
+    let File { grpc, metrics, .. } = File::default();
+    prefer(Addresses { cluster: String::new(), grpc, metrics }, file, server);
+}
+
+/// Replaces each port 0 by the port in `preferred`. Returns the addresses that are in use instead.
+fn prefer(preferred: Addresses, file: &mut File, server: &StandaloneConfig) -> Vec<String> {
+    let mut in_use = Vec::new();
     let client_ports = [server.settings.port, server.settings.tls_port];
     let pairs = [
-        (&mut file.listen, previous.cluster),
-        (&mut file.grpc, previous.grpc),
-        (&mut file.metrics, previous.metrics),
+        (&mut file.listen, preferred.cluster),
+        (&mut file.grpc, preferred.grpc),
+        (&mut file.metrics, preferred.metrics),
     ];
-    for (addr, previous) in pairs {
+    for (addr, preferred) in pairs {
         let Some(host) = addr.strip_suffix(":0") else { continue };
-        let Some(port) = previous.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok()) else {
+        let Some(port) = preferred.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok()) else {
             continue;
         };
         let candidate = format!("{host}:{port}");
         if !client_ports.contains(&port) && TcpListener::bind(&candidate).is_ok() {
             *addr = candidate;
         } else {
-            tracing::warn!(
-                previous = candidate,
-                "an internal port of the previous run is in use, choosing another"
-            );
+            in_use.push(candidate);
         }
     }
+    in_use
 }

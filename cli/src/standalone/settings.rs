@@ -7,7 +7,7 @@ use predis_cli_common::{addresses::DATA_DIR_EXTENSION, failure::Failure, token};
 use predis_node::config::{StandaloneConfig, TenantPlacement};
 use predis_redis_conf::{Arguments, Directive, Error, Parameter, RedisConf};
 use predis_settings::{Setting, find_directive, parse_memory_size};
-use predis_types::{Database, Secret};
+use predis_types::Database;
 use std::path::{Path, PathBuf};
 
 /// The environment variable with the default of `protected-mode`. The container image sets it, as Redis's image changes that
@@ -33,8 +33,6 @@ pub(super) struct Settings {
     pub(super) server: StandaloneConfig,
     /// The settings of the cluster node behind it.
     pub(super) node: Resolved,
-    /// The token with which this process writes to its own cluster port.
-    pub(super) internal_token: Secret,
 }
 
 /// Returns true if `--name` means something to `predis standalone`, even if only an error with an explanation.
@@ -74,9 +72,8 @@ impl Settings {
         let mut settings = Settings {
             conf,
             dir: dir.map_err(Failure::failed)?,
-            server: StandaloneConfig::new(internal_token.clone()),
+            server: StandaloneConfig::new(internal_token),
             node,
-            internal_token,
         };
         if let Some(value) = protected_mode {
             let set = settings.server.set("protected-mode", value.as_encoded_bytes());
@@ -88,6 +85,8 @@ impl Settings {
         if !errors.is_empty() {
             return Err(invalid(errors));
         }
+        settings.server.dbfilename = settings.conf.dbfilename.to_string_lossy().into_owned();
+        settings.server.replicaof = settings.conf.replicaof.clone();
         settings.check_listeners().map_err(Failure::usage)?;
         settings.complete_node().map_err(Failure::usage)?;
         settings.publish_read_only();
@@ -99,17 +98,20 @@ impl Settings {
         self.dir.join(&self.conf.dbfilename)
     }
 
-    /// Returns the paths at which Redis keeps its append-only file: a directory since Redis 7, and one file before.
-    pub(super) fn redis_aof_paths(&self) -> [PathBuf; 2] {
+    /// Returns the names in `dir` of Redis's append-only file: a directory since Redis 7, and one file before.
+    pub(super) fn redis_aof_names(&self) -> [&str; 2] {
         [("appenddirname", "appendonlydir"), ("appendfilename", "appendonly.aof")]
-            .map(|(name, default)| self.dir.join(self.conf.ignored.get(name).map_or(default, String::as_str)))
+            .map(|(name, default)| self.conf.ignored.get(name).map_or(default, String::as_str))
     }
 
-    /// Returns true if the node was given `appendonly yes`.
-    pub(super) fn is_append_only(&self) -> bool {
-        self.conf
-            .parameter("appendonly")
-            .is_some_and(|parameter| parameter.value.eq_ignore_ascii_case(b"yes"))
+    /// Returns the value of `appendonly`, if the node was given one.
+    pub(super) fn append_only(&self) -> Option<bool> {
+        self.conf.parameter("appendonly").map(|parameter| parameter.value.eq_ignore_ascii_case(b"yes"))
+    }
+
+    /// Returns true if the node saves no keys unless a client asks for it.
+    pub(super) fn is_without_persistence(&self) -> bool {
+        self.server.settings.save.is_empty() && self.append_only() != Some(true)
     }
 
     /// Returns the path in a parameter such as `tls-cert-file`, if it is set.
@@ -203,7 +205,7 @@ impl Settings {
         if let Some(path) = &mut file.append_log_dir {
             *path = self.dir.join(&*path);
             anyhow::ensure!(
-                !self.redis_aof_paths().iter().any(|aof| path.starts_with(aof)),
+                !self.redis_aof_names().iter().any(|name| path.starts_with(self.dir.join(name))),
                 "--append-log-dir: {} is for Redis's append-only file; choose another directory",
                 path.display()
             );

@@ -32,7 +32,7 @@ const CHANGE_BYTES_PER_PAGE_BYTE: usize = 2;
 
 /// How long a reader waits for its cut to be committed. This is longer than an unresponsive replica stays in the in-sync
 /// set.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The position in a partition's replication stream that a backup represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,20 @@ pub struct Cut {
     pub epoch: Epoch,
     /// The sequence number of the last change that the backup includes.
     pub sequence: Sequence,
+}
+
+impl Cut {
+    /// Returns the position of the data that a replica has now.
+    pub(crate) fn of(replica: &LocalReplica) -> Cut {
+        match &replica.role {
+            ReplicaRole::Primary(primary) => {
+                Cut { epoch: primary.stream.epoch(), sequence: primary.stream.last() }
+            }
+            ReplicaRole::Replica(state) => {
+                Cut { epoch: state.stream.applied_epoch(), sequence: state.stream.applied() }
+            }
+        }
+    }
 }
 
 /// One chunk of a partition's backup. The cut comes last, and the other chunks are worthless without it.
@@ -242,7 +256,7 @@ impl Backup {
 }
 
 /// Returns the local replica if it is in `epoch`, and has a state that its partition has had.
-fn readable(locked: &mut LockedPartition, epoch: Epoch) -> Option<&mut LocalReplica> {
+pub(crate) fn readable(locked: &mut LockedPartition, epoch: Epoch) -> Option<&mut LocalReplica> {
     locked.replica.as_mut().filter(|replica| match &replica.role {
         ReplicaRole::Primary(primary) => primary.stream.epoch() == epoch,
         ReplicaRole::Replica(state) => {
@@ -257,7 +271,11 @@ fn readable(locked: &mut LockedPartition, epoch: Epoch) -> Option<&mut LocalRepl
 
 /// Waits until every in-sync replica has the changes up to `cut`. Fails if this node stops serving the partition in the cut's
 /// epoch, because it then cannot know.
-async fn wait_until_committed(partitions: &Partitions, id: PartitionId, cut: Cut) -> Result<(), ReadError> {
+pub(crate) async fn wait_until_committed(
+    partitions: &Partitions,
+    id: PartitionId,
+    cut: Cut,
+) -> Result<(), ReadError> {
     let partition = partitions.get(id).ok_or(ReadError::PrimaryChanged)?;
     let outcome = |locked: &LockedPartition| {
         let stream =
@@ -412,14 +430,7 @@ impl PartitionReader {
             }
             // The cut is taken under the same lock as the last page, so the changes end exactly at the cut.
             None => {
-                let cut = match &replica.role {
-                    ReplicaRole::Primary(primary) => {
-                        Cut { epoch: self.epoch, sequence: primary.stream.last() }
-                    }
-                    ReplicaRole::Replica(state) => {
-                        Cut { epoch: state.stream.applied_epoch(), sequence: state.stream.applied() }
-                    }
-                };
+                let cut = Cut::of(replica);
                 let changes = capture.into_changes();
                 if self.awaits_commit {
                     Stage::AwaitingCommit { changes, cut }

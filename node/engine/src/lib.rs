@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! executor      clients' commands, transactions and scripts                   backup   reads whole partitions
-//! replicas      which replicas this node holds, switchovers, and changes received from primaries
+//! replicas      which replicas this node holds, switchovers, and changes      export   writes Redis's formats
 //! memory        tenants' budgets, eviction, expiry, and the choice between host and GPU memory
 //! replication   changes sent to replicas, and who is in sync
 //! partitions    the locks, and the clock and lease on which decisions depend
@@ -15,6 +15,7 @@
 mod append_log;
 mod backup;
 mod executor;
+mod export;
 mod lease;
 mod memory;
 mod partitions;
@@ -38,6 +39,7 @@ pub use executor::{
     SCRIPT_LIMIT_US, ScriptCall, Suppressed, SuspendedScript, Transaction, TransactionCommand,
     TransactionEvent, TransactionHost, TransactionLocks, TransactionReplies, WatchVersion, time_reply,
 };
+pub use export::{Export, ExportReader, Exports};
 pub use lease::Lease;
 pub use memory::{
     ActiveModels, Budget, ExpiryOutcome, Memory, ModelExperiment, Models, MoveEviction, NamedModel,
@@ -103,6 +105,8 @@ pub struct Engine {
     pub executor: Executor,
     /// Reads whole partitions for backups and snapshots.
     pub backup: Backup,
+    /// Exports a tenant's keys as an RDB file and as commands.
+    pub exports: Exports,
     /// Queues changes for the append-only log.
     pub log: Arc<AppendLog>,
 }
@@ -174,6 +178,7 @@ impl Engine {
             replicas,
             tiers: Tiers::new(memory.clone(), previous.map(|previous| &previous.tiers)),
             backup: Backup::new(partitions.clone(), &replication),
+            exports: Exports { partitions: partitions.clone(), memory: memory.clone() },
             log: partitions.log.clone(),
             partitions,
             replication,

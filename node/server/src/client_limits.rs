@@ -37,8 +37,8 @@ impl fmt::Display for OutputLimit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OutputLimits {
     normal: OutputLimit,
-    /// Only shown by CONFIG GET, because replicas are not RESP clients.
-    replica: OutputLimit,
+    /// Its hard limit applies to Redis replicas.
+    pub(crate) replica: OutputLimit,
     pub(crate) pubsub: OutputLimit,
 }
 

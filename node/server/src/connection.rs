@@ -22,6 +22,7 @@ use crate::{
     loading::LOADING_DATASET,
     pipeline::{self, ReplyMode, Requests},
     proxy,
+    redis_replicas::ReplicaOptions,
     session::{ListenerKind, Session, Signal},
     subscriber_input::InputWatch,
     traffic::Route,
@@ -86,9 +87,11 @@ pub(crate) struct Connection {
     pub(crate) deferred: Option<Box<Deferred>>,
     /// The partitions for which an error reply is counted. It is set only while the reply to a command on keys is buffered.
     pub(crate) route: Route,
+    /// What REPLCONF has set.
+    pub(crate) replica_options: Option<Box<ReplicaOptions>>,
     /// When the last read completed, unless a command has been timed from that moment already.
     received_us: Option<u64>,
-    /// Whether the node was still loading its keys at this connection's last request. It never becomes true again.
+    /// Whether the node was still loading its keys at this connection's last request.
     is_loading: bool,
     socket: Socket,
     input: BytesMut,
@@ -136,12 +139,18 @@ impl Connection {
             has_subscribed: false,
             deferred: None,
             route: Route::new(),
+            replica_options: None,
             received_us: None,
             socket,
             input: BytesMut::new(),
             decoder: RequestDecoder::new(Limits::before_authentication()),
             registration,
         }
+    }
+
+    /// Returns the socket, for a command that takes the connection over until it ends.
+    pub(crate) fn stream(&mut self) -> &mut BoxedStream {
+        &mut self.socket.stream
     }
 
     /// Serves the connection until it ends.
@@ -269,6 +278,9 @@ impl Connection {
         } else {
             Limits::before_authentication()
         });
+        // A full sync from a Redis replaces the keys while clients are connected.
+        self.is_loading |=
+            self.server.is_resyncing.load(Relaxed) && self.session.listener == ListenerKind::Proxy;
         let max_requests = if is_authenticated && !self.is_loading { MAX_PIPELINE } else { 1 };
 
         // The requests borrow from the buffer, so it is moved out of `self` while they execute.

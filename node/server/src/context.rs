@@ -50,6 +50,8 @@ pub struct NodeContext {
     pub channels: Arc<Channels>,
     /// Opens connections to other members.
     pub connector: Arc<dyn Connector>,
+    /// Opens connections to servers outside the cluster, without the TLS between members.
+    pub external_connector: Arc<dyn Connector>,
     /// The cluster metadata, replicated by Raft.
     pub meta: MetaRaft,
     /// Users, tokens and quotas.

@@ -41,6 +41,8 @@ pub mod process;
 mod proxy;
 mod pushes;
 mod rates;
+pub mod rdb_file;
+mod redis_replicas;
 mod routing;
 mod scripts;
 mod server;

@@ -4,6 +4,7 @@
 
 use crate::Server;
 use predis_meta::{Action, ClusterState};
+use predis_psync::printable;
 use predis_script::Library;
 use predis_types::TenantId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +29,43 @@ impl Server {
             return Err("ERR libraries must be valid UTF-8, and one command can load at most 96 KiB".into());
         }
         self.with_vm(tenant, |vm| sources().map(|source| vm.library(source)).collect())
+    }
+
+    /// Checks that libraries from a Redis can be loaded, each in a command of its own.
+    ///
+    /// # Errors
+    /// The start of the library that cannot, and why.
+    pub fn parse_each_library(&self, tenant: TenantId, sources: &[&[u8]]) -> Result<Vec<Library>, String> {
+        let parse = |source: &&[u8]| {
+            let first_line = source.split(|byte| *byte == b'\n').next().unwrap_or_default();
+            let describe =
+                |error: String| printable(&[b"library \"", first_line, b"\": ", error.as_bytes()].concat());
+            self.parse_libraries(tenant, &[source]).map_err(describe)
+        };
+        Ok(sources.iter().map(parse).collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
+    }
+
+    /// Makes `wanted` the tenant's only libraries. The audit log records `actor` as the author.
+    ///
+    /// # Errors
+    /// Fails if the libraries conflict, or if the cluster metadata cannot be changed.
+    pub async fn replace_libraries(
+        &self,
+        tenant: TenantId,
+        actor: &str,
+        wanted: &[Library],
+    ) -> Result<(), String> {
+        let is_wanted = |old: &Library| wanted.iter().any(|new| new.script.sha == old.script.sha);
+        // Each step is one Raft log entry, whose size is limited.
+        for step in 0..wanted.len().max(1) {
+            let added = wanted.get(step..=step).unwrap_or_default();
+            let is_removed = |old: &Library| !is_wanted(old) || added.iter().any(|new| new.name == old.name);
+            let state = self.context.meta.published().state;
+            if let Some(action) = self.plan_library_change(tenant, &state, added, is_removed)? {
+                self.context.propose(actor, action).await.map_err(|error| error.to_string())?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the metadata action that removes the libraries for which `should_remove` is true and adds `added`, or `None`

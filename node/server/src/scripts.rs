@@ -5,7 +5,7 @@
 
 mod cache;
 mod distribution;
-mod host;
+pub(crate) mod host;
 mod node_commands;
 
 pub(crate) use host::ClientHost;

@@ -11,6 +11,7 @@ use crate::{
     insight::Insight,
     pause::Pauses,
     proxy::Proxy,
+    redis_replicas::RedisReplicas,
     scripts::Scripts,
     session::{ListenerKind, Session},
     snapshots::Snapshots,
@@ -61,6 +62,9 @@ pub struct Server {
     /// The counts of clients that were disconnected for their use of memory.
     pub client_limits: Arc<ClientLimits>,
     pub(crate) proxy: Proxy,
+    pub(crate) redis_replicas: RedisReplicas,
+    /// Whether the keys are being replaced by the snapshot of the Redis that this node follows.
+    pub(crate) is_resyncing: AtomicBool,
     pub(crate) stats: Arc<Stats>,
     pub(crate) scripts: Scripts,
     pub(crate) pauses: Pauses,
@@ -97,6 +101,8 @@ impl Server {
             snapshots,
             clients: Arc::new(Clients::new(handover.last_client_id.clone())),
             client_limits: counters.client_limits,
+            redis_replicas: RedisReplicas::default(),
+            is_resyncing: AtomicBool::new(false),
             stats: counters.stats,
             scripts: Scripts::default(),
             pauses: Pauses::default(),
@@ -117,7 +123,7 @@ impl Server {
         server
     }
 
-    /// Returns true if the user's port of standalone mode replies LOADING: the node is importing a dump, or it is loading saved
+    /// Returns true if the user's port of standalone mode replies LOADING: the node is importing an RDB file, or it is loading saved
     /// keys or an append-only log whose keyspace no other node serves.
     pub fn is_loading(&self) -> bool {
         let context = &self.context;
@@ -128,6 +134,14 @@ impl Server {
         context.standalone.as_ref().is_some_and(|standalone| {
             standalone.is_importing() || self.snapshots.status().is_loading && !is_served()
         })
+    }
+
+    /// Makes the user's port reply LOADING, also on open connections, and keeps the keys from being saved, or ends both.
+    pub fn set_resyncing(&self, is_resyncing: bool) {
+        if let Some(standalone) = &self.context.standalone {
+            standalone.set_importing(is_resyncing);
+            self.is_resyncing.store(is_resyncing, Relaxed);
+        }
     }
 
     /// Returns the counts of commands, errors and connections since the process started.

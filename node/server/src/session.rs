@@ -101,6 +101,8 @@ pub struct Session {
     pub(crate) ring: ArcSwapOption<Ring>,
     /// Whether the client has sent MONITOR.
     pub(crate) is_monitor: AtomicBool,
+    /// Whether the client has sent SYNC or PSYNC.
+    pub(crate) is_replica: AtomicBool,
     /// How many of the client's commands are skipped before the next one is sampled for hot and big keys.
     pub(crate) commands_until_sample: AtomicU64,
 
@@ -214,6 +216,7 @@ impl Session {
             descriptors: OnceLock::new(),
             ring: ArcSwapOption::empty(),
             is_monitor: AtomicBool::new(false),
+            is_replica: AtomicBool::new(false),
             commands_until_sample: AtomicU64::new(crate::insight::sampling_gap(id)),
             identity: ArcSwapOption::empty(),
             proxy_state: Mutex::default(),
@@ -412,6 +415,7 @@ impl Session {
             tracked_reader: self.tracked_reader(),
             may_block: self.may_block(),
             needs_min_in_sync: true,
+            is_loader: false,
         }
     }
 
@@ -497,7 +501,13 @@ impl Session {
 
     /// Returns the client's type, as used by the TYPE filter of CLIENT LIST and CLIENT KILL.
     pub(crate) fn client_type(&self) -> &'static str {
-        if self.is_subscriber.load(Relaxed) { "pubsub" } else { "normal" }
+        if self.is_replica.load(Relaxed) {
+            "replica"
+        } else if self.is_subscriber.load(Relaxed) {
+            "pubsub"
+        } else {
+            "normal"
+        }
     }
 
     // ---- Client-side caching (CLIENT TRACKING) ----

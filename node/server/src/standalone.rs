@@ -8,18 +8,22 @@
 
 pub(crate) mod auth;
 mod config;
+pub mod redis_primary;
 
 pub use config::StandaloneConfig;
-pub use predis_settings::{BindAddress, LogLevel, Password, SaveRule, Settings, TlsAuthClients, TlsSettings};
+pub use predis_settings::{
+    BindAddress, LogLevel, Password, RedisPrimary, SaveRule, Settings, TlsAuthClients, TlsSettings,
+};
 
 use crate::append_log;
 use crate::commands::parameters::Change;
 use crate::tunables::Tunables;
 use crate::{Server, notifications};
-use predis_io::Pending;
+use predis_io::{Directory, Pending};
 use predis_meta::{Action, ClusterState, Expect, TenantSettings};
 use predis_policy::PolicyKind;
-use predis_settings::{APPENDFSYNC, APPENDONLY, cluster_parameters};
+use predis_rdb::Dialect;
+use predis_settings::{APPENDFSYNC, APPENDONLY, RdbDialect, cluster_parameters};
 use predis_types::{Secret, TenantId, lock};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -73,6 +77,14 @@ pub struct Standalone {
     notifications: Option<notifications::EventClasses>,
     /// The settings of the append-only log that the node was started with, by name.
     log_settings: BTreeMap<&'static str, String>,
+    /// The Redis that the node was told to follow at its start.
+    replicaof: Option<RedisPrimary>,
+    /// The state of the link to the Redis that the node follows.
+    pub link: Mutex<redis_primary::LinkStatus>,
+    /// Holds the snapshots of Redis's replication while they are transferred. Their names begin with `temp-`.
+    pub scratch: Arc<dyn Directory>,
+    /// The dialect of the server that the keys came from.
+    origin_dialect: Mutex<Dialect>,
     is_importing: AtomicBool,
     shutdown: watch::Sender<Option<ShutdownMode>>,
 }
@@ -80,7 +92,12 @@ pub struct Standalone {
 impl Standalone {
     /// Creates the state of a node that starts with `config`, and writes the configured values into `tunables`. `ports` must
     /// already listen as `config` says.
-    pub fn new(config: StandaloneConfig, ports: Arc<dyn UserPorts>, tunables: &Tunables) -> Standalone {
+    pub fn new(
+        config: StandaloneConfig,
+        ports: Arc<dyn UserPorts>,
+        scratch: Arc<dyn Directory>,
+        tunables: &Tunables,
+    ) -> Standalone {
         let mut standalone = Standalone {
             settings: watch::Sender::new(config.settings),
             changing: tokio::sync::Mutex::default(),
@@ -91,6 +108,10 @@ impl Standalone {
             policy: None,
             notifications: None,
             log_settings: BTreeMap::new(),
+            replicaof: config.replicaof,
+            link: Mutex::default(),
+            scratch,
+            origin_dialect: Mutex::default(),
             is_importing: AtomicBool::new(config.is_loading),
             shutdown: watch::Sender::new(None),
         };
@@ -124,12 +145,31 @@ impl Standalone {
         self.internal_token.digest().to_string()
     }
 
-    /// Ends the LOADING replies that [`StandaloneConfig::is_loading`] asked for.
-    pub fn finish_loading(&self) {
-        self.is_importing.store(false, Relaxed);
+    /// Returns the dialect in which RDB files are written.
+    pub fn rdb_dialect(&self) -> Dialect {
+        match self.settings().rdb_dialect {
+            RdbDialect::Auto => self.origin_dialect(),
+            RdbDialect::Redis => Dialect::Redis,
+            RdbDialect::Valkey => Dialect::Valkey,
+        }
     }
 
-    /// Returns true until [`Standalone::finish_loading`] is called, if the node was started as loading.
+    /// Returns the dialect of the server that the keys came from.
+    pub fn origin_dialect(&self) -> Dialect {
+        *lock(&self.origin_dialect)
+    }
+
+    /// Records the dialect of the server that the keys came from.
+    pub fn set_origin_dialect(&self, dialect: Dialect) {
+        *lock(&self.origin_dialect) = dialect;
+    }
+
+    /// Begins or ends an import. The node starts with one if [`StandaloneConfig::is_loading`] is set.
+    pub fn set_importing(&self, is_importing: bool) {
+        self.is_importing.store(is_importing, Relaxed);
+    }
+
+    /// Returns true while the keys are being replaced by those of an RDB file. They are then neither served nor saved.
     pub fn is_importing(&self) -> bool {
         self.is_importing.load(Relaxed)
     }
@@ -160,11 +200,14 @@ impl Standalone {
         }
     }
 
-    /// Checks that the cluster can honour the settings of the append-only log that this node was started with.
+    /// Checks that the cluster can honour `replicaof` and the settings of the append-only log that this node was started with.
     ///
     /// # Errors
     /// The setting that it cannot honour, and the reason.
-    pub fn check_log_settings(&self, state: &ClusterState) -> Result<(), String> {
+    pub fn check_startup_settings(&self, state: &ClusterState) -> Result<(), String> {
+        if self.replicaof.is_some() {
+            redis_primary::ensure_supported(state).map_err(|reason| format!("replicaof: {reason}"))?;
+        }
         if self.keeps_clusters_log(state) && self.log_settings.contains_key(APPENDONLY.name) {
             tracing::warn!(
                 "ignoring `appendonly no`, because the other nodes use the log: CONFIG SET turns it off on all"
@@ -197,8 +240,8 @@ impl Standalone {
         append_log::is_enabled(state) && given.is_none_or(|value| value == "no" && state.nodes().len() > 1)
     }
 
-    /// Returns the next change that gives the cluster the eviction policy, the settings of the append-only log and the
-    /// notifications that this node was started with, or `None` if it has them.
+    /// Returns the next change that gives the cluster the eviction policy, the settings of the append-only log,
+    /// `replicaof` and the notifications that this node was started with, or `None` if it has them.
     ///
     /// If the node was not given one of them, it keeps the cluster's value, so that `--join` alone changes nothing. Only the
     /// sole member of a cluster returns to Redis's default, as a restarted Redis does.
@@ -210,6 +253,11 @@ impl Standalone {
         if let Some(policy) = policy.filter(|policy| current.policy.parse() != Ok(*policy)) {
             let settings = TenantSettings { policy: policy.name().to_owned(), ..current.clone() };
             return Some(Action::UpdateTenant { tenant, settings, expect: Some(current.clone()) });
+        }
+        if (is_alone || self.replicaof.is_some())
+            && let Some(action) = redis_primary::action_to_follow(state, self.replicaof.as_ref())
+        {
+            return Some(action);
         }
         let keeps_log = self.keeps_clusters_log(state);
         // If `appendonly no` is ignored, so are the directives beside it.

@@ -67,9 +67,19 @@ impl EffectSink for Subscribers {
     }
 
     fn publish(&self, tenant: TenantId, is_sharded: bool, channel: &[u8], payload: &[u8]) -> u64 {
-        let args = [channel, payload].map(Bytes::copy_from_slice);
+        self.channels.publish_without_waiting(
+            tenant,
+            is_sharded,
+            [channel, payload].map(Bytes::copy_from_slice),
+        )
+    }
+}
+
+impl Channels {
+    /// Sends a channel's name and a message to the subscribers on all nodes, and returns their number.
+    pub fn publish_without_waiting(&self, tenant: TenantId, is_sharded: bool, args: [Bytes; 2]) -> u64 {
         let message = Note { is_sharded, ..bus_message(tenant, Topic::Publish, &args) };
-        self.channels.bus.broadcast(&message);
-        self.channels.deliver(&message) + self.channels.remote.receiver_count(&message)
+        self.bus.broadcast(&message);
+        self.deliver(&message) + self.remote.receiver_count(&message)
     }
 }

@@ -23,7 +23,9 @@ pub use file::FileField;
 pub use grammar::{Type, parse_memory_size};
 pub use registry::*;
 pub use setting::{Access, Change, Conf, Harmless, Scope, Setting};
-pub use standalone::{BindAddress, LogLevel, Password, SaveRule, TlsAuthClients, TlsSettings};
+pub use standalone::{
+    BindAddress, LogLevel, Password, RdbDialect, RedisPrimary, SaveRule, TlsAuthClients, TlsSettings,
+};
 
 /// Returns the parameters that CONFIG has in every mode, once for each of their names.
 pub fn parameters() -> impl Iterator<Item = (&'static str, &'static Setting)> {

@@ -10,7 +10,7 @@ use crate::setting::Change::{Bootstrap, Reload};
 use crate::setting::{
     Conf, Harmless, Setting, cluster, ignored, node, rejected, sockets, tenant, tuning, warning,
 };
-use crate::standalone::{BindAddress, LogLevel, Password, SaveRule, TlsAuthClients, Value};
+use crate::standalone::{BindAddress, LogLevel, Password, RdbDialect, SaveRule, TlsAuthClients, Value};
 use bytes::Bytes;
 use predis_meta::limits::MAX_WEIGHT;
 use predis_model::drift::Thresholds;
@@ -301,6 +301,30 @@ crate::declare::settings! {
     PROTECTED_MODE, Settings.protected_mode: bool =
         node(Switch).named("protected-mode").default("yes").standalone(Writable);
 
+    // Redis's files and replication.
+
+    /// Whose encoding RDB files use for hashes with expiring fields. With `auto`, it is that of the server which the keys came
+    /// from, and otherwise Redis's.
+    RDB_DIALECT, Settings.rdb_dialect: RdbDialect =
+        node(Choice(RdbDialect::NAMES)).named("rdb-dialect").default("auto").standalone(Writable);
+    /// The Redis that the server follows. The command REPLICAOF changes it.
+    REPLICAOF = cluster(Text).named("replicaof").other_names(&["slaveof"]).config(ReadOnly).conf(Conf::Process);
+    /// The password for that Redis.
+    MASTERAUTH, Settings.primary_password: Option<Password> =
+        node(Secret).named("masterauth").other_names(&["primaryauth"]).standalone(Writable);
+    /// The ACL user for that Redis, if it is not the default user.
+    MASTERUSER, Settings.primary_user: Option<String> =
+        node(Text).named("masteruser").other_names(&["primaryuser"]).standalone(Writable);
+    /// Whether the connection to that Redis uses TLS.
+    TLS_REPLICATION, Settings.tls_replication: bool =
+        node(Switch).named("tls-replication").default("no").standalone(Writable);
+    /// The certificate that is presented to that Redis, instead of `tls-cert-file`.
+    TLS_CLIENT_CERT_FILE, Settings.tls_client_cert_file: Option<PathBuf> =
+        node(Path).named("tls-client-cert-file").standalone(Writable);
+    /// The private key of that certificate.
+    TLS_CLIENT_KEY_FILE, Settings.tls_client_key_file: Option<PathBuf> =
+        node(Path).named("tls-client-key-file").standalone(Writable);
+
     // Clients and their commands.
 
     /// How many databases clients may use.
@@ -368,14 +392,6 @@ crate::declare::settings! {
         "Predis cannot load Redis modules. Remove the directive if the application does not use the module; otherwise \
          keep the module's data on Redis, or move its logic into a Lua function",
     );
-    /// Redis's replication.
-    REPLICAOF = rejected(
-        &["replicaof", "slaveof"],
-        Harmless::Phrase("no one"),
-        "Predis does not use Redis's replication. To add a replica to a Predis node, use --join HOST:PORT; to copy a \
-         running Redis, use `predis ctl import redis://HOST:PORT`",
-    )
-    .config(ReadOnly);
     /// Renamed and disabled commands.
     RENAME_COMMAND = rejected(
         &["rename-command"],
@@ -440,9 +456,9 @@ crate::declare::settings! {
         Harmless::Empty,
         "Predis always offers AES-GCM and ChaCha20-Poly1305 with forward secrecy",
     );
-    /// TLS on Redis's links between servers.
-    TLS_REPLICATION = warning(
-        &["tls-replication", "tls-cluster"],
+    /// TLS on the links between the nodes of a Redis Cluster.
+    TLS_CLUSTER = warning(
+        &["tls-cluster"],
         Harmless::No,
         "TLS between nodes is set with --tls-ca, --tls-certificate and --tls-key",
     );
@@ -485,8 +501,6 @@ crate::declare::settings! {
     ZSET_MAX_LISTPACK_VALUE = ignored("zset-max-listpack-value", "64");
     ZSET_MAX_ZIPLIST_ENTRIES = ignored("zset-max-ziplist-entries", "128");
     ZSET_MAX_ZIPLIST_VALUE = ignored("zset-max-ziplist-value", "64");
-    /// The password for Redis's replication, which CONFIG GET must not show.
-    PRIMARY_AUTH = node(Secret).other_names(&["masterauth", "primaryauth"]).conf(Conf::Tuning);
     /// Families of directives. Matching by prefix also covers the members that later releases add.
     TUNING_FAMILIES = tuning(&[
         "active-defrag-*",
@@ -552,14 +566,12 @@ crate::declare::settings! {
         "log-timestamp-format",
         "lookahead",
         "lua-replicate-commands",
-        "masteruser",
         "maxmemory-eviction-tenacity",
         "min-replicas-max-lag",
         "min-slaves-max-lag",
         "mptcp",
         "no-appendfsync-on-rewrite",
         "prefetch-batch-max-size",
-        "primaryuser",
         "proc-title-template",
         "propagation-error-behavior",
         "rdbchecksum",
@@ -574,8 +586,6 @@ crate::declare::settings! {
         "syslog-ident",
         "tcp-backlog",
         "tls-auto-reload-interval",
-        "tls-client-cert-file",
-        "tls-client-key-file",
         "tls-dh-params-file",
         "tls-prefer-server-ciphers",
     ]);

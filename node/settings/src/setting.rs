@@ -100,8 +100,6 @@ pub enum Harmless {
     Empty,
     /// This single argument.
     Keyword(&'static str),
-    /// These words, in any number of arguments.
-    Phrase(&'static str),
     /// An empty list, or one that contains this word.
     Listing(&'static str),
 }

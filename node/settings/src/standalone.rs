@@ -55,6 +55,83 @@ impl Value for Option<PathBuf> {
     }
 }
 
+impl Value for Option<String> {
+    fn from_text(_: Type, text: &[u8]) -> Result<Self, String> {
+        let text = str::from_utf8(text).map_err(|_| "the value must be valid UTF-8")?;
+        Ok((!text.is_empty()).then(|| text.to_owned()))
+    }
+
+    fn to_text(&self, _: Type) -> Bytes {
+        self.clone().unwrap_or_default().into()
+    }
+}
+
+/// The address of the Redis that a server follows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RedisPrimary {
+    /// A host name or an IP address.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+}
+
+impl RedisPrimary {
+    /// Parses the two arguments of REPLICAOF. Returns `None` for `NO ONE`.
+    ///
+    /// # Errors
+    /// What is wrong with them, in Redis's words where it has any.
+    pub fn parse(host: &str, port: &str) -> Result<Option<RedisPrimary>, &'static str> {
+        if host.eq_ignore_ascii_case("no") && port.eq_ignore_ascii_case("one") {
+            return Ok(None);
+        }
+        let port = port.parse().map_err(|_| "Invalid master port")?;
+        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:%".contains(&byte);
+        if !(1..=255).contains(&host.len()) || !host.bytes().all(is_allowed) {
+            return Err("Invalid master host");
+        }
+        Ok(Some(RedisPrimary { host: host.to_owned(), port }))
+    }
+
+    /// Returns the address in the form in which a connection is opened.
+    pub fn addr(&self) -> String {
+        BindAddress { host: self.host.clone(), is_optional: false }.with_port(self.port)
+    }
+}
+
+impl fmt::Display for RedisPrimary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.host, self.port)
+    }
+}
+
+/// The values of `rdb-dialect`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RdbDialect {
+    /// That of the server which the keys came from.
+    Auto,
+    /// Redis's.
+    Redis,
+    /// Valkey's.
+    Valkey,
+}
+
+impl RdbDialect {
+    /// The keywords, in the order of the variants.
+    pub(crate) const NAMES: &[&str] = &["auto", "redis", "valkey"];
+}
+
+impl Value for RdbDialect {
+    fn from_text(kind: Type, text: &[u8]) -> Result<Self, String> {
+        let variants = [Self::Auto, Self::Redis, Self::Valkey];
+        Ok(variants[kind.parse(text)? as usize])
+    }
+
+    fn to_text(&self, kind: Type) -> Bytes {
+        kind.format(*self as i64).into()
+    }
+}
+
 /// One address of `bind`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BindAddress {
@@ -218,7 +295,7 @@ impl Value for Vec<SaveRule> {
     }
 }
 
-/// The password of the default user. `Debug` does not show it.
+/// A password. `Debug` does not show it.
 #[derive(Clone)]
 pub struct Password {
     bytes: Bytes,
@@ -230,6 +307,11 @@ impl Password {
     pub fn new(bytes: &[u8]) -> Option<Password> {
         (!bytes.is_empty())
             .then(|| Password { bytes: Bytes::copy_from_slice(bytes), digest: TokenDigest::of(bytes) })
+    }
+
+    /// Returns the password itself, which must not be logged.
+    pub fn expose(&self) -> Bytes {
+        self.bytes.clone()
     }
 
     /// Returns its digest. Comparing digests takes the same time whatever the length and content of the password.

@@ -103,6 +103,18 @@ impl<B> Effect<B> {
 }
 
 impl Effect {
+    /// Returns the size of the key and of the bytes that the effect writes.
+    pub fn size_bytes(&self) -> usize {
+        match self {
+            Effect::Set { key, value, .. } => key.len() + value.size_bytes(),
+            Effect::Write { key, bytes, .. } | Effect::Edit { key, fields: bytes, .. } => {
+                key.len() + bytes.len()
+            }
+            Effect::Expire { key, .. } | Effect::Delete { key, .. } => key.len(),
+            Effect::Flush => 0,
+        }
+    }
+
     /// Returns the effect with borrowed byte strings, which is the form that is applied and recorded.
     pub fn borrowed(&self) -> Effect<&[u8]> {
         self.map(|bytes| &bytes[..])

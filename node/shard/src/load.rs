@@ -50,7 +50,8 @@ impl RdbConverter {
         if let Object::String(string) = object {
             return Ok(Effect::Set { key, value: Value::String(string.into()), expire_at_ms });
         }
-        let Piece { offset, has_field_expiry } = piece.unwrap_or(Piece { offset: 0, has_field_expiry: false });
+        let Piece { offset, has_field_expiry } =
+            piece.unwrap_or(Piece { offset: 0, has_field_expiry: false });
         if offset == 0 {
             self.earlier = EarlierPieces::default();
         }
@@ -73,13 +74,18 @@ impl Shard {
                 for (effect, key) in group.iter().zip(keys) {
                     match effect.borrowed() {
                         Effect::Set { value, expire_at_ms, .. } => {
-                            let expire_at_ms = expire_at_ms.map(|at| at.saturating_add_signed(-cx.wall_ahead_ms));
+                            let expire_at_ms =
+                                expire_at_ms.map(|at| at.saturating_add_signed(-cx.wall_ahead_ms));
                             let owned = match effect {
                                 Effect::Set { value: Value::String(string), .. } => Some(string),
                                 _ => None,
                             };
                             let owned = owned.filter(|string| string.len() >= predis_resp::LONG_BYTES);
-                            store.commit(key.hash, Effect::Set { key: key.bytes, value, expire_at_ms }, owned);
+                            store.commit(
+                                key.hash,
+                                Effect::Set { key: key.bytes, value, expire_at_ms },
+                                owned,
+                            );
                         }
                         piece if store.keyspace.find(key.hash, key.bytes).is_some() => {
                             store.commit(key.hash, piece, None);
@@ -98,7 +104,8 @@ impl Shard {
     pub fn admits_load(&self, cx: &Context<'_>, loaded: &[Effect]) -> Result<(), OutOfMemory> {
         let fits = |effect: &Effect| match effect {
             Effect::Set { key, value, expire_at_ms } => {
-                Cost::Memory.of(key.len(), value.size_bytes(), expire_at_ms.is_some()) <= max_entry_cost(cx.pool)
+                Cost::Memory.of(key.len(), value.size_bytes(), expire_at_ms.is_some())
+                    <= max_entry_cost(cx.pool)
             }
             _ => true,
         };
@@ -125,7 +132,8 @@ impl Shard {
             CommandId::Flushall => drop(self.flush(cx, effects)),
             CommandId::Flushdb => self.remove_database(cx, database, effects),
             CommandId::Swapdb => {
-                let parse = |arg: &Bytes| parse_integer(arg).and_then(Database::new).ok_or("ERR invalid DB index");
+                let parse =
+                    |arg: &Bytes| parse_integer(arg).and_then(Database::new).ok_or("ERR invalid DB index");
                 self.swap_databases_at(cx, 0, [parse(&args[1])?, parse(&args[2])?], effects)?;
             }
             id if !Shard::executes(id) => return Err(format!("ERR '{}' cannot be replayed", command.name)),
@@ -156,7 +164,8 @@ impl Shard {
         }
         self.with_store(cx, effects, |store| {
             let keys = store.keyspace.places().map(|at| store.entry(at).key());
-            let keys: Vec<Vec<u8>> = keys.filter(|key| Database::split(key).0 == database).map(Vec::from).collect();
+            let keys: Vec<Vec<u8>> =
+                keys.filter(|key| Database::split(key).0 == database).map(Vec::from).collect();
             keys.iter().for_each(|key| store.delete(store.key(key)));
         });
     }

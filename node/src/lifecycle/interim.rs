@@ -47,7 +47,8 @@ impl Lifecycle {
         let identity = Replica { node: self.identity.node, incarnation };
         let node = usable.map_err(|_| "Raft stopped".to_owned()).and_then(|metadata| {
             self.access.update(&metadata);
-            let saves = Arc::new(predis_persistence::saving::Saves::new(self.io.data_directory.clone(), 0));
+            let saves =
+                Arc::new(predis_persistence::saving::Saves::new(self.io.data_directory.clone(), None, 0));
             self.new_state(identity, &metadata, saves, None)
         });
         let Ok(node) = node else {

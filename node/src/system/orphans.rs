@@ -36,7 +36,8 @@ impl Orphaned {
         // An error is ignored here, because `system::open` reports a directory that cannot be listed.
         let names = names_in(data_dir).unwrap_or_default();
         let has_content = |name| fs::metadata(data_dir.join(name)).map_or(true, |file| file.len() > 0);
-        let has_saved_keys = names.iter().any(|name| saving::is_segment(name) && has_content(name));
+        let has_saved_keys = names.iter().any(|name| saving::is_segment(name) && has_content(name))
+            || fs::read(data_dir.join(saving::INDEX)).is_ok_and(|index| saving::has_replica_in_rdb(&index));
         let default_log_dir = data_dir.join(DEFAULT_DIRECTORY);
         let has_default_log =
             names_in(&default_log_dir).unwrap_or_default().iter().any(|name| predis_log::is_log_file(name));

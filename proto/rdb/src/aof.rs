@@ -31,7 +31,8 @@ pub fn parse_manifest(text: &[u8]) -> Result<Vec<String>, Error> {
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with(b"#")) {
         let invalid = |rule| Error::invalid("the manifest's line", shown(line), rule);
-        let words = split_inline(&Bytes::copy_from_slice(line)).map_err(|_| invalid("must have balanced quotes"))?;
+        let words =
+            split_inline(&Bytes::copy_from_slice(line)).map_err(|_| invalid("must have balanced quotes"))?;
         let value_of = |name: &str| {
             let pair = words.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name.as_bytes()));
             pair.map(|pair| &pair[1][..]).ok_or_else(|| invalid("must have a file, a seq and a type"))
@@ -40,11 +41,14 @@ pub fn parse_manifest(text: &[u8]) -> Result<Vec<String>, Error> {
             .ok()
             .filter(|name| !matches!(*name, "" | "." | "..") && !name.contains(['/', '\\', '\0']))
             .ok_or_else(|| invalid("must name a file in the same directory"))?;
-        let sequence = parse_integer(value_of("seq")?).ok_or_else(|| invalid("must have a number as its seq"))?;
+        let sequence =
+            parse_integer(value_of("seq")?).ok_or_else(|| invalid("must have a number as its seq"))?;
         match value_of("type")? {
             b"b" if base.is_some() => return Err(invalid("must not name a second base file")),
             b"b" => base = Some(name.to_owned()),
-            b"i" if sequence <= last_sequence => return Err(invalid("must have a higher seq than the previous file")),
+            b"i" if sequence <= last_sequence => {
+                return Err(invalid("must have a higher seq than the previous file"));
+            }
             b"i" => {
                 last_sequence = sequence;
                 increments.push(name.to_owned());
@@ -102,8 +106,10 @@ impl<R: BufRead> Commands<R> {
     fn length(&mut self, prefix: u8, min: i64, max: i64) -> Result<(usize, usize), Error> {
         let line = self.line()?;
         let number = line.strip_prefix(&[prefix]).and_then(|rest| parse_integer(rest.strip_suffix(b"\r\n")?));
-        let number = number.filter(|number| (min..=max).contains(number)).and_then(|number| number.try_into().ok());
-        let number = number.ok_or_else(|| Error::invalid("the line", shown(&line), "must be part of a command"))?;
+        let number =
+            number.filter(|number| (min..=max).contains(number)).and_then(|number| number.try_into().ok());
+        let number =
+            number.ok_or_else(|| Error::invalid("the line", shown(&line), "must be part of a command"))?;
         Ok((number, line.len()))
     }
 
@@ -149,13 +155,17 @@ impl<R: BufRead> Iterator for Commands<R> {
 mod tests {
     use super::*;
 
-    const FILE: &[u8] = b"#TS:1700000000\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2\r\n\r\n\r\n";
+    const FILE: &[u8] =
+        b"#TS:1700000000\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2\r\n\r\n\r\n";
 
     #[test]
     fn a_manifest_lists_the_base_first_and_no_history() {
         let text = "# a comment\r\nfile a.2.incr.aof seq 2 type i startoffset 0 endoffset 9\r\n\
                     file old.rdb seq 1 type h\nfile \"a b.2.base.rdb\" seq 2 type b\n\nfile a.3.incr.aof seq 3 type i";
-        assert_eq!(parse_manifest(text.as_bytes()).unwrap(), ["a b.2.base.rdb", "a.2.incr.aof", "a.3.incr.aof"]);
+        assert_eq!(
+            parse_manifest(text.as_bytes()).unwrap(),
+            ["a b.2.base.rdb", "a.2.incr.aof", "a.3.incr.aof"]
+        );
     }
 
     #[test]
@@ -182,7 +192,10 @@ mod tests {
             let mut commands = Commands::new(&FILE[..length], 0);
             let (read, errors): (Vec<_>, Vec<_>) = commands.by_ref().partition(Result::is_ok);
             let complete = ends.iter().rposition(|end| *end <= length).unwrap();
-            assert_eq!((read.len(), commands.position()), (complete.saturating_sub(1), ends[complete] as u64));
+            assert_eq!(
+                (read.len(), commands.position()),
+                (complete.saturating_sub(1), ends[complete] as u64)
+            );
             assert_eq!(errors, Vec::from_iter((!ends.contains(&length)).then_some(Err(Error::Truncated))));
         }
         assert_eq!(Commands::new(FILE, 0).last().unwrap().unwrap(), ["SET", "k", "\r\n"]);
@@ -190,7 +203,8 @@ mod tests {
 
     #[test]
     fn damage_is_not_mistaken_for_a_torn_end() {
-        for file in ["PING\r\n", "*0\r\n", "*1\r\n$-1\r\n", "*1\r\n:1\r\n", "*1\r\n$1\r\nab\r\n", "\0\0\0\0"] {
+        for file in ["PING\r\n", "*0\r\n", "*1\r\n$-1\r\n", "*1\r\n:1\r\n", "*1\r\n$1\r\nab\r\n", "\0\0\0\0"]
+        {
             let error = Commands::new(file.as_bytes(), 0).next().unwrap().unwrap_err();
             assert!(matches!(error, Error::Invalid { .. }), "{file:?}: {error}");
         }

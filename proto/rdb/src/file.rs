@@ -127,6 +127,11 @@ impl<R: Read> Reader<R> {
         self.input.source.count
     }
 
+    /// Returns the dialect that the file's signature stands for.
+    pub fn dialect(&self) -> Dialect {
+        self.input.dialect
+    }
+
     /// Returns the source. After the last record, it stands directly behind the RDB data.
     pub fn into_source(self) -> R {
         self.input.source.source

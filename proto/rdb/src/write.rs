@@ -99,12 +99,16 @@ impl Encoder {
             Object::List(strings) | Object::Set(strings) => {
                 self.many(strings, |out, string| out.string(string))
             }
-            Object::SortedSet(members) => self.many(members, |out, (member, score)| out.scored(member, *score)),
+            Object::SortedSet(members) => {
+                self.many(members, |out, (member, score)| out.scored(member, *score))
+            }
             Object::Hash(fields) => {
                 let dialect = if code == kind::VALKEY_EXPIRING { Dialect::Valkey } else { Dialect::Redis };
                 let encoding = HashEncoding::of(fields, dialect);
                 self.hash_header(encoding, fields.len());
-                fields.iter().for_each(|field| self.field(encoding, &field.name, &field.value, field.expire_at_ms));
+                fields
+                    .iter()
+                    .for_each(|field| self.field(encoding, &field.name, &field.value, field.expire_at_ms));
             }
             Object::Stream(stream) => self.stream(code, stream),
         }

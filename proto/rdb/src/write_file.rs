@@ -10,6 +10,16 @@ use crate::{
 };
 use crc::{Digest, Table};
 
+/// The auxiliary field that marks a file which Predis wrote for Valkey. Most such files have the signature of Redis.
+const VALKEY_DIALECT_FIELD: &str = "predis-valkey";
+
+impl Dialect {
+    /// Returns the dialect of a file's writer, if an auxiliary field of this name reveals it.
+    pub fn of_field(name: &[u8]) -> Option<Dialect> {
+        (name == b"valkey-ver" || name == VALKEY_DIALECT_FIELD.as_bytes()).then_some(Dialect::Valkey)
+    }
+}
+
 /// The type of a value, with what precedes its elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
@@ -42,6 +52,15 @@ impl Encoder {
         self.0.push(mark::AUX);
         self.string(name.as_bytes());
         self.string(value.as_bytes());
+    }
+
+    /// Appends when the file was written and by which program, and the dialect that it is meant for.
+    pub fn origin(&mut self, dialect: Dialect, time_s: u64) {
+        self.aux("ctime", &time_s.to_string());
+        self.aux("predis-ver", env!("CARGO_PKG_VERSION"));
+        if dialect == Dialect::Valkey {
+            self.aux(VALKEY_DIALECT_FIELD, "1");
+        }
     }
 
     /// Appends the source code of a function library.

@@ -14,6 +14,8 @@ pub(crate) enum Movable {
     Streams(usize),
     /// Behind the last STORE or STOREDIST; options begin at this argument.
     Stored(usize),
+    /// After the option KEYS of MIGRATE, in place of its fixed key.
+    Migrated,
 }
 
 impl Movable {
@@ -44,6 +46,13 @@ impl Movable {
                     at += if stores || is(at, "BY") || is(at, "GET") { 2 } else { 1 };
                 }
                 found
+            }
+            Movable::Migrated => {
+                let mut at = 6;
+                while at < args.len() && !is(at, "KEYS") {
+                    at += 1 + usize::from(is(at, "AUTH")) + 2 * usize::from(is(at, "AUTH2"));
+                }
+                (at < args.len()).then(|| at + 1..args.len())
             }
         }
     }
@@ -93,7 +102,7 @@ impl CommandSpec {
     pub(crate) fn flags_of_key<A: AsRef<[u8]>>(&self, args: &[A], index: usize) -> &'static [KeyFlag] {
         use KeyFlag::*;
         let has = |word: &[u8]| args.iter().skip(3).any(|arg| arg.as_ref().eq_ignore_ascii_case(word));
-        match self.movable.filter(|_| index != self.keys.first) {
+        match self.movable.filter(|_| index != self.keys.first && self.id != CommandId::Migrate) {
             None if self.id == CommandId::Set => {
                 if has(b"GET") {
                     &[Rw, Access, Update]
@@ -136,6 +145,7 @@ impl CommandSpec {
         match movable {
             // A command with pairs has no other keys, so the pairs can take the range that has a step.
             Movable::CountedPairs(_) => KeyIndexes { fixed: found, step: 2, ..fixed },
+            Movable::Migrated if !found.is_empty() => KeyIndexes { fixed: found, ..fixed },
             _ => KeyIndexes { movable: found, ..fixed },
         }
     }

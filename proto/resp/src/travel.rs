@@ -110,7 +110,7 @@ fn listed_travel(id: CommandId) -> Option<Travel> {
         Save | Bgsave | Bgrewriteaof | ConfigSet | ConfigResetstat | ConfigRewrite | ClientPause
         | ClientUnpause | SlowlogReset | LatencyReset => Travel::EveryNode,
 
-        ClientKill | ClientUnblock | Shutdown => Travel::NamedNode,
+        ClientKill | ClientUnblock | Shutdown | Replicaof | Slaveof => Travel::NamedNode,
 
         Wait | Waitaof => Travel::AfterWrites,
 
@@ -119,10 +119,10 @@ fn listed_travel(id: CommandId) -> Option<Travel> {
         | ClientNoEvict | ClientNoTouch | ClientSetinfo | ClientSetname | ClientTracking
         | ClientTrackinginfo | PartitionCommit | PartitionLock | PartitionUnlock | PredisContainsids
         | PredisEvent | PredisLookup | PredisLookupids | PredisPut | PredisPutids | PredisRing
-        | PredisTrace => Travel::Stateful,
+        | PredisTrace | Replconf => Travel::Stateful,
 
         Subscribe | Psubscribe | Ssubscribe | Unsubscribe | Punsubscribe | Sunsubscribe | Monitor
-        | ClientReply => Travel::Unpaired,
+        | ClientReply | Sync | Psync => Travel::Unpaired,
 
         _ => return None,
     })

@@ -13,7 +13,7 @@ const MAGIC: [u8; 5] = *b"\xff\0db\xfe";
 const PREFIX_BYTES: usize = 8;
 
 /// One of a tenant's databases.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Database(u8);
 
 impl Database {

@@ -25,7 +25,7 @@ use serde_json::json;
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 use tokio::time::Instant;
 use tonic::{Code, Streaming};
@@ -46,7 +46,7 @@ type Written = (FileEntry, BTreeSet<u32>);
 /// Creates a backup, and any missing parent directories.
 pub(super) async fn run(session: &Session, args: &CreateArgs) -> Result<Answer, Failure> {
     let members = Members::find(session).await?;
-    let signals = Signals::install().map_err(Failure::failed)?;
+    let mut signals = Signals::install().map_err(Failure::failed)?;
     let unmade = |error: std::io::Error| {
         Failure::failed(anyhow!(
             "--to: cannot create the parent directories of {}: {error}",
@@ -54,7 +54,7 @@ pub(super) async fn run(session: &Session, args: &CreateArgs) -> Result<Answer, 
         ))
     };
     let parents = Parents::make(&args.to).map_err(unmade)?;
-    let index = make(session, args, members, signals).await.inspect_err(|_| parents.give_up())?;
+    let index = back_up(session, &args.to, members, &mut signals).await.inspect_err(|_| parents.give_up())?;
     let answer = answer(args, &index);
     let Some(lack) = incomplete(&index) else { return Ok(answer) };
     // The other partitions may be all that is left of the data, so the backup is kept.
@@ -62,14 +62,15 @@ pub(super) async fn run(session: &Session, args: &CreateArgs) -> Result<Answer, 
     Err(Failure::failed(anyhow!("{lack}; keep your previous backup")))
 }
 
-async fn make(
+/// Backs the cluster up to `directory`, whose parent must exist. A signal or a failure removes what was written.
+pub(crate) async fn back_up(
     session: &Session,
-    args: &CreateArgs,
+    directory: &Path,
     members: Members<'_>,
-    mut signals: Signals,
+    signals: &mut Signals,
 ) -> Result<Index, Failure> {
     let (cluster, partitions) = identity(&members.status())?;
-    let create = Create::begin(&args.to, cluster, partitions, now_ms()).map_err(unwritten)?;
+    let create = Create::begin(directory, cluster, partitions, now_ms()).map_err(unwritten)?;
     let right = match Right::take(session, false).await {
         Ok(right) => right,
         Err(failure) => {

@@ -14,7 +14,9 @@ mod right;
 mod show;
 mod verify;
 
+pub(crate) use create::back_up;
 pub(crate) use members::Members;
+pub(crate) use verify::check;
 
 use super::{answer::Answer, bar::bar, session::Session};
 use clap::Subcommand;
@@ -70,7 +72,7 @@ pub(super) async fn run(session: &Session, command: &BackupCommand) -> Result<Op
 }
 
 /// Describes what a backup lacks, or returns `None` if it is complete.
-fn incomplete(index: &Index) -> Option<String> {
+pub(crate) fn incomplete(index: &Index) -> Option<String> {
     let lost = &index.lost_partitions;
     let mut named: Vec<String> = lost.iter().take(NAMED_PARTITIONS).map(u16::to_string).collect();
     named.extend((lost.len() > NAMED_PARTITIONS).then(|| "...".to_owned()));
@@ -81,7 +83,7 @@ fn incomplete(index: &Index) -> Option<String> {
 }
 
 /// Converts an error from reading a backup into a command failure.
-fn unusable(error: OpenError) -> Failure {
+pub(crate) fn unusable(error: OpenError) -> Failure {
     match error {
         OpenError::NotABackup(_) => Failure::usage(error),
         OpenError::Index { .. } | OpenError::File { .. } => Failure::failed(error),

@@ -48,7 +48,7 @@ pub(super) fn run(directory: &Path, as_json: bool) -> Result<Answer, Failure> {
 }
 
 /// Checks every file against the index.
-pub(super) fn check(backup: &Backup) -> Result<Vec<Checked>, Failure> {
+pub(crate) fn check(backup: &Backup) -> Result<Vec<Checked>, Failure> {
     let files = &backup.index().files;
     let bar = bar(backup.index().size_bytes(), "{prefix} {bar:30} {bytes}/{total_bytes}", "verify");
     let checked =

@@ -81,6 +81,17 @@ const ROWS: &[Row] = &[
     Row("audit --limit 5", &["Audit/List"]),
     // Keys go to the RESP ports, and this file has none.
     Row("import DIR/empty.rdb", &[]),
+    Row(
+        "export DIR/exported.rdb",
+        &[
+            "Cluster/Status",
+            "Backup/Begin",
+            "Backup/Read",
+            "Backup/ReadLibraries",
+            "Config/Get",
+            "Backup/End",
+        ],
+    ),
     Row("watch --count 1", &["Cluster/Watch"]),
     Row(
         "backup create --to DIR/above/new",

@@ -8,6 +8,7 @@ use predis_meta::{Ack, ClusterState, PartitionState};
 use predis_policy::PolicyKind;
 use predis_raft::Published;
 use predis_replica::{Members, Ownership};
+use predis_server::standalone::redis_primary;
 use predis_server::{append_log, topology};
 use predis_settings::{COPY_RATE, MAX_STALENESS, MIN_IN_SYNC};
 use predis_types::{PartitionId, Replica, parse_size};
@@ -93,6 +94,7 @@ fn apply_since(node: &NodeState, published: &Published, previous: Option<&Publis
     node.engine.memory.set_move_eviction(eviction);
     node.engine.executor.set_max_staleness_us(max_staleness_us(&published.state));
     node.engine.executor.set_metadata_version(published.state.metadata_version());
+    node.engine.partitions.set_follows_redis(redis_primary::configured(&published.state).is_some());
     let full_sync_rate = parse_size(COPY_RATE.value(&published.state)).ok();
     node.engine.replication.set_full_sync_rate(full_sync_rate);
     // Partitions are updated before the topology, so that a request that sees the new topology finds its shard.

@@ -20,6 +20,8 @@ pub enum ReadOnlyReason {
     Metadata = 4,
     /// The node has taken its final snapshot.
     Stopping = 8,
+    /// The default tenant is a replica of a Redis. This concerns no other tenant, so [`WriteGate::reason`] leaves it out.
+    Replica = 32,
 }
 
 impl ReadOnlyReason {
@@ -39,6 +41,7 @@ impl ReadOnlyReason {
                 "MISCONF The disk of the data directory is full. See the node's log for details."
             }
             ReadOnlyReason::Stopping => "TRYAGAIN The server is shutting down",
+            ReadOnlyReason::Replica => "READONLY You can't write against a read only replica.",
         }
     }
 }
@@ -65,7 +68,7 @@ impl WriteGate {
         self.bits.load(Relaxed) & reason as u8 != 0
     }
 
-    /// Returns why writes are rejected, if they are.
+    /// Returns why the writes of all tenants are rejected, if they are.
     #[inline]
     pub fn reason(&self) -> Option<ReadOnlyReason> {
         use ReadOnlyReason::{Log, Metadata, Snapshot, Stopping};
@@ -83,6 +86,10 @@ impl WriteGate {
         (before & bit != 0) != applies
     }
 
+    pub(crate) fn is_paused(&self) -> bool {
+        self.bits.load(SeqCst) & PAUSED != 0
+    }
+
     /// Makes writers wait. Only one pause may exist at a time.
     pub fn pause(&self) -> WritePause<'_> {
         self.bits.fetch_or(PAUSED, SeqCst);
@@ -91,7 +98,7 @@ impl WriteGate {
 
     pub(crate) async fn wait_while_paused(&self) {
         let resumed = self.resumed.notified();
-        if self.bits.load(SeqCst) & PAUSED != 0 {
+        if self.is_paused() {
             resumed.await;
         }
     }

@@ -388,7 +388,13 @@ impl<'e> Batch<'e> {
             return Err(Rejection::NoReplicas);
         }
         if writes && !partitions.write_gate().is_open() {
-            return Err(partitions.write_gate().reason().map_or(Rejection::Wait, Rejection::ReadOnly));
+            // A pause ends with a reason to reject writes, so it has to be read first.
+            let is_paused = partitions.write_gate().is_paused();
+            match partitions.read_only_reason(&self.caller) {
+                Some(reason) => return Err(Rejection::ReadOnly(reason)),
+                None if is_paused => return Err(Rejection::Wait),
+                None => {}
+            }
         }
         // Effects are only recorded in the forms that are needed: encoded for replicas, or as values for subscribers and
         // blocked clients.

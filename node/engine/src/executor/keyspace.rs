@@ -31,6 +31,10 @@ pub enum KeyspaceCommand {
         /// The number of fields in the earlier pieces.
         fields_before: u64,
     },
+    /// Sets keys from an RDB file, as [`Shard::load`] does. Returns [`KeyspaceReply::Done`].
+    Load(Vec<Effect>),
+    /// Executes writes that a Redis has executed, each in its database, as one change. Returns [`KeyspaceReply::Failures`].
+    Replay(Vec<(Database, Vec<Bytes>)>),
     /// Looks up keys, which carry their database's prefix. Returns [`KeyspaceReply::Sizes`].
     Measure(Vec<Bytes>),
     /// Runs one iteration of SCAN. Returns [`KeyspaceReply::Page`].
@@ -73,6 +77,8 @@ pub enum KeyspaceReply {
     Appended(Result<(), PieceError>),
     /// The memory that each key takes, in bytes, or 0 for one that does not exist.
     Sizes(Vec<u64>),
+    /// The name and the error reply of each replayed command that has failed.
+    Failures(Vec<(Bytes, String)>),
     /// The command succeeded and has no result.
     Done,
 }
@@ -94,6 +100,9 @@ impl KeyspaceReply {
                 array(page.keys),
             ]),
             KeyspaceReply::Appended(Err(error)) => Reply::error(format!("ERR {error}")),
+            KeyspaceReply::Failures(failures) => {
+                failures.into_iter().next().map_or(Reply::ok(), |(_, error)| Reply::error(error))
+            }
             KeyspaceReply::Done | KeyspaceReply::Appended(Ok(())) => Reply::ok(),
         }
     }
@@ -135,6 +144,8 @@ impl KeyspaceCommand {
                 | KeyspaceCommand::FlushDatabase
                 | KeyspaceCommand::Put(_)
                 | KeyspaceCommand::Append { .. }
+                | KeyspaceCommand::Load(_)
+                | KeyspaceCommand::Replay(_)
         )
     }
 
@@ -157,6 +168,10 @@ impl KeyspaceCommand {
                 keys.iter().map(|entry| entry.key.len() + entry.value.size_bytes()).sum()
             }
             KeyspaceCommand::Append { piece, .. } => piece.key.len() + piece.value.size_bytes(),
+            KeyspaceCommand::Load(effects) => effects.iter().map(Effect::size_bytes).sum(),
+            KeyspaceCommand::Replay(commands) => {
+                commands.iter().flat_map(|(_, args)| args).map(Bytes::len).sum()
+            }
             _ => 0,
         }
     }
@@ -191,6 +206,21 @@ impl KeyspaceCommand {
                 let piece =
                     PageEntry { expire_at_ms: steady_expiry(cx, piece.expire_at_ms), ..piece.clone() };
                 KeyspaceReply::Appended(shard.append_piece(cx, &piece, *fields_before, effects))
+            }
+            KeyspaceCommand::Load(loaded) => {
+                shard.admits_load(cx, loaded).map_err(|_| Rejection::OutOfMemory)?;
+                shard.load(cx, loaded, effects);
+                KeyspaceReply::Done
+            }
+            // Clients may write again, and must not be overwritten by what the source had still sent.
+            KeyspaceCommand::Replay(_) if !operation.executor.partitions.tuning.follows_redis(cx.tenant) => {
+                KeyspaceReply::Failures(Vec::new())
+            }
+            KeyspaceCommand::Replay(commands) => {
+                let failure = |(database, args): &(Database, Vec<Bytes>)| {
+                    Some((args[0].clone(), shard.replay(cx, *database, args, effects).err()?))
+                };
+                KeyspaceReply::Failures(commands.iter().filter_map(failure).collect())
             }
             KeyspaceCommand::Measure(keys) => {
                 KeyspaceReply::Sizes(keys.iter().map(|key| shard.memory_cost_of(cx, key, effects)).collect())

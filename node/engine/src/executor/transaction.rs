@@ -100,7 +100,7 @@ impl Executor {
         args: &[&[u8]],
     ) -> Option<Rejection> {
         if let Some(reason) =
-            self.partitions.write_gate().reason().filter(|_| spec.flags.contains(Flag::Write))
+            self.partitions.read_only_reason(&caller).filter(|_| spec.flags.contains(Flag::Write))
         {
             return Some(Rejection::ReadOnly(reason));
         }
@@ -133,7 +133,7 @@ impl Executor {
         steps: Steps,
     ) -> Result<Option<TransactionReplies>, Rejection> {
         let &Transaction { partition, commands, .. } = transaction;
-        let read_only = self.partitions.write_gate().reason();
+        let read_only = self.partitions.read_only_reason(&caller);
         let writes = commands.iter().any(|TransactionCommand { call, program }| {
             call.spec.may_write()
                 && program.iter().flatten().all(|program| counts_as_write(program, read_only))

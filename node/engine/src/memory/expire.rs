@@ -123,10 +123,9 @@ impl Memory {
         let table = self.tenants.load();
         for (tenant, due_ms) in next_expiry_by_tenant(replica) {
             let now = self.partitions.now();
-            let Some(pool) = table.pool(tenant).filter(|_| !lock(&self.expiry_paused).contains(&tenant))
-            else {
-                continue;
-            };
+            let is_paused =
+                lock(&self.expiry_paused).contains(&tenant) || self.partitions.tuning.follows_redis(tenant);
+            let Some(pool) = table.pool(tenant).filter(|_| !is_paused) else { continue };
             if due_ms >= now.steady.steady_ms {
                 outcome.record_due(due_ms);
                 continue;

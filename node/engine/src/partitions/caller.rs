@@ -26,6 +26,8 @@ pub struct Caller {
     pub may_block: bool,
     /// Whether quorum writes need `min-in-sync` replicas. Only a restore into a cluster with fewer members does without.
     pub needs_min_in_sync: bool,
+    /// Whether the writes come from an RDB file or from the Redis that this node follows, instead of from a client.
+    pub is_loader: bool,
 }
 
 impl Caller {
@@ -42,6 +44,13 @@ impl Caller {
             tracked_reader: None,
             may_block: true,
             needs_min_in_sync: true,
+            is_loader: false,
         }
+    }
+
+    /// Creates the caller that loads Redis's data into the default tenant.
+    pub fn loader() -> Caller {
+        let caller = Caller::new(TenantId::default(), Protocol::Resp2);
+        Caller { is_colocated: true, needs_min_in_sync: false, is_loader: true, ..caller }
     }
 }

@@ -54,6 +54,8 @@ pub(crate) struct PrimaryState {
     pub(crate) queues: Vec<Arc<ReplicationQueue>>,
     /// Collects the partition's changes for the backup and the snapshot that are reading it. This is empty most of the time.
     pub(crate) captures: Vec<ChangeCapture>,
+    /// The size of the old values that wait to be written to an RDB file on this node's disk.
+    pub(crate) snapshot_backlog_bytes: usize,
     /// Delays writers while one of those readers, or a replica, is far behind.
     pub(crate) throttle: WriteThrottle,
     /// The log's part of the node's totals.
@@ -83,6 +85,7 @@ impl PrimaryState {
             stream,
             queues: Vec::new(),
             captures: Vec::new(),
+            snapshot_backlog_bytes: 0,
             throttle: WriteThrottle::default(),
             log_usage: LogUsage::default(),
             flow_control_above_bytes: 0,
@@ -93,6 +96,12 @@ impl PrimaryState {
             replicas_synced: BTreeMap::new(),
             disk_busy_since_us: BTreeMap::new(),
         }
+    }
+
+    /// Returns true if a backup or a snapshot needs to know of each change.
+    #[inline]
+    pub(crate) fn has_readers(&self) -> bool {
+        self.captures.len() | self.snapshot_backlog_bytes != 0
     }
 
     /// Has new changes and the commit position sent to all replicas without delay. This matters in a switchover: under
@@ -246,16 +255,24 @@ impl LocalReplica {
         }
     }
 
+    /// Tells flow control how far the snapshots of the shard are behind.
+    pub(crate) fn update_snapshot_backlog(&mut self) {
+        if let ReplicaRole::Primary(primary) = &mut self.role {
+            primary.snapshot_backlog_bytes = self.shard.snapshot_backlog_bytes();
+        }
+    }
+
     /// Returns the last entry that the append-only log has made durable, or `None` if the replica is not durable.
     pub(crate) fn synced(&self) -> Option<Sequence> {
         self.log.as_ref()?.synced()
     }
 
     /// Returns whether the changes of a primary must be encoded: for the append-only log, a replica, the backlog or a backup.
+    /// Flow control for a snapshot needs their size.
     #[inline]
     pub(crate) fn records_changes(&self) -> bool {
         self.as_primary().is_some_and(|primary| {
-            self.log.is_some() || !primary.captures.is_empty() || primary.stream.records_changes()
+            self.log.is_some() || primary.has_readers() || primary.stream.records_changes()
         })
     }
 

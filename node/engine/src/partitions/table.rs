@@ -5,13 +5,14 @@
 
 use super::{
     buffer_limits::BufferLimits,
+    caller::Caller,
     flushes::Flushes,
     partition::{LockedPartition, Partition},
     prefetch::DirectoryLock,
     timestamp::Timestamp,
 };
 use crate::{
-    append_log::{AppendLog, WriteGate},
+    append_log::{AppendLog, ReadOnlyReason, WriteGate},
     lease::Lease,
     steady::SteadyTime,
 };
@@ -108,6 +109,29 @@ impl Partitions {
     #[inline]
     pub fn write_gate(&self) -> &WriteGate {
         &self.log.write_gate
+    }
+
+    /// Returns why a caller's writes are rejected, if they are. A loader's keys also exist at their source, so it is stopped only
+    /// by what would make this node's own files wrong.
+    #[inline]
+    pub fn read_only_reason(&self, caller: &Caller) -> Option<ReadOnlyReason> {
+        let gate = self.write_gate();
+        if gate.is_open() {
+            None
+        } else if caller.is_loader {
+            gate.reason().filter(|reason| matches!(reason, ReadOnlyReason::Log | ReadOnlyReason::Stopping))
+        } else if self.tuning.follows_redis(caller.tenant) {
+            Some(ReadOnlyReason::Replica)
+        } else {
+            gate.reason()
+        }
+    }
+
+    /// Makes the default tenant a replica of a Redis, or ends that. Clients cannot write to a replica, and its keys are not
+    /// removed when they expire.
+    pub fn set_follows_redis(&self, follows: bool) {
+        self.tuning.set_follows_redis(follows);
+        self.write_gate().set(ReadOnlyReason::Replica, follows);
     }
 
     /// Returns the number of partitions in the cluster.

@@ -7,12 +7,13 @@ use super::{
 use crate::{
     memory::Memory,
     partitions::{LocalReplica, ReplicaRole, ReplicaState},
+    replication::{EffectBuffer, EffectForms},
 };
 use bytes::Bytes;
 use predis_changes::{ChangeError, encode_page, page, read, with_shifted_expiry};
 use predis_replica::{Cursor, Freshness, ReplicaStream};
-use predis_shard::{DeviceFailed, Unread};
-use predis_types::{PartitionId, lock};
+use predis_shard::{DeviceFailed, Effect, Unread};
+use predis_types::{PartitionId, TenantId, lock};
 
 impl Replicas {
     /// Prepares a partition's retained replica for [`Replicas::saved_page`] and returns the description of the data that the
@@ -93,6 +94,18 @@ impl Replicas {
             change.effects.iter().for_each(|effect| shard.apply(&cx, effect, None));
         }
         Ok(())
+    }
+
+    /// Like [`Replicas::load`], for keys from an RDB file.
+    pub fn load_keys(&self, id: PartitionId, tenant: TenantId, keys: &[Effect]) {
+        let mut retained = lock(&self.retained);
+        let table = self.memory.tenants.load();
+        if let Some(Retained { replica, is_loaded: false, .. }) = retained.get_mut(&id)
+            && let Some(pool) = Memory::pool_of(replica, &table, tenant)
+        {
+            let (shard, cx) = replica.shard_and_context(tenant, pool, self.partitions.now(), 0);
+            shard.load(&cx, keys, &mut EffectBuffer::new(EffectForms::default()));
+        }
     }
 
     /// Finishes loading a replica. The replica becomes usable if `is_complete` is true, and is freed otherwise.

@@ -227,6 +227,9 @@ impl Replicas {
                 shard.apply(&cx, effect, shared_value.as_ref());
             }
         }
+        if shard.has_exports() {
+            shard.end_change(change.tenant);
+        }
         let has_flushed = change.effects.iter().any(|effect| matches!(effect, Effect::Flush));
         Ok(Applied { effects: change.effects.len() as u64, flushed: has_flushed.then_some(change.tenant) })
     }

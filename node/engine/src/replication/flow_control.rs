@@ -40,14 +40,15 @@ pub(crate) struct WriteDelay {
 /// Returns true if the partition has a reader, or if its log has grown. This is the only check on the usual path of a write.
 #[inline]
 pub(super) fn needs_flow_control(primary: &PrimaryState) -> bool {
-    !primary.captures.is_empty() || primary.stream.log_bytes() > primary.flow_control_above_bytes
+    primary.has_readers() || primary.stream.log_bytes() > primary.flow_control_above_bytes
 }
 
 /// Returns the weighted size of the changes that the slowest consumer has yet to receive.
 fn pending_bytes(primary: &PrimaryState, now_us: u64) -> usize {
     let lag = primary.stream.responsive_lag(now_us);
     let replicas = (lag.joining_bytes * JOINING_LAG_FACTOR).max(lag.in_sync_bytes / IN_SYNC_LAG_DIVISOR);
-    primary.captures.iter().map(|capture| capture.backpressure_bytes()).fold(replicas, usize::max)
+    let captures = primary.captures.iter().map(|capture| capture.backpressure_bytes());
+    captures.fold(replicas.max(primary.snapshot_backlog_bytes), usize::max)
 }
 
 fn has_pipelined_replica(primary: &PrimaryState) -> bool {

@@ -118,12 +118,7 @@ impl GrowingPage<'_> {
 
 /// Returns the size of the keys and values in a page, in bytes.
 pub(crate) fn page_size_bytes(page: &Effects) -> usize {
-    let size = |effect: &Effect| match effect {
-        Effect::Set { key, value, .. } => key.len() + value.size_bytes(),
-        Effect::Edit { key, fields, .. } => key.len() + fields.len(),
-        _ => 0,
-    };
-    page.as_slice().iter().map(size).sum()
+    page.as_slice().iter().map(Effect::size_bytes).sum()
 }
 
 impl Replication {

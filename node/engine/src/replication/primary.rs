@@ -205,6 +205,10 @@ impl Replication {
         effects.add_counts_to(&self.effect_counts);
         let ChangeOrigin { tenant, is_quorum, at_us } = origin;
         let at_ms = replica.shard.time_ms();
+        if replica.shard.has_exports() {
+            replica.shard.end_change(tenant);
+            replica.update_snapshot_backlog();
+        }
         let ReplicaRole::Primary(primary) = &mut replica.role else { return None };
 
         // The effects were not encoded if no replica or backup needs them. The log still advances its sequence number.

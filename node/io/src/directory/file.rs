@@ -140,6 +140,10 @@ impl Directory for FileDirectory {
         })
     }
 
+    fn size(&self, name: &str) -> FileOperation<u64> {
+        self.run(name, |_, path| Ok(fs::metadata(path)?.len()))
+    }
+
     fn read(&self, name: &str, offset: u64, len: u64) -> FileOperation<Bytes> {
         self.run(name, move |_, path| {
             let mut file = File::open(path)?;

@@ -55,6 +55,13 @@ pub trait Directory: Send + Sync + 'static {
         Box::pin(async { Ok(list.await?.into_keys().collect()) })
     }
 
+    /// Returns the size of one file.
+    fn size(&self, name: &str) -> FileOperation<u64> {
+        let list = self.list();
+        let name = name.to_owned();
+        Box::pin(async move { list.await?.get(&name).copied().ok_or_else(|| io::ErrorKind::NotFound.into()) })
+    }
+
     /// Reads `len` bytes, or fewer if the file ends first. A bad sector is [`io::ErrorKind::InvalidData`].
     fn read(&self, name: &str, offset: u64, len: u64) -> FileOperation<Bytes>;
 

@@ -5,7 +5,7 @@
 //! sync  --> after the latency, all writes from before the sync are durable; if it fails, only a prefix of them is
 //! crash --> a prefix of the unsynced writes becomes durable, then current = durable
 //! ```
-//! Like a real disk, it outlives the simulated process that writes to it. Only the simulator and tests use it.
+//! Like a real disk, it outlives the simulated process that writes to it. It also serves a node that has no writable directory.
 
 mod directory;
 

@@ -3,8 +3,9 @@
 //! A cluster node sets the files aside and continues, because its other partitions must not suffer. A standalone node does that
 //! only if the keys exist elsewhere, and otherwise refuses to run. No save replaces the files before they are set aside.
 
-use super::{Saves, files};
+use super::{Saves, files, rdb::RdbPath};
 use crate::{NodeStorage, ReplicaReports};
+use predis_io::directory::if_found;
 use predis_types::{
     PartitionId, lock,
     planted::{self, Bug},
@@ -25,6 +26,8 @@ pub(super) struct Damage {
     error: String,
     /// Whether the node may continue without the damaged keys.
     is_accepted: bool,
+    /// Whether the damaged file is the RDB file.
+    is_in_rdb: bool,
 }
 
 impl Saves {
@@ -32,8 +35,18 @@ impl Saves {
     pub(super) fn record_damage(&self, error: &io::Error, is_accepted: bool) {
         tracing::error!(%error, "saved keys cannot be read");
         if !planted::active(Bug::DamagedSaveIgnored) {
-            lock(&self.damage).get_or_insert(Damage { error: error.to_string(), is_accepted });
+            lock(&self.damage).get_or_insert(Damage {
+                error: error.to_string(),
+                is_accepted,
+                is_in_rdb: false,
+            });
         }
+    }
+
+    /// Like [`Saves::record_damage`], for the RDB file.
+    pub(super) fn record_rdb_damage(&self, error: &io::Error) {
+        self.record_damage(error, self.rdb.is_none());
+        lock(&self.damage).iter_mut().for_each(|damage| damage.is_in_rdb = true);
     }
 
     /// Returns true while it is undecided whether the node may continue without damaged keys.
@@ -48,16 +61,23 @@ impl Saves {
 /// Returns the reason why the node must stop if no other replica has the keys.
 pub(super) async fn resolve(serving: &NodeStorage) -> Result<(), String> {
     let saves = &serving.saves;
-    let Some(Damage { error, is_accepted }) = lock(&saves.damage).clone() else { return Ok(()) };
+    let Some(Damage { error, is_accepted, is_in_rdb }) = lock(&saves.damage).clone() else { return Ok(()) };
     if !is_accepted {
         if !wait_for_other_replicas(serving).await {
+            let segments = format!("the files {}", saves.directory.path_of("keys*"));
+            let way_out = match &saves.rdb {
+                Some(file) if is_in_rdb => format!("To start without the keys, move {file} away"),
+                Some(file) => {
+                    format!("To start with only the keys in {file}, if there is one, move {segments} away")
+                }
+                None => format!("To start without the keys, move {segments} away"),
+            };
             return Err(format!(
                 "saved keys cannot be loaded, and no replica has them: {error}. Restore the file or correct its \
-                 permissions. To start without the keys, move the files {} away",
-                saves.directory.path_of("keys*")
+                 permissions. {way_out}"
             ));
         }
-        *lock(&saves.damage) = Some(Damage { error, is_accepted: true });
+        *lock(&saves.damage) = Some(Damage { error, is_accepted: true, is_in_rdb });
     }
     // Errors are ignored here: the next call tries again to set the files aside, and saves report the error.
     let index = saves.files.lock().await;
@@ -71,11 +91,19 @@ pub(super) async fn resolve(serving: &NodeStorage) -> Result<(), String> {
 pub(super) async fn prepare_file_changes(serving: &NodeStorage) -> io::Result<()> {
     let saves = &serving.saves;
     serving.meta.disk().flush().await?;
-    let Some(Damage { error, is_accepted }) = lock(&saves.damage).clone() else { return Ok(()) };
+    let Some(Damage { error, is_accepted, is_in_rdb }) = lock(&saves.damage).clone() else { return Ok(()) };
     if !is_accepted {
         return Err(io::Error::other(error));
     }
-    let folder = files::set_aside(&*saves.directory, serving.clock.wall_ms() / 1000).await?;
+    let now_s = serving.clock.wall_ms() / 1000;
+    let folder = match saves.rdb.as_ref().filter(|_| is_in_rdb) {
+        Some(RdbPath { directory, name }) => {
+            let new_name = format!("{name}.{}{now_s}", files::SET_ASIDE_PREFIX);
+            if_found(directory.rename(name, &new_name).await)?;
+            directory.path_of(&new_name)
+        }
+        None => files::set_aside(&*saves.directory, now_s).await?,
+    };
     tracing::warn!(
         folder,
         "set the damaged save aside: its partitions continue from other replicas if there are any"

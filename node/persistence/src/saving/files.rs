@@ -5,8 +5,10 @@
 //!   keys-S-N      a segment of about 8 MiB: | partition, 2 bytes | length, 4 bytes | a change | ...
 //!   damaged-T/    the files of a save that could not be read, set aside at the Unix time T
 //! ```
-//! Saves alternate between two sets of segments, S, and write the index last, so an interrupted save keeps the previous one.
+//! Saves alternate between two sets of segments, S, and write the index last, so an interrupted save keeps the previous one. In
+//! standalone mode the index also names the RDB file, which may hold a saved replica instead of the segments.
 
+use super::rdb::{RdbPath, Record};
 use bytes::{Buf, Bytes};
 use crc::{CRC_32_ISO_HDLC, Crc, Table};
 use predis_engine::SavedReplica;
@@ -22,11 +24,14 @@ use std::{
 
 /// The file name of the index, which lists the saved replicas.
 pub const INDEX: &str = "keys";
+/// The format of an index whose replicas are all in segments.
 const FORMAT: u32 = 1;
+/// The format of an index that has a replica in the RDB file, which an older release would take for an empty one.
+const FORMAT_WITH_RDB: u32 = 2;
 const SEGMENT_BYTES: usize = 8 << 20;
 /// The index's field with the CRC-32 of its other fields. Older releases neither write nor read it.
 const CHECKSUM: &str = "checksum";
-static CRC: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISO_HDLC);
+pub(super) static CRC: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISO_HDLC);
 
 /// The name prefix of the folders in which the files of damaged saves are kept.
 pub const SET_ASIDE_PREFIX: &str = "damaged-";
@@ -57,6 +62,14 @@ pub(super) struct Index {
     /// The segments that each partition's changes are in. Older releases did not write this.
     #[serde(default)]
     ranges: Option<BTreeMap<u16, Range<usize>>>,
+    /// The RDB file that a standalone node wrote or loaded last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) rdb: Option<Record>,
+}
+
+/// Returns true if the encoded index lists a replica that is in the RDB file.
+pub fn has_replica_in_rdb(index: &[u8]) -> bool {
+    Index::decode(index).is_some_and(|index| index.partition_in_rdb().is_some())
 }
 
 impl Index {
@@ -72,7 +85,11 @@ impl Index {
             return Ok(Index::default());
         };
         Index::decode(&text).ok_or_else(|| {
-            damaged(directory, INDEX, &format!("is corrupt, or does not have format {FORMAT}"))
+            damaged(
+                directory,
+                INDEX,
+                &format!("is corrupt, or does not have format {FORMAT} or {FORMAT_WITH_RDB}"),
+            )
         })
     }
 
@@ -81,11 +98,14 @@ impl Index {
         if fields.as_object_mut()?.remove(CHECKSUM).is_some_and(|stored| stored != checksum_of(&mut fields)) {
             return None;
         }
-        serde_json::from_slice(text).ok().filter(|index: &Index| index.format == FORMAT)
+        serde_json::from_slice(text)
+            .ok()
+            .filter(|index: &Index| matches!(index.format, FORMAT | FORMAT_WITH_RDB))
     }
 
     pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
-        let mut fields = serde_json::to_value(Index { format: FORMAT, ..self.clone() })?;
+        let format = if self.partition_in_rdb().is_some() { FORMAT_WITH_RDB } else { FORMAT };
+        let mut fields = serde_json::to_value(Index { format, ..self.clone() })?;
         fields[CHECKSUM] = checksum_of(&mut fields);
         Ok(serde_json::to_vec(&fields)?)
     }
@@ -111,6 +131,17 @@ impl Index {
             }
         }
         Ok(())
+    }
+
+    /// Returns the partition whose saved replica is the RDB file, if there is one.
+    pub(super) fn partition_in_rdb(&self) -> Option<PartitionId> {
+        self.rdb.as_ref()?.partition
+    }
+
+    /// Forgets the replica that is in the RDB file. The file itself is still recognized.
+    pub(super) fn forget_replica_in_rdb(&mut self) {
+        let forgotten = self.rdb.as_mut().and_then(|record| record.partition.take());
+        self.copies.retain(|(id, _)| Some(*id) != forgotten);
     }
 
     pub(super) fn segments(&self) -> usize {
@@ -174,6 +205,8 @@ pub(super) struct Writer<'d> {
     directory: &'d dyn Directory,
     pub(super) index: Index,
     segment: Vec<u8>,
+    /// The RDB file, if its temporary file has been begun, and whether that is complete.
+    staged_rdb: Option<(RdbPath, bool)>,
 }
 
 impl<'d> Writer<'d> {
@@ -181,8 +214,26 @@ impl<'d> Writer<'d> {
     pub(super) async fn begin(previous: &Index, directory: &'d dyn Directory) -> io::Result<Writer<'d>> {
         // Even the first save is preceded by an index, so that segments without one are a sign of damage.
         previous.install(directory).await?;
-        let index = Index { set: previous.set ^ 1, ranges: Some(BTreeMap::new()), ..Index::default() };
-        Ok(Writer { directory, index, segment: Vec::new() })
+        let rdb = previous.rdb.clone().map(|record| Record { partition: None, ..record });
+        let index = Index { set: previous.set ^ 1, ranges: Some(BTreeMap::new()), rdb, ..Index::default() };
+        Ok(Writer { directory, index, segment: Vec::new(), staged_rdb: None })
+    }
+
+    /// Notes that the temporary file of `path` is about to be written. It is removed unless [`Writer::commit_rdb`] follows.
+    pub(super) fn stage_rdb(&mut self, path: RdbPath) {
+        self.staged_rdb = Some((path, false));
+    }
+
+    /// Makes the complete temporary file a part of this save.
+    pub(super) fn commit_rdb(&mut self, record: Record) {
+        self.index.rdb = Some(record);
+        self.staged_rdb.iter_mut().for_each(|(_, is_complete)| *is_complete = true);
+    }
+
+    /// Adds a replica whose keys are those in the RDB file.
+    pub(super) fn add_replica_in_rdb(&mut self, id: PartitionId, replica: SavedReplica) {
+        self.index.rdb.iter_mut().for_each(|record| record.partition = Some(id));
+        self.index.copies.push((id, replica));
     }
 
     pub(super) async fn add(&mut self, id: PartitionId, change: &[u8]) -> io::Result<()> {
@@ -225,13 +276,24 @@ impl<'d> Writer<'d> {
                 self.flush().await?;
             }
             self.index.copies.sort_by_key(|(id, _)| *id);
-            Ok(self.index.write(self.directory).await?)
+            self.index.write(self.directory).await?;
+            if let Some((path, true)) = &self.staged_rdb {
+                path.directory.rename(&path.temporary().name, &path.name).await?;
+            }
+            Ok(())
         };
         let committed: Result<(), E> = committed.await;
         if committed.is_ok() {
             *current = self.index;
         }
-        committed.and(current.install(self.directory).await.map_err(E::from))
+        // The index on disk may name the temporary file until the current one is installed.
+        let installed = current.install(self.directory).await;
+        if let Some((path, is_complete)) = &self.staged_rdb
+            && (installed.is_ok() || !is_complete)
+        {
+            let _ = path.directory.remove(&path.temporary().name).await;
+        }
+        committed.and(installed.map_err(E::from))
     }
 }
 

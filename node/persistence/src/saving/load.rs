@@ -2,9 +2,11 @@
 //!
 //! Replicas that a clean stop saved are loaded at startup. Older ones are loaded only if a partition has no better replica.
 
+use super::rdb::{Fingerprint, RdbReader, Record};
 use crate::NodeStorage;
 use predis_meta::HOLDERS_VERSION;
-use predis_types::{PartitionId, lock};
+use predis_shard::ExpiredKeys;
+use predis_types::{PartitionId, TenantId, lock};
 use std::{collections::BTreeSet, io, sync::atomic::Ordering::Relaxed};
 
 /// Chooses the saved replicas to load when the process starts. Call it before the node serves.
@@ -40,6 +42,15 @@ pub(super) async fn load(serving: &NodeStorage) {
     while !replicas.loading().is_empty() {
         let index = &mut *saves.files.lock().await;
         let requested: BTreeSet<PartitionId> = replicas.loading().into_iter().collect();
+        if let Some(record @ Record { partition: Some(id), .. }) = &index.rdb
+            && requested.contains(id)
+            && let Err(error) = load_rdb(serving, record, *id).await
+        {
+            replicas.end_loading(*id, false);
+            index.forget_replica_in_rdb();
+            saves.record_rdb_damage(&io::Error::other(error));
+            saves.publish_index(index);
+        }
         let segments: BTreeSet<usize> = requested.iter().flat_map(|id| index.segments_of(*id)).collect();
         for segment in segments {
             if replicas.loading().iter().all(|id| !requested.contains(id)) {
@@ -74,4 +85,24 @@ pub(super) async fn load(serving: &NodeStorage) {
         tracing::info!(partitions = requested.intersection(&saved).count(), "loaded saved keys");
     }
     saves.is_loading.store(false, Relaxed);
+}
+
+/// Loads the replica that is in the RDB file. Its function libraries are in the cluster metadata already.
+async fn load_rdb(serving: &NodeStorage, record: &Record, id: PartitionId) -> Result<(), String> {
+    let file = serving
+        .saves
+        .rdb
+        .as_ref()
+        .ok_or("the keys are in an RDB file, which only `predis standalone` loads")?;
+    let replicas = &serving.engine.replicas;
+    let mut reader = RdbReader::open(file, ExpiredKeys::DropAt(serving.clock.wall_ms()));
+    while let Some(keys) = reader.next().await.map_err(|error| format!("file {file} is corrupt: {error}"))? {
+        if !replicas.loading().contains(&id) {
+            return Ok(());
+        }
+        replicas.load_keys(id, TenantId::default(), &keys);
+        tokio::task::yield_now().await;
+    }
+    let is_same = Fingerprint::of(file).await.map_err(|error| error.to_string())? == Some(record.file);
+    if is_same { Ok(()) } else { Err(format!("file {file} was replaced while the node was running")) }
 }

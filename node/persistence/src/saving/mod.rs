@@ -11,12 +11,13 @@ mod damage;
 mod files;
 mod flush;
 mod load;
+pub mod rdb;
 mod report;
 mod rules;
 mod stop;
 mod write;
 
-pub use files::{INDEX, SET_ASIDE_PREFIX, is_segment};
+pub use files::{INDEX, SET_ASIDE_PREFIX, has_replica_in_rdb, is_segment};
 pub use flush::persist_flushes;
 pub use load::begin_loading;
 pub use predis_server::snapshots::{ensure_allowed, period_s};
@@ -30,12 +31,14 @@ use files::Index;
 use predis_engine::SavedReplica;
 use predis_io::{Directory, Disk, Pending};
 use predis_raft::MetadataDisk;
+use predis_rdb::Dialect;
 use predis_server::snapshots::{SnapshotStatus, Snapshots};
-use predis_server::standalone::ShutdownMode;
+use predis_server::standalone::{ShutdownMode, Standalone};
 use predis_types::{
     Incarnation, PartitionId, lock,
     planted::{self, Bug},
 };
+use rdb::{Fingerprint, RdbPath};
 use std::io;
 use std::sync::{
     Arc, OnceLock,
@@ -56,6 +59,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The state of the keys that are saved on disk. It lasts for the whole process, even if the node rejoins its cluster.
 pub struct Saves {
     directory: Arc<dyn Directory>,
+    /// The RDB file of a standalone node.
+    rdb: Option<RdbPath>,
     /// The index of the save on disk. The lock is held while the save's files are read or written.
     files: Mutex<Index>,
     /// A copy of the index's list of replicas, for callers that cannot wait for the lock on `files`.
@@ -98,9 +103,10 @@ struct StartupState {
 
 impl Saves {
     /// Creates the state of an empty save. [`Saves::open`] reads what is in `directory`.
-    pub fn new(directory: Arc<dyn Directory>, now_ms: u64) -> Saves {
+    pub fn new(directory: Arc<dyn Directory>, rdb: Option<RdbPath>, now_ms: u64) -> Saves {
         Saves {
             directory,
+            rdb,
             files: Mutex::default(),
             on_disk: std::sync::Mutex::default(),
             start: StartupState::default(),
@@ -126,15 +132,18 @@ impl Saves {
         self,
         metadata_disk: &MetadataDisk,
         incarnation: Incarnation,
-        is_standalone: bool,
+        standalone: Option<&Standalone>,
     ) -> io::Result<Saves> {
         let mut index = Index::read(&*self.directory)
             .await
-            .inspect_err(|error| self.record_damage(error, !is_standalone))
+            .inspect_err(|error| self.record_damage(error, standalone.is_none()))
             .unwrap_or_default();
         let has_stopped = std::mem::take(&mut index.has_stopped);
         let mut current = Vec::new();
         let mut is_changed = has_stopped;
+        if let Some(standalone) = standalone {
+            is_changed |= self.check_rdb(&mut index, standalone).await;
+        }
         for (id, saved) in index.copies.iter_mut().filter(|(_, saved)| !saved.may_be_outdated) {
             // Older releases did not record which incarnation (run) of the node saved the replica.
             if saved.incarnations.is_empty() {
@@ -162,6 +171,21 @@ impl Saves {
             start: StartupState { incarnation, has_stopped, current, has_snapshots },
             ..self
         })
+    }
+
+    /// Removes from the index what it says of an RDB file that is gone or about to be imported. Returns true if it changes.
+    async fn check_rdb(&self, index: &mut Index, standalone: &Standalone) -> bool {
+        let Some((file, record)) = self.rdb.as_ref().zip(index.rdb.as_ref()) else { return false };
+        standalone.set_origin_dialect(if record.is_from_valkey { Dialect::Valkey } else { Dialect::Redis });
+        let is_gone = matches!(Fingerprint::of(file).await, Ok(None));
+        if is_gone || standalone.is_importing() {
+            index.forget_replica_in_rdb();
+        }
+        if is_gone {
+            tracing::warn!(%file, "the RDB file has been removed");
+            index.rdb = None;
+        }
+        is_gone || standalone.is_importing()
     }
 
     /// Returns the reason why the node must stop, if its saved keys are unreadable and no other replica has them.

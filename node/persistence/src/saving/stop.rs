@@ -23,14 +23,15 @@ use predis_types::{
 use std::io;
 
 /// Takes the snapshot that must succeed before a standalone node may stop. If no other node can take over, the snapshot is final:
-/// writes wait for it, and are rejected afterwards.
+/// writes wait for it, and are rejected afterwards. A node with an intact append-only log takes it for those who use the RDB
+/// file, and stops even if it fails.
 pub async fn prepare_stop(serving: &NodeStorage, mode: ShutdownMode) -> io::Result<()> {
     let engine = &serving.engine;
     let state = serving.meta.published().state;
     let Some(standalone) = &serving.standalone else { return Ok(()) };
     let is_logged = engine.log.is_active() && !engine.log.is_failing() && mode == ShutdownMode::Default;
     let is_starting = standalone.is_importing() || serving.status().is_loading;
-    if !standalone.saves_in(mode) || ensure_allowed(&state).is_err() || is_logged || is_starting {
+    if !(standalone.saves_in(mode) || is_logged) || ensure_allowed(&state).is_err() || is_starting {
         return Ok(());
     }
     // A script that has not written need not hold up the snapshot.
@@ -43,6 +44,9 @@ pub async fn prepare_stop(serving: &NodeStorage, mode: ShutdownMode) -> io::Resu
         Ok(()) if pause.is_some() => _ = gate.set(ReadOnlyReason::Stopping, true),
         // If the keys were unreadable because the partition's role has changed, `at_stop` saves them later.
         Ok(()) | Err(SnapshotError::Unreadable(_)) => {}
+        Err(SnapshotError::Disk(error)) if is_logged && !engine.log.is_failing() => {
+            tracing::error!(%error, "the RDB file is out of date, but the append-only log has all writes");
+        }
         Err(SnapshotError::Disk(error)) => {
             tracing::error!(%error, "keys cannot be saved before stopping: fix the disk and try again, or use SHUTDOWN NOSAVE");
             return Err(error);
@@ -105,7 +109,9 @@ async fn save_retained(
         index.has_stopped = has_stopped;
         return index.write(&*saves.directory).await;
     }
-    if has_final_snapshot && let Some(mut reused) = reuse_snapshot(index, &to_save, state.nodes().len() == 1)
+    if (has_final_snapshot || index.partition_in_rdb().is_some())
+        && let Some(mut reused) =
+            reuse_snapshot(index, &to_save, has_final_snapshot, state.nodes().len() == 1)
     {
         reused.has_stopped = has_stopped;
         return reused.write(&*saves.directory).await;
@@ -140,17 +146,29 @@ async fn write_retained(serving: &NodeStorage, writer: &mut Writer<'_>, id: Part
     Ok(())
 }
 
-/// Returns an index that reuses the final snapshot's files for the `retained` replicas, or `None` if it lacks one of them.
-fn reuse_snapshot(index: &Index, retained: &[(PartitionId, SavedReplica)], is_alone: bool) -> Option<Index> {
+/// Returns an index that reuses the last snapshot's files for the `retained` replicas, or `None` if it lacks one of them.
+fn reuse_snapshot(
+    index: &Index,
+    retained: &[(PartitionId, SavedReplica)],
+    is_final: bool,
+    is_alone: bool,
+) -> Option<Index> {
     let mut index = index.clone();
+    let partition_in_rdb = index.partition_in_rdb();
     for (id, replica) in retained {
         let (_, saved) = index.copies.iter_mut().find(|(saved_id, _)| saved_id == id)?;
         // Keys may have expired or been evicted since the snapshot, which matters only if other replicas are to catch up.
-        let has_same_keys = saved.last == replica.last || is_alone && saved.epoch == replica.epoch;
-        if saved.lost != replica.lost || !has_same_keys {
+        let has_same_keys = match (is_final, saved.epoch == replica.epoch) {
+            (true, is_same_epoch) => saved.last == replica.last || is_alone && is_same_epoch,
+            (false, is_same_epoch) => saved.last == replica.last && is_same_epoch,
+        };
+        // Lists and streams get other internal positions when an RDB file is loaded, so no replica can catch up with that one.
+        let is_in_rdb = partition_in_rdb == Some(*id);
+        if saved.lost != replica.lost || !has_same_keys || is_in_rdb && !is_alone {
             return None;
         }
-        *saved = SavedReplica { tenants: saved.tenants.take(), ..replica.clone() };
+        let last_epoch = replica.last_epoch.filter(|_| !is_in_rdb);
+        *saved = SavedReplica { tenants: saved.tenants.take(), last_epoch, ..replica.clone() };
     }
     Some(index)
 }

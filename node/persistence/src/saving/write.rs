@@ -5,7 +5,7 @@
 use super::{
     damage::prepare_file_changes,
     files::{Index, Writer},
-    rules,
+    rdb, rules,
 };
 use crate::NodeStorage;
 use crate::ReplicaReports;
@@ -119,6 +119,11 @@ async fn write_snapshot(
 /// Removes all saved keys.
 pub(super) async fn erase(serving: &NodeStorage, index: &mut Index) -> io::Result<()> {
     prepare_file_changes(serving).await?;
+    if let Some(file) = serving.saves.rdb.as_ref().filter(|_| index.rdb.is_some()) {
+        file.directory.remove(&file.name).await?;
+        index.forget_replica_in_rdb();
+        index.rdb = None;
+    }
     let result = Writer::begin(index, &*serving.saves.directory).await?.finish(Ok(()), index).await;
     serving.saves.publish_index(index);
     result
@@ -139,17 +144,30 @@ async fn write_partitions(
     purpose: Purpose<'_>,
 ) -> Result<(), SnapshotError> {
     let backup = &serving.engine.backup;
-    for (id, partition) in (0..).map(PartitionId).zip(serving.meta.published().state.partitions()) {
+    let state = serving.meta.published().state;
+    for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
         let is_primary = partition.primary == Some(serving.identity);
-        let started = if is_primary && purpose != Purpose::Stop {
+        let awaits_commit = is_primary && purpose != Purpose::Stop;
+        let started = if awaits_commit {
             backup.snapshot_partition(id).map(|reader| (reader, partition.lost))
         } else {
             backup.snapshot_local(id)
         };
-        let written = match started {
-            Ok((reader, lost)) => write_replica(writer, id, reader, lost).await,
-            Err(error) if is_primary => Err(unreadable(id, error)),
-            Err(_) => continue,
+        let rdb = serving.saves.rdb.as_ref().filter(|_| rdb::default_partition(serving) == Some(id));
+        let written = match (started, rdb) {
+            (Ok((reader, lost)), None) => write_replica(writer, id, reader, lost).await,
+            (Ok((reader, _)), Some(path)) if state.tenants().len() == 1 => {
+                drop(reader);
+                let written = rdb::write::write(serving, writer, path, id, awaits_commit).await;
+                written.map(|replica| writer.add_replica_in_rdb(id, replica))
+            }
+            // The partition may have keys of other tenants, so the RDB file is only a copy of a part of it.
+            (Ok((reader, lost)), Some(path)) => match write_replica(writer, id, reader, lost).await {
+                Ok(()) => rdb::write::write(serving, writer, path, id, awaits_commit).await.map(drop),
+                failed => failed,
+            },
+            (Err(error), _) if is_primary => Err(unreadable(id, error)),
+            (Err(_), _) => continue,
         };
         match written {
             // A replica cannot slow its primary down. If it falls behind or changes its role, the rest is still worth saving.
@@ -159,6 +177,7 @@ async fn write_partitions(
                     "a replica is left out of this snapshot, and is saved with the next one"
                 );
                 writer.abandon(id).await?;
+                writer.index.copies.retain(|(saved_id, _)| *saved_id != id);
                 serving.saves.is_incomplete.store(true, Relaxed);
             }
             result => result?,
@@ -221,6 +240,13 @@ pub(super) async fn carry_over(
 ) -> io::Result<()> {
     let saves = &serving.saves;
     let state = serving.meta.published().state;
+    if let Some(at) = replicas.iter().position(|(id, _)| previous.partition_in_rdb() == Some(*id)) {
+        let (id, replica) = replicas.remove(at);
+        let is_served = state.partition(id).is_some_and(|partition| partition.primary.is_some());
+        if !(is_served && flushed.contains(&TenantId::default())) {
+            writer.add_replica_in_rdb(id, replica);
+        }
+    }
     let segments: BTreeSet<usize> = replicas.iter().flat_map(|(id, _)| previous.segments_of(*id)).collect();
     replicas.iter_mut().for_each(|(_, saved)| saved.tenants = Some(Vec::new()));
     for segment in segments {

@@ -162,6 +162,7 @@ pub(super) fn parse_client_type(kind: &Bytes) -> Result<&'static str, Error> {
     ["normal", "master", "replica", "slave", "pubsub"]
         .into_iter()
         .find(|name| is_keyword(kind, name))
+        .map(|name| if name == "slave" { "replica" } else { name })
         .ok_or_else(|| Error::UnknownClientType(quoted(kind)))
 }
 

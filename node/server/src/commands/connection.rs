@@ -176,6 +176,7 @@ pub(super) fn server_mode(listener_kind: ListenerKind) -> &'static str {
 /// Builds the reply to HELLO.
 fn hello_reply(request: &Request<'_>, protocol: Protocol) -> Reply {
     let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
+    let role = if super::replication::followed_redis(request).is_some() { "replica" } else { "master" };
     Reply::Map(vec![
         // Clients check for this name. INFO reports the real one as `server_name`.
         (Reply::text("server"), Reply::text("redis")),
@@ -183,7 +184,7 @@ fn hello_reply(request: &Request<'_>, protocol: Protocol) -> Reply {
         (Reply::text("proto"), Reply::Integer(version)),
         (Reply::text("id"), Reply::Integer(request.session.id as i64)),
         (Reply::text("mode"), Reply::text(server_mode(request.session.listener))),
-        (Reply::text("role"), Reply::text("master")),
+        (Reply::text("role"), Reply::text(role)),
         (Reply::text("modules"), Reply::Array(Vec::new())),
     ])
 }

@@ -16,10 +16,12 @@ mod function;
 pub(super) mod info;
 pub(super) mod insight;
 mod keyspace;
+mod migrate;
 pub(super) mod parameters;
 mod partition;
 mod propose;
 pub(super) mod pubsub;
+mod replication;
 mod scan;
 mod script;
 mod server;
@@ -142,8 +144,11 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         Monitor => Ok(insight::monitor(request)),
         MemoryStats => Ok(insight::memory_stats(request)),
         PredisTrace => insight::trace_parent(request.args).map(|_| Reply::ok()),
-        Time | Role | Save | Bgsave | Lastsave | Debug | Swapdb | Bgrewriteaof | Lolwut | ModuleList
-        | Shutdown | ConfigRewrite => server::run(request).await,
+        Time | Save | Bgsave | Lastsave | Debug | Swapdb | Bgrewriteaof | Lolwut | ModuleList | Shutdown
+        | ConfigRewrite => server::run(request).await,
+        Role => Ok(replication::role(request).await),
+        Replicaof | Slaveof => replication::replicaof(request).await,
+        Migrate => migrate::run(request).await,
         AclSetuser => users::set(request).await,
         AclDeluser => users::delete(request).await,
         ScriptLoad | ScriptExists | ScriptFlush | ScriptKill | FunctionKill => script::run(request).await,

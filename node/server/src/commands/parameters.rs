@@ -91,6 +91,9 @@ pub(super) fn current_value(request: &Request<'_>, setting: &Setting) -> String 
         Id::OUTPUT_BUFFER => lock(&tunables.output_limits).to_string(),
         Id::POLICY => policy_name(request),
         Id::PORT => listen_address(request).port.to_string(),
+        Id::REPLICAOF => {
+            super::replication::followed_redis(request).map(|primary| primary.to_string()).unwrap_or_default()
+        }
         Id::SAVE => {
             crate::snapshots::period_s(&state).map(|seconds| format!("{seconds} 1")).unwrap_or_default()
         }

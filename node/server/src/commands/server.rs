@@ -1,4 +1,4 @@
-//! TIME, ROLE, SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF, DEBUG SLEEP, LOLWUT, MODULE LIST and SHUTDOWN, and the errors
+//! TIME, SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF, DEBUG SLEEP, LOLWUT, MODULE LIST and SHUTDOWN, and the errors
 //! for server commands that Predis does not support.
 
 use super::{Request, is_keyword, verbatim};
@@ -26,9 +26,6 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let context = &request.server.context;
     match (request.spec.id, &request.args[1..]) {
         (CommandId::Time, _) => Ok(time_reply(context.clock.wall_us())),
-        (CommandId::Role, _) => {
-            Ok(Reply::Array(vec![Reply::text("master"), Reply::Integer(0), Reply::Array(Vec::new())]))
-        }
         (CommandId::Lastsave, _) => Ok(Reply::Integer(request.server.snapshots.status().last_save_s as i64)),
         (CommandId::Save | CommandId::Bgsave, options)
             if options.iter().all(|option| is_keyword(option, "SCHEDULE")) =>

@@ -14,6 +14,7 @@ use crate::{Server, connection::Connection, pushes::Log, session::Session};
 use bytes::Bytes;
 use predis_engine::TransactionEvent;
 use predis_resp::{CommandId, CommandSpec, Flag, Protocol, Reply, Role};
+use predis_settings::{Type, find_standalone};
 use predis_types::{TenantId, lock};
 use std::{
     collections::BTreeMap,
@@ -213,10 +214,12 @@ fn redact<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A], max_bytes: usize) -> V
         }
         _ if spec.id == CommandId::ConfigSet
             && index > 2
-            && args[index - 1].as_ref().eq_ignore_ascii_case(b"requirepass") =>
+            && find_standalone(args[index - 1].as_ref())
+                .is_some_and(|setting| setting.kind == Type::Secret) =>
         {
             "(redacted)".into()
         }
+        _ if spec.id == CommandId::Migrate && is_migrate_credential(args, index) => "(redacted)".into(),
         arg if arg.len() > max_bytes => {
             [&arg[..max_bytes], format!("... ({} more bytes)", arg.len() - max_bytes).as_bytes()]
                 .concat()
@@ -226,4 +229,14 @@ fn redact<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A], max_bytes: usize) -> V
     };
     let omitted = (args.len() > kept).then(|| format!("... ({} more arguments)", args.len() - kept).into());
     args.iter().enumerate().take(kept).map(redact_one).chain(omitted).collect()
+}
+
+/// Returns true if an argument of MIGRATE follows its option AUTH or AUTH2.
+fn is_migrate_credential<A: AsRef<[u8]>>(args: &[A], index: usize) -> bool {
+    let follows = |distance, option: &str| {
+        index
+            .checked_sub(distance)
+            .is_some_and(|at| args[at].as_ref().eq_ignore_ascii_case(option.as_bytes()))
+    };
+    follows(1, "AUTH") || follows(1, "AUTH2") || follows(2, "AUTH2")
 }

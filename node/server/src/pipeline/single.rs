@@ -11,7 +11,7 @@ use crate::{
     dispatch::Plan,
     error::Error,
     insight::{self, Executed},
-    pause, proxy,
+    pause, proxy, redis_replicas,
     routing::Location,
     transaction::{self, Unit},
 };
@@ -158,6 +158,10 @@ pub(crate) async fn execute_on_node(
     // `None` means that the command has no reply of its own.
     let result = match spec.id {
         CommandId::ClientReply => set_reply_mode(connection, &args[2]),
+        CommandId::Replconf => connection.replica_options.get_or_insert_default().set(&args[1..]),
+        id @ (CommandId::Sync | CommandId::Psync) => {
+            Err(Box::pin(redis_replicas::serve(connection, id)).await?)
+        }
         id if subscription(id).is_some() => {
             let result = change_subscriptions(connection, command);
             connection.buffer_pushes().await?;

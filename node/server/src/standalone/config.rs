@@ -1,7 +1,7 @@
 //! [`StandaloneConfig`]: what a node in standalone mode starts with.
 
 use crate::commands::parameters::{self, Change};
-use predis_settings::{OUTPUT_BUFFER, Settings, find_parameter, find_standalone};
+use predis_settings::{OUTPUT_BUFFER, RedisPrimary, Settings, find_parameter, find_standalone};
 use predis_types::Secret;
 use std::collections::BTreeMap;
 
@@ -12,8 +12,12 @@ pub struct StandaloneConfig {
     pub settings: Settings,
     /// Further parameters that CONFIG GET shows and CONFIG SET cannot change, such as `dir`, by their lowercase names.
     pub read_only: BTreeMap<String, String>,
-    /// Whether the user's port replies LOADING until [`super::Standalone::finish_loading`] is called.
+    /// Whether the node starts with an import, which [`super::Standalone::set_importing`] ends.
     pub is_loading: bool,
+    /// The name of the RDB file.
+    pub dbfilename: String,
+    /// The Redis to follow.
+    pub replicaof: Option<RedisPrimary>,
     pub(super) internal_token: Secret,
     pub(super) parameters: Parameters,
 }
@@ -35,6 +39,8 @@ impl StandaloneConfig {
             settings: Settings::default(),
             read_only: BTreeMap::new(),
             is_loading: false,
+            dbfilename: "dump.rdb".to_owned(),
+            replicaof: None,
             internal_token,
             parameters: Parameters(vec![(OUTPUT_BUFFER.name, output_limits)]),
         }

@@ -23,7 +23,10 @@ enum Unwritten {
     /// Those of a type without an order by name, from this position in hash order on.
     From(HashPosition),
     /// Those with names from `first` to `last`. Fields that are appended later are beyond it, so they cost nothing.
-    Named { first: Vec<u8>, last: Vec<u8> },
+    Named {
+        first: Vec<u8>,
+        last: Vec<u8>,
+    },
     None,
 }
 
@@ -60,11 +63,22 @@ impl CollectionWriter {
         let unwritten = match kind.order() {
             _ if count == 0 => Unwritten::None,
             // A stream's entries are its last fields.
-            Order::Name => Unwritten::Named { first: name_at(fields.len() - count), last: name_at(fields.len() - 1) },
+            Order::Name => {
+                Unwritten::Named { first: name_at(fields.len() - count), last: name_at(fields.len() - 1) }
+            }
             _ => Unwritten::From(HashPosition::START),
         };
         let undo = BTreeMap::new();
-        CollectionWriter { kind, shape, expire_at_ms, has_begun: false, unwritten, undo, undo_bytes: 0, stream }
+        CollectionWriter {
+            kind,
+            shape,
+            expire_at_ms,
+            has_begun: false,
+            unwritten,
+            undo,
+            undo_bytes: 0,
+            stream,
+        }
     }
 
     pub(super) fn kind(&self) -> Kind {
@@ -139,8 +153,12 @@ impl CollectionWriter {
             let (page, next) = fields.page(from, count);
             // A collection that has shrunk to a leaf returns all of its fields.
             let is_leaf = matches!(fields, Fields::Leaf(_));
-            let is_unwritten = |(name, _): &Pair<'_>| !is_leaf || HashPosition::of_hash(hasher.hash(name)) >= from;
-            page.into_iter().filter(is_unwritten).filter(is_unchanged).for_each(|field| self.write_field(field, out));
+            let is_unwritten =
+                |(name, _): &Pair<'_>| !is_leaf || HashPosition::of_hash(hasher.hash(name)) >= from;
+            page.into_iter()
+                .filter(is_unwritten)
+                .filter(is_unchanged)
+                .for_each(|field| self.write_field(field, out));
             if let Some(next) = next {
                 return Unwritten::From(next);
             }
@@ -160,7 +178,8 @@ impl CollectionWriter {
         let (first, last) = names.into_inner();
         let start = fields.rank_of(Order::Name, (&first, &[]));
         let end = start.saturating_add(count).min(fields.len());
-        let next = fields.range(end..fields.len()).next().map(|(name, _)| name).filter(|name| *name <= &last[..]);
+        let next =
+            fields.range(end..fields.len()).next().map(|(name, _)| name).filter(|name| *name <= &last[..]);
         let piece = (Included(&first[..]), next.map_or(Unbounded, Excluded));
         let mut old = undo.range::<[u8], _>(piece).filter_map(old_field).peekable();
         for field in fields.range(start..end).take_while(|(name, _)| *name <= &last[..]) {

@@ -171,7 +171,9 @@ impl Feed {
                 }
                 self.edit(key, kind, fields.unwrap_or(Fields::NONE), edit, data.hasher);
                 // Redis deletes a collection that becomes empty between two of the commands, and with it the expiry time.
-                if let Some(at_ms) = old.filter(|_| fields.is_some() && kind != Kind::STREAM).and_then(|entry| entry.expire_at_ms())
+                if let Some(at_ms) = old
+                    .filter(|_| fields.is_some() && kind != Kind::STREAM)
+                    .and_then(|entry| entry.expire_at_ms())
                     && Unpack(edit).any(|(_, value)| value.is_none())
                     && Unpack(edit).any(|(_, value)| value.is_some())
                 {
@@ -212,7 +214,8 @@ impl Feed {
             _ => {
                 let fields: Vec<Field<'_>> = Unpack(edit).collect();
                 let runs = fields.chunk_by(|left, right| left.1.is_some() == right.1.is_some());
-                runs.flat_map(|run| run.chunks(COMMAND_ELEMENTS)).for_each(|run| edit_by_name(out, key, kind, run));
+                runs.flat_map(|run| run.chunks(COMMAND_ELEMENTS))
+                    .for_each(|run| edit_by_name(out, key, kind, run));
             }
         }
     }
@@ -247,20 +250,26 @@ fn edit_by_name(out: &mut Commands, key: &[u8], kind: Kind, run: &[Field<'_>]) {
         (Kind::SET, false) => out.add_with(&[b"SREM", key], &names),
         (Kind::SORTED_SET, true) => {
             let scores: Vec<String> = set().map(|(_, value)| double_text(sorted_set::score(value))).collect();
-            let args: Vec<&[u8]> = scores.iter().zip(names).flat_map(|(score, name)| [score.as_bytes(), name]).collect();
+            let args: Vec<&[u8]> =
+                scores.iter().zip(names).flat_map(|(score, name)| [score.as_bytes(), name]).collect();
             out.add_with(&[b"ZADD", key], &args);
         }
         (Kind::SORTED_SET, false) => out.add_with(&[b"ZREM", key], &names),
         (_, false) => out.add_with(&[b"HDEL", key], &names),
         (_, true) => {
-            let fields: Vec<_> = set().map(|(name, value)| (name, field_expiry::split(kind, value))).collect();
+            let fields: Vec<_> =
+                set().map(|(name, value)| (name, field_expiry::split(kind, value))).collect();
             for same_time in fields.chunk_by(|(_, (left_ms, _)), (_, (right_ms, _))| left_ms == right_ms) {
-                let pairs: Vec<&[u8]> = same_time.iter().flat_map(|(name, (_, value))| [*name, *value]).collect();
+                let pairs: Vec<&[u8]> =
+                    same_time.iter().flat_map(|(name, (_, value))| [*name, *value]).collect();
                 out.add_with(&[b"HSET", key], &pairs);
                 if let (_, (Some(at_ms), _)) = same_time[0] {
                     let names: Vec<&[u8]> = same_time.iter().map(|(name, _)| *name).collect();
                     let count = number(names.len());
-                    out.add_with(&[b"HPEXPIREAT", key, number(at_ms).as_bytes(), b"FIELDS", count.as_bytes()], &names);
+                    out.add_with(
+                        &[b"HPEXPIREAT", key, number(at_ms).as_bytes(), b"FIELDS", count.as_bytes()],
+                        &names,
+                    );
                 }
             }
         }

@@ -74,7 +74,13 @@ pub(super) fn edit(
 }
 
 /// Removes the elements with the ascending `indexes` from a list of `length` elements.
-fn remove(out: &mut Commands, key: &[u8], length: usize, indexes: &[usize], marker: impl FnOnce() -> Vec<u8>) {
+fn remove(
+    out: &mut Commands,
+    key: &[u8],
+    length: usize,
+    indexes: &[usize],
+    marker: impl FnOnce() -> Vec<u8>,
+) {
     let at_head = indexes.iter().zip(0..).take_while(|(index, rank)| *index == rank).count();
     let rest = &indexes[at_head..];
     let at_tail = rest.iter().rev().zip((0..length).rev()).take_while(|(index, rank)| *index == rank).count();

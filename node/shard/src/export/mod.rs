@@ -90,7 +90,11 @@ impl Shard {
     ///
     /// # Errors
     /// See [`SnapshotError`]. The snapshot cannot continue afterwards.
-    pub fn continue_snapshot(&self, snapshot: &Snapshot, size_bytes: usize) -> Result<SnapshotStep, SnapshotError> {
+    pub fn continue_snapshot(
+        &self,
+        snapshot: &Snapshot,
+        size_bytes: usize,
+    ) -> Result<SnapshotStep, SnapshotError> {
         let keyspace = self.tenants.get(snapshot.tenant).ok_or(SnapshotError::Replaced)?;
         let mut known = keyspace.exports.iter().flat_map(|exports| &exports.snapshots);
         if !known.any(|known| known.as_ptr() == Arc::as_ptr(&snapshot.state)) {

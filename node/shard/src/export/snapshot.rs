@@ -99,7 +99,17 @@ impl Snapshot {
             undo_bytes: 0,
             error: None,
         };
-        Snapshot { tenant: cx.tenant, state: Arc::new(Mutex::new(state)), dialect: options.dialect, has_field_expiry }
+        Snapshot {
+            tenant: cx.tenant,
+            state: Arc::new(Mutex::new(state)),
+            dialect: options.dialect,
+            has_field_expiry,
+        }
+    }
+
+    /// Returns true if a hash had expiring fields when the snapshot began.
+    pub fn has_field_expiry(&self) -> bool {
+        self.has_field_expiry
     }
 
     /// Returns the start of the file, to which auxiliary fields and libraries may be added before the first step.
@@ -247,16 +257,21 @@ impl State {
         let mut visited_bytes = 0;
         for entry in page.handles.into_iter().map(|handle| data.entry(Place::from_bits(handle))) {
             // Keys that share a position cannot be separated by a cursor.
-            if visited_bytes >= size_bytes && entries.last().is_some_and(|last| position(last) != position(&entry)) {
+            if visited_bytes >= size_bytes
+                && entries.last().is_some_and(|last| position(last) != position(&entry))
+            {
                 self.cursor = Some(position(&entry));
                 break;
             }
             visited_bytes += entry.key().len();
-            visited_bytes += entry.string_len().unwrap_or_else(|_| entry.record_bytes() + entry.value_memory_bytes());
+            visited_bytes +=
+                entry.string_len().unwrap_or_else(|_| entry.record_bytes() + entry.value_memory_bytes());
             entries.push(entry);
         }
         if !self.handled.is_empty() {
-            entries.retain(|entry| !self.handled.contains(&fingerprint(data.hasher.hash(entry.key()), entry.key())));
+            entries.retain(|entry| {
+                !self.handled.contains(&fingerprint(data.hasher.hash(entry.key()), entry.key()))
+            });
             let ahead = self.cursor.map(|cursor| self.handled.split_off(&(cursor.first_hash(), 0)));
             self.handled = ahead.unwrap_or_default();
         }
@@ -268,7 +283,8 @@ impl State {
         let mut from_device = read_from_device(data, entries.iter().copied())?.into_iter();
         for entry in entries {
             let key = entry.key();
-            let expire_at_ms = entry.expire_at_ms().map(|at_ms| at_ms.saturating_add_signed(self.wall_ahead_ms));
+            let expire_at_ms =
+                entry.expire_at_ms().map(|at_ms| at_ms.saturating_add_signed(self.wall_ahead_ms));
             if let Some(kind) = entry.form().kind()
                 && let Ok(fields) = entry.fields(kind)
             {

@@ -11,8 +11,12 @@ use predis_types::{Database, Rng, SplitMix64, lock};
 use super::rig::{Rig, START_MS, TENANT, cx};
 use crate::{CommandSink, RdbConverter, Snapshot, SnapshotError, SnapshotOptions};
 
-const OPTIONS: SnapshotOptions =
-    SnapshotOptions { dialect: Dialect::Redis, piece_bytes: 600, max_backlog_bytes: usize::MAX, delays_writers: false };
+const OPTIONS: SnapshotOptions = SnapshotOptions {
+    dialect: Dialect::Redis,
+    piece_bytes: 600,
+    max_backlog_bytes: usize::MAX,
+    delays_writers: false,
+};
 
 /// The value and expiry time of each key, by database and name.
 type Contents = BTreeMap<(u64, Vec<u8>), (Object, Option<u64>)>;
@@ -101,7 +105,8 @@ fn load(rig: &mut Rig, file: &[u8]) {
     for record in Reader::open(file).unwrap().in_pieces(PieceSize { elements: 7, bytes: 200 }) {
         let Record::Entry(entry) = record.unwrap() else { continue };
         let database = Database::new(entry.database as i64).unwrap();
-        let effect = converter.convert(database, entry.key, entry.object.unwrap(), entry.piece, entry.expire_at_ms);
+        let effect =
+            converter.convert(database, entry.key, entry.object.unwrap(), entry.piece, entry.expire_at_ms);
         rig.shard.load(&cx!(rig), &[effect.unwrap()], &mut rig.effects);
     }
 }
@@ -242,8 +247,12 @@ fn the_writes_of_a_queue_are_single_commands() {
         rig.call(line);
         rig.shard.end_change(TENANT);
     }
-    let lines: Vec<String> = commands(&sink).iter().map(|args| args.join(&b' ').escape_ascii().to_string()).collect();
-    assert_eq!(lines, ["SELECT 0", "LPUSH l c d", "RPOP l", "XADD x 5-1 f v", "MULTI", "SET a 1", "SET b 2", "EXEC"]);
+    let lines: Vec<String> =
+        commands(&sink).iter().map(|args| args.join(&b' ').escape_ascii().to_string()).collect();
+    assert_eq!(
+        lines,
+        ["SELECT 0", "LPUSH l c d", "RPOP l", "XADD x 5-1 f v", "MULTI", "SET a 1", "SET b 2", "EXEC"]
+    );
     drop(sink);
     rig.call("DEL a");
     rig.shard.end_change(TENANT);
@@ -253,7 +262,8 @@ fn the_writes_of_a_queue_are_single_commands() {
 #[test]
 fn a_snapshot_fails_after_a_flush_or_beyond_its_limit() {
     let mut rig = Rig::new();
-    let fill = |rig: &mut Rig| (0..100).for_each(|number| drop(rig.call(&format!("SET k{number} {number:0100}"))));
+    let fill =
+        |rig: &mut Rig| (0..100).for_each(|number| drop(rig.call(&format!("SET k{number} {number:0100}"))));
     fill(&mut rig);
     let limited = rig.shard.begin_snapshot(&cx!(rig), SnapshotOptions { max_backlog_bytes: 5000, ..OPTIONS });
     let unlimited = rig.shard.begin_snapshot(&cx!(rig), SnapshotOptions { delays_writers: true, ..OPTIONS });

@@ -59,6 +59,8 @@ pub(super) fn danger(spec: &CommandSpec) -> Option<&'static str> {
             "This removes your tenant's scripts from all nodes. EVALSHA fails until they are loaded again."
         }
         Shutdown => "This stops the server.",
+        Replicaof | Slaveof => "This replaces all keys with those of another server, or stops following it.",
+        Migrate => "This sends keys to another server, and deletes them here unless it has the option COPY.",
         ClientKill => "This closes connections of other clients.",
         ClientPause => "This suspends the commands of other clients.",
         ConfigSet => "This changes the configuration of a running server.",

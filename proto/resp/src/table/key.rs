@@ -1,6 +1,6 @@
 //! The command table entries for commands on keys of any type, except those on expiration.
 
-use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Movable, Retry};
+use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Movable, Retry, Role};
 
 /// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
@@ -120,6 +120,15 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Write, Flag::Denyoom])
         .categories(&[Category::Keyspace, Category::Dangerous])
         .key(1, &[KeyFlag::Ow, KeyFlag::Update])
+        .retry(Retry::Ambiguous),
+    CommandSpec::new(CommandId::Migrate, -6, Group::Generic, "2.6.0")
+        .summary("Moves or copies keys to another server")
+        .complexity("O(N), where N is the number of bytes")
+        .flags(&[Flag::Write])
+        .categories(&[Category::Keyspace, Category::Dangerous])
+        .key(3, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete])
+        .movable(Movable::Migrated)
+        .role(Role::Admin)
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Move, 3, Group::Generic, "1.0.0")
         .summary("Moves a key to another database")

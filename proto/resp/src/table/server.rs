@@ -97,6 +97,32 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .summary("Stops the node in standalone mode, and otherwise fails")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::NoMulti, Flag::AllowBusy, Flag::Noscript, Flag::Loading, Flag::Stale]),
+    CommandSpec::new(CommandId::Sync, 1, Group::Server, "1.0.0")
+        .summary("Sends the tenant's keys as an RDB file and then its writes, in standalone mode")
+        .complexity("O(N), where N is the number of keys")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::NoMulti])
+        .role(Role::Admin),
+    CommandSpec::new(CommandId::Psync, -3, Group::Server, "2.8.0")
+        .summary("Begins a full sync of a Redis replica, in standalone mode")
+        .complexity("O(N), where N is the number of keys")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::NoMulti])
+        .role(Role::Admin),
+    CommandSpec::new(CommandId::Replconf, -1, Group::Server, "3.0.0")
+        .summary("Sets the options of a following SYNC or PSYNC")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale, Flag::AllowBusy])
+        .role(Role::Admin),
+    CommandSpec::new(CommandId::Replicaof, 3, Group::Server, "5.0.0")
+        .summary("Makes a standalone server a read-only replica of a Redis, or ends that")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Stale])
+        .role(Role::Admin),
+    CommandSpec::new(CommandId::Slaveof, 3, Group::Server, "1.0.0")
+        .summary("Makes a standalone server a read-only replica of a Redis, or ends that")
+        .complexity("O(1)")
+        .deprecated("5.0.0", "`REPLICAOF`")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Stale])
+        .role(Role::Admin),
     CommandSpec::new(CommandId::Module, -2, Group::Server, "4.0.0")
         .summary("A container for commands on modules")
         .complexity("Depends on the subcommand")

@@ -61,7 +61,7 @@ impl Batch<'_> {
     ) -> Result<Option<SuspendedScript>, Rejection> {
         let caller = Caller { tracked_reader: command.tracked_reader, ..self.caller };
         let partition = command.partition;
-        let read_only = self.executor.partitions.write_gate().reason();
+        let read_only = self.executor.partitions.read_only_reason(&self.caller);
         let writes = command.request.command.may_write() && counts_as_write(&program, read_only);
         let mut paused = None;
         let start = |operation: &mut Operation<'_>| {

@@ -30,7 +30,10 @@ impl DevicePut<'_> {
     /// Stores the rows at `indexes` in order until one cannot be stored in this way, and returns how many were.
     fn store(&self, operation: &mut Operation<'_>, indexes: &[usize], copies: &mut Ticket) -> usize {
         // A replica, a backup, an export or a subscriber needs the value in host memory.
-        if operation.effects.draft.is_some() || operation.effects.recorded.is_some() || operation.shard.has_exports() {
+        if operation.effects.draft.is_some()
+            || operation.effects.recorded.is_some()
+            || operation.shard.has_exports()
+        {
             return 0;
         }
         let Operation { shard, cx, effects, .. } = operation;

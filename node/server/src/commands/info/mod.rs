@@ -15,6 +15,7 @@ pub(super) use other_nodes::reset_on_primary;
 use super::{Request, is_keyword, verbatim};
 use bytes::Bytes;
 use other_nodes::OtherNodes;
+pub(super) use other_nodes::primary_info;
 use predis_resp::Reply;
 use std::fmt::Write;
 
@@ -81,7 +82,7 @@ static SECTIONS: [Section; 14] = [
         name: "replication",
         heading: "Replication",
         is_default: true,
-        write: Writer::Local(node::replication),
+        write: Writer::Combined(node::replication),
     },
     Section {
         needs_cluster_scope: true,

@@ -1,7 +1,7 @@
 //! The INFO sections on the node's state: server, clients, memory, replication, cpu and cluster.
 
 use super::{Fields, OtherNodes, Request, human_size};
-use crate::commands::{cluster, connection, parameters};
+use crate::commands::{cluster, connection, parameters, replication};
 use crate::process;
 use crate::session::ListenerKind;
 use predis_script::REDIS_VERSION;
@@ -96,14 +96,38 @@ pub(super) fn memory(request: &Request<'_>, others: &OtherNodes, fields: &mut Fi
 }
 
 /// Writes the `replication` section.
-pub(super) fn replication(request: &Request<'_>, fields: &mut Fields) {
-    let engine = &request.server.context.engine;
-    fields.put("role", "master");
-    fields.put("connected_slaves", engine.replication.replica_count());
+pub(super) fn replication(request: &Request<'_>, others: &OtherNodes, fields: &mut Fields) {
+    let context = &request.server.context;
+    let engine = &context.engine;
+    let mut link_offset = None;
+    if let Some(primary) = replication::followed_redis(request) {
+        fields.put("role", "slave");
+        fields.put("master_host", primary.host);
+        fields.put("master_port", primary.port);
+        for (name, value) in replication::link_fields(request, others.replication.as_deref()) {
+            link_offset = link_offset.or(value.parse().ok().filter(|_| name == "slave_repl_offset"));
+            fields.put(name, value);
+        }
+        fields.put("slave_read_only", 1);
+    } else {
+        fields.put("role", "master");
+    }
+    let (redis_replicas, feed_offset) = replication::replicas_and_offset(request);
+    fields.put("connected_slaves", engine.replication.replica_count() + redis_replicas.len());
+    for (index, replica) in redis_replicas.iter().enumerate() {
+        let (ip, port, offset) = (replica.addr.ip(), replica.addr.port(), replica.offset);
+        let state = if replica.is_online { "online" } else { "send_bulk" };
+        let lag_s = context.clock.mono_us().saturating_sub(replica.acknowledged_us) / 1_000_000;
+        fields.put(
+            &format!("slave{index}"),
+            format_args!("ip={ip},port={port},state={state},offset={offset},lag={lag_s}"),
+        );
+    }
     fields.put("master_failover_state", "no-failover");
     let progress = engine.replication.progress();
-    // These figures are aggregated over partitions, because a node is the primary of some and a replica of others.
-    fields.put("master_repl_offset", progress.offset);
+    // The offset counts bytes while Redis's replication is in use, and otherwise changes. These and the following figures are
+    // aggregated over partitions, because a node is the primary of some and a replica of others.
+    fields.put("master_repl_offset", feed_offset.or(link_offset).unwrap_or(progress.offset));
     fields.put("replication_lag_max", progress.lag);
     fields.put("copies_being_made", progress.full_syncs);
     // The remaining fields describe the replicas on this node. The staleness is that of the most stale readable

@@ -4,6 +4,7 @@
 //! release understands that, so this also works during a rolling upgrade.
 
 use super::Request;
+use crate::commands::replication::followed_redis;
 use crate::{error::Error, session::ListenerKind};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -38,6 +39,8 @@ pub(super) struct OtherNodes {
     pub(super) databases: [DatabaseTotals; Database::COUNT],
     /// Set if the tenant is colocated on another node. These figures replace this node's own.
     pub(super) primary: Option<PrimaryFigures>,
+    /// The `replication` section of the primary, if the tenant follows a Redis and the primary is another node.
+    pub(super) replication: Option<String>,
     /// The number of partitions whose keys are missing, because they have no primary or it did not reply. `None` if the
     /// requested sections only describe this node.
     pub(super) missing_partitions: Option<usize>,
@@ -47,6 +50,9 @@ impl OtherNodes {
     /// Asks the other primaries, if the client uses the proxy endpoint and one of the requested sections needs them.
     pub(super) async fn query(request: &Request<'_>, is_requested: impl Fn(&str) -> bool) -> OtherNodes {
         let mut others = OtherNodes::default();
+        if is_requested("replication") && followed_redis(request).is_some() {
+            others.replication = primary_info(request, &["replication"]).await;
+        }
         let colocated = request.session.colocated_partition();
         let sections: &[&str] =
             if colocated.is_some() { &["keyspace", "memory", "stats"] } else { &["keyspace"] };
@@ -108,17 +114,26 @@ impl PrimaryFigures {
 /// # Errors
 /// The primary does not confirm the reset in time.
 pub(crate) async fn reset_on_primary(request: &Request<'_>) -> Result<(), Error> {
-    let context = &request.server.context;
-    let partition =
-        request.session.colocated_partition().filter(|_| request.session.listener == ListenerKind::Proxy);
-    let primary = partition.and_then(|partition| context.topology.load().primary(partition));
-    let Some(primary) = primary.filter(|primary| *primary != context.node()) else { return Ok(()) };
+    let Some(primary) = other_primary(request) else { return Ok(()) };
     match call_node(request, primary, vec!["CONFIG".into(), "RESETSTAT".into()]).await {
         Some(reply) if !reply.is_error() => Ok(()),
         _ => Err(Error::Message(
             "this node's statistics were reset, but the primary did not confirm its reset",
         )),
     }
+}
+
+/// Returns some sections of the INFO of a colocated tenant's primary, if the client uses the proxy endpoint and the primary is
+/// another node that replies in time.
+pub(crate) async fn primary_info(request: &Request<'_>, sections: &'static [&'static str]) -> Option<String> {
+    query_node(request, other_primary(request)?, sections).await
+}
+
+fn other_primary(request: &Request<'_>) -> Option<NodeId> {
+    let context = &request.server.context;
+    let partition =
+        request.session.colocated_partition().filter(|_| request.session.listener == ListenerKind::Proxy)?;
+    context.topology.load().primary(partition).filter(|primary| *primary != context.node())
 }
 
 /// Returns another node's reply to a command, or `None` if there is none in time.

@@ -76,7 +76,15 @@ fn translate_entries(
     if head != new_head {
         let Head { last, max_deleted, added } = new_head;
         let added = number(added);
-        out.add(&[b"XSETID", key, &text(last), b"ENTRIESADDED", added.as_bytes(), b"MAXDELETEDID", &text(max_deleted)]);
+        out.add(&[
+            b"XSETID",
+            key,
+            &text(last),
+            b"ENTRIESADDED",
+            added.as_bytes(),
+            b"MAXDELETEDID",
+            &text(max_deleted),
+        ]);
     }
     Ok(added)
 }
@@ -109,7 +117,9 @@ fn translate_groups(
             Change::Pending { group, id, pending: Some(pending) } => {
                 // XCLAIM would drop a pending entry whose message has been deleted.
                 if old.entry(id).is_none() && added.binary_search(&id).is_err() {
-                    old.pending(group, id).filter(|old| old.consumer == pending.consumer).ok_or(Untranslatable)?;
+                    old.pending(group, id)
+                        .filter(|old| old.consumer == pending.consumer)
+                        .ok_or(Untranslatable)?;
                     continue;
                 }
                 let time = number(pending.delivered_ms);

@@ -102,7 +102,8 @@ impl StreamWriter {
             || self.nodes_left > 1 && self.node_bytes >= MAX_NODE_BYTES;
         if is_full {
             let usual_names = self.usual_names.as_deref();
-            let entries: Vec<_> = self.node.iter().map(|(id, entry)| (*id, contents_of(usual_names, entry))).collect();
+            let entries: Vec<_> =
+                self.node.iter().map(|(id, entry)| (*id, contents_of(usual_names, entry))).collect();
             out.stream_node(&entries);
             self.entries_left -= self.node.len();
             self.nodes_left -= 1;
@@ -127,12 +128,18 @@ pub(crate) struct EarlierPieces {
 impl EarlierPieces {
     pub(in crate::types) fn of(fields: Fields<'_>) -> EarlierPieces {
         let stream = Stream(fields);
-        EarlierPieces { usual_names: stream.usual_names().map(Short::from_slice), last_id: stream.head().last }
+        EarlierPieces {
+            usual_names: stream.usual_names().map(Short::from_slice),
+            last_id: stream.head().last,
+        }
     }
 }
 
 /// Returns the packed fields of a stream or of its next piece, and updates `earlier`.
-pub(in crate::types) fn import(stream: &rdb::Stream, earlier: &mut EarlierPieces) -> Result<Vec<u8>, CommandError> {
+pub(in crate::types) fn import(
+    stream: &rdb::Stream,
+    earlier: &mut EarlierPieces,
+) -> Result<Vec<u8>, CommandError> {
     let mut edit = Edit::default();
     // A piece that arrives a second time must not take the stream's last id back.
     if stream.last_id >= earlier.last_id {

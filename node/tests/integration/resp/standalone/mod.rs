@@ -133,6 +133,8 @@ impl Launch {
             disk: disk.clone(),
             data_directory: disk.clone(),
             log_directory: Arc::new(self.log),
+            rdb_directory: disk.clone(),
+            scratch_directory: Arc::new(MemoryDirectory::default()),
             worker: Arc::new(system::Threads),
             control: Some(ControlRuntime::start().unwrap()),
             device: None,

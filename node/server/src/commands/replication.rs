@@ -1,0 +1,115 @@
+//! REPLICAOF and ROLE, and the fields of INFO that concern Redis's replication.
+
+use super::{Request, info::primary_info};
+use crate::error::Error;
+use crate::redis_replicas::ReplicaSummary;
+use crate::standalone::redis_primary::{self, LinkPhase, LinkStatus};
+use predis_resp::Reply;
+use predis_settings::RedisPrimary;
+use predis_types::lock;
+
+/// The INFO fields that describe the link. A node that is not the primary takes them from the primary's INFO.
+const LINK_FIELDS: [&str; 7] = [
+    "master_link_status",
+    "master_last_io_seconds_ago",
+    "master_sync_in_progress",
+    "slave_read_repl_offset",
+    "slave_repl_offset",
+    "master_link_down_since_seconds",
+    "master_link_error",
+];
+
+/// Executes `REPLICAOF host port` and `REPLICAOF NO ONE`.
+pub(super) async fn replicaof(request: &Request<'_>) -> Result<Reply, Error> {
+    let context = &request.server.context;
+    let standalone = context.standalone.as_ref().ok_or(Error::Message(
+        "REPLICAOF not allowed in cluster mode. To copy a running Redis, use `predis ctl import`",
+    ))?;
+    request.require_cluster_scope()?;
+    let [host, port] = [1, 2].map(|index| String::from_utf8_lossy(&request.args[index]));
+    let primary = RedisPrimary::parse(&host, &port).map_err(Error::Message)?;
+    if let Some(primary) = &primary {
+        let settings = standalone.settings().clone();
+        let checked = redis_primary::ensure_is_redis(&*context.external_connector, &settings, primary).await;
+        checked.map_err(|message| Error::Raw(format!("ERR {message}")))?;
+    }
+    let has_changed = request.propose(|state| {
+        if primary.is_some() {
+            redis_primary::ensure_supported(state).map_err(|reason| request.failure(&reason))?;
+        }
+        Ok(redis_primary::action_to_follow(state, primary.as_ref()))
+    });
+    let is_repeated = !has_changed.await? && primary.is_some();
+    Ok(if is_repeated { Reply::simple("OK Already connected to specified master") } else { Reply::ok() })
+}
+
+/// Returns the Redis that the client's tenant follows, if there is one.
+pub(super) fn followed_redis(request: &Request<'_>) -> Option<RedisPrimary> {
+    let context = &request.server.context;
+    let follows = context.engine.partitions.tuning.follows_redis(request.session.tenant());
+    follows.then(|| redis_primary::configured(&context.meta.published().state))?
+}
+
+/// Returns the Redis replicas of the client's tenant on this node, and the offset of its replication stream.
+pub(super) fn replicas_and_offset(request: &Request<'_>) -> (Vec<ReplicaSummary>, Option<u64>) {
+    let feed = request.server.redis_replicas.feed(request.session.tenant());
+    feed.map(|feed| (feed.replicas(), Some(feed.offset()))).unwrap_or_default()
+}
+
+/// Returns the names and values of the fields that describe the link. `primary_info` is the INFO of the partition's primary, if
+/// that is another node.
+pub(super) fn link_fields(request: &Request<'_>, primary_info: Option<&str>) -> Vec<(&'static str, String)> {
+    let context = &request.server.context;
+    if let Some(info) = primary_info {
+        let find = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        return LINK_FIELDS.into_iter().filter_map(|name| Some((name, find(name)?.to_owned()))).collect();
+    }
+    let status = context.standalone.as_ref().map(|standalone| lock(&standalone.link).clone());
+    let LinkStatus { phase, offset, active_us, error } = status.unwrap_or_default();
+    let is_up = phase == LinkPhase::Up;
+    let idle_s = active_us
+        .map_or(-1, |active_us| (context.clock.mono_us().saturating_sub(active_us) / 1_000_000) as i64);
+    let values = [
+        Some(if is_up { "up" } else { "down" }.to_owned()),
+        Some(if is_up { idle_s } else { -1 }.to_string()),
+        Some(u8::from(phase == LinkPhase::Syncing).to_string()),
+        Some(offset.to_string()),
+        Some(offset.to_string()),
+        (!is_up).then(|| idle_s.to_string()),
+        error.filter(|_| request.has_cluster_scope()).map(|error| error.replace(['\r', '\n'], " ")),
+    ];
+    LINK_FIELDS.into_iter().zip(values).filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
+/// Executes ROLE.
+pub(super) async fn role(request: &Request<'_>) -> Reply {
+    let Some(RedisPrimary { host, port }) = followed_redis(request) else {
+        let (replicas, offset) = replicas_and_offset(request);
+        let describe = |replica: &ReplicaSummary| {
+            let texts =
+                [replica.addr.ip().to_string(), replica.addr.port().to_string(), replica.offset.to_string()];
+            Reply::Array(texts.into_iter().map(Reply::bulk).collect())
+        };
+        let online = replicas.iter().filter(|replica| replica.is_online).map(describe).collect();
+        return Reply::Array(vec![
+            Reply::text("master"),
+            Reply::Integer(offset.unwrap_or(0) as i64),
+            Reply::Array(online),
+        ]);
+    };
+    let fields = link_fields(request, primary_info(request, &["replication"]).await.as_deref());
+    let field = |wanted| fields.iter().find(|(name, _)| *name == wanted).map_or("", |(_, value)| value);
+    let (state, offset) = match (field("master_link_status"), field("master_sync_in_progress")) {
+        ("up", _) => ("connected", field("slave_repl_offset").parse().unwrap_or(0)),
+        (_, "1") => ("sync", -1),
+        _ => ("connect", -1),
+    };
+    let port = Reply::Integer(port.into());
+    Reply::Array(vec![
+        Reply::text("slave"),
+        Reply::bulk(host),
+        port,
+        Reply::text(state),
+        Reply::Integer(offset),
+    ])
+}

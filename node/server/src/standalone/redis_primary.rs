@@ -1,0 +1,105 @@
+//! What the server knows of the Redis that it follows: the setting, how to connect, and the state of the link.
+//!
+//! The setting is part of the cluster metadata, so that every node rejects writes and a new primary resumes the replication. The
+//! link itself is a task of the node.
+
+use super::Settings;
+use predis_io::Connector;
+use predis_meta::{Action, ClusterState, Expect};
+use predis_psync::{Endpoint, Link, Tls};
+use predis_settings::{REPLICAOF, RedisPrimary};
+
+/// The first version of the cluster metadata in which all members reject writes while they follow a Redis.
+const METADATA_VERSION: u32 = 8;
+
+/// Returns the Redis that the default tenant follows, if there is one.
+pub fn configured(state: &ClusterState) -> Option<RedisPrimary> {
+    let (host, port) = state.config().get(REPLICAOF.name)?.split_once(' ')?;
+    RedisPrimary::parse(host, port).ok()?
+}
+
+/// Returns the change that makes the default tenant follow `primary`, or no server. Returns `None` if it already does.
+pub(crate) fn action_to_follow(state: &ClusterState, primary: Option<&RedisPrimary>) -> Option<Action> {
+    let value = primary.map(RedisPrimary::to_string);
+    let key = REPLICAOF.name.to_owned();
+    (configured(state).as_ref() != primary).then_some(Action::SetConfig { key, value, expect: Expect::Any })
+}
+
+/// Checks that every member would honour the setting.
+pub(crate) fn ensure_supported(state: &ClusterState) -> Result<(), &'static str> {
+    let is_supported = state.nodes().len() == 1 || state.metadata_version() >= METADATA_VERSION;
+    if is_supported { Ok(()) } else { Err("it cannot be used until all nodes are upgraded") }
+}
+
+/// Returns the address of `primary` with the credentials that `settings` have for it.
+///
+/// # Errors
+/// The TLS file that cannot be used.
+pub fn endpoint(settings: &Settings, primary: &RedisPrimary) -> Result<Endpoint, String> {
+    let client_identity =
+        settings.tls_client_cert_file.as_deref().zip(settings.tls_client_key_file.as_deref());
+    let identity =
+        client_identity.or(settings.tls_cert_file.as_deref().zip(settings.tls_key_file.as_deref()));
+    let tls = settings.tls_replication.then(|| Tls::read(settings.tls_ca_cert_file.as_deref(), identity));
+    Ok(Endpoint {
+        addr: primary.addr(),
+        // As in Redis, a user without a password is not used.
+        user: settings.primary_user.clone().filter(|_| settings.primary_password.is_some()),
+        password: settings.primary_password.as_ref().map(super::Password::expose),
+        tls: tls.transpose()?,
+    })
+}
+
+/// Returns the message for a source that is a Predis.
+pub fn use_join_instead(primary: &RedisPrimary) -> String {
+    let addr = primary.addr();
+    format!(
+        "{addr} is a Predis, and REPLICAOF follows only Redis and Valkey. To add a replica that can take over, start a node \
+         with --join {addr}"
+    )
+}
+
+/// Checks that `primary` is not a Predis. A server that cannot be reached at once passes, because it may be started later.
+///
+/// # Errors
+/// The message that recommends `--join`.
+pub async fn ensure_is_redis(
+    connector: &dyn Connector,
+    settings: &Settings,
+    primary: &RedisPrimary,
+) -> Result<(), String> {
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
+    let is_predis = async {
+        let endpoint = endpoint(settings, primary).ok()?;
+        Link::connect(connector, &endpoint).await.ok()?.is_predis().await.ok()
+    };
+    match tokio::time::timeout(TIMEOUT, is_predis).await {
+        Ok(Some(true)) => Err(use_join_instead(primary)),
+        _ => Ok(()),
+    }
+}
+
+/// How far the link to the Redis has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LinkPhase {
+    /// There is no connection.
+    #[default]
+    Down,
+    /// A snapshot is being received or loaded.
+    Syncing,
+    /// Commands are being applied.
+    Up,
+}
+
+/// The state of the link, on the node that has it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LinkStatus {
+    /// How far it has come.
+    pub phase: LinkPhase,
+    /// The Redis's offset up to which its commands have been applied.
+    pub offset: u64,
+    /// When the last command arrived, in microseconds of the monotonic clock. `None` if the link has never been up.
+    pub active_us: Option<u64>,
+    /// Why the last attempt has ended. It is cleared when the link is up.
+    pub error: Option<String>,
+}
