@@ -13,11 +13,19 @@ NO_SAVE = ["--save", ""]
 
 @pytest.mark.quick
 @pytest.mark.parametrize("damage", DAMAGES)
-def test_a_standalone_server_refuses_to_start_until_its_snapshot_is_whole(lab, damage):
+@pytest.mark.parametrize("has_segments", [False, True])
+def test_a_standalone_server_refuses_to_start_until_its_snapshot_is_whole(lab, damage, has_segments):
     node = lab.standalone()
+    if has_segments:
+        node.ctl("tenants", "create", "shop", "--placement", "colocated")
+        node.connect(**node.create_user("ann", "--tenant", "shop", "--role", "read_write")).set("cart", 1)
     fill(node.client, 600, size=10_000)
     node.stop()
     for path in snapshot_files(node):
+        # The RDB file is complete without the index, and removing it is how Redis is told to start empty.
+        is_rdb = path.name == "dump.rdb"
+        if (damage == "missing" and (is_rdb or not has_segments)) or (is_rdb and has_segments):
+            continue
         whole = path.read_bytes()
         DAMAGES[damage](path)
         error = node.failed_start()
@@ -25,6 +33,14 @@ def test_a_standalone_server_refuses_to_start_until_its_snapshot_is_whole(lab, d
         path.unlink(missing_ok=True)
         path.write_bytes(whole)
     assert missing_keys(node.start().client, 600, size=10_000) == 0
+
+
+@pytest.mark.quick
+def test_the_rdb_file_is_loaded_without_its_index(standalone):
+    fill(standalone.client, 100)
+    standalone.stop()
+    (standalone.data_dir / "keys").unlink()
+    assert missing_keys(standalone.start().client, 100) == 0
 
 
 @pytest.mark.quick
@@ -103,7 +119,7 @@ def test_a_member_without_its_identity_sets_its_files_aside_and_joins_again(lab,
     nodes.settle()
     assert missing_keys(node.client, 1000) == 0
     node.stop()
-    assert kept <= contents(node.data_dir)
+    assert kept <= contents(node.directory)
 
 
 @pytest.mark.quick

@@ -1,4 +1,4 @@
-"""`predis ctl import` accepts the bytes that tools leave around an RDB file, but not commands after it."""
+"""`predis ctl import` accepts the bytes that tools leave around an RDB file, and replays commands after it."""
 
 import pytest
 
@@ -20,10 +20,9 @@ def test_a_framed_file_is_imported(lab, framing):
     assert node.client.get("k") == "v"
 
 
-def test_an_append_only_file_with_an_rdb_preamble_is_rejected(lab):
+def test_the_commands_after_an_rdb_preamble_are_imported(lab):
     node = lab.node("server").start()
     path = lab.directory / "framed.rdb"
-    path.write_bytes(RDB + encode("SET", "k", "newer"))
-    with pytest.raises(ChildProcessError, match="append-only file"):
-        node.ctl("import", path)
-    assert node.client.dbsize() == 0
+    path.write_bytes(RDB + encode("APPEND", "k", "+newer"))
+    node.ctl("import", path)
+    assert node.client.get("k") == "v+newer"

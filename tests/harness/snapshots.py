@@ -5,7 +5,8 @@ import os
 
 def snapshot_files(node):
     """Returns the files of a node's saved keys, the smallest first."""
-    return sorted((path for path in node.data_dir.glob("keys*") if path.stat().st_size), key=lambda path: path.stat().st_size)
+    paths = [*node.data_dir.glob("keys*"), *node.directory.glob("dump.rdb")]
+    return sorted((path for path in paths if path.stat().st_size), key=lambda path: path.stat().st_size)
 
 
 def snapshot_bytes(node):

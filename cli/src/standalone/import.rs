@@ -138,6 +138,7 @@ impl Import {
         let Import { rdb, source } = self;
         let running = status.running().context("the node has stopped serving")?;
         let storage = &running.serving.storage;
+        rdb::wait_until_primary(storage).await;
         let (file, origin) = match &source {
             Source::Nothing => (None, rdb.to_string()),
             Source::RdbFile => (Some(rdb.clone()), rdb.to_string()),

@@ -136,7 +136,7 @@ impl Status {
         self.running.load_full()
     }
 
-    /// Like [`Pages::ready`], but also succeeds if a failing disk has made the node read-only.
+    /// Like [`Pages::ready`], but also succeeds during an import, and if a failing disk has made the node read-only.
     ///
     /// # Errors
     /// Describes what the node is waiting for.
@@ -200,6 +200,9 @@ impl Pages for Status {
     fn ready(&self) -> Result<(), String> {
         if let Some(problem) = self.running().and_then(|running| agent::disk_problem(&running.serving)) {
             return Err(problem);
+        }
+        if self.standalone().is_some_and(|standalone| standalone.is_importing()) {
+            return Err("loading an RDB file".to_owned());
         }
         self.started()
     }

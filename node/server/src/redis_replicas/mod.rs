@@ -17,7 +17,7 @@ pub(crate) use sync::serve;
 use predis_types::{TenantId, lock};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Mutex, Weak, atomic::AtomicU64},
 };
 use tokio::sync::Semaphore;
 
@@ -33,6 +33,8 @@ pub(crate) struct RedisReplicas {
     feeds: Mutex<BTreeMap<TenantId, Weak<Feed>>>,
     connections: Semaphore,
     snapshots: Semaphore,
+    /// The number of syncs that have begun.
+    pub(crate) full_syncs: AtomicU64,
 }
 
 impl Default for RedisReplicas {
@@ -41,6 +43,7 @@ impl Default for RedisReplicas {
             feeds: Mutex::default(),
             connections: Semaphore::new(MAX_REPLICAS),
             snapshots: Semaphore::new(MAX_SNAPSHOTS),
+            full_syncs: AtomicU64::new(0),
         }
     }
 }

@@ -53,6 +53,7 @@ pub(crate) async fn serve(connection: &mut Connection, id: CommandId) -> io::Res
         return Ok(Error::Raw(format!("ERR this server already has {MAX_REPLICAS} Redis replicas")));
     };
     connection.flush().await?;
+    server.redis_replicas.full_syncs.fetch_add(1, Relaxed);
     session.is_replica.store(true, Relaxed);
     session.suspend_idle_timer();
     let options = connection.replica_options.take().map(|options| *options).unwrap_or_default();

@@ -12,13 +12,16 @@ use predis_io::Disk;
 use predis_server::{Server, append_log};
 use predis_shard::{Effect, ExpiredKeys, RdbContents};
 use predis_types::TenantId;
-use std::sync::atomic::Ordering::Relaxed;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 /// The file in the data directory that marks an unfinished import.
 pub const IMPORT_MARKER: &str = "import-pending";
 
 /// The author of an import's changes in the audit log.
 const ACTOR: &str = "import";
+
+/// How often an import checks whether it can begin.
+const PRIMARY_POLL: Duration = Duration::from_millis(2);
 
 /// How often progress is logged, in microseconds.
 const PROGRESS_PERIOD_US: u64 = 5_000_000;
@@ -68,6 +71,13 @@ pub async fn end_import(serving: &NodeStorage) -> Result<(), String> {
     let synced = append_log::sync_all(serving).await;
     synced.map_err(|reason| format!("cannot write the keys to the append-only log: {reason}"))?;
     serving.saves.directory.remove(IMPORT_MARKER).await.map_err(|error| error.to_string())
+}
+
+/// Waits until this node is the default tenant's primary, as the only member of a cluster soon is.
+pub async fn wait_until_primary(serving: &NodeStorage) {
+    while default_partition(serving).is_some() && execute(serving, KeyspaceCommand::Len).await.is_err() {
+        tokio::time::sleep(PRIMARY_POLL).await;
+    }
 }
 
 /// Deletes the default tenant's keys and functions, and loads those of `file` if there is one. This node must be their primary.

@@ -15,7 +15,9 @@ mod read;
 mod record;
 pub(super) mod write;
 
-pub use import::{IMPORT_MARKER, Verified, adopt, begin_import, end_import, replace_keys, verify};
+pub use import::{
+    IMPORT_MARKER, Verified, adopt, begin_import, end_import, replace_keys, verify, wait_until_primary,
+};
 pub use record::{FileState, inspect, is_recorded};
 
 pub(super) use read::RdbReader;

@@ -2,6 +2,7 @@
 
 use super::{Fields, OtherNodes, Request};
 use predis_resp::CommandId;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Writes the `stats` section: the tenant's counters, and the node's totals if the user has cluster scope.
 pub(super) fn stats(request: &Request<'_>, others: &OtherNodes, fields: &mut Fields) {
@@ -11,6 +12,7 @@ pub(super) fn stats(request: &Request<'_>, others: &OtherNodes, fields: &mut Fie
     };
     if request.has_cluster_scope() {
         node_totals(request, fields);
+        fields.put("sync_full", request.server.redis_replicas.full_syncs.load(Relaxed));
     }
     fields.put("expired_keys", counters.expired);
     fields.put("evicted_keys", counters.evicted);
