@@ -281,3 +281,17 @@ def test_migrate_replies_as_redis_does(lab, standalone):
         return found, target.client.get("taken"), target.client.ttl("b") > 900
 
     assert replies(standalone) == replies(Server(lab, "redis"))
+
+
+@pytest.mark.quick
+def test_passwords_for_other_servers_stay_out_of_the_diagnostics(standalone):
+    client = standalone.client
+    client.config_set("slowlog-log-slower-than", 0)
+    with standalone.connect().monitor() as monitor:
+        client.config_set("masterauth", "hush")
+        for option in [["AUTH", "hush"], ["AUTH2", "ann", "hush"]]:
+            assert client.execute_command("MIGRATE", "127.0.0.1", standalone.port, "", 0, 100, *option, "KEYS", "a") == "NOKEY"
+        client.echo("done")
+        seen = list(iter(lambda: monitor.next_command()["command"], "ECHO done"))
+    assert "MIGRATE" in str(client.slowlog_get(20))
+    assert "hush" not in f"{seen} {client.slowlog_get(20)} {standalone.log()} {standalone.ctl('audit')}"

@@ -148,10 +148,7 @@ fn tuning_is_listed_without_secrets() {
                 cluster-enabled no\nreplicaof no one\ntls-ciphers DEFAULT";
     let conf = read(&[], text).unwrap();
     let ignored: Vec<String> = conf.ignored.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    assert_eq!(
-        ignored,
-        ["hz=20", "lazyfree-lazy-expire=yes", "masterauth=", "oom-score-adj-values=0 200 800"]
-    );
+    assert_eq!(ignored, ["hz=20", "lazyfree-lazy-expire=yes", "oom-score-adj-values=0 200 800"]);
     assert_eq!(conf.warnings.len(), 1);
     assert!(conf.warnings[0].starts_with("standard input, line 7: tls-ciphers: has no effect"));
 }
@@ -160,7 +157,6 @@ fn tuning_is_listed_without_secrets() {
 fn unkept_promises_are_all_rejected_with_an_alternative() {
     let cases = [
         ("loadmodule /a.so", "Lua"),
-        ("replicaof 127.0.0.1 6379", "--join"),
         ("rename-command FLUSHALL \"\"", "predis ctl users"),
         ("aclfile users.acl", "requirepass"),
         ("cluster-enabled yes", "predis server"),

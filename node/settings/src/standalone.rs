@@ -379,9 +379,10 @@ mod tests {
         });
         assert_eq!(
             shown.collect::<Vec<_>>().join(","),
-            "bind=* -::*,databases=16,loglevel=notice,port=6379,protected-mode=yes,requirepass=,\
-             save=3600 1 300 100 60 10000,stop-writes-on-bgsave-error=yes,tcp-keepalive=300,\
-             tls-auth-clients=yes,tls-ca-cert-file=,tls-cert-file=,tls-key-file=,tls-port=0"
+            "bind=* -::*,databases=16,loglevel=notice,masterauth=,masteruser=,port=6379,protected-mode=yes,\
+             rdb-dialect=auto,requirepass=,save=3600 1 300 100 60 10000,stop-writes-on-bgsave-error=yes,\
+             tcp-keepalive=300,tls-auth-clients=yes,tls-ca-cert-file=,tls-cert-file=,tls-client-cert-file=,\
+             tls-client-key-file=,tls-key-file=,tls-port=0,tls-replication=no"
         );
     }
 

@@ -40,7 +40,9 @@ impl Link {
         let line = self.line().await?;
         let resync = match (&line.split(' ').collect::<Vec<_>>()[..], known) {
             (["+FULLRESYNC", id, offset], _) => {
-                offset.parse().ok().map(|offset| Resync::Full(Position { id: (*id).to_owned(), offset }))
+                // Redis's offsets are signed, and a higher one would leave no range for the commands.
+                let offset = offset.parse::<i64>().ok().and_then(|offset| u64::try_from(offset).ok());
+                offset.map(|offset| Resync::Full(Position { id: (*id).to_owned(), offset }))
             }
             (["+CONTINUE"], Some(known)) => Some(Resync::Partial(known.clone())),
             (["+CONTINUE", id], Some(known)) => {

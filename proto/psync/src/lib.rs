@@ -7,6 +7,8 @@
 
 mod download;
 mod feed;
+#[cfg(test)]
+mod fuzz;
 mod interpreter;
 mod link;
 mod tls;

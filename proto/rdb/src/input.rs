@@ -129,6 +129,7 @@ impl<R: Read> Input<R> {
     }
 
     /// An item that becomes part of the object.
+    #[inline]
     pub(crate) fn keep(&mut self, item: Item<'_>) -> Result<Vec<u8>, Error> {
         let text = item.text();
         self.charge_bytes(text.len())?;
@@ -136,14 +137,16 @@ impl<R: Read> Input<R> {
     }
 
     fn charge_bytes(&mut self, count: usize) -> Result<(), Error> {
-        self.bytes_left = self.bytes_left.checked_sub(count).ok_or(TOO_MANY_BYTES)?;
+        let Some(left) = self.bytes_left.checked_sub(count) else { return Err(TOO_MANY_BYTES) };
+        self.bytes_left = left;
         Ok(())
     }
 
     /// Counts elements before they are made.
     pub(crate) fn charge(&mut self, count: u64) -> Result<(), Error> {
         let left = usize::try_from(count).ok().and_then(|count| self.elements_left.checked_sub(count));
-        self.elements_left = left.ok_or(TOO_MANY_ELEMENTS)?;
+        let Some(left) = left else { return Err(TOO_MANY_ELEMENTS) };
+        self.elements_left = left;
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use crate::{
 };
 
 /// Reads one item.
+#[inline]
 pub(crate) fn item<'a>(rest: &mut Cursor<'a>) -> Result<Item<'a>, Error> {
     let had = rest.0.len();
     let head = rest.byte()?;
@@ -29,6 +30,10 @@ pub(crate) fn item<'a>(rest: &mut Cursor<'a>) -> Result<Item<'a>, Error> {
         _ => return Err(Error::invalid("byte", head, "must be a valid listpack entry encoding")),
     };
     let size = had - rest.0.len();
+    if size < 128 && rest.0.first() == Some(&(size as u8)) {
+        rest.0 = &rest.0[1..];
+        return Ok(item);
+    }
     for byte in trailer(size) {
         // Redis 8.8 and Valkey 9 leave a leading zero out.
         if byte != 0 || rest.0.first() == Some(&0) {

@@ -165,8 +165,9 @@ impl std::fmt::Display for Id {
 /// How many names there are, if none is there twice.
 fn distinct<'a>(thing: &'static str, names: impl Iterator<Item = &'a Vec<u8>>) -> Result<usize, Error> {
     let mut names: Vec<&[u8]> = names.map(Vec::as_slice).collect();
-    names.sort_unstable();
-    match names.windows(2).find(|pair| pair[0] == pair[1]) {
+    // Any order finds equal names, and most names of one collection differ in their length or at their end.
+    names.sort_unstable_by_key(|name| (name.len(), name.last(), *name));
+    match names.windows(2).find(|pair| pair[0].last() == pair[1].last() && pair[0] == pair[1]) {
         Some(pair) => Err(Error::invalid(thing, shown(pair[0]), "must be unique")),
         None => Ok(names.len()),
     }

@@ -15,8 +15,9 @@ pub(crate) const END: u8 = 0xff;
 pub(crate) struct Cursor<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Cursor<'a> {
+    #[inline]
     pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], Error> {
-        let (taken, rest) = self.0.split_at_checked(count).ok_or(Error::Truncated)?;
+        let Some((taken, rest)) = self.0.split_at_checked(count) else { return Err(Error::Truncated) };
         self.0 = rest;
         Ok(taken)
     }
@@ -55,6 +56,7 @@ pub(crate) enum Item<'a> {
 }
 
 impl<'a> Item<'a> {
+    #[inline]
     pub(crate) fn text(self) -> Cow<'a, [u8]> {
         match self {
             Item::Integer(integer) => Cow::Owned(integer.to_string().into_bytes()),
@@ -126,7 +128,13 @@ impl<'a> Items<'a> {
         Ok(Items { packing, rest, announced, taken: 0, width })
     }
 
+    /// Returns how many items the header announces, as far as the string could hold them.
+    pub(crate) fn size_hint(&self) -> usize {
+        self.announced.unwrap_or(0).min(self.rest.0.len()).min(usize::from(u16::MAX))
+    }
+
     /// Whether another one follows. After the last, their count is checked.
+    #[inline]
     pub(crate) fn has_more(&self) -> Result<bool, Error> {
         let more = !self.rest.0.is_empty();
         let agrees = more || self.announced.is_none_or(|count| count == self.taken);
@@ -134,6 +142,7 @@ impl<'a> Items<'a> {
         Ok(more)
     }
 
+    #[inline]
     pub(crate) fn item(&mut self) -> Result<Item<'a>, Error> {
         self.taken += 1;
         match self.packing {

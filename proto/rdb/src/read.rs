@@ -67,7 +67,7 @@ fn unpack<R: Read, T>(
 ) -> Result<Vec<T>, Error> {
     let blob = input.blob()?;
     let mut items = Items::open(packing, &blob)?;
-    let mut elements = Vec::new();
+    let mut elements = Vec::with_capacity(items.size_hint());
     while items.has_more()? {
         input.charge(1)?;
         elements.push(one(input, &mut items)?);

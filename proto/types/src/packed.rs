@@ -29,9 +29,12 @@ fn take_length(bytes: &mut &[u8]) -> Option<usize> {
     None
 }
 
+/// The most bytes that the two lengths of a field take.
+const MAX_LENGTHS_BYTES: usize = 10;
+
 /// Adds a field at the end.
 pub fn put((name, value): Field<'_>, out: &mut Vec<u8>) {
-    out.reserve(name.len() + value.map_or(0, <[u8]>::len) + 10);
+    out.reserve(name.len() + value.map_or(0, <[u8]>::len) + MAX_LENGTHS_BYTES);
     put_length(name.len(), out);
     out.extend_from_slice(name);
     put_length(value.map_or(0, |value| value.len() + 1), out);
@@ -42,6 +45,14 @@ pub fn put((name, value): Field<'_>, out: &mut Vec<u8>) {
 pub fn pack<'a>(fields: impl IntoIterator<Item = Field<'a>>) -> Vec<u8> {
     let mut out = Vec::new();
     fields.into_iter().for_each(|field| put(field, &mut out));
+    out
+}
+
+/// Like [`pack`], but allocates only once, at the cost of a second pass over the fields.
+pub fn pack_reserved<'a>(fields: impl Iterator<Item = Field<'a>> + Clone) -> Vec<u8> {
+    let size = |(name, value): Field<'_>| name.len() + value.map_or(0, <[u8]>::len) + MAX_LENGTHS_BYTES;
+    let mut out = Vec::with_capacity(fields.clone().map(size).sum());
+    fields.for_each(|field| put(field, &mut out));
     out
 }
 

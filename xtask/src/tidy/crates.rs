@@ -203,9 +203,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "node/persistence",
         is_pure: false,
         may_use: &[
-            "predis-psync",
             "predis-rdb",
-            "predis-resp",
             "predis-shard",
             "predis-types",
             "predis-proto",
@@ -302,6 +300,7 @@ pub(crate) const CRATES: &[Crate] = &[
         may_use: &[
             "predis-policy",
             "predis-psync",
+            "predis-rdb",
             "predis-types",
             "predis-proto",
             "predis-meta",

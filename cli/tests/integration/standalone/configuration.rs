@@ -112,10 +112,9 @@ fn a_rejected_directive_stops_the_start_before_anything_is_written() {
     let redis = Instance::new();
     let file = redis.path("redis.conf");
     fs::write(&file, "# sharded\ncluster-enabled yes\n").unwrap();
-    let (status, error) =
-        failure(redis.command_line(&[file.to_str().unwrap(), "--replicaof", "127.0.0.1", "1"]));
+    let (status, error) = failure(redis.command_line(&[file.to_str().unwrap(), "--loadmodule", "/a.so"]));
     assert_eq!(status, 2);
-    assert!(error.contains("redis.conf, line 2: cluster-enabled: ") && error.contains("--join"), "{error}");
+    assert!(error.contains("redis.conf, line 2: cluster-enabled: ") && error.contains("Lua"), "{error}");
     assert_eq!(redis.dir.path().read_dir().unwrap().count(), 1);
 }
 

@@ -1,7 +1,7 @@
-//! The import of `dump.rdb` at the first start.
+//! Loading `dump.rdb` and Redis's append-only file at a start.
 
 use super::instance::{Instance, eventually};
-use std::{fs, net::TcpStream, time::UNIX_EPOCH};
+use std::{fs, net::TcpStream};
 
 /// Returns an RDB file of version 9 without a checksum, with the keys `PREFIX0`, `PREFIX1` and so on in each database.
 fn rdb(prefix: &str, count: usize, databases: &[u8]) -> Vec<u8> {
@@ -23,11 +23,11 @@ fn rdb(prefix: &str, count: usize, databases: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn clients_see_all_of_the_file_or_nothing_and_it_is_read_once() {
+fn clients_see_all_of_the_file_or_nothing() {
     let mut redis = Instance::new();
     let file = rdb("key", 3000, &[0, 3]);
     fs::write(redis.path("dump.rdb"), &file).unwrap();
-    fs::create_dir(redis.path("appendonlydir")).unwrap();
+    fs::write(redis.path("appendonly.aof"), "").unwrap();
     redis.spawn(redis.command_line(&["--requirepass", "x"]));
     eventually("the port", || TcpStream::connect(redis.addr()).is_ok());
     eventually("the end of LOADING", || {
@@ -36,16 +36,16 @@ fn clients_see_all_of_the_file_or_nothing_and_it_is_read_once() {
         !replies.contains("-LOADING")
     });
 
-    assert!(redis.log().contains("not importing the append-only file"));
+    assert!(redis.log().contains("not loading Redis's append-only file"));
 
     // The keys are on disk before the first client is served.
     redis.kill();
     redis.start(&[]);
     assert_eq!(redis.send(&["DBSIZE", "DEL key0"]), ":3000 :1");
+    assert_eq!(fs::read(redis.path("dump.rdb")).unwrap(), file);
     redis.stop();
     redis.start(&[]);
     assert_eq!(redis.send(&["MGET key0 key1"]), "$-1 v");
-    assert_eq!(fs::read(redis.path("dump.rdb")).unwrap(), file);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn an_import_that_did_not_finish_is_redone_from_scratch() {
     let mut truncated = rdb("old", 10, &[0]);
     truncated.truncate(30);
     // The second file fails only after its first database has been written.
-    for (file, cause) in [(truncated, "invalid RDB file"), (rdb("old", 10, &[0, 20]), "16 databases")] {
+    for (file, cause) in [(truncated, "at byte"), (rdb("old", 10, &[0, 20]), "16 databases")] {
         fs::write(&path, file).unwrap();
         redis.spawn(redis.command_line(&args));
         assert_eq!(redis.wait(), 1);
@@ -69,26 +69,14 @@ fn an_import_that_did_not_finish_is_redone_from_scratch() {
 }
 
 #[test]
-fn with_appendonly_the_rdb_file_must_be_as_new_as_the_aof_of_redis() {
+fn with_appendonly_the_aof_of_redis_wins_over_the_rdb_file() {
     let mut redis = Instance::new();
     let args = ["--appendonly", "yes"];
-    let assert_start_fails = |redis: &mut Instance| {
-        redis.spawn(redis.command_line(&args));
-        assert_eq!(redis.wait(), 1);
-        assert!(redis.log().contains("SHUTDOWN SAVE"), "{}", redis.log());
-    };
-    let aof = redis.path("appendonlydir/appendonly.aof.1.incr.aof");
-    let commands = "*3\r\n$3\r\nSET\r\n$4\r\nkey0\r\n$1\r\nv\r\n";
-    fs::create_dir(redis.path("appendonlydir")).unwrap();
-    fs::write(&aof, commands).unwrap();
-    assert_start_fails(&mut redis);
-    let dump = redis.path("dump.rdb");
-    fs::write(&dump, rdb("old", 1, &[0])).unwrap();
-    fs::File::open(&dump).unwrap().set_modified(UNIX_EPOCH).unwrap();
-    assert_start_fails(&mut redis);
+    let command = b"*3\r\n$3\r\nSET\r\n$4\r\nlast\r\n$1\r\nv\r\n";
+    fs::write(redis.path("appendonly.aof"), [&rdb("key", 2999, &[0]), &command[..]].concat()).unwrap();
+    fs::write(redis.path("dump.rdb"), rdb("old", 1, &[0])).unwrap();
 
     // The import survives a crash, and is not repeated.
-    fs::write(&dump, rdb("key", 3000, &[0])).unwrap();
     redis.start(&args);
     redis.kill();
     redis.start(&args);
@@ -96,6 +84,5 @@ fn with_appendonly_the_rdb_file_must_be_as_new_as_the_aof_of_redis() {
     redis.kill();
     redis.start(&args);
     assert_eq!(redis.send(&["MGET key0 key1"]), "$-1 v");
-    assert_eq!(fs::read_to_string(&aof).unwrap(), commands);
-    assert_eq!(redis.path("appendonlydir").read_dir().unwrap().count(), 1);
+    assert!(!redis.path("appendonly.aof").exists());
 }

@@ -92,6 +92,12 @@ impl Edited {
 /// Sets and removes fields of a small collection; also by how many it has grown.
 pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHasher) -> (Edited, i64) {
     let (before, mut fields, mut has_shrunk) = (Leaf(leaf).len() as i64, Unpack(fields), false);
+    if before == 0
+        && let Some(whole) = write_at_once(fields.clone(), order)
+    {
+        let count = Leaf(&whole).len() as i64;
+        return (Edited::Leaf(whole), count);
+    }
     let mut draft = Draft::new(leaf, INLINE_BYTES);
     while let Some(field @ (name, value)) = fields.next() {
         let is_long = value.is_some_and(|value| name.len() + value.len() > INLINE_BYTES);
@@ -105,6 +111,34 @@ pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHash
     }
     let grown = draft.leaf().len() as i64 - before;
     (draft.finish(has_shrunk).map_or(Edited::InPlace, Edited::Leaf), grown)
+}
+
+/// Returns the leaf that setting `fields` in an empty one gives, without moving its bytes for each of them. Returns `None` if
+/// they are too few for that to pay, do not fit, or include a removal or a name twice.
+#[inline]
+fn write_at_once(fields: Unpack<'_>, order: Order) -> Option<Vec<u8>> {
+    const MIN_FIELDS: usize = 4;
+    if fields.0.len() > 2 * INLINE_BYTES {
+        return None;
+    }
+    fields.clone().nth(MIN_FIELDS - 1)?;
+    let mut pairs: Vec<Pair<'_>> = Vec::with_capacity(LEAF_FIELDS);
+    // One bit for each hash of a name. Names are compared only if their bit is set already.
+    let mut seen = [0_u64; 16];
+    for (name, value) in fields {
+        let hash = name.iter().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add((*byte).into()));
+        let word = &mut seen[hash / 64 % 16];
+        let bit = 1 << (hash % 64);
+        if pairs.len() == LEAF_FIELDS || *word & bit != 0 && pairs.iter().any(|(known, _)| *known == name) {
+            return None;
+        }
+        *word |= bit;
+        pairs.push((name, value?));
+    }
+    if order != Order::Arrival {
+        pairs.sort_by(|left, right| Target::new(order, *right).position_of(*left));
+    }
+    Some(leaf::written(pairs.iter().copied())).filter(|leaf| leaf.len() <= INLINE_BYTES)
 }
 
 /// Sets or removes a field; whether that leaves fewer bytes.
@@ -124,4 +158,29 @@ fn put(draft: &mut Draft<'_>, (name, value): Field<'_>, order: Order) -> bool {
         draft.put(rank, old_bytes, name, value);
     }
     value.map(<[u8]>::len) < old_bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use predis_types::{Rng, SplitMix64};
+
+    #[test]
+    fn a_leaf_that_is_written_at_once_has_the_fields_of_one_that_is_edited() {
+        let mut written_at_once = 0;
+        for seed in 0..600 {
+            let mut rng = SplitMix64::new(seed);
+            let order = [Order::Arrival, Order::Name, Order::Score][seed as usize % 3];
+            let count = rng.below(20);
+            let mut text = || (0..rng.below(12)).map(|_| rng.below(3) as u8).collect::<Vec<u8>>();
+            let pairs: Vec<[Vec<u8>; 2]> = (0..count).map(|_| [text(), text()]).collect();
+            let fields = packed::pack(pairs.iter().map(|[name, value]| (&name[..], Some(&value[..]))));
+            let Some(whole) = write_at_once(Unpack(&fields), order) else { continue };
+            let mut draft = Draft::new(&mut [], INLINE_BYTES);
+            Unpack(&fields).for_each(|field| _ = put(&mut draft, field, order));
+            assert!(Leaf(&whole).pairs().eq(draft.leaf().pairs()), "seed {seed}");
+            written_at_once += 1;
+        }
+        assert!(written_at_once > 100);
+    }
 }

@@ -3,7 +3,7 @@
 use predis_policy::History;
 use predis_rdb::{HashField, Object};
 use predis_resp::Reply;
-use predis_types::packed::pack;
+use predis_types::packed::pack_reserved;
 
 use super::stream::EarlierPieces;
 use super::{Kind, field_expiry, list, sorted_set, stream};
@@ -144,14 +144,16 @@ pub(crate) fn pack_collection(
     Ok(match object {
         Object::String(_) => return Err(CommandError::WrongType),
         Object::List(elements) => (Kind::LIST, list::pack(elements.iter().map(Vec::as_slice), offset)),
-        Object::Set(members) => (Kind::SET, pack(members.iter().map(|member| (&member[..], Some(&[][..]))))),
+        Object::Set(members) => {
+            (Kind::SET, pack_reserved(members.iter().map(|member| (&member[..], Some(&[][..])))))
+        }
         Object::SortedSet(members) => {
             (Kind::SORTED_SET, sorted_set::pack(members.iter().map(|(member, score)| (&member[..], *score))))
         }
         Object::Hash(fields)
             if !has_field_expiry && fields.iter().all(|field| field.expire_at_ms.is_none()) =>
         {
-            (Kind::HASH, pack(fields.iter().map(|field| (&field.name[..], Some(&field.value[..])))))
+            (Kind::HASH, pack_reserved(fields.iter().map(|field| (&field.name[..], Some(&field.value[..])))))
         }
         Object::Hash(fields) => (
             Kind::EXPIRING_HASH,

@@ -148,6 +148,7 @@ impl Rig {
                 tracking,
                 channels,
                 connector: Arc::new(RefusingConnector),
+                external_connector: Arc::new(RefusingConnector),
                 access: Arc::new(Access::new(clock.clone(), false)),
                 meta,
                 tunables: Arc::new(Tunables::new(Some(MEMORY_BYTES), max_clients, 0)),
@@ -158,7 +159,7 @@ impl Rig {
                 resp_addr: "127.0.0.1:7001".to_owned(),
                 rng: Mutex::new(Box::new(SplitMix64::new(2))),
             },
-            Arc::new(predis_persistence::saving::Saves::new(Arc::new(MemoryDisk::new()), 0)),
+            Arc::new(predis_persistence::saving::Saves::new(Arc::new(MemoryDisk::new()), None, 0)),
             predis_node::Damping::default(),
         ));
         agent::apply(&serving, &published);

@@ -16,9 +16,8 @@ pub(super) fn display_name(spec: &CommandSpec) -> String {
 pub(super) fn unsupported(spec: &CommandSpec) -> Option<&'static str> {
     use CommandId::*;
     Some(match spec.id {
-        Subscribe | Psubscribe | Ssubscribe | Unsubscribe | Punsubscribe | Sunsubscribe | Monitor => {
-            "It needs a connection that stays open. Use redis-cli."
-        }
+        Subscribe | Psubscribe | Ssubscribe | Unsubscribe | Punsubscribe | Sunsubscribe | Monitor | Sync
+        | Psync | Replconf => "It needs a connection that stays open. Use redis-cli.",
         Multi | Exec | Discard | Watch | Unwatch | PartitionLock | PartitionCommit | PartitionUnlock => {
             "Each command has a connection of its own, so a transaction cannot span commands. Use EVAL, or redis-cli."
         }
@@ -87,7 +86,10 @@ pub(super) fn is_change(spec: &CommandSpec, args: &Args) -> bool {
 pub(super) fn is_sensitive(line: &str) -> bool {
     let line = line.to_ascii_lowercase();
     let mut words = line.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
-    words.any(|word| matches!(word, "auth" | "setuser" | "requirepass") || word.contains("predis_"))
+    words.any(|word| {
+        matches!(word, "auth" | "auth2" | "setuser" | "requirepass" | "masterauth" | "primaryauth")
+            || word.contains("predis_")
+    })
 }
 
 #[cfg(test)]

@@ -187,11 +187,14 @@ fn every_entry_satisfies_the_invariants() {
             "{name}"
         );
         assert!(!(spec.flags.contains(Flag::Write) && spec.flags.contains(Flag::Readonly)), "{name}");
+        // It makes the node connect to another server, which only an admin may ask for.
+        let connects = name == "migrate";
         // These commands change no keys, but they affect other clients.
         let affects_others =
             ["publish", "spublish", "script|flush", "script|kill", "function|kill"].contains(&name);
         assert_eq!(
-            spec.flags.contains(Flag::Write) && !spec.flags.contains(Flag::Admin) || affects_others,
+            spec.flags.contains(Flag::Write) && !spec.flags.contains(Flag::Admin) && !connects
+                || affects_others,
             spec.role == Role::ReadWrite,
             "{name}"
         );

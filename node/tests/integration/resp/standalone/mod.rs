@@ -147,7 +147,7 @@ impl Launch {
 
     async fn run(self, disk: &Arc<MemoryDisk>) -> Instance {
         let instance = self.boot(disk).await.unwrap();
-        eventually("the node is ready", async || instance.node.ready().is_ok()).await;
+        eventually("the node is ready", async || instance.node.status().started().is_ok()).await;
         instance
     }
 }
@@ -282,7 +282,9 @@ async fn clients_get_loading_until_the_import_has_finished() {
         Reply::ok()
     );
     assert_eq!(importer.call("SET a 1 NX").await, Reply::ok());
+    assert!(instance.node.ready().is_err());
     instance.node.finish_loading();
+    assert!(instance.node.ready().is_ok());
     assert_eq!(client.call("GET a").await, bulk("1"));
     instance.stop().await;
 }
