@@ -36,6 +36,8 @@ PROGRAMS = pathlib.Path(__file__).resolve().parent / "transactions"
 MIB = 1 << 20
 # They end the transaction, or the connection.
 ENDS = {"multi", "exec", "discard", "watch", "quit", "reset"}
+# These would take a made-up argument for the address of another server. tests/moving covers them.
+CONNECTS = {"migrate", "replicaof", "slaveof"}
 
 
 class Place:
@@ -167,7 +169,7 @@ def every_command(checks, target):
     wrong = []
     for name, known in zip(names, about, strict=True):
         command = name.decode().split("|")
-        if command[0] in ENDS:
+        if command[0] in ENDS | CONNECTS:
             continue
         # As many arguments as it takes at least.
         command += ["1"] * (abs(known[1]) - len(command) if known else 0)

@@ -219,14 +219,18 @@ def test_the_append_only_files_of_a_crash_are_read(lab, flavor, preamble, layout
     peer = Server(lab, flavor, *LOG, "--aof-use-rdb-preamble", preamble, "--aof-timestamp-enabled", "yes")
     workload.write(peer)
     peer.client.bgrewriteaof()
-    wait_until(lambda: peer.client.info("persistence")["aof_rewrites"] and not peer.client.info()["aof_rewrite_in_progress"], "a rewrite")
+    wait_until(
+        lambda: peer.client.info("persistence")["aof_rewrites"] and not peer.client.info()["aof_rewrite_in_progress"], "a rewrite"
+    )
     workload.write(peer)
     peer.kill()
     directory = peer.directory / "appendonlydir"
     with next(directory.glob("*.incr.aof")).open("ab") as last:
         last.write(encode("MULTI") + encode("SET", "torn", "1")[:-3])
     if layout == "one file":
-        (peer.directory / "appendonly.aof").write_bytes(b"".join(path.read_bytes() for path in sorted(directory.glob("*.aof.2.*"))))
+        (peer.directory / "appendonly.aof").write_bytes(
+            b"".join(path.read_bytes() for path in sorted(directory.glob("*.aof.2.*")))
+        )
         shutil.rmtree(directory)
     original = shutil.copytree(peer.directory, lab.directory / "original")
     expected = contents(Server(lab, flavor, *LOG, directory=shutil.copytree(original, lab.directory / "reference")))

@@ -295,3 +295,20 @@ def test_passwords_for_other_servers_stay_out_of_the_diagnostics(standalone):
         seen = list(iter(lambda: monitor.next_command()["command"], "ECHO done"))
     assert "MIGRATE" in str(client.slowlog_get(20))
     assert "hush" not in f"{seen} {client.slowlog_get(20)} {standalone.log()} {standalone.ctl('audit')}"
+
+
+@pytest.mark.quick
+def test_a_transaction_executes_or_rejects_the_commands_of_a_migration(standalone):
+    client = standalone.connect(single_connection_client=True)
+    client.response_callbacks.clear()
+    for command in ["SYNC", "PSYNC ? -1", "REPLICAOF NO ONE", f"MIGRATE 127.0.0.1 {standalone.port} a 1 1000"]:
+        client.set("a", 1)
+        client.execute_command("MULTI")
+        try:
+            client.execute_command(*command.split())
+        except redis.ResponseError:
+            with pytest.raises(redis.exceptions.ExecAbortError):
+                client.execute_command("EXEC")
+        else:
+            assert len(client.execute_command("EXEC")) == 1
+        assert client.echo("in step") == "in step"

@@ -186,7 +186,9 @@ READERS = {
     b"string": read_string,
     b"list": lambda call, key: call("LRANGE", key, 0, -1),
     b"set": lambda call, key: sorted(call("SMEMBERS", key)),
-    b"zset": lambda call, key: [(name, float(score)) for name, score in as_dict(call("ZRANGE", key, 0, -1, "WITHSCORES")).items()],
+    b"zset": lambda call, key: [
+        (name, float(score)) for name, score in as_dict(call("ZRANGE", key, 0, -1, "WITHSCORES")).items()
+    ],
     b"hash": read_hash,
     b"stream": read_stream,
 }

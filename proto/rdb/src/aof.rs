@@ -28,7 +28,7 @@ pub fn parse_manifest(text: &[u8]) -> Result<Vec<String>, Error> {
     let mut base = None;
     let mut increments = Vec::new();
     let mut last_sequence = 0;
-    let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    let lines = text.split(|byte| matches!(byte, b'\n' | b'\r')).map(<[u8]>::trim_ascii);
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with(b"#")) {
         let invalid = |rule| Error::invalid("the manifest's line", shown(line), rule);
         let words =
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn a_manifest_lists_the_base_first_and_no_history() {
         let text = "# a comment\r\nfile a.2.incr.aof seq 2 type i startoffset 0 endoffset 9\r\n\
-                    file old.rdb seq 1 type h\nfile \"a b.2.base.rdb\" seq 2 type b\n\nfile a.3.incr.aof seq 3 type i";
+                    file old.rdb seq 1 type h\rfile \"a b.2.base.rdb\" seq 2 type b\n\nfile a.3.incr.aof seq 3 type i";
         assert_eq!(
             parse_manifest(text.as_bytes()).unwrap(),
             ["a b.2.base.rdb", "a.2.incr.aof", "a.3.incr.aof"]

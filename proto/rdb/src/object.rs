@@ -163,7 +163,16 @@ impl std::fmt::Display for Id {
 }
 
 /// How many names there are, if none is there twice.
-fn distinct<'a>(thing: &'static str, names: impl Iterator<Item = &'a Vec<u8>>) -> Result<usize, Error> {
+fn distinct<'a>(
+    thing: &'static str,
+    names: impl ExactSizeIterator<Item = &'a Vec<u8>> + Clone,
+) -> Result<usize, Error> {
+    const FEW: usize = 16;
+    let differ = |left: &Vec<u8>, right: &Vec<u8>| left.last() != right.last() || left != right;
+    let is_new = |(index, name)| names.clone().take(index).all(|earlier| differ(earlier, name));
+    if names.len() <= FEW && names.clone().enumerate().all(is_new) {
+        return Ok(names.len());
+    }
     let mut names: Vec<&[u8]> = names.map(Vec::as_slice).collect();
     // Any order finds equal names, and most names of one collection differ in their length or at their end.
     names.sort_unstable_by_key(|name| (name.len(), name.last(), *name));

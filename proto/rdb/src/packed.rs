@@ -128,9 +128,10 @@ impl<'a> Items<'a> {
         Ok(Items { packing, rest, announced, taken: 0, width })
     }
 
-    /// Returns how many items the header announces, as far as the string could hold them.
+    /// Returns how many items the header announces, up to a number that is safe to allocate for.
     pub(crate) fn size_hint(&self) -> usize {
-        self.announced.unwrap_or(0).min(self.rest.0.len()).min(usize::from(u16::MAX))
+        const MAX_ITEMS: usize = 1024;
+        self.announced.unwrap_or(0).min(MAX_ITEMS)
     }
 
     /// Whether another one follows. After the last, their count is checked.

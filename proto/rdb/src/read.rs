@@ -67,10 +67,15 @@ fn unpack<R: Read, T>(
 ) -> Result<Vec<T>, Error> {
     let blob = input.blob()?;
     let mut items = Items::open(packing, &blob)?;
-    let mut elements = Vec::with_capacity(items.size_hint());
+    let mut elements = Vec::new();
     while items.has_more()? {
         input.charge(1)?;
-        elements.push(one(input, &mut items)?);
+        let element = one(input, &mut items)?;
+        // The first element shows how many items each of them takes.
+        if elements.is_empty() {
+            elements.reserve_exact(items.size_hint() / items.taken);
+        }
+        elements.push(element);
     }
     Ok(elements)
 }
