@@ -5,16 +5,23 @@
 use crate::{
     backup::{COMMIT_TIMEOUT, Cut, ReadError, readable, wait_until_committed},
     memory::Memory,
-    partitions::{LocalReplica, LockedPartition, Partition, Partitions},
+    partitions::{LocalReplica, LockedPartition, Partition, Partitions, ReplicaRole},
 };
 use bytes::Bytes;
 use predis_rdb::{Dialect, Encoder};
 use predis_shard::{CommandSink, Snapshot, SnapshotError, SnapshotOptions};
 use predis_types::{PartitionId, TenantId};
-use std::sync::{Arc, Weak};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 /// How much is written each time that the partition is locked, in bytes.
 const STEP_BYTES: usize = 512 << 10;
+
+/// How long an export on a replica waits for the changes that the replica has received, and how often it checks.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+const APPLY_POLL: Duration = Duration::from_millis(1);
 
 /// Who reads an export, which decides what happens when writers outrun the reader.
 pub enum ExportReader {
@@ -47,6 +54,7 @@ impl Exports {
         at_start: impl FnOnce() -> T,
     ) -> Result<(Export, T), ReadError> {
         let partition = self.partitions.get(id).ok_or(ReadError::Unavailable)?;
+        let _ = tokio::time::timeout(APPLY_TIMEOUT, wait_until_applied(partition)).await;
         let begin = |locked: &mut LockedPartition| {
             let summary = locked.replica_summary().ok_or(ReadError::Unavailable)?;
             let rng = locked.random();
@@ -73,6 +81,19 @@ impl Exports {
             ))
         };
         when_unoccupied(partition, begin).await
+    }
+}
+
+/// Waits until a replica has applied the changes that it has received so far. It acknowledges them before that, and a client
+/// that has waited for the acknowledgement expects them in the next snapshot.
+async fn wait_until_applied(partition: &Partition) {
+    let positions = || match &partition.lock().replica.as_ref()?.role {
+        ReplicaRole::Replica(state) => Some((state.stream.applied(), state.stream.last())),
+        ReplicaRole::Primary(_) => None,
+    };
+    let Some((_, received)) = positions() else { return };
+    while positions().is_some_and(|(applied, last)| applied < received.min(last)) {
+        tokio::time::sleep(APPLY_POLL).await;
     }
 }
 
