@@ -358,6 +358,8 @@ READS = {
     "Backup.Read": "admin",
     "Backup.Write": "admin",
     "Backup.Count": "admin",
+    "Backup.Capacity": "admin",
+    "Backup.Find": "admin",
     "Backup.ReadLibraries": "admin",
     "Backup.WriteLibrary": "admin",
     "Cluster.AcceptLoss": "admin",
