@@ -330,3 +330,16 @@ def test_a_save_that_fills_the_disk_keeps_the_previous_file(lab):
     (disk.path / "dump.rdb").write_bytes(rdb(a="restored"))
     disk.fill()
     assert strings(node.start()) == {"a": "restored"}
+
+
+def test_one_member_upgrades_saves_and_rolls_back(lab, old_predis):
+    first, _, node = nodes = lab.cluster(mode="standalone", binary=old_predis)
+    fill(first.client, 1000)
+    for binary in [lab.binary, old_predis]:
+        node.stop()
+        node.binary = binary
+        node.start()
+        nodes.activate().wait_replicated()
+        node.client.save()
+        assert missing_keys(node.client, 1000) == 0
+    check_rdb("redis", node.directory / "dump.rdb")
