@@ -7,11 +7,8 @@ use crate::{
 use anyhow::{Context, Result, bail, ensure};
 use predis_psync::{Link, printable};
 use predis_resp::Reply;
-use predis_types::{Database, key_slot};
+use predis_types::{Database, SLOTS, key_slot};
 use std::{collections::BTreeMap, ops::RangeInclusive};
-
-/// The number of hash slots of a Redis Cluster.
-const SLOTS: usize = 16384;
 
 /// The primary's address for each range of hash slots, in the order of the slots.
 type SlotMap = Vec<(RangeInclusive<u16>, String)>;
@@ -117,7 +114,10 @@ async fn read_slots(link: &mut Link, asked_addr: &str) -> Result<SlotMap> {
     let mut slots = slots.context("the source's reply to CLUSTER SLOTS is invalid")?;
     slots.sort_by_key(|(range, _)| *range.start());
     let covered: usize = slots.iter().map(|(range, _)| range.len()).sum();
-    ensure!(covered == SLOTS, "the Redis Cluster has primaries for only {covered} of its {SLOTS} hash slots");
+    ensure!(
+        covered == usize::from(SLOTS),
+        "the Redis Cluster has primaries for only {covered} of its {SLOTS} hash slots"
+    );
     Ok(slots)
 }
 

@@ -1,6 +1,6 @@
 //! The server to import from: its address and credentials, and what it reports about itself.
 
-use crate::database_of;
+use crate::{database_of, info::Info};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use predis_io::{BoxedStream, Connector, Pending};
@@ -124,7 +124,7 @@ impl Moment {
     /// Reads everything from a single INFO reply, so that it is consistent.
     pub(crate) async fn of(link: &mut Link) -> Result<Moment> {
         match link.ask(&["INFO"]).await? {
-            Reply::Bulk(info) => Ok(Moment::parse(&String::from_utf8_lossy(&info))),
+            Reply::Bulk(info) => Ok(Moment::parse(&Info::new(&info))),
             Reply::Error(line) if line.starts_with("NOAUTH") => {
                 bail!("the source requires a password: use --source-password-file")
             }
@@ -133,17 +133,16 @@ impl Moment {
         }
     }
 
-    fn parse(info: &str) -> Moment {
-        let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    fn parse(info: &Info) -> Moment {
         let databases = info.lines().filter_map(|line| {
             let (number, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
             Some((database_of(number.as_bytes()), rest.split(',').next()?.parse::<u64>().ok()?))
         });
         Moment {
-            offset: field("master_repl_offset").and_then(|offset| offset.parse().ok()),
+            offset: info.number("master_repl_offset"),
             keys: databases.clone().filter_map(|(database, count)| Some((database?, count))).collect(),
             has_further_databases: databases.into_iter().any(|(database, _)| database.is_none()),
-            is_cluster: field("cluster_enabled") == Some("1"),
+            is_cluster: info.field("cluster_enabled") == Some("1"),
         }
     }
 }

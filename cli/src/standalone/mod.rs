@@ -135,8 +135,8 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
         }
         let mut config = node_config(&mut settings, storage).await?;
         let import = Import::prepare(&settings, &io).await.map_err(Failure::failed)?;
+        settings.server.is_loading = import.is_some();
         config.standalone = Some(settings.server.clone());
-        config.standalone.iter_mut().for_each(|standalone| standalone.is_loading = import.is_some());
         let node = predis_node::boot(config, io).await.map_err(server::boot_failure)?;
         Ok::<_, Failure>((node, import))
     };

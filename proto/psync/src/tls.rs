@@ -1,7 +1,8 @@
 //! TLS towards a Redis server.
 //!
-//! The server's certificate chain is always verified. Redis's own clients and replicas do not compare names, so many private
-//! servers have certificates without any. Such a certificate is accepted from a CA that the user has named.
+//! The server's certificate chain is always verified. Redis's own clients and replicas do not verify the host name, so a
+//! private server's certificate often has no subject alternative name. Such a certificate is accepted only from a CA that the user
+//! has configured.
 
 use predis_io::BoxedStream;
 use rustls::{

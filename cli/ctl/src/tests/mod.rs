@@ -21,6 +21,10 @@ struct Line {
 /// A command line and the methods that it calls.
 struct Row(&'static str, &'static [&'static str]);
 
+/// The methods that taking a backup calls. An export of a cluster takes one too.
+const BACKUP_METHODS: &[&str] =
+    &["Cluster/Status", "Backup/Begin", "Backup/Read", "Backup/ReadLibraries", "Config/Get", "Backup/End"];
+
 const ROWS: &[Row] = &[
     Row("cluster status --partitions", &["Cluster/Metrics", "Cluster/Status"]),
     Row("cluster watch --count 1", &["Cluster/Watch"]),
@@ -81,29 +85,9 @@ const ROWS: &[Row] = &[
     Row("audit --limit 5", &["Audit/List"]),
     // Keys go to the RESP ports, and this file has none.
     Row("import DIR/empty.rdb", &[]),
-    Row(
-        "export DIR/exported.rdb",
-        &[
-            "Cluster/Status",
-            "Backup/Begin",
-            "Backup/Read",
-            "Backup/ReadLibraries",
-            "Config/Get",
-            "Backup/End",
-        ],
-    ),
+    Row("export DIR/exported.rdb", BACKUP_METHODS),
     Row("watch --count 1", &["Cluster/Watch"]),
-    Row(
-        "backup create --to DIR/above/new",
-        &[
-            "Cluster/Status",
-            "Backup/Begin",
-            "Backup/Read",
-            "Backup/ReadLibraries",
-            "Config/Get",
-            "Backup/End",
-        ],
-    ),
+    Row("backup create --to DIR/above/new", BACKUP_METHODS),
     Row(
         "backup restore --from DIR/made --overwrite",
         &[
