@@ -62,6 +62,7 @@ pub(crate) fn config(
         exposed: false,
         proxy_listen: ports.proxy,
         profile: profile(),
+        access: Default::default(),
         standalone: None,
     }
 }
@@ -74,7 +75,8 @@ pub(crate) struct LocalNode {
 
 impl LocalNode {
     /// Boots a node on threads of its own, which have its name.
-    pub(crate) fn boot(config: NodeConfig, io: Io) -> Result<LocalNode, Failure> {
+    pub(crate) fn boot(mut config: NodeConfig, io: Io) -> Result<LocalNode, Failure> {
+        config.access = crate::server::access::with_internal_token()?;
         let began_small = crate::allocator::begin_small();
         let runtime = threads::start(&config.name).map_err(Failure::failed)?;
         let node = runtime.block_on(predis_node::boot(config, io)).map_err(boot_failure)?;

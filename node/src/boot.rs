@@ -109,11 +109,14 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     let device = io.device.clone();
     let log =
         Arc::new(LogService::new(io.log_directory.clone(), io.data_directory.clone(), status.latest.clone()));
+    // Only a node with a proxy endpoint forwards commands.
+    let internal_token =
+        config.access.internal_token.as_ref().filter(|_| proxy.is_some() || io.unixsocket.is_some());
     let lifecycle = Lifecycle {
         labels: Labels {
             group: config.group.clone(),
             inner_resp,
-            internal_token_digest: status.standalone().map(|standalone| standalone.internal_token_digest()),
+            internal_token_digest: internal_token.map(|token| token.digest().to_string()),
         },
         config,
         announcer,

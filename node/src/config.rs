@@ -6,6 +6,7 @@
 pub use predis_meta::{Ack, TenantPlacement, limits::MAX_WEIGHT};
 pub use predis_settings::{MAX_ROUND_TRIP_MS, MIN_QUERY_BUFFER_BYTES};
 
+pub use predis_server::AccessConfig;
 pub use predis_server::standalone::{
     BindAddress, LogLevel, Password, SaveRule, Settings, Standalone, StandaloneConfig, TlsAuthClients,
     TlsSettings,
@@ -138,6 +139,8 @@ pub struct NodeConfig {
     pub client_memory_limit: ClientMemoryLimit,
     /// Whether the node insists on authentication, because other machines can reach it and `--insecure` was not given.
     pub exposed: bool,
+    /// The configured users, the renamed commands and the internal token.
+    pub access: AccessConfig,
     /// The configuration of standalone mode, if the node runs in it. Its client port then takes the place of `proxy_listen`, and
     /// `listen` is the internal port through which members forward commands.
     pub standalone: Option<StandaloneConfig>,

@@ -33,7 +33,6 @@ use predis_persistence::{
     saving::{self, Saves, rdb::RdbPath},
 };
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
-use predis_server::standalone::Standalone;
 use predis_server::topology;
 use predis_server::{
     Channels, Handover, InheritedCounters, ListenerKind, NodeContext, Subscribers, Tracking,
@@ -182,9 +181,9 @@ impl Lifecycle {
             "an incarnation must be applied locally before it requests a lease"
         );
         let previous = self.status.latest.load_full();
-        if let Some(standalone) = self.status.standalone().filter(|_| previous.is_none()) {
+        if previous.is_none() {
             self.status.set_phase("applying the configuration");
-            published = self.apply_startup_settings(standalone).await?;
+            published = self.apply_startup_settings().await?;
         }
         self.access.update(&published);
         if self.config.exposed && !access::requires_auth(&published.state) {
@@ -223,12 +222,26 @@ impl Lifecycle {
         Ok(Some(node))
     }
 
-    /// Commits those settings of standalone mode that are part of the cluster metadata, and returns metadata that has them.
-    async fn apply_startup_settings(&self, standalone: &Standalone) -> Result<Published, String> {
-        standalone.check_startup_settings(&self.meta.published().state)?;
+    /// Commits the configured users, and those settings of standalone mode that are part of the cluster metadata. Returns
+    /// metadata that has them.
+    async fn apply_startup_settings(&self) -> Result<Published, String> {
+        let standalone = self.status.standalone();
+        standalone
+            .map_or(Ok(()), |standalone| standalone.check_startup_settings(&self.meta.published().state))?;
+        let requirepass =
+            standalone.and_then(|standalone| Some(standalone.settings().password.as_ref()?.digest()));
         loop {
             let published = self.meta.published();
-            let Some(action) = standalone.next_startup_action(&published.state) else { return Ok(published) };
+            let action =
+                match standalone.and_then(|standalone| standalone.next_startup_action(&published.state)) {
+                    None => self.config.access.next_startup_action(
+                        &published.state,
+                        requirepass,
+                        self.io.clock.wall_ms(),
+                    )?,
+                    action => action,
+                };
+            let Some(action) = action else { return Ok(published) };
             match self.propose(&self.announcer, action).await {
                 Ok(()) => {}
                 Err(ProposeError::Rejected(rejected)) if !rejected.may_retry() => {
@@ -392,6 +405,7 @@ impl Lifecycle {
                 external_connector: self.external_connector.clone(),
                 meta: self.meta.clone(),
                 access: self.access.clone(),
+                access_config: Arc::new(self.config.access.clone()),
                 tunables: self.status.tunables().clone(),
                 standalone: self.status.standalone().cloned(),
                 failovers: Arc::default(),

@@ -184,6 +184,7 @@ fn config(spec: &HostSpec, map: &Map, profile: Profile, first: bool) -> NodeConf
         query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
         client_memory_limit: predis_node::config::ClientMemoryLimit::Automatic,
         exposed: false,
+        access: Default::default(),
         standalone: None,
         proxy_listen: Some(format!("0.0.0.0:{PROXY_PORT}")),
         profile,

@@ -180,7 +180,7 @@ fn table(users: &[User]) -> String {
         vec![
             user.name.clone(),
             user.tenant.clone(),
-            user.role.clone(),
+            if user.has_command_rules { format!("{} (ACL)", user.role) } else { user.role.clone() },
             if user.enabled { "yes" } else { "no" }.to_owned(),
             utc(user.created_at_ms),
             tokens.collect::<Vec<_>>().join(", "),
@@ -194,6 +194,7 @@ fn json(user: &User) -> Value {
     let token = |token: &predis_proto::admin::Token| json!({ "id": token.id, "created_at_ms": token.created_at_ms, "expires_at_ms": token.expires_at_ms });
     json!({
         "name": user.name, "tenant": user.tenant, "role": user.role, "enabled": user.enabled,
+        "has_command_rules": user.has_command_rules,
         "created_at_ms": user.created_at_ms, "tokens": user.tokens.iter().map(token).collect::<Vec<_>>(),
     })
 }

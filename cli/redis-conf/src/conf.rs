@@ -2,8 +2,9 @@
 
 use crate::arguments::Arguments;
 use crate::directive::{Directive, Error, Origin};
-use crate::{default_user, reader};
-use predis_settings::{Conf, Harmless, REQUIREPASS, RedisPrimary, Setting, Type, find_directive};
+use crate::reader;
+use predis_acl::{Renames, UserList};
+use predis_settings::{Conf, Harmless, RedisPrimary, Setting, Type, find_directive};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -40,6 +41,12 @@ pub struct RedisConf {
     pub unixsocketperm: Option<u32>,
     /// The Redis to follow.
     pub replicaof: Option<RedisPrimary>,
+    /// The path of the ACL file.
+    pub aclfile: Option<PathBuf>,
+    /// The users of the `user` directives, if there are any.
+    pub users: Option<UserList>,
+    /// The renamed and disabled commands.
+    pub renames: Renames,
     /// The server's parameters, in the order in which they are to be set.
     pub parameters: Vec<Parameter>,
     /// The directives that have no effect, with their values. Passwords are replaced by the empty string.
@@ -66,6 +73,9 @@ impl RedisConf {
             unixsocket: None,
             unixsocketperm: None,
             replicaof: None,
+            aclfile: None,
+            users: None,
+            renames: Renames::default(),
             parameters: Vec::new(),
             ignored: BTreeMap::new(),
             warnings: Vec::new(),
@@ -76,7 +86,7 @@ impl RedisConf {
         }
         // As in Redis, users are loaded after everything else.
         for user in directives.iter().filter(|directive| directive.name == "user") {
-            errors.extend(conf.apply_user(user).err());
+            errors.extend(conf.add_user(user).err());
         }
         if errors.is_empty() { Ok(conf) } else { Err(errors) }
     }
@@ -130,6 +140,13 @@ impl RedisConf {
                 };
                 self.replicaof = RedisPrimary::parse(host, port).map_err(|reason| directive.error(reason))?;
             }
+            "aclfile" => self.aclfile = directive.path()?,
+            "rename-command" => {
+                let [name, new_name] = &directive.args[..] else {
+                    return Err(directive.error("takes a command and its new name, or \"\" to disable it"));
+                };
+                self.renames.rename(name, new_name).map_err(|reason| directive.error(reason))?;
+            }
             "user" => {}
             _ => return Err(unknown(directive)),
         }
@@ -161,15 +178,6 @@ impl RedisConf {
     fn ignore(&mut self, directive: &Directive, setting: &Setting) -> Result<(), Error> {
         let value = if setting.kind == Type::Secret { String::new() } else { directive.words()?.join(" ") };
         self.ignored.insert(directive.name.clone(), value);
-        Ok(())
-    }
-
-    fn apply_user(&mut self, user: &Directive) -> Result<(), Error> {
-        let requirepass = self.parameter("requirepass").map_or(&[][..], |parameter| &parameter.value);
-        if let Some(password) = default_user::password(user, requirepass)? {
-            let directive = Directive::new(b"requirepass", vec![password.to_vec()], user.origin.clone());
-            self.add_parameter(&directive, REQUIREPASS)?;
-        }
         Ok(())
     }
 }

@@ -10,9 +10,9 @@
 
 mod arguments;
 mod conf;
-mod default_user;
 mod directive;
 mod reader;
+mod users;
 mod wildcard;
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `predis server`: runs one node until it receives a signal. [`crate::config`] resolves its settings.
 
+pub(crate) mod access;
 mod admin_token;
 pub(crate) mod bind;
 mod container;
@@ -170,6 +171,7 @@ pub(crate) async fn shut_down(
 pub(crate) fn config(resolved: &Resolved, bootstrap: bool) -> Result<NodeConfig, Failure> {
     let file = &resolved.file;
     let mut config = settings::node(file, bootstrap);
+    config.access = access::read(file.aclfile.as_deref(), predis_acl::ChannelDefault::None)?;
     config.max_clients = affordable_clients(config.max_clients);
     if let Start::Bootstrap(founding) | Start::JoinOrBootstrap(_, founding) = &mut config.start
         && founding.admin.is_none()

@@ -79,6 +79,7 @@ pub(super) fn node(file: &File, bootstrap: bool) -> NodeConfig {
         client_memory_limit: client_memory_limit(file),
         exposed: !file.insecure && file.ports().any(|(_, addr)| bind::is_exposed(addr)),
         profile: profile(),
+        access: Default::default(),
         standalone: None,
     }
 }

@@ -1,7 +1,7 @@
 //! Translates the client ports in `--join` to the gRPC addresses through which a node joins.
 //!
-//! Users know only the client port, so the node asks there with `CONFIG GET predis-admin-addr`. The password is sent only after
-//! the other side has replied NOAUTH.
+//! Users know only the client port, so the node asks there with `CONFIG GET predis-admin-addr`, and with INFO in case
+//! CONFIG is renamed or denied. The password is sent only after the other side has replied NOAUTH.
 
 use super::settings::Settings;
 use crate::server::{bind, has_identity};
@@ -19,6 +19,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 const PARAMETER: &str = "predis-admin-addr";
+const INFO_FIELD: &str = "predis_admin_addr:";
 
 /// The result of asking one address.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,10 +44,11 @@ pub(super) async fn admin_addresses(settings: &Settings) -> Result<Option<Vec<St
     let seeds = file.join.as_deref().unwrap_or_default();
     let is_member = has_identity(&file.data_dir);
     let tls = client_tls(settings)?;
+    let login = login(settings);
     let mut deadline = Instant::now() + JOIN_TIMEOUT;
     let mut reported = String::new();
     loop {
-        let probes = join_all(seeds.iter().map(|seed| probe(seed, tls.as_ref(), settings.password()))).await;
+        let probes = join_all(seeds.iter().map(|seed| probe(seed, tls.as_ref(), login.as_deref()))).await;
         let mut found = Vec::new();
         let mut reasons = Vec::new();
         let mut is_rejected = false;
@@ -70,7 +72,7 @@ pub(super) async fn admin_addresses(settings: &Settings) -> Result<Option<Vec<St
                 }
                 Probe::NeedsPassword => {
                     is_rejected = true;
-                    reasons.push(format!("{seed} has a password: give every node the same requirepass"));
+                    reasons.push(format!("{seed} has a password: give every node the same requirepass, or set masteruser and masterauth"));
                 }
             }
         }
@@ -92,6 +94,17 @@ pub(super) async fn admin_addresses(settings: &Settings) -> Result<Option<Vec<St
     }
 }
 
+/// Returns the AUTH command for another node. `masteruser` and `masterauth` are for a default user who is off, or whose
+/// password the configuration has only as a digest.
+fn login(settings: &Settings) -> Option<Vec<Bytes>> {
+    let own = &settings.server.settings;
+    let credentials = match (&own.primary_user, &own.primary_password) {
+        (Some(user), Some(password)) => vec![user.clone().into(), password.expose()],
+        _ => vec![own.password.as_ref().or(own.primary_password.as_ref())?.expose()],
+    };
+    Some([vec!["AUTH".into()], credentials].concat())
+}
+
 /// Returns the TLS configuration for another node's `tls-port`, if this node has one too.
 fn client_tls(settings: &Settings) -> Result<Option<Tls>, Failure> {
     let files = ["tls-ca-cert-file", "tls-cert-file", "tls-key-file"].map(|name| settings.path(name));
@@ -104,7 +117,7 @@ fn client_tls(settings: &Settings) -> Result<Option<Tls>, Failure> {
 }
 
 /// Asks one address. TLS is tried first, so that the password is encrypted wherever that is possible.
-async fn probe(seed: &str, tls: Option<&Tls>, password: Option<&[u8]>) -> Probe {
+async fn probe(seed: &str, tls: Option<&Tls>, login: Option<&[Bytes]>) -> Probe {
     let mut transport = tls;
     let mut result = ask(seed, transport, None).await;
     if transport.is_some() && matches!(result, Probe::Unavailable(_) | Probe::NotResp) {
@@ -112,17 +125,18 @@ async fn probe(seed: &str, tls: Option<&Tls>, password: Option<&[u8]>) -> Probe 
         result = ask(seed, transport, None).await;
     }
     match result {
-        Probe::NeedsPassword if password.is_some() => ask(seed, transport, password).await,
+        Probe::NeedsPassword if login.is_some() => ask(seed, transport, login).await,
         result => result,
     }
 }
 
-async fn ask(seed: &str, tls: Option<&Tls>, password: Option<&[u8]>) -> Probe {
+async fn ask(seed: &str, tls: Option<&Tls>, login: Option<&[Bytes]>) -> Probe {
     let mut request = BytesMut::new();
-    if let Some(password) = password {
-        predis_resp::encode_command(&[Bytes::from("AUTH"), Bytes::copy_from_slice(password)], &mut request);
+    if let Some(login) = login {
+        predis_resp::encode_command(login, &mut request);
     }
-    request.extend_from_slice(format!("PING\r\nCONFIG GET {PARAMETER}\r\nQUIT\r\n").as_bytes());
+    request
+        .extend_from_slice(format!("PING\r\nCONFIG GET {PARAMETER}\r\nINFO server\r\nQUIT\r\n").as_bytes());
     match exchange(seed, tls, &request, REQUEST_TIMEOUT).await {
         Ok(replies) => interpret(&replies),
         Err(error) => Probe::Unavailable(error.to_string()),
@@ -136,7 +150,14 @@ fn interpret(replies: &str) -> Probe {
     if !replies.starts_with(['+', '-']) {
         return Probe::NotResp;
     }
-    if let Some(error) = replies.lines().find_map(|line| line.strip_prefix('-')) {
+    // The parameter's value follows its name and its own length.
+    let in_config = replies.lines().skip_while(|line| *line != PARAMETER).nth(2);
+    let admin = in_config.or_else(|| replies.lines().find_map(|line| line.strip_prefix(INFO_FIELD)));
+    let is_harmless = |error: &&str| {
+        admin.is_some() && (error.starts_with("NOPERM") || error.starts_with("ERR unknown command"))
+    };
+    let mut errors = replies.lines().filter_map(|line| line.strip_prefix('-'));
+    if let Some(error) = errors.find(|error| !is_harmless(error)) {
         return match error.split(' ').next().unwrap_or_default() {
             "LOADING" => Probe::Loading,
             "NOAUTH" => Probe::NeedsPassword,
@@ -146,11 +167,11 @@ fn interpret(replies: &str) -> Probe {
             "DENIED" => {
                 Probe::Rejected("it is in protected mode: give every node the same requirepass".to_owned())
             }
+            "NOPERM" => Probe::Rejected("its ACL rules deny INFO: set masteruser and masterauth".to_owned()),
             _ => Probe::Unavailable(error.chars().take(200).flat_map(char::escape_debug).collect()),
         };
     }
-    // The value follows the name and its own length.
-    match replies.lines().skip_while(|line| *line != PARAMETER).nth(2) {
+    match admin {
         Some(admin) if bind::host(admin).is_some() => Probe::Found(admin.to_owned()),
         _ => Probe::Rejected(
             "it is not a `predis standalone` node; to copy the keys of a Redis server, start without --join and use \

@@ -136,6 +136,7 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
         let mut config = node_config(&mut settings, storage).await?;
         let import = Import::prepare(&settings, &io).await.map_err(Failure::failed)?;
         settings.server.is_loading = import.is_some();
+        config.access = settings.access.clone();
         config.standalone = Some(settings.server.clone());
         let node = predis_node::boot(config, io).await.map_err(server::boot_failure)?;
         Ok::<_, Failure>((node, import))

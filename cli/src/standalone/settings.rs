@@ -3,8 +3,8 @@
 use super::ports;
 use crate::config::{Field, Flags, Name, Origin, Resolved, Sources, Variables, fields};
 use anyhow::{Context, anyhow};
-use predis_cli_common::{addresses::DATA_DIR_EXTENSION, failure::Failure, token};
-use predis_node::config::{StandaloneConfig, TenantPlacement};
+use predis_cli_common::{addresses::DATA_DIR_EXTENSION, failure::Failure};
+use predis_node::config::{AccessConfig, StandaloneConfig, TenantPlacement};
 use predis_redis_conf::{Arguments, Directive, Error, Parameter, RedisConf};
 use predis_settings::{Setting, find_directive, parse_memory_size};
 use predis_types::Database;
@@ -31,6 +31,8 @@ pub(super) struct Settings {
     pub(super) dir: PathBuf,
     /// The settings of the client port.
     pub(super) server: StandaloneConfig,
+    /// The users and the renamed commands.
+    pub(super) access: AccessConfig,
     /// The settings of the cluster node behind it.
     pub(super) node: Resolved,
 }
@@ -68,13 +70,12 @@ impl Settings {
             })?;
         let conf = RedisConf::read(&arguments, stdin).map_err(invalid)?;
         let dir = std::path::absolute(&conf.dir).context("cannot determine the working directory");
-        let internal_token = token::draw().context("cannot get random bytes").map_err(Failure::failed)?;
-        let mut settings = Settings {
-            conf,
-            dir: dir.map_err(Failure::failed)?,
-            server: StandaloneConfig::new(internal_token),
-            node,
-        };
+        let dir = dir.map_err(Failure::failed)?;
+        let aclfile = conf.aclfile.as_ref().map(|path| dir.join(path));
+        let mut access = crate::server::access::read(aclfile.as_deref(), conf.channel_default())?;
+        access.users = access.users.or(conf.users.clone());
+        access.renames = conf.renames.clone();
+        let mut settings = Settings { conf, dir, server: StandaloneConfig::default(), access, node };
         if let Some(value) = protected_mode {
             let set = settings.server.set("protected-mode", value.as_encoded_bytes());
             set.map_err(|reason| Failure::usage(anyhow!("{PROTECTED_MODE_VARIABLE}: {reason}")))?;
@@ -87,6 +88,7 @@ impl Settings {
         }
         settings.server.dbfilename = settings.conf.dbfilename.to_string_lossy().into_owned();
         settings.server.replicaof = settings.conf.replicaof.clone();
+        settings.reconcile_requirepass();
         settings.check_listeners().map_err(Failure::usage)?;
         settings.complete_node().map_err(Failure::usage)?;
         settings.publish_read_only();
@@ -140,7 +142,11 @@ impl Settings {
             tracing::warn!("{warning}");
         }
         let file = &self.node.file;
-        if self.password().is_none() && !self.server.settings.protected_mode && !file.require_auth {
+        if self.password().is_none()
+            && !self.closes_default_user()
+            && !self.server.settings.protected_mode
+            && !file.require_auth
+        {
             tracing::warn!(
                 "protected mode is off and there is no password: anyone who can connect can read and write all data; \
                  set requirepass"
@@ -183,6 +189,28 @@ impl Settings {
             name => self.server.set(name, value).map_err(|reason| directive.error(reason))?,
         }
         Ok(())
+    }
+
+    /// Drops `requirepass` if the configured default user has other passwords, as Redis does. Unlike there, a default user without
+    /// a password does not open the server.
+    fn reconcile_requirepass(&mut self) {
+        let password = &mut self.server.settings.password;
+        let Some((users, digest)) = self.access.users.as_ref().zip(password.as_ref().map(|own| own.digest()))
+        else {
+            return;
+        };
+        if users.replaces_password(&digest.to_string()) {
+            *password = None;
+            self.conf
+                .warnings
+                .push("requirepass has no effect: the ACL rules of the default user replace it".to_owned());
+        }
+    }
+
+    /// Returns true if the configured users let no client in without credentials.
+    fn closes_default_user(&self) -> bool {
+        let default = self.access.users.as_ref().and_then(|users| users.0.get("default"));
+        default.is_some_and(|default| !(default.is_enabled && default.nopass))
     }
 
     fn check_listeners(&self) -> anyhow::Result<()> {

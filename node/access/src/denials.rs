@@ -4,7 +4,7 @@
 use predis_types::Secret;
 use std::collections::VecDeque;
 
-/// The maximum number of entries, as in Redis. The oldest entry is evicted first.
+/// The default of `acllog-max-len`, as in Redis. The oldest entry is evicted first.
 const MAX_ENTRIES: usize = 128;
 
 /// A denial that repeats within this time is merged into the existing entry, as in Redis.
@@ -17,22 +17,28 @@ pub enum DenialReason {
     Certificate,
     /// The user name or the token is wrong or missing.
     Auth,
-    /// The user's role does not allow the command or method.
+    /// The user's role or rules do not allow the command or method.
     Command,
     /// The request concerns another tenant or the whole cluster.
     Tenant,
     /// The user's tenant has exceeded a quota.
     Quota,
+    /// The user's rules do not allow a key.
+    Key,
+    /// The user's rules do not allow a channel.
+    Channel,
 }
 
 impl DenialReason {
     /// All reasons, in the order of their discriminants.
-    pub const ALL: [DenialReason; 5] = [
+    pub const ALL: [DenialReason; 7] = [
         DenialReason::Certificate,
         DenialReason::Auth,
         DenialReason::Command,
         DenialReason::Tenant,
         DenialReason::Quota,
+        DenialReason::Key,
+        DenialReason::Channel,
     ];
 
     /// Returns the name that logs and metrics use for the reason.
@@ -43,6 +49,8 @@ impl DenialReason {
             DenialReason::Command => "command",
             DenialReason::Tenant => "tenant",
             DenialReason::Quota => "quota",
+            DenialReason::Key => "key",
+            DenialReason::Channel => "channel",
         }
     }
 }
@@ -54,12 +62,23 @@ pub struct Denial {
     pub reason: DenialReason,
     /// The listener that received the request: `resp`, `proxy`, `grpc` or `metrics`.
     pub context: &'static str,
-    /// What was denied, usually the name of a command or a method.
+    /// What was denied, usually the name of a command, a method, a key or a channel.
     pub object: String,
     /// The user name that the client gave, or an empty string if it gave none.
     pub user: String,
     /// The client's address.
     pub client: String,
+    /// What ACL LOG shows in addition, if the request was a RESP command.
+    pub resp: Option<RespDetails>,
+}
+
+/// The circumstances of a denied RESP command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RespDetails {
+    /// Where the command stood, in Redis's words: `toplevel`, `multi` or `lua`.
+    pub context: &'static str,
+    /// The client's line of CLIENT LIST.
+    pub client_info: String,
 }
 
 /// An entry of the denial log: a denial and how often it was repeated.
@@ -78,57 +97,79 @@ pub struct DenialEntry {
 }
 
 /// The maximum number of characters that are kept of a client-supplied name.
-const MAX_NAME_CHARS: usize = 64;
+const MAX_NAME_CHARS: usize = 128;
 
 /// The recent denials, oldest first, and the total count for each reason.
-#[derive(Default)]
 pub(super) struct DenialLog {
+    pub(super) max_entries: usize,
     entries: VecDeque<DenialEntry>,
     next_id: u64,
     counts: [u64; DenialReason::ALL.len()],
 }
 
+impl Default for DenialLog {
+    fn default() -> DenialLog {
+        DenialLog {
+            max_entries: MAX_ENTRIES,
+            entries: VecDeque::new(),
+            next_id: 0,
+            counts: Default::default(),
+        }
+    }
+}
+
 impl DenialLog {
     /// Records a denial. Only a denial that starts a new entry is also written to the node's log.
-    pub(super) fn add(&mut self, mut refusal: Denial, now_ms: u64) {
-        if Secret::looks_like_token(&refusal.user) {
+    pub(super) fn add(&mut self, mut denial: Denial, now_ms: u64) {
+        if Secret::looks_like_token(&denial.user) {
             // The client sent a token as the user name. Valid or not, a token must never reach a log.
-            refusal.user = "(a token)".to_owned();
+            denial.user = "(a token)".to_owned();
         }
         // The client chose these strings, so limit their length and keep them from forging log lines.
-        for text in [&mut refusal.user, &mut refusal.object] {
+        for text in [&mut denial.user, &mut denial.object] {
             *text = text.chars().take(MAX_NAME_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect();
         }
-        self.counts[refusal.reason as usize] += 1;
-        let is_repetition = |entry: &&mut DenialEntry| {
+        self.counts[denial.reason as usize] += 1;
+        let resp_context = |denial: &Denial| denial.resp.as_ref().map(|details| details.context);
+        let is_repetition = |entry: &DenialEntry| {
             let logged = &entry.denial;
             (logged.reason, logged.context, &logged.object, &logged.user)
-                == (refusal.reason, refusal.context, &refusal.object, &refusal.user)
+                == (denial.reason, denial.context, &denial.object, &denial.user)
+                && resp_context(logged) == resp_context(&denial)
                 && now_ms.saturating_sub(entry.last_at_ms) <= MERGE_WINDOW_MS
         };
-        if let Some(entry) = self.entries.iter_mut().rev().find(is_repetition) {
-            entry.count += 1;
-            entry.last_at_ms = now_ms;
-            entry.denial = refusal;
-            return;
+        if let Some(entry) =
+            self.entries.iter().rposition(is_repetition).and_then(|at| self.entries.remove(at))
+        {
+            return self.push(DenialEntry {
+                count: entry.count + 1,
+                last_at_ms: now_ms,
+                denial: denial,
+                ..entry
+            });
         }
-        let Denial { reason, context, object, user, client } = &refusal;
-        tracing::warn!(reason = reason.name(), context, object, user, client, "access denied");
-        if self.entries.len() == MAX_ENTRIES {
-            self.entries.pop_front();
+        let Denial { reason, context, object, user, client, .. } = &denial;
+        // A client that is denied one key after another must not flood the node's log, nor fill it with the names of keys.
+        let is_named = matches!(reason, DenialReason::Key | DenialReason::Channel);
+        let is_similar = |entry: &DenialEntry| {
+            (entry.denial.reason, &entry.denial.user) == (*reason, user)
+                && now_ms.saturating_sub(entry.last_at_ms) <= MERGE_WINDOW_MS
+        };
+        if self.max_entries > 0 && !(is_named && self.entries.iter().any(is_similar)) {
+            let object = (!is_named).then_some(object);
+            tracing::warn!(reason = reason.name(), context, object, user, client, "access denied");
         }
         let id = self.next_id;
         self.next_id += 1;
-        self.entries.push_back(DenialEntry {
-            id,
-            denial: refusal,
-            count: 1,
-            first_at_ms: now_ms,
-            last_at_ms: now_ms,
-        });
+        self.push(DenialEntry { id, denial: denial, count: 1, first_at_ms: now_ms, last_at_ms: now_ms });
     }
 
-    /// Returns the entries, oldest first.
+    fn push(&mut self, entry: DenialEntry) {
+        self.entries.push_back(entry);
+        self.entries.drain(..self.entries.len().saturating_sub(self.max_entries));
+    }
+
+    /// Returns the entries, from the least to the most recently updated.
     pub(super) fn entries(&self) -> Vec<DenialEntry> {
         self.entries.iter().cloned().collect()
     }
@@ -155,6 +196,7 @@ mod tests {
             object: String::new(),
             user: user.to_owned(),
             client: "127.0.0.1:1".to_owned(),
+            resp: None,
         }
     }
 
@@ -166,7 +208,7 @@ mod tests {
         log.add(denial("a"), 61_000);
         let counts: Vec<_> =
             log.entries().iter().map(|e| (e.id, e.count, e.first_at_ms, e.last_at_ms)).collect();
-        assert_eq!(counts, [(0, 2, 1_000, 61_000), (1, 1, 2_000, 2_000)]);
+        assert_eq!(counts, [(1, 1, 2_000, 2_000), (0, 2, 1_000, 61_000)]);
         log.add(denial("a"), 130_000);
         assert_eq!(log.entries().len(), 3, "a repetition after the merge window gets a new entry");
         for n in 0..MAX_ENTRIES {

@@ -1,17 +1,22 @@
 //! An immutable snapshot of the users and tenants in the cluster metadata, arranged for authentication.
 
 use super::{DEFAULT_USER, Identity, TenantState};
-use predis_meta::{ClusterState, User, UserRole};
+use predis_acl::{Permissions, role_of};
+use predis_meta::{ClusterState, User};
 use predis_resp::Role;
 use predis_settings::REQUIRE_AUTH;
 use predis_types::{TenantId, TokenDigest};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// A user and their tokens.
+/// A user and their credentials.
 struct UserEntry {
     identity: Identity,
+    /// The user in the metadata, or `None` for a default user who is not stored.
+    stored: Option<User>,
     enabled: bool,
     tokens: Vec<TokenEntry>,
+    passwords: Vec<TokenDigest>,
+    nopass: bool,
 }
 
 /// One of a user's tokens.
@@ -19,15 +24,6 @@ struct TokenEntry {
     digest: TokenDigest,
     /// When the token expires, in milliseconds since the Unix epoch.
     expires_at_ms: Option<u64>,
-}
-
-/// What ACL LIST and ACL GETUSER show about a user's ability to authenticate.
-#[derive(Clone, Debug, Default)]
-pub struct Credentials {
-    /// Whether the user is enabled.
-    pub enabled: bool,
-    /// The digests of the user's tokens, including expired ones.
-    pub digests: Vec<TokenDigest>,
 }
 
 /// The users and tenants of one version of the cluster metadata.
@@ -38,8 +34,6 @@ pub(super) struct Directory {
     pub(super) required: bool,
     /// The identity of unauthenticated clients, or `None` if authentication is required.
     pub(super) anonymous: Option<Arc<Identity>>,
-    /// The identity of clients that have presented the password of standalone mode.
-    pub(super) default_user: Option<Arc<Identity>>,
     pub(super) tenants: BTreeMap<TenantId, Arc<TenantState>>,
     users: BTreeMap<String, UserEntry>,
 }
@@ -51,7 +45,6 @@ impl Default for Directory {
             index: 0,
             required: true,
             anonymous: None,
-            default_user: None,
             tenants: BTreeMap::new(),
             users: BTreeMap::new(),
         }
@@ -80,16 +73,47 @@ impl Directory {
                 tenant_state.set_limits(&tenant.settings);
             }
         }
-        let user_entry =
-            |user: &User| Some((user.name.clone(), UserEntry::new(user, tenants.get(&user.tenant)?)));
-        let default = tenants
-            .get(&TenantId::default())
-            .map(|tenant_state| Identity::new(Arc::from(DEFAULT_USER), tenant_state.clone(), Role::Admin));
-        let default_user = default.as_ref().map(|default| Arc::new(default.with_password()));
-        // If the cluster does not require authentication, every client is an admin.
-        let anonymous = default.filter(|_| !required).map(Arc::new);
-        let users = state.users().values().filter_map(user_entry).collect();
-        Directory { index, required, anonymous, default_user, tenants, users }
+        let user_entry = |user: &User| {
+            let known = previous.users.get(&user.name).filter(|known| known.stored.as_ref() == Some(user));
+            // Compiling the rules of every user would be too slow for each change of the metadata.
+            let permissions =
+                known.map_or_else(|| Permissions::of_user(user), |known| known.identity.permissions.clone());
+            Some((user.name.clone(), UserEntry::new(user, permissions, tenants.get(&user.tenant)?)))
+        };
+        let mut users: BTreeMap<String, UserEntry> = state.users().values().filter_map(user_entry).collect();
+        if let Some(tenant_state) = tenants.get(&TenantId::default()) {
+            let default =
+                users.entry(DEFAULT_USER.to_owned()).or_insert_with(|| UserEntry::default_user(tenant_state));
+            // ACL rules concern RESP only, so every caller of the admin API is an admin unless authentication is required.
+            default.identity.role = Role::Admin;
+            default.identity.created_at_ms = 0;
+            // No rule opens a cluster that requires authentication.
+            default.nopass &= !required;
+        }
+        let default = users.get(DEFAULT_USER).filter(|_| !required);
+        let anonymous = default.map(|default| Arc::new(default.identity.clone()));
+        Directory { index, required, anonymous, tenants, users }
+    }
+
+    /// Returns the identity of a user, without any proof.
+    pub(super) fn identity(&self, name: &str) -> Option<&Identity> {
+        self.users.get(name).map(|entry| &entry.identity)
+    }
+
+    /// Returns true if the user is enabled.
+    pub(super) fn is_enabled(&self, name: &str) -> bool {
+        self.users.get(name).is_some_and(|entry| entry.enabled)
+    }
+
+    /// Returns true if the user accepts every password.
+    pub(super) fn is_nopass(&self, name: &str) -> bool {
+        self.users.get(name).is_some_and(|entry| entry.nopass)
+    }
+
+    /// Returns true if the user has a password with this digest. All of its passwords are compared, in constant time.
+    pub(super) fn has_password(&self, name: &str, presented: &TokenDigest) -> bool {
+        let passwords = self.users.get(name).into_iter().flat_map(|entry| &entry.passwords);
+        passwords.fold(false, |found, digest| found | digest.matches(presented))
     }
 
     /// Returns the identity of the enabled user who has this unexpired token. If `user` is given, only that user's
@@ -119,26 +143,6 @@ impl Directory {
         }
         found
     }
-
-    /// Returns all users, starting with the default user if authentication is not required.
-    pub(super) fn users(&self) -> Vec<Arc<Identity>> {
-        let users = self.users.values().map(|entry| Arc::new(entry.identity.clone()));
-        self.anonymous.clone().into_iter().chain(users).collect()
-    }
-
-    /// Returns the credentials of the user called `name`, or `None` if the user does not exist.
-    pub(super) fn credentials(&self, name: &str) -> Option<Credentials> {
-        match self.users.get(name) {
-            Some(entry) => Some(Credentials {
-                enabled: entry.enabled,
-                digests: entry.tokens.iter().map(|token| token.digest).collect(),
-            }),
-            None if name == DEFAULT_USER && self.anonymous.is_some() => {
-                Some(Credentials { enabled: true, digests: Vec::new() })
-            }
-            None => None,
-        }
-    }
 }
 
 /// Returns true if the cluster setting `require-auth` is `yes`.
@@ -147,13 +151,18 @@ pub fn requires_auth(state: &ClusterState) -> bool {
 }
 
 impl UserEntry {
-    fn new(user: &User, tenant_state: &Arc<TenantState>) -> UserEntry {
-        let role = match user.role {
-            UserRole::ReadOnly => Role::ReadOnly,
-            UserRole::ReadWrite => Role::ReadWrite,
-            UserRole::Operator => Role::Operator,
-            UserRole::Admin => Role::Admin,
-        };
+    fn default_user(tenant_state: &Arc<TenantState>) -> UserEntry {
+        UserEntry {
+            identity: Identity::new(Arc::from(DEFAULT_USER), tenant_state.clone(), Role::Admin),
+            stored: None,
+            enabled: true,
+            tokens: Vec::new(),
+            passwords: Vec::new(),
+            nopass: true,
+        }
+    }
+
+    fn new(user: &User, permissions: Permissions, tenant_state: &Arc<TenantState>) -> UserEntry {
         let token_entry = |token: &predis_meta::Token| {
             // The metadata accepts only valid digests, so no token is dropped here.
             Some(TokenEntry {
@@ -161,9 +170,18 @@ impl UserEntry {
                 expires_at_ms: token.expires_at_ms,
             })
         };
+        let mut identity =
+            Identity::new(Arc::from(user.name.as_str()), tenant_state.clone(), role_of(user.role))
+                .with_permissions(permissions);
+        identity.has_acl = user.acl.is_some();
+        identity.created_at_ms = user.created_at_ms;
+        let passwords = user.acl.iter().flat_map(|acl| &acl.passwords);
         UserEntry {
-            identity: Identity::new(Arc::from(user.name.as_str()), tenant_state.clone(), role),
+            identity,
+            stored: Some(user.clone()),
             enabled: user.enabled,
+            passwords: passwords.filter_map(|digest| TokenDigest::from_hex(digest)).collect(),
+            nopass: user.acl.as_ref().is_some_and(|acl| acl.nopass),
             tokens: user.tokens.iter().filter_map(token_entry).collect(),
         }
     }

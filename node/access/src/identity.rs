@@ -1,6 +1,7 @@
-//! The identity of a client: its user, tenant and role.
+//! The identity of a client: its user, tenant, role and permissions.
 
 use super::TenantState;
+use predis_acl::Permissions;
 use predis_resp::Role;
 use predis_types::{TenantId, TokenDigest};
 use std::{fmt, sync::Arc};
@@ -12,8 +13,17 @@ pub struct Identity {
     pub user: Arc<str>,
     /// The tenant whose keys the user's commands access.
     pub tenant: TenantId,
-    /// The role, which determines the commands that the user may execute.
+    /// The role on the admin API.
     pub role: Role,
+    /// What the user may do through RESP.
+    pub permissions: Permissions,
+    /// What this node checks a request against. That is [`Identity::permissions`], unless another node has checked the client's
+    /// request and forwards it, possibly as other commands. Calls of scripts are checked in either case.
+    pub request_permissions: Permissions,
+    /// Whether the cluster metadata has ACL rules for the user.
+    pub has_acl: bool,
+    /// When the user was created, which tells it from an earlier user of the same name.
+    pub(super) created_at_ms: u64,
     /// The tenant's placement and quotas on this node.
     pub tenant_state: Arc<TenantState>,
     /// When the token expires, in milliseconds since the Unix epoch. With `None`, the identity is valid until the
@@ -29,16 +39,52 @@ pub(super) enum Proof {
     None,
     /// The client presented the token with this digest.
     Token(TokenDigest),
-    /// The RESP server verified a password of the default user. The cluster metadata cannot revoke it.
+    /// The client presented a password. As in Redis, the identity is valid for as long as the user exists.
     Password,
+    /// Another member forwards the requests of one of its clients. The identity is valid for as long as the user exists.
+    Forwarded,
+    /// The identity has no user in the cluster metadata, and is always valid.
+    BuiltIn,
     /// The Raft leader presented the token that this node had issued for a probe. The identity is valid until it expires.
     Probe,
 }
 
 impl Identity {
     /// Creates an identity that is not tied to a token.
-    pub fn new(user: Arc<str>, gate: Arc<TenantState>, role: Role) -> Identity {
-        Identity { user, tenant: gate.id, role, tenant_state: gate, expires_at_ms: None, proof: Proof::None }
+    pub fn new(user: Arc<str>, tenant_state: Arc<TenantState>, role: Role) -> Identity {
+        Identity {
+            user,
+            tenant: tenant_state.id,
+            role,
+            permissions: Permissions::of_role(role),
+            request_permissions: Permissions::of_role(role),
+            has_acl: false,
+            created_at_ms: 0,
+            tenant_state,
+            expires_at_ms: None,
+            proof: Proof::None,
+        }
+    }
+
+    /// Creates an identity that no change of the cluster metadata affects.
+    pub fn built_in(user: Arc<str>, tenant_state: Arc<TenantState>, permissions: Permissions) -> Identity {
+        Identity {
+            proof: Proof::BuiltIn,
+            ..Identity::new(user, tenant_state, Role::Any).with_permissions(permissions)
+        }
+    }
+
+    pub(super) fn with_permissions(self, permissions: Permissions) -> Identity {
+        Identity { request_permissions: permissions.clone(), permissions, ..self }
+    }
+
+    /// Returns a copy of this identity for the requests that another member forwards.
+    pub(super) fn forwarded(&self) -> Identity {
+        Identity {
+            proof: Proof::Forwarded,
+            request_permissions: Permissions::of_role(Role::Admin),
+            ..self.clone()
+        }
     }
 
     /// Returns a copy of this identity that is tied to the token that authenticated it.
@@ -60,9 +106,14 @@ impl Identity {
         &self.proof
     }
 
-    /// Returns true if this is the identity of [`Access::default_user`](super::Access::default_user).
+    /// Returns true if the client presented a password that is not a token.
     pub fn has_password(&self) -> bool {
         matches!(self.proof, Proof::Password)
+    }
+
+    /// Returns true if the client presented a token.
+    pub fn has_token(&self) -> bool {
+        matches!(self.proof, Proof::Token(_) | Proof::Probe)
     }
 
     /// Returns true for the default user, which needs no token.

@@ -1,5 +1,5 @@
-//! Authentication and quotas on one node: users and their tokens, tenants and their limits, and the log of denied
-//! requests.
+//! Authentication and quotas on one node: users with their tokens and passwords, tenants and their limits, and the log of
+//! denied requests.
 //!
 //! ```text
 //! cluster metadata --update--> Directory (users, tenants) <--authenticate, revalidate-- RESP and gRPC servers
@@ -14,9 +14,10 @@ mod identity;
 pub mod lockout;
 mod tenant;
 
-pub use denials::{Denial, DenialEntry, DenialReason};
-pub use directory::{Credentials, requires_auth};
+pub use denials::{Denial, DenialEntry, DenialReason, RespDetails};
+pub use directory::requires_auth;
 pub use identity::{Identity, WrongPass};
+pub use predis_meta::DEFAULT_USER;
 pub use tenant::{ConnectionPermit, OverQuota, TenantState};
 
 use arc_swap::ArcSwap;
@@ -29,9 +30,6 @@ use predis_resp::Role;
 use predis_types::{Clock, TenantId, TokenDigest, lock};
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
-
-/// The user name of unauthenticated clients, as in Redis. No real user may have this name.
-pub const DEFAULT_USER: &str = "default";
 
 /// The user name with which the Raft leader probes a node's client address during a rollout. It is not a valid name for a real user.
 pub const PROBE_USER: &str = "<probe>";
@@ -104,24 +102,46 @@ impl Access {
         self.forces_auth
     }
 
-    /// Verifies a token and returns the identity of its user. If `user` is `None` or `default`, the token may belong to
-    /// any user. If authentication is not required, `default` is accepted with any token.
+    /// Verifies a token and returns the identity of its user. If `user` is `None`, the token may belong to any user.
     ///
     /// # Errors
     /// [`WrongPass`] for every cause: an unknown or disabled user, or a wrong, expired or revoked token.
     pub fn authenticate(&self, user: Option<&str>, token: &[u8]) -> Result<Arc<Identity>, WrongPass> {
+        if user == Some(PROBE_USER) {
+            return self.authenticate_probe(token).ok_or(WrongPass);
+        }
+        self.directory
+            .load()
+            .authenticate(user, &TokenDigest::of(token), self.clock.wall_ms())
+            .ok_or(WrongPass)
+    }
+
+    /// Verifies a password, which only RESP accepts. `local` is a further password of the user that only this node knows.
+    ///
+    /// # Errors
+    /// [`WrongPass`] for every cause.
+    pub fn authenticate_password(
+        &self,
+        user: &str,
+        presented: &TokenDigest,
+        local: Option<TokenDigest>,
+    ) -> Result<Arc<Identity>, WrongPass> {
         let directory = self.directory.load();
-        let user = match user {
-            // Clients that are configured with only a password send the name `default`, so search all users for the
-            // token. If authentication is not required, behave like a Redis whose default user has no password.
-            Some(DEFAULT_USER) => match &directory.anonymous {
-                Some(anonymous) => return Ok(anonymous.clone()),
-                None => None,
-            },
-            Some(PROBE_USER) => return self.authenticate_probe(token).ok_or(WrongPass),
-            named => named,
-        };
-        directory.authenticate(user, &TokenDigest::of(token), self.clock.wall_ms()).ok_or(WrongPass)
+        let is_accepted = directory.has_password(user, presented)
+            | local.map_or_else(|| directory.is_nopass(user), |local| local.matches(presented));
+        let identity = directory.identity(user).filter(|_| is_accepted && directory.is_enabled(user));
+        identity.map(|identity| Arc::new(identity.with_password())).ok_or(WrongPass)
+    }
+
+    /// Returns true if the metadata lets RESP clients be the default user without a password.
+    pub fn is_default_user_open(&self) -> bool {
+        let directory = self.directory.load();
+        directory.is_enabled(DEFAULT_USER) && directory.is_nopass(DEFAULT_USER)
+    }
+
+    /// Returns the identity for a user's requests that another member forwards. The caller has verified that member.
+    pub fn forwarded(&self, user: &str) -> Option<Arc<Identity>> {
+        self.directory.load().identity(user).map(|identity| Arc::new(identity.forwarded()))
     }
 
     /// Lets [`PROBE_USER`] log in once with the token that has this digest, within the next few seconds.
@@ -142,19 +162,20 @@ impl Access {
         self.directory.load().anonymous.clone()
     }
 
-    /// Returns the default user, for a client whose password the caller has verified. It exists even if the cluster requires
-    /// authentication, but not before the first cluster metadata is known.
-    pub fn default_user(&self) -> Option<Arc<Identity>> {
-        self.directory.load().default_user.clone()
-    }
-
     /// Checks an identity against the current metadata. Returns it with any changes to its user, or `None` if it is no
     /// longer valid.
     pub fn revalidate(&self, identity: &Identity) -> Option<Arc<Identity>> {
         let directory = self.directory.load();
+        let same_user = || {
+            directory
+                .identity(&identity.user)
+                .filter(|current| current.created_at_ms == identity.created_at_ms)
+        };
         match identity.proof() {
             Proof::Token(token) => directory.authenticate(Some(&identity.user), token, self.clock.wall_ms()),
-            Proof::Password => directory.default_user.clone(),
+            Proof::Password => same_user().map(|current| Arc::new(current.with_password())),
+            Proof::Forwarded => same_user().map(|current| Arc::new(current.forwarded())),
+            Proof::BuiltIn => Some(Arc::new(identity.clone())),
             Proof::Probe => {
                 (identity.expires_at_ms > Some(self.clock.wall_ms())).then(|| Arc::new(identity.clone()))
             }
@@ -167,24 +188,18 @@ impl Access {
         self.directory.load().tenants.get(&tenant).cloned()
     }
 
-    /// Returns all users for ACL LIST: the default user, if authentication is not required, and then the others by
-    /// name.
-    pub fn users(&self) -> Vec<Arc<Identity>> {
-        self.directory.load().users()
-    }
-
-    /// Returns the credentials of the user called `name`, or `None` if the user does not exist.
-    pub fn credentials(&self, name: &str) -> Option<Credentials> {
-        self.directory.load().credentials(name)
-    }
-
     /// Records a denied request in the log.
     pub fn record_denial(&self, denial: Denial) {
         let now_ms = self.clock.wall_ms();
         self.log().add(denial, now_ms);
     }
 
-    /// Returns the entries of the denial log, oldest first.
+    /// Sets `acllog-max-len`. As in Redis, surplus entries are evicted at the next denial.
+    pub fn set_max_denials(&self, count: usize) {
+        self.log().max_entries = count;
+    }
+
+    /// Returns the entries of the denial log, from the least to the most recently updated.
     pub fn denials(&self) -> Vec<DenialEntry> {
         self.log().entries()
     }

@@ -168,6 +168,7 @@ fn record_denial(access: &Access, reason: DenialReason, method: &Method, user: &
         object: method.full_name(),
         user: user.to_owned(),
         client: client.to_owned(),
+        resp: None,
     });
 }
 

@@ -45,6 +45,7 @@ impl Interceptor for MembersOnly {
             object: self.service.to_owned(),
             user: String::new(),
             client: caller.map(|caller| caller.addr.to_string()).unwrap_or_default(),
+            resp: None,
         });
         let service = self.service;
         Err(Status::permission_denied(format!(

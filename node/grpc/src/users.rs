@@ -85,7 +85,7 @@ impl users_server::Users for Users {
         let role = role.as_deref().map(parse_role).transpose()?;
         let changed = self.0.change(&permit, |state, _| {
             let user = self.find(&permit, state, &name)?;
-            let is_unchanged = role.is_none_or(|role| role == user.role)
+            let is_unchanged = role.is_none_or(|role| role == user.role && user.has_role_commands())
                 && enabled.is_none_or(|enabled| enabled == user.enabled);
             Ok((!is_unchanged).then(|| Action::UpdateUser { name: name.clone(), role, enabled }))
         });
@@ -161,5 +161,6 @@ fn user_message(state: &ClusterState, user: &User) -> admin::User {
         enabled: user.enabled,
         created_at_ms: user.created_at_ms,
         tokens: user.tokens.iter().map(token).collect(),
+        has_command_rules: !user.has_role_commands(),
     }
 }

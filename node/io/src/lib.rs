@@ -7,11 +7,13 @@ mod connector;
 pub mod directory;
 pub mod disk;
 mod listener;
+mod text_file;
 
 pub use connector::{BoxedStream, CallFaults, Connector, RpcInterceptor, Stream};
 pub use directory::{Directory, FileDirectory, MemoryDirectory, WriteError};
 pub use disk::{Disk, DiskFaults, MemoryDisk};
 pub use listener::{Binder, DescriptorSlot, Incoming, Listener, Peer, SharedListener};
+pub use text_file::TextFile;
 
 use std::pin::Pin;
 

@@ -20,7 +20,7 @@ pub struct Labels {
     pub group: String,
     /// Where members reach its RESP port, if clients are told another address.
     pub inner_resp: Option<String>,
-    /// In standalone mode, the digest of the token with which it forwards commands to other members.
+    /// The digest of the internal token with which it forwards commands to other members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub internal_token_digest: Option<String>,
 }

@@ -1,11 +1,12 @@
 //! Blocking commands, such as BLPOP and XREAD BLOCK, as the connection sees them. The engine does the waiting for data; this
-//! module adds the timeout, CLIENT UNBLOCK, disconnects and forwarding at the proxy.
+//! module adds the timeout, CLIENT UNBLOCK, changed permissions, disconnects and forwarding at the proxy.
 //!
 //! A node may have many thousands of blocked clients, so each must be small. The pipeline only [defers](Deferred) such a
 //! command, and it runs once the connection has let go of its requests and buffers. Futures are pinned where they are created,
 //! because an `async fn` that takes one by value stores it twice.
 
 use crate::{
+    access::NoPermission,
     commands::wait::Blocking,
     connection::Connection,
     error::Error,
@@ -13,12 +14,12 @@ use crate::{
     pipeline::single,
     proxy,
     routing::{Location, should_forward},
-    session::ListenerKind,
+    session::{ListenerKind, Session},
 };
 use bytes::Bytes;
 use predis_engine::{Caller, OwnedCommand, Rejection};
 use predis_resp::{LONG_BYTES, Reply};
-use std::{io, pin::pin, time::Duration};
+use std::{io, pin::pin, sync::atomic::Ordering::AcqRel, time::Duration};
 use tokio::time::Instant;
 
 /// A command that may wait for long, and that the connection executes next, outside its pipeline.
@@ -111,6 +112,27 @@ async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Resu
 }
 
 impl Blocked {
+    /// Checks the command against its user's permissions, if they have changed. That includes a forwarded command, so that the
+    /// primary does not pop an element for it while its proxy is giving it up.
+    fn authorize_again(&self, session: &Session) -> Result<(), Error> {
+        let has_changed = session.has_new_permissions.swap(false, AcqRel);
+        let identity = session.identity();
+        identity.iter().filter(|_| has_changed).try_for_each(|identity| {
+            let checked = identity.permissions.check(self.command.spec, &self.command.args);
+            checked.map_err(|denied| Error::NoPermission(NoPermission::new(identity, denied)))
+        })
+    }
+
+    /// Resolves when the user may no longer run the command.
+    async fn wait_until_denied(&self, session: &Session) -> Error {
+        loop {
+            session.wait_for_new_permissions().await;
+            if let Err(error) = self.authorize_again(session) {
+                return error;
+            }
+        }
+    }
+
     /// Waits on this node's partition. Returns `None` if the command should be forwarded to another node instead.
     async fn wait_locally(
         &mut self,
@@ -121,18 +143,29 @@ impl Blocked {
         let session = connection.session.clone();
         let writes = self.command.spec.may_write();
         let mut reply_if_cancelled = Reply::NullArray;
-        let result = {
-            let cancelled = pin!(async {
-                tokio::select! {
-                    biased;
-                    Ok(reply) = session.block() => reply_if_cancelled = reply,
-                    () = tokio::time::sleep_until(self.deadline) => {}
-                    () = session.wait_for_stop() => {}
-                }
-            });
-            let executor = &server.context.engine.executor;
-            let block = pin!(executor.block(self.caller, location.partition, &mut self.command, cancelled));
-            connection.wait_while_connected(self.delivers_pushes, block).await?
+        let result = loop {
+            if let Err(error) = self.authorize_again(&session) {
+                return Ok(Some(Err(error)));
+            }
+            let mut has_new_permissions = false;
+            let result = {
+                let cancelled = pin!(async {
+                    tokio::select! {
+                        biased;
+                        Ok(reply) = session.block() => reply_if_cancelled = reply,
+                        () = tokio::time::sleep_until(self.deadline) => {}
+                        () = session.wait_for_stop() => {}
+                        () = session.wait_for_new_permissions() => has_new_permissions = true,
+                    }
+                });
+                let executor = &server.context.engine.executor;
+                let block =
+                    pin!(executor.block(self.caller, location.partition, &mut self.command, cancelled));
+                connection.wait_while_connected(self.delivers_pushes, block).await?
+            };
+            if !(has_new_permissions && matches!(result, Ok(None))) {
+                break result;
+            }
         };
         session.record_writes(writes.then_some(location.partition).into_iter());
         Ok(match result {
@@ -164,12 +197,13 @@ impl Blocked {
         let reply = pin!(async {
             tokio::select! {
                 biased;
-                reply = upstream.block(&self.command, self.deadline) => Some(reply),
-                Ok(reply) = session.block() => Some(reply),
+                reply = upstream.block(&self.command, self.deadline) => Some(Ok(reply)),
+                Ok(reply) = session.block() => Some(Ok(reply)),
+                error = self.wait_until_denied(&session) => Some(Err(error)),
                 () = session.wait_for_stop() => None,
             }
         });
         let reply = connection.wait_while_connected(self.delivers_pushes, reply).await?;
-        Ok(Ok(reply.ok_or(io::ErrorKind::ConnectionAborted)?))
+        Ok(reply.ok_or(io::ErrorKind::ConnectionAborted)?)
     }
 }

@@ -86,6 +86,7 @@ impl Server {
                 // A node that lags by more than the timeout must not hold up the sender.
                 let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, applied.wait_for(|applied| *applied >= index))
                     .await;
+                self.apply_user_changes().await;
             }
             _ => {}
         }

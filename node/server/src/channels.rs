@@ -23,7 +23,7 @@ use audience::{Audience, Message, Recipient};
 use bytes::Bytes;
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_resp::Reply;
-use predis_shard::glob_matches;
+use predis_resp::glob_matches;
 use predis_types::{TenantId, lock};
 use remote::RemoteSubscriptions;
 use smallvec::SmallVec;
@@ -87,6 +87,13 @@ impl Subscriptions {
     pub(crate) fn counts(&self) -> SubscriptionCounts {
         let [channels, patterns, sharded] = self.names.each_ref().map(BTreeMap::len);
         SubscriptionCounts { channels, patterns, sharded }
+    }
+
+    /// Returns true if `is_allowed` accepts every subscription. It gets the name, and whether that is a pattern.
+    pub(crate) fn all(&self, is_allowed: impl Fn(&[u8], bool) -> bool) -> bool {
+        SubscriptionKind::ALL.into_iter().all(|kind| {
+            self.names[kind as usize].keys().all(|name| is_allowed(name, kind == SubscriptionKind::Pattern))
+        })
     }
 
     /// Builds the push that confirms a subscription or its end. As in Redis, sharded channels are counted separately.

@@ -3,7 +3,6 @@
 use crate::session::{ListenerKind, Session};
 use predis_types::lock;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -23,21 +22,18 @@ impl Clients {
         lock(&self.open)
     }
 
-    /// Creates and registers the session of a new connection. Returns `None` if `limit` connections are already open.
+    /// Registers the session that `new_session` creates for the next id. Returns `None` if `limit` connections are already open.
     pub(crate) fn register(
         self: &Arc<Self>,
-        listener_kind: ListenerKind,
-        addr: SocketAddr,
-        local_addr: SocketAddr,
-        now_us: u64,
         limit: usize,
+        new_session: impl FnOnce(u64) -> Session,
     ) -> Option<Registration> {
         let mut open = self.lock();
         if open.len() >= limit {
             return None;
         }
         let id = self.last_id.fetch_add(1, Relaxed) + 1;
-        let session = Arc::new(Session::new(id, listener_kind, addr, local_addr, now_us));
+        let session = Arc::new(new_session(id));
         open.insert(id, session.clone());
         Some(Registration { clients: self.clone(), session })
     }
@@ -83,12 +79,13 @@ impl Drop for Registration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::net::SocketAddr;
 
     #[test]
     fn the_limit_counts_open_connections_and_ids_are_never_reused() {
         let clients = Arc::new(Clients::new(Arc::default()));
         let addr: SocketAddr = ([127, 0, 0, 1], 1).into();
-        let register = || clients.register(ListenerKind::Cluster, addr, addr, 0, 2);
+        let register = || clients.register(2, |id| Session::new(id, ListenerKind::Cluster, addr, addr, 0));
         let first = register().unwrap();
         let second = register().unwrap();
         assert!(register().is_none());

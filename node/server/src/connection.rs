@@ -505,7 +505,7 @@ impl Connection {
     /// Like [`Connection::reject`], but never flushes, so that it can be called in the middle of a batch.
     pub(crate) fn buffer_rejection(&mut self, spec: Option<&CommandSpec>, error: Error) {
         self.trace = None;
-        self.server.audit(&self.session, &error);
+        self.server.audit(&self.session, spec.map(|spec| spec.id), &error);
         pipeline::ordered::halt_if_retried(&self.session, &error);
         if let (Some(spec), Error::CrossSlot(_)) = (spec, &error) {
             self.server.record_cross_slot(&self.session, spec.id);

@@ -3,7 +3,8 @@
 //! Every part is immutable, atomic, or replaced as a whole, so a request takes no lock here.
 
 use crate::{
-    channels::Channels, proxy::Failovers, standalone::Standalone, tracking::Tracking, tunables::Tunables,
+    AccessConfig, channels::Channels, proxy::Failovers, standalone::Standalone, tracking::Tracking,
+    tunables::Tunables,
 };
 use arc_swap::ArcSwap;
 use predis_access::Access;
@@ -56,6 +57,8 @@ pub struct NodeContext {
     pub meta: MetaRaft,
     /// Users, tokens and quotas.
     pub access: Arc<Access>,
+    /// The ACL file, the renamed commands and the internal token.
+    pub access_config: Arc<AccessConfig>,
     /// The node's settings that can change at run time.
     pub tunables: Arc<Tunables>,
     /// The state of standalone mode, if the node runs in it.

@@ -1,13 +1,14 @@
 //! Plans a request: checks it, and decides which part of the node executes it.
 //!
 //! ```text
-//! arguments -> command -> arity -> authentication -> role -> keys -> slot        the engine executes it
-//!                 |         |            |             |       '---- no keys --> the node executes it
-//!                 '---------'------------'-------------'---- rejected with Redis's error
+//! arguments -> command -> arity -> authentication -> permission -> keys -> slot        the engine executes it
+//!                 |         |            |               |           '---- no keys --> the node executes it
+//!                 '---------'------------'---------------'---- rejected with Redis's error
 //! ```
 //! Whether this node serves the slot is not checked here. The engine does that under the partition's lock.
 
 use crate::{
+    access::NoPermission,
     error::Error,
     session::{ListenerKind, Session},
 };
@@ -81,8 +82,8 @@ fn plan_single_key(identity: Option<&Identity>, args: &[&[u8]]) -> Option<(&'sta
     let spec = command_named(name)?;
     let is_plain = spec.has_one_key()
         && !spec.flags.contains(Flag::Blocking)
-        && spec.role <= identity?.role
         && spec.check_arity(args.len()).is_ok()
+        && identity?.request_permissions.allows(spec, args)
         && Shard::executes(spec.id);
     is_plain.then(|| (spec, key_slot(key)))
 }
@@ -121,6 +122,9 @@ pub(crate) fn plan<A: AsRef<[u8]>>(listener: ListenerKind, identity: Option<&Ide
             let error = Error::Aborted(message.strip_prefix("ERR ").unwrap_or(&message).to_owned());
             Plan::Rejected { spec: Some(spec), error }
         }
+        Err(Error::NoPermission(error)) if spec.id == CommandId::Exec => {
+            Plan::Rejected { spec: Some(spec), error: Error::ExecDenied(error) }
+        }
         Err(error) => Plan::Rejected { spec: Some(spec), error },
     }
 }
@@ -135,12 +139,20 @@ fn check_and_route<A: AsRef<[u8]>>(
     let Some(identity) = identity else {
         return if spec.flags.contains(Flag::NoAuth) { Ok(None) } else { Err(Error::NotAuthenticated) };
     };
-    if spec.role > identity.role {
-        return Err(Error::NoPermission { user: identity.user.clone(), command: spec.name });
-    }
+    authorize(identity, spec, args).map_err(Error::NoPermission)?;
     let mut slots = spec.keys_of(args).map(|index| key_slot(args[index].as_ref()));
     // A colocated tenant has all keys in one partition, so a command may combine any of them.
     if identity.tenant_state.colocated.is_some() { Ok(slots.next()) } else { Ok(route_keys(slots)?) }
+}
+
+/// Checks that a client may send a command, whose arity must be valid.
+#[inline]
+pub(crate) fn authorize<A: AsRef<[u8]>>(
+    identity: &Identity,
+    spec: &CommandSpec,
+    args: &[A],
+) -> Result<(), Box<NoPermission>> {
+    identity.request_permissions.check(spec, args).map_err(|denied| NoPermission::new(identity, denied))
 }
 
 /// Charges a planned request to the tenant's rate limit. Returns the plan, or a rejection if the limit is exceeded.
@@ -339,7 +351,10 @@ mod tests {
     fn roles_bound_every_command() {
         for role in [Role::ReadOnly, Role::ReadWrite, Role::Operator, Role::Admin] {
             every_command(Some(&identity(role, Spread)), |spec, plan| {
-                let is_rejected = matches!(plan, Plan::Rejected { error: Error::NoPermission { .. }, .. });
+                let is_rejected = matches!(
+                    plan,
+                    Plan::Rejected { error: Error::NoPermission(_) | Error::ExecDenied(_), .. }
+                );
                 // A container's call became its HELP.
                 let meant =
                     find(format!("{}|help", spec.name).as_bytes()).map_or(spec.role, |help| help.role);

@@ -1,6 +1,7 @@
 //! The errors that the server itself returns, as opposed to those of commands on keys. Where Redis has the same error, the text
 //! is Redis's.
 
+use crate::access::NoPermission;
 use crate::transaction::{QUEUED_ARGS, WATCHED_KEYS};
 use predis_access::{OverQuota, WrongPass};
 use predis_engine::{OUT_OF_MEMORY, ReadOnlyReason, Rejection};
@@ -23,8 +24,11 @@ pub(crate) enum Error {
          <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
     )]
     HelloNotAuthenticated,
-    #[error("NOPERM User {user} has no permissions to run the '{command}' command")]
-    NoPermission { user: Arc<str>, command: &'static str },
+    #[error("{code} {0}", code = .0.code())]
+    NoPermission(Box<NoPermission>),
+    /// The user may not run EXEC, or one of the queued commands.
+    #[error("EXECABORT Transaction discarded because of: {code} {0}", code = .0.code())]
+    ExecDenied(Box<NoPermission>),
     #[error(
         "NOPERM User {user} has no permissions to run the '{command}' command because it affects all tenants"
     )]

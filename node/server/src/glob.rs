@@ -4,7 +4,7 @@
 
 /// Returns true if `pattern` matches all of `name`, which must be lowercase.
 pub(crate) fn matches(pattern: &[u8], name: &str) -> bool {
-    predis_shard::glob_matches(&pattern.to_ascii_lowercase(), name.as_bytes())
+    predis_resp::glob_matches(&pattern.to_ascii_lowercase(), name.as_bytes())
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@
 //! Time, randomness and the network come in through [`NodeContext`] and [`predis_io::Listener`], so the simulator runs this crate
 //! unchanged.
 
+mod access;
 pub mod append_log;
 mod blocking;
 mod buffers;
@@ -60,6 +61,7 @@ mod transaction;
 pub mod tunables;
 mod wakeups;
 
+pub use access::AccessConfig;
 pub use channels::Channels;
 pub use connection::handover::Handover;
 pub use context::NodeContext;

@@ -10,6 +10,7 @@
 //! the statistics.
 
 pub(crate) mod ordered;
+mod renamed;
 mod requests;
 mod script;
 pub(crate) mod single;
@@ -36,7 +37,7 @@ use predis_resp::{CommandSpec, Flag, lookup};
 use predis_shard::{Request, Shard};
 use predis_types::{PartitionId, Slot};
 use smallvec::SmallVec;
-use std::{io, ops::Range, sync::atomic::Ordering::Relaxed};
+use std::{io, ops::Range};
 use tokio::task::yield_now;
 
 /// A reply of this size takes about 80 ms at 100 Mbit/s, which is much more than the round trip that diverting it costs.
@@ -47,14 +48,29 @@ const LARGE_REPLY_BYTES: usize = 1 << 20;
 pub(crate) async fn execute(connection: &mut Connection, requests: &Requests<'_>) -> io::Result<usize> {
     let mut next = 0;
     while next < requests.len() && !connection.session.is_closing() && connection.deferred.is_none() {
-        if single::is_restricted(connection) {
-            next = Box::pin(single::execute_restricted(connection, requests, next)).await?;
-            connection.session.is_paused.store(false, Relaxed);
+        next = if connection.session.has_renamed_commands {
+            Box::pin(renamed::execute(connection, requests, next)).await?
+        } else if single::is_restricted(connection) {
+            Box::pin(single::execute_restricted(connection, requests, next)).await?
         } else {
-            next = Pipeline::new(connection, requests, next..requests.len()).run().await?;
-        }
+            Pipeline::new(connection, requests, next..requests.len()).run().await?
+        };
     }
     Ok(next)
+}
+
+/// Executes at least the first request of a range, and returns the index of the next one. [`execute`] does the same inline,
+/// because a nested future would cost every pipeline instructions.
+async fn execute_range(
+    connection: &mut Connection,
+    requests: &Requests<'_>,
+    range: Range<usize>,
+) -> io::Result<usize> {
+    if single::is_restricted(connection) {
+        single::execute_restricted(connection, requests, range.start).await
+    } else {
+        Pipeline::new(connection, requests, range).run().await
+    }
 }
 
 /// The execution of a range of a connection's requests.

@@ -1,12 +1,13 @@
 //! The [`Server`]: accepts connections, holds the state that they share, and closes those that time out or lose their user.
 
 use crate::{
-    NodeContext, cadence,
+    NodeContext,
+    access::auth,
+    cadence,
     client_limits::ClientLimits,
     clients::Clients,
     collector::Collector,
     connection::{self, Connection, handover::Handover},
-    error::Error,
     inheritance::{BufferCounts, InheritedCounters},
     insight::Insight,
     pause::Pauses,
@@ -15,17 +16,15 @@ use crate::{
     scripts::Scripts,
     session::{ListenerKind, Session},
     snapshots::Snapshots,
-    standalone::auth,
     stats::{Counts, Stats},
     subscriber_input::SubscriberInput,
 };
-use predis_access::{Denial, DenialReason, OverQuota};
 use predis_io::{Incoming, Listener};
 use predis_types::{TenantId, lock};
 use std::{
     net::SocketAddr,
     sync::{
-        Arc, OnceLock,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -41,9 +40,6 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// How long a client may stall in the middle of sending a request or reading its replies, in microseconds. A partial transfer
 /// holds memory on the node.
 const STALL_TIMEOUT_US: u64 = 60_000_000;
-
-/// How long a connection may stay unauthenticated, in microseconds. Clients without a token must not use up `maxclients`.
-const AUTH_TIMEOUT_US: u64 = 30_000_000;
 
 /// How long to wait after accepting a connection has failed, as it does when the process is out of file descriptors.
 pub(crate) const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
@@ -83,6 +79,12 @@ pub struct Server {
     pub(crate) handover: Arc<Handover>,
     /// Whether [`Server::hand_over_readers_at_stop`] was called.
     pub(crate) hands_over_readers: AtomicBool,
+    /// Is held while a command proposes a change of the cluster metadata.
+    pub(crate) proposal_lock: tokio::sync::Mutex<()>,
+    /// Is held while a command writes the ACL file or the configuration file.
+    pub(crate) file_lock: tokio::sync::Mutex<()>,
+    /// The version of the users that has been applied to all clients.
+    pub(crate) access_version: Mutex<u64>,
     /// When the last warning about an HTTP request was logged, or 0 if there has been none.
     http_warned_us: AtomicU64,
 }
@@ -114,6 +116,9 @@ impl Server {
             listening: Default::default(),
             handover,
             hands_over_readers: AtomicBool::new(false),
+            proposal_lock: tokio::sync::Mutex::default(),
+            file_lock: tokio::sync::Mutex::default(),
+            access_version: Mutex::default(),
             http_warned_us: AtomicU64::new(0),
         });
         if let Some(standalone) = &server.context.standalone {
@@ -241,7 +246,11 @@ impl Server {
         }
         let local_addr = self.listening[kind as usize].get().copied().unwrap_or(addr);
         let now_us = self.context.clock.mono_us();
-        let registration = self.clients.register(kind, addr, local_addr, now_us, self.max_clients());
+        let registration = self.clients.register(self.max_clients(), |id| {
+            let mut session = Session::new(id, kind, addr, local_addr, now_us);
+            session.has_renamed_commands = !self.context.access_config.renames.is_empty();
+            session
+        });
         let admitted = registration.ok_or_else(|| "ERR max number of clients reached".to_owned()).and_then(
             |registration| {
                 // If no authentication is required, a client starts as the default user, within that tenant's limits.
@@ -250,6 +259,8 @@ impl Server {
                         .session
                         .authenticate_as(anonymous)
                         .map_err(|over_quota| over_quota.to_string())?;
+                    // A change of the default user may have passed this client while it had no identity yet.
+                    self.revalidate(&registration.session);
                 }
                 Ok(registration)
             },
@@ -297,32 +308,8 @@ impl Server {
         );
     }
 
-    /// Adds an error to the ACL log if it denied a client a permission or a quota.
-    pub(crate) fn audit(&self, session: &Session, error: &Error) {
-        let (reason, object) = match error {
-            Error::NoPermission { command, .. } => (DenialReason::Command, *command),
-            Error::NeedsClusterScope { command, .. } => (DenialReason::Tenant, *command),
-            Error::OverQuota(OverQuota::Operations(..)) => (DenialReason::Quota, "operations"),
-            // An exceeded connection quota is logged by AUTH, which knows the user that the client tried to become.
-            _ => return,
-        };
-        self.record_denial(session, reason, object, &session.user());
-    }
-
-    /// Adds an entry to the ACL log. `object` names what was denied, such as a command.
-    pub(crate) fn record_denial(&self, session: &Session, reason: DenialReason, object: &str, user: &str) {
-        self.context.access.record_denial(Denial {
-            reason,
-            context: session.listener.name(),
-            object: object.to_owned(),
-            user: user.to_owned(),
-            client: session.addr.to_string(),
-        });
-    }
-
     /// The periodic housekeeping task: samples rates, expires time-limited state, and closes connections that have timed out.
     async fn run_housekeeping(self: Arc<Self>) {
-        let mut access_version = 0;
         loop {
             cadence::next_tick(&*self.context.clock, TICK).await;
             let now_us = self.context.clock.mono_us();
@@ -332,8 +319,7 @@ impl Server {
             self.expire_pauses();
             self.proxy.refresh_settings();
             self.follow_rollout();
-            let clients = self.clients.all();
-            self.revalidate_users(&clients, &mut access_version);
+            let clients = self.revalidate_users();
             self.enforce_memory_limits(&clients, now_us);
 
             let idle_timeout_us = self.context.tunables.timeout_s().saturating_mul(1_000_000);
@@ -368,32 +354,6 @@ impl Server {
         limited.iter().for_each(|client| ClientLimits::enforce_output_limit(client, &output_limits, now_us));
         if let Some(limit_bytes) = tunables.client_memory_limit().bytes(tunables.host_limit_bytes()) {
             self.client_limits.evict_largest(&limited, &self.context.channels.message_memory, limit_bytes);
-        }
-    }
-
-    /// Applies changes of users and roles to connected clients. Kills the clients whose user or token is gone, and those that
-    /// have not authenticated in time. `access_version` is the version of the user directory at the previous call.
-    fn revalidate_users(&self, clients: &[Arc<Session>], access_version: &mut u64) {
-        let access = &self.context.access;
-        let has_changed = std::mem::replace(access_version, access.version()) != access.version();
-        let now_ms = self.context.clock.wall_ms();
-        for client in clients {
-            let Some(identity) = client.identity().as_ref().cloned() else {
-                if client.unauthenticated_for_us(self.context.clock.mono_us()) > AUTH_TIMEOUT_US {
-                    client.kill();
-                }
-                continue;
-            };
-            if !has_changed && identity.expires_at_ms.is_none_or(|expires_ms| now_ms < expires_ms) {
-                continue;
-            }
-            let is_valid = access
-                .revalidate(&identity)
-                .is_some_and(|current| client.refresh_identity(&identity, current).is_ok());
-            // The client may have authenticated again meanwhile, and must not be killed for its old identity.
-            if !is_valid && client.has_identity(&identity) {
-                client.kill();
-            }
         }
     }
 }

@@ -24,7 +24,7 @@ use predis_access::{ConnectionPermit, Identity, OverQuota};
 use predis_device::Ring;
 use predis_engine::{Caller, ReplyBuffer};
 use predis_io::DescriptorSlot;
-use predis_resp::{CommandId, Protocol, Reply, Role};
+use predis_resp::{CommandId, Protocol, Reply};
 use predis_types::{Database, PartitionId, Secret, TenantId, lock};
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -93,6 +93,8 @@ pub struct Session {
     pub(crate) created_us: u64,
     /// The listener that accepted the connection.
     pub(crate) listener: ListenerKind,
+    /// Whether the node has `rename-command` directives.
+    pub(crate) has_renamed_commands: bool,
     /// The sizes of the connection's buffers.
     pub buffered: BufferUsage,
     /// Passes file descriptors to the client. It is set only if the client connected through the Unix socket.
@@ -115,6 +117,10 @@ pub struct Session {
     permit: Mutex<Option<ConnectionPermit>>,
     /// When the client last became unauthenticated. Meaningful only while `identity` is `None`.
     unauthenticated_since_us: AtomicU64,
+    /// Whether the user's permissions have changed since a blocked command of the client last checked them.
+    pub(crate) has_new_permissions: AtomicBool,
+    /// Whether the current command waits for its change of the cluster metadata to be applied.
+    pub(crate) is_changing_metadata: AtomicBool,
 
     // Options and modes.
     labels: Mutex<Labels>,
@@ -212,6 +218,7 @@ impl Session {
             local_addr,
             created_us: now_us,
             listener: listener_kind,
+            has_renamed_commands: false,
             buffered: BufferUsage::default(),
             descriptors: OnceLock::new(),
             ring: ArcSwapOption::empty(),
@@ -222,6 +229,8 @@ impl Session {
             proxy_state: Mutex::default(),
             permit: Mutex::default(),
             unauthenticated_since_us: AtomicU64::new(now_us),
+            has_new_permissions: AtomicBool::new(false),
+            is_changing_metadata: AtomicBool::new(false),
             labels: Mutex::default(),
             resp3: AtomicBool::new(false),
             database: AtomicU8::new(0),
@@ -329,8 +338,18 @@ impl Session {
         updated: Arc<Identity>,
     ) -> Result<(), OverQuota> {
         let mut permit = lock(&self.permit);
-        if self.has_identity(old) {
-            self.set_identity(&mut permit, updated)?;
+        if !self.has_identity(old) {
+            return Ok(());
+        }
+        let needs_other_credentials = old.has_acl != updated.has_acl;
+        let has_new_permissions = old.permissions != updated.permissions;
+        self.set_identity(&mut permit, updated)?;
+        if needs_other_credentials {
+            self.set_upstream(None);
+        }
+        if has_new_permissions {
+            self.has_new_permissions.store(true, Release);
+            self.waker.wake();
         }
         Ok(())
     }
@@ -408,7 +427,8 @@ impl Session {
             tenant: identity.map_or_else(Default::default, |identity| identity.tenant),
             database: self.database(),
             protocol: self.protocol(),
-            role: identity.map_or(Role::Any, |identity| identity.role),
+            has_restricted_calls: self.has_renamed_commands
+                | identity.is_none_or(|identity| !identity.permissions.allows_all()),
             is_colocated: identity.is_some_and(|identity| identity.tenant_state.colocated.is_some()),
             no_touch: self.no_touch.load(Relaxed) | self.is_paused.load(Relaxed),
             tracking_id: self.tracking_id(),
@@ -725,6 +745,11 @@ impl Session {
         self.queued_plus_one.store(count.map_or(0, |count| count as u64 + 1), Relaxed);
     }
 
+    /// Returns true between MULTI and EXEC or DISCARD.
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.queued_plus_one.load(Relaxed) > 0
+    }
+
     /// Counts bytes received from the client, and restarts the idle timer.
     pub(crate) fn record_bytes_read(&self, bytes: usize, now_us: u64) {
         self.net_in.fetch_add(bytes as u64, Relaxed);
@@ -793,7 +818,7 @@ impl Session {
     // ---- Closing and signals ----
     //
     // A session has one waker, so only the connection's own task may call the functions that register it: `poll_killed`,
-    // `wait_for_stop` and `poll_signal`.
+    // `wait_for_stop`, `wait_for_new_permissions` and `poll_signal`.
 
     /// Closes the connection once the replies so far have been written.
     pub(crate) fn close_after_replies(&self) {
@@ -845,6 +870,15 @@ impl Session {
             if self.is_stopping() { Poll::Ready(()) } else { Poll::Pending }
         };
         poll_fn(poll_stopping).await;
+    }
+
+    /// Resolves while [`Session::has_new_permissions`] is set.
+    pub(crate) async fn wait_for_new_permissions(&self) {
+        let poll_changed = |cx: &mut Context<'_>| {
+            self.waker.register(cx.waker());
+            if self.has_new_permissions.load(Acquire) { Poll::Ready(()) } else { Poll::Pending }
+        };
+        poll_fn(poll_changed).await;
     }
 
     /// Returns the most urgent pending signal. This must stay cheap, because it is called whenever a connection waits.

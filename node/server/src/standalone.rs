@@ -6,7 +6,6 @@
 //! ```
 //! [`StandaloneConfig`] is what a node starts with. [`Standalone`] is the state that all of its incarnations share.
 
-pub(crate) mod auth;
 mod config;
 pub mod redis_primary;
 
@@ -24,7 +23,7 @@ use predis_meta::{Action, ClusterState, Expect, TenantSettings};
 use predis_policy::PolicyKind;
 use predis_rdb::Dialect;
 use predis_settings::{APPENDFSYNC, APPENDONLY, RdbDialect, cluster_parameters};
-use predis_types::{Secret, TenantId, lock};
+use predis_types::{TenantId, lock};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -65,8 +64,6 @@ pub struct Standalone {
     /// Serializes changes to `settings`, which may have to wait for sockets.
     changing: tokio::sync::Mutex<()>,
     ports: Arc<dyn UserPorts>,
-    /// The token with which this process authenticates at the internal RESP ports of members.
-    internal_token: Secret,
     /// The parameters that CONFIG GET shows and CONFIG SET cannot change.
     pub(crate) read_only: BTreeMap<String, String>,
     /// The latest value of each parameter that is stored in an incarnation, so that the next incarnation gets it too.
@@ -102,7 +99,6 @@ impl Standalone {
             settings: watch::Sender::new(config.settings),
             changing: tokio::sync::Mutex::default(),
             ports,
-            internal_token: config.internal_token,
             read_only: config.read_only,
             incarnation_parameters: Mutex::default(),
             policy: None,
@@ -138,11 +134,6 @@ impl Standalone {
     /// Returns the current settings. Drop the guard soon, because it blocks changes.
     pub fn settings(&self) -> watch::Ref<'_, Settings> {
         self.settings.borrow()
-    }
-
-    /// Returns the digest of this process's internal token. The node publishes it in the cluster metadata.
-    pub fn internal_token_digest(&self) -> String {
-        self.internal_token.digest().to_string()
     }
 
     /// Returns the dialect in which RDB files are written.

@@ -4,7 +4,7 @@
 //! always counted, because the gate needs to know which of them an application causes anyway. Successful commands are counted only
 //! during a rollout.
 
-use crate::{Server, connection::Connection, routing::Location, standalone::auth};
+use crate::{Server, access::auth, connection::Connection, routing::Location};
 use predis_engine::OwnedCommand;
 use predis_rollout::{PartitionTraffic, Rollout, SLOW_BUCKETS, Traffic, slow_bucket};
 use predis_types::{PartitionCount, PartitionId, Secret, key_slot};

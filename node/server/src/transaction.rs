@@ -20,7 +20,7 @@ pub(crate) use execute::{Unit, execute_unit};
 use crate::{
     commands::pubsub::subscription,
     connection::Connection,
-    dispatch::{Plan, over_quota, plan},
+    dispatch::{Plan, authorize, over_quota, plan},
     error::Error,
     insight,
     routing::Location,
@@ -32,7 +32,7 @@ use participant::Prepared;
 use parts::Parts;
 use predis_engine::{KeyspaceCommand, OwnedCommand, WatchVersion};
 use predis_meta::Ack;
-use predis_resp::{CommandId, CommandSpec, Flag, Reply, Role};
+use predis_resp::{CommandId, CommandSpec, Flag, Reply};
 use predis_router::CrossSlot;
 use predis_shard::Shard;
 use predis_types::{
@@ -338,7 +338,7 @@ async fn push(
 }
 
 /// Rejects a command, and marks the transaction so that EXEC will fail. A rejected EXEC discards the transaction at once.
-async fn abort(
+pub(crate) async fn abort(
     connection: &mut Connection,
     spec: Option<&'static CommandSpec>,
     error: Error,
@@ -363,14 +363,14 @@ async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Re
         return connection.reject(Some(spec), error).await;
     }
 
-    // The user's role or tenant may have changed since the commands were queued and the keys were watched.
+    // The user's permissions or tenant may have changed since the commands were queued and the keys were watched.
     let tenant = connection.session.tenant();
-    let role = connection.session.identity().as_ref().map_or(Role::Any, |identity| identity.role);
-    if let Some(QueuedCommand { command, .. }) =
-        commands.iter().find(|queued| queued.command.spec.role > role)
-    {
-        let denied = Error::NoPermission { user: connection.session.user(), command: command.spec.name };
-        return connection.reject(Some(spec), Error::Aborted(denied.to_string())).await;
+    let identity = connection.session.identity().as_ref().cloned();
+    let authorized = identity.iter().try_for_each(|identity| {
+        commands.iter().try_for_each(|queued| authorize(identity, queued.command.spec, &queued.command.args))
+    });
+    if let Err(error) = authorized {
+        return connection.reject(Some(spec), Error::ExecDenied(error)).await;
     }
     if watched.values().any(|watch| watch.tenant != tenant) {
         return connection.complete(spec, Ok(Reply::NullArray)).await;

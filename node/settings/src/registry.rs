@@ -161,6 +161,8 @@ crate::declare::settings! {
     /// At bootstrap, with --require-auth: SHA-256 digest of an existing token for the user `admin`. By default a new token is
     /// generated.
     ADMIN_SHA256, File.admin_sha256: Option<String> = cluster(Digest).change(Bootstrap);
+    /// File with users and their ACL rules, in Redis's format. It is read at the start and by ACL LOAD, and written by ACL SAVE.
+    ACLFILE, File.aclfile: Option<PathBuf> = node(Path).named("aclfile").config(ReadOnly).conf(Conf::Process);
     /// Allow listening on non-loopback addresses without TLS and authentication. Use it only on a trusted network.
     INSECURE, File.insecure: bool = node(Switch).default("no").standalone_flag();
     /// Log filter, such as `debug` or `warn,predis_node=debug`.
@@ -357,8 +359,16 @@ crate::declare::settings! {
     FULL_COVERAGE =
         cluster(Switch).named("cluster-require-full-coverage").default("no").config(ReadOnly).conf(Conf::Tuning);
 
+    /// The channels that a new ACL user or selector may use.
+    ACL_PUBSUB_DEFAULT = node(Choice(&["resetchannels", "allchannels"]))
+        .named("acl-pubsub-default")
+        .default("resetchannels")
+        .config(Writable);
+
     // Diagnostics.
 
+    /// The number of entries that ACL LOG keeps.
+    ACLLOG_MAX_LEN = node(Integer(0, 10_000)).named("acllog-max-len").default("128").config(Writable);
     /// The level of logging. The program that runs the node applies it.
     LOG_LEVEL, Settings.log_level: LogLevel =
         node(Choice(LogLevel::NAMES)).named("loglevel").default("notice").standalone(Writable);
@@ -380,7 +390,7 @@ crate::declare::settings! {
     PROTECTED_PATHS = node(Path).other_names(&["dbfilename", "dir"]).conf(Conf::Process);
     /// The other directives that are executed before the server starts.
     PROCESS_DIRECTIVES = node(Text)
-        .other_names(&["include", "logfile", "pidfile", "supervised", "unixsocketperm", "user"])
+        .other_names(&["include", "logfile", "pidfile", "rename-command", "supervised", "unixsocketperm", "user"])
         .conf(Conf::Process);
 
     // Features of Redis and Valkey that Predis does not have.
@@ -391,20 +401,6 @@ crate::declare::settings! {
         Harmless::Never,
         "Predis cannot load Redis modules. Remove the directive if the application does not use the module; otherwise \
          keep the module's data on Redis, or move its logic into a Lua function",
-    );
-    /// Renamed and disabled commands.
-    RENAME_COMMAND = rejected(
-        &["rename-command"],
-        Harmless::Never,
-        "Predis cannot rename or disable commands, so the command would stay available. Remove the directive, and to \
-         restrict clients use --require-auth and give them a role with `predis ctl users create`",
-    );
-    /// ACL rules in a file.
-    ACLFILE = rejected(
-        &["aclfile"],
-        Harmless::Empty,
-        "Predis does not read ACL rules. Use requirepass for one password, or --require-auth and `predis ctl users \
-         create` for users with roles",
     );
     /// Sharding. CONFIG GET shows whether the client is connected to a cluster endpoint.
     CLUSTER_ENABLED = rejected(
@@ -532,8 +528,6 @@ crate::declare::settings! {
     ]);
     /// Directives that belong to no family.
     TUNING = tuning(&[
-        "acl-pubsub-default",
-        "acllog-max-len",
         "active-expire-effort",
         "activedefrag",
         "activerehashing",

@@ -65,7 +65,6 @@ mod tests;
 
 pub use bulk::{StoredString, StringSink};
 pub use collection::{Limit, PieceError};
-pub use commands::glob::matches as glob_matches;
 pub use commands::scan::ScanOptions;
 pub use context::Context;
 pub use cost::Cost;

@@ -38,7 +38,9 @@ impl Lifecycle {
         let mut published = self.meta.watch();
         let usable = published.wait_for(|metadata| {
             let is_unprotected = self.config.exposed && !access::requires_auth(&metadata.state);
-            metadata.state.cluster().is_some() && !is_unprotected
+            // The configured users may restrict clients, and are not applied until the first incarnation starts.
+            let lacks_users = self.config.access.users.is_some() && self.status.latest.load().is_none();
+            metadata.state.cluster().is_some() && !is_unprotected && !lacks_users
         });
         let usable = tokio::select! {
             never = rejecting => match never {},

@@ -165,6 +165,7 @@ async fn node(directory: &std::path::Path, proxy: &str) -> Node {
         query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
         client_memory_limit: predis_node::config::ClientMemoryLimit::Automatic,
         exposed: false,
+        access: Default::default(),
         standalone: None,
         profile: Profile::lan(),
     };

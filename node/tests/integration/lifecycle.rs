@@ -30,6 +30,7 @@ async fn bootstrap_node(directory: &Path, bootstrap: BootstrapConfig) -> Node {
         exposed: false,
         tls: None,
         proxy_listen: None,
+        access: Default::default(),
         standalone: None,
         profile: Profile::lan(),
     };

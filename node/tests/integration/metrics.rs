@@ -62,6 +62,7 @@ async fn a_node_with_a_device_exports_the_catalog() {
         query_buffer_bytes: config::DEFAULT_QUERY_BUFFER_BYTES,
         client_memory_limit: config::ClientMemoryLimit::Automatic,
         exposed: false,
+        access: Default::default(),
         standalone: None,
         profile: Profile::lan(),
     };

@@ -44,6 +44,7 @@ impl Member {
             client_memory_limit: predis_node::config::ClientMemoryLimit::Automatic,
             exposed: false,
             profile: Profile::lan(),
+            access: Default::default(),
             standalone: None,
         };
         let node = boot(config, system::open(&directory.join(name)).unwrap()).await.unwrap();

@@ -110,6 +110,7 @@ fn config(directory: &Path, number: usize, start: Start) -> NodeConfig {
         query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
         client_memory_limit: predis_node::config::ClientMemoryLimit::Automatic,
         exposed: false,
+        access: Default::default(),
         standalone: None,
         profile: Profile::lan(),
     }

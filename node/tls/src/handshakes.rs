@@ -112,6 +112,7 @@ impl Tls {
                 object: reason.to_owned(),
                 user: String::new(),
                 client: client.to_string(),
+                resp: None,
             });
         }
     }

@@ -399,5 +399,7 @@ commands! {
     ClientUnblock = "client|unblock",
     AclSetuser = "acl|setuser",
     AclDeluser = "acl|deluser",
+    AclLoad = "acl|load",
+    AclSave = "acl|save",
     Bgrewriteaof = "bgrewriteaof",
 }

@@ -10,8 +10,8 @@ pub(crate) enum Movable {
     Counted(usize),
     /// In key-value pairs that follow the argument at this index, which is the number of pairs.
     CountedPairs(usize),
-    /// In the first half of what follows STREAMS; options begin at this argument.
-    Streams(usize),
+    /// In the first half of what follows STREAMS.
+    Streams,
     /// Behind the last STORE or STOREDIST; options begin at this argument.
     Stored(usize),
     /// After the option KEYS of MIGRATE, in place of its fixed key.
@@ -32,11 +32,14 @@ impl Movable {
                 let count = usize::try_from(parse_integer(args.get(at)?.as_ref())?).ok()?;
                 (count <= (args.len() - at - 1) / 2).then(|| at + 1..at + 1 + 2 * count)
             }
-            Movable::Streams(from) => {
-                let is_name = |at: usize| (at.saturating_sub(2)..at).any(|before| is(before, "GROUP"));
-                let first =
-                    (from..args.len()).find(|at| is(*at, "STREAMS") && (*at == from || !is_name(*at)))? + 1;
-                Some(first..first + (args.len() - first) / 2)
+            Movable::Streams => {
+                let mut at = 1;
+                // A group, a consumer or an option's value may be spelled like a keyword.
+                while at < args.len() && !is(at, "STREAMS") {
+                    let has_value = is(at, "COUNT") || is(at, "BLOCK") || is(at, "CLAIM");
+                    at += 1 + usize::from(has_value) + 2 * usize::from(is(at, "GROUP"));
+                }
+                (at < args.len()).then(|| at + 1..at + 1 + (args.len() - at - 1) / 2)
             }
             Movable::Stored(mut at) => {
                 let mut found = None;
@@ -98,20 +101,25 @@ impl CommandSpec {
         self.keys.first == 1 && self.keys.last == 1 && self.movable.is_none()
     }
 
-    /// What is done with the key at an index.
-    pub(crate) fn flags_of_key<A: AsRef<[u8]>>(&self, args: &[A], index: usize) -> &'static [KeyFlag] {
+    /// Returns what this call does with the key at `index`, which decides the ACL permissions that it needs.
+    pub fn flags_of_key<A: AsRef<[u8]>>(&self, args: &[A], index: usize) -> &'static [KeyFlag] {
         use KeyFlag::*;
-        let has = |word: &[u8]| args.iter().skip(3).any(|arg| arg.as_ref().eq_ignore_ascii_case(word));
+        let has = |from: usize, words: &[&str]| {
+            let is_one =
+                |arg: &A| words.iter().any(|word| arg.as_ref().eq_ignore_ascii_case(word.as_bytes()));
+            args.iter().skip(from).any(is_one)
+        };
         match self.movable.filter(|_| index != self.keys.first && self.id != CommandId::Migrate) {
             None if self.id == CommandId::Set => {
-                if has(b"GET") {
+                if has(3, &["GET"]) {
                     &[Rw, Access, Update]
-                } else if has(b"IFEQ") {
+                } else if has(3, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"]) {
                     &[Rw, Update]
                 } else {
                     &[Ow, Update]
                 }
             }
+            None if self.id == CommandId::Bitfield && only_reads_fields(args) => &[Ro, Access],
             None => self
                 .key_ranges
                 .iter()
@@ -148,5 +156,18 @@ impl CommandSpec {
             Movable::Migrated if !found.is_empty() => KeyIndexes { fixed: found, ..fixed },
             _ => KeyIndexes { movable: found, ..fixed },
         }
+    }
+}
+
+/// Returns true if a BITFIELD consists of well-formed GET and OVERFLOW operations.
+fn only_reads_fields<A: AsRef<[u8]>>(args: &[A]) -> bool {
+    let mut rest = args.get(2..).unwrap_or_default();
+    loop {
+        rest = match rest {
+            [] => return true,
+            [word, _, _, rest @ ..] if word.as_ref().eq_ignore_ascii_case(b"GET") => rest,
+            [word, _, rest @ ..] if word.as_ref().eq_ignore_ascii_case(b"OVERFLOW") => rest,
+            _ => return false,
+        };
     }
 }

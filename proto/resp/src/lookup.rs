@@ -57,9 +57,7 @@ impl From<WrongArity> for Reply {
 #[inline]
 pub fn lookup<A: AsRef<[u8]>>(args: &[A]) -> Result<&'static CommandSpec, LookupError> {
     let name = args.first().map_or(&b""[..], AsRef::as_ref);
-    let Some(spec) = command_named(name) else {
-        return Err(unknown_command(name, &args[args.len().min(1)..]));
-    };
+    let Some(spec) = command_named(name) else { return Err(LookupError::unknown_command(args)) };
     match args.get(1) {
         Some(sub) if !spec.subcommands.is_empty() => {
             subcommand_named(spec, sub.as_ref()).ok_or_else(|| LookupError::UnknownSubcommand {
@@ -80,17 +78,21 @@ pub fn find(name: &[u8]) -> Option<&'static CommandSpec> {
     }
 }
 
-#[cold]
-fn unknown_command<A: AsRef<[u8]>>(name: &[u8], args: &[A]) -> LookupError {
-    let mut quoted = String::new();
-    for arg in args {
-        if quoted.len() >= QUOTED_BYTES {
-            break;
+impl LookupError {
+    /// Returns the error for a request whose first argument names no command.
+    #[cold]
+    pub fn unknown_command<A: AsRef<[u8]>>(args: &[A]) -> LookupError {
+        let name = args.first().map_or(&b""[..], AsRef::as_ref);
+        let mut quoted = String::new();
+        for arg in args.iter().skip(1) {
+            if quoted.len() >= QUOTED_BYTES {
+                break;
+            }
+            let text = quotable(arg.as_ref(), QUOTED_BYTES - quoted.len());
+            quoted.extend(["'", &text, "' "]);
         }
-        let text = quotable(arg.as_ref(), QUOTED_BYTES - quoted.len());
-        quoted.extend(["'", &text, "' "]);
+        LookupError::UnknownCommand { name: quotable(name, QUOTED_BYTES), args: quoted }
     }
-    LookupError::UnknownCommand { name: quotable(name, QUOTED_BYTES), args: quoted }
 }
 
 /// Returns the first `limit` bytes as text, with line breaks replaced by spaces.

@@ -101,14 +101,14 @@ fn listed_travel(id: CommandId) -> Option<Travel> {
         | ClusterNodes | SlowlogGet | SlowlogLen | LatencyDoctor | LatencyHistogram | LatencyHistory
         | LatencyLatest => Travel::SameNode,
 
-        AclSetuser | AclDeluser | Debug | Pfselftest | ScriptExists | ScriptFlush | ScriptKill
+        AclSetuser | AclDeluser | AclLoad | Debug | Pfselftest | ScriptExists | ScriptFlush | ScriptKill
         | ScriptLoad | FunctionDelete | FunctionFlush | FunctionKill | FunctionLoad | FunctionRestore
         | FunctionStats => Travel::Dedicated,
 
         Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan => Travel::AllKeys,
 
-        Save | Bgsave | Bgrewriteaof | ConfigSet | ConfigResetstat | ConfigRewrite | ClientPause
-        | ClientUnpause | SlowlogReset | LatencyReset => Travel::EveryNode,
+        Save | Bgsave | Bgrewriteaof | AclSave | ConfigSet | ConfigResetstat | ConfigRewrite
+        | ClientPause | ClientUnpause | SlowlogReset | LatencyReset => Travel::EveryNode,
 
         ClientKill | ClientUnblock | Shutdown | Replicaof | Slaveof => Travel::NamedNode,
 

@@ -519,6 +519,9 @@ pub struct User {
     pub created_at_ms: u64,
     #[prost(message, repeated, tag = "6")]
     pub tokens: ::prost::alloc::vec::Vec<Token>,
+    /// Whether ACL rules, and not the role, decide which RESP commands the user may run. ACL GETUSER shows the rules.
+    #[prost(bool, tag = "7")]
+    pub has_command_rules: bool,
 }
 /// The public description of a token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -96,6 +96,9 @@ impl ClusterState {
                 users::add_token(self, at_ms, user, token, *others_expire_at_ms)
             }
             Action::RevokeToken { user, id } => users::revoke_token(self, user, id),
+            Action::ChangeUsers { expect, users, acl_history } => {
+                users::change(self, *expect, users, acl_history.as_deref())
+            }
             Action::SetConfig { key, value, expect } => config::set(self, key, value.as_deref(), expect),
             Action::AcquireRole { role, holder, token, until_ms } => {
                 roles::acquire(self, at_ms, role, *holder, *token, *until_ms)

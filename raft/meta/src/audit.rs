@@ -3,9 +3,9 @@
 //! Entries never contain token hashes or the values of settings. Rejected commands are not recorded. Neither are routine ones
 //! (in-sync set changes, role renewals, clean stops and caches filling up), which would push out all other entries.
 
-use crate::{Action, ClusterState, NewToken, PlacementChange, PlacementKind, UserRole};
+use crate::{Action, ClusterState, NewToken, PlacementChange, PlacementKind, User, UserRole};
 use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum number of audit entries. The oldest is dropped first.
 pub const MAX_AUDIT_ENTRIES: usize = 1000;
@@ -66,6 +66,7 @@ pub(crate) fn subject(state: &ClusterState, action: &Action) -> Option<String> {
         Action::AddToken { user, token: NewToken { id, .. }, .. } | Action::RevokeToken { user, id } => {
             format!("user {user} token {id}")
         }
+        Action::ChangeUsers { users, .. } => describe_users(users),
         Action::SetConfig { key, .. } => format!("config {key}"),
         Action::AcquireRole { token, .. } if *token != state.next_fencing_token => return None,
         Action::AcquireRole { role, holder, .. } | Action::ReleaseRole { role, holder, .. } => {
@@ -96,6 +97,22 @@ fn describe_user_update(name: &str, role: Option<UserRole>, enabled: Option<bool
         text.push_str(if enabled { " enabled" } else { " disabled" });
     }
     text
+}
+
+fn describe_users(users: &BTreeMap<String, Option<User>>) -> String {
+    const SHOWN: usize = 8;
+    let describe = |(name, user): (&String, &Option<User>)| match user {
+        None => format!("user {name} removed"),
+        Some(user) => {
+            let role = Some(user.role).filter(|_| user.has_role_commands());
+            describe_user_update(name, role, Some(user.enabled))
+        }
+    };
+    let mut parts: Vec<String> = users.iter().take(SHOWN).map(describe).collect();
+    if users.len() > SHOWN {
+        parts.push(format!("{} more", users.len() - SHOWN));
+    }
+    if parts.is_empty() { "the history of ACL files".to_owned() } else { parts.join(", ") }
 }
 
 fn describe_placement(changes: &[PlacementChange]) -> String {

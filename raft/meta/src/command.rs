@@ -185,7 +185,7 @@ pub enum Action {
     UpdateUser {
         /// The user's name.
         name: String,
-        /// The new role.
+        /// The new role. It replaces the user's ACL command rules and selectors.
         role: Option<UserRole>,
         /// Whether the user is enabled.
         enabled: Option<bool>,
@@ -211,6 +211,15 @@ pub enum Action {
         user: String,
         /// The token's name.
         id: String,
+    },
+    /// Creates, replaces and removes users, all or none of them.
+    ChangeUsers {
+        /// The [`crate::ClusterState::users_digest`] on which the change is based.
+        expect: u64,
+        /// The new state of each user, or `None` to remove it. A user's tenant cannot change.
+        users: BTreeMap<String, Option<crate::User>>,
+        /// The new [`crate::ClusterState::acl_history`], if it changes.
+        acl_history: Option<Vec<u64>>,
     },
     /// Sets or removes a cluster setting.
     SetConfig {
@@ -401,6 +410,7 @@ impl Action {
             Action::RemoveUser { .. } => "remove_user",
             Action::AddToken { .. } => "add_token",
             Action::RevokeToken { .. } => "revoke_token",
+            Action::ChangeUsers { .. } => "change_users",
             Action::SetConfig { .. } => "set_config",
             Action::AcquireRole { .. } => "acquire_role",
             Action::ReleaseRole { .. } => "release_role",

@@ -9,6 +9,12 @@ use std::io;
 
 struct Fnv(u64);
 
+impl Fnv {
+    fn new() -> Fnv {
+        Fnv(0xcbf2_9ce4_8422_2325)
+    }
+}
+
 impl io::Write for Fnv {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         for &byte in bytes {
@@ -34,6 +40,7 @@ impl ClusterState {
             tenants,
             next_tenant_id,
             users,
+            acl_history,
             config,
             roles,
             next_fencing_token,
@@ -47,7 +54,7 @@ impl ClusterState {
             (cluster, nodes, next_node_id, partitions),
             (tenants, next_tenant_id, users, config, roles, next_fencing_token, audit),
         );
-        let mut hash = Fnv(0xcbf2_9ce4_8422_2325);
+        let mut hash = Fnv::new();
         serde_json::to_writer(&mut hash, &replicated)
             .expect("maps have plain keys and the writer never fails");
         // Empty maps are skipped, so the digest matches that of older releases, which lack these fields.
@@ -57,6 +64,17 @@ impl ClusterState {
         if !libraries.is_empty() {
             serde_json::to_writer(&mut hash, libraries).expect("as above");
         }
+        if !acl_history.is_empty() {
+            serde_json::to_writer(&mut hash, acl_history).expect("as above");
+        }
+        mix64(hash.0)
+    }
+
+    /// Returns a hash of the users and the ACL history, with which [`crate::Action::ChangeUsers`] detects a concurrent change.
+    pub fn users_digest(&self) -> u64 {
+        let mut hash = Fnv::new();
+        serde_json::to_writer(&mut hash, &(&self.users, &self.acl_history))
+            .expect("maps have plain keys and the writer never fails");
         mix64(hash.0)
     }
 }

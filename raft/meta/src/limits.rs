@@ -2,8 +2,10 @@
 //!
 //! These checks do not depend on the current state. A proposer may call them to fail early, and `apply` always calls them.
 
-use crate::{Addresses, NewMember, NewTenant, OLDEST_WRITTEN, Rejected, TenantSettings};
-use predis_types::limits::{MAX_COPIES, MAX_NAME_BYTES};
+use crate::{Addresses, DEFAULT_USER, NewMember, NewTenant, OLDEST_WRITTEN, Rejected, TenantSettings, User};
+use predis_types::TenantId;
+use predis_types::limits::{MAX_COPIES, MAX_NAME_BYTES, MAX_TOKENS};
+use std::collections::BTreeSet;
 
 /// The maximum number of tenants in a cluster.
 pub const MAX_TENANTS: usize = 1024;
@@ -19,6 +21,15 @@ pub const MAX_TENANT_USERS: usize = 64;
 
 /// The part of [`MAX_USERS`] that is reserved for the default tenant.
 pub const RESERVED_USERS: usize = 128;
+
+/// The maximum size of one user's ACL rules and password digests.
+pub const MAX_USER_ACL_BYTES: usize = 64 * 1024;
+
+/// The maximum size of the ACL rules of the default tenant's users, and also of those of all other tenants together.
+pub const MAX_ACL_BYTES: usize = 1 << 20;
+
+/// The maximum length of [`crate::ClusterState::acl_history`].
+pub const MAX_ACL_HISTORY: usize = 8192;
 
 /// The maximum length of the requester's name in a command. It fits a user name plus the prefix that marks it as a user.
 pub const MAX_ACTOR_BYTES: usize = 80;
@@ -155,6 +166,37 @@ pub fn settings(settings: &TenantSettings) -> Result<(), Rejected> {
 pub fn tenant(tenant: &NewTenant) -> Result<(), Rejected> {
     name("name", &tenant.name)?;
     settings(&tenant.settings)
+}
+
+/// Checks the name of a user with ACL rules. Redis's users are often called `app:prod` or `ops@example.org`, so more characters
+/// are allowed than in a [`name`]. A leading `<` is reserved for the identities that nodes use among themselves.
+pub fn user_name(text: &str) -> Result<(), Rejected> {
+    let is_visible = text.bytes().all(|b| b.is_ascii_graphic());
+    let is_valid = (1..=MAX_NAME_BYTES).contains(&text.len()) && is_visible && !text.starts_with('<');
+    ensure(is_valid, "name", text, "must be 1 to 64 visible ASCII characters, and not begin with '<'")
+}
+
+/// Validates a complete user.
+pub fn user(user: &User) -> Result<(), Rejected> {
+    user_name(&user.name)?;
+    let may_be_default = user.tenant == TenantId::default() && user.tokens.is_empty();
+    ensure(user.name != DEFAULT_USER || may_be_default, "name", &user.name, "is reserved")?;
+    ensure(user.tokens.len() <= MAX_TOKENS, "tokens", user.tokens.len(), "must be at most 8")?;
+    let mut ids = BTreeSet::new();
+    for token in &user.tokens {
+        name("id", &token.id)?;
+        token_hash(&token.hash)?;
+        ensure(ids.insert(&token.id), "id", &token.id, "must be unique")?;
+    }
+    user.acl.iter().flat_map(|acl| &acl.passwords).try_for_each(|digest| token_hash(digest))?;
+    let size_bytes = acl_size_bytes(user);
+    ensure(size_bytes <= MAX_USER_ACL_BYTES, "rules", format!("{size_bytes} bytes"), "must be at most 64 KiB")
+}
+
+/// Returns the size of a user's ACL rules and password digests, with a separator after each.
+pub(crate) fn acl_size_bytes(user: &User) -> usize {
+    let words = user.acl.iter().flat_map(|acl| acl.selectors.iter().flatten().chain(&acl.passwords));
+    words.map(|word| word.len() + 1).sum()
 }
 
 /// Checks that a token hash is a lower-case hexadecimal SHA-256. The error omits the value, which might be a secret.

@@ -23,6 +23,8 @@ pub struct ClusterState {
     pub(crate) tenants: BTreeMap<TenantId, Tenant>,
     pub(crate) next_tenant_id: TenantId,
     pub(crate) users: BTreeMap<String, User>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) acl_history: Vec<u64>,
     pub(crate) config: BTreeMap<String, String>,
     pub(crate) roles: BTreeMap<String, RoleLease>,
     pub(crate) next_fencing_token: u64,
@@ -47,6 +49,7 @@ impl Default for ClusterState {
             tenants: BTreeMap::new(),
             next_tenant_id: TenantId(0),
             users: BTreeMap::new(),
+            acl_history: Vec::new(),
             config: BTreeMap::new(),
             roles: BTreeMap::new(),
             next_fencing_token: 1,
@@ -139,6 +142,12 @@ impl ClusterState {
     /// Returns all users by name.
     pub fn users(&self) -> &BTreeMap<String, User> {
         &self.users
+    }
+
+    /// Returns fingerprints of the user definitions that nodes have loaded from files or saved to them, oldest first. By these, a
+    /// starting node tells an edited file from a stale one.
+    pub fn acl_history(&self) -> &[u64] {
+        &self.acl_history
     }
 
     /// Returns a tenant's users, sorted by name.

@@ -1,10 +1,13 @@
-//! Users, their roles and the hashes of their tokens.
+//! Users, their roles, their ACL rules and the hashes of their tokens and passwords.
 //!
 //! Only a token's hash is replicated, never the secret. The node that authenticates a user checks expiry by its own clock.
 
 use crate::string_enum::string_enum;
 use predis_types::TenantId;
 use serde::{Deserialize, Serialize};
+
+/// The user name of clients that give none, as in Redis. This user is stored only while it differs from Redis's default.
+pub const DEFAULT_USER: &str = "default";
 
 string_enum! {
     /// A user's permissions.
@@ -50,6 +53,34 @@ pub struct User {
     pub tokens: Vec<Token>,
     /// When the user was created, in milliseconds since the Unix epoch.
     pub created_at_ms: u64,
+    /// The user's ACL rules. Without them, the user has the commands of its role on all keys and channels of its tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acl: Option<Acl>,
+}
+
+/// A user's Redis ACL rules and passwords. They apply to RESP only, and the nodes interpret them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Acl {
+    /// The rules of each selector, beginning with the root selector. Each character stands for one byte, as in ISO 8859-1.
+    pub selectors: Vec<Vec<String>>,
+    /// Whether the user's role replaces the command rules of the root selector.
+    pub has_role_commands: bool,
+    /// The SHA-256 of each password, as 64 lower-case hexadecimal digits.
+    pub passwords: Vec<String>,
+    /// Whether every password is accepted.
+    pub nopass: bool,
+    /// Whether the user has Redis's flag `skip-sanitize-payload`, which is shown but has no effect.
+    pub skips_sanitizing: bool,
+    /// Whether the user is unchanged since it was loaded from, or saved to, a file.
+    pub is_from_file: bool,
+}
+
+impl User {
+    /// Returns true if the user's role decides which RESP commands the user may run.
+    pub fn has_role_commands(&self) -> bool {
+        self.acl.as_ref().is_none_or(|acl| acl.has_role_commands)
+    }
 }
 
 /// The parameters for adding a token.
@@ -95,6 +126,7 @@ impl NewUser {
             enabled: true,
             tokens: self.tokens.into_iter().map(|token| token.into_token(at_ms)).collect(),
             created_at_ms: at_ms,
+            acl: None,
         }
     }
 }

@@ -37,6 +37,9 @@ pub const OLDEST_WRITTEN: u32 = 4;
 /// The first version that records [`crate::PartitionState::last_holders`] and [`Action::Stopping`].
 pub const HOLDERS_VERSION: u32 = 7;
 
+/// The first version that records [`crate::Acl`] and [`Action::ChangeUsers`].
+pub const ACL_VERSION: u32 = 8;
+
 /// The first version that records [`Action::Depose`].
 pub const DEPOSE_VERSION: u32 = 8;
 
@@ -95,6 +98,9 @@ impl Downgrade for ClusterState {
         if self.models.values().any(|model| !model.source.is_empty()) {
             return Err(Unsupported("the source of a model"));
         }
+        if !self.acl_history.is_empty() || self.users.values().any(|user| user.acl.is_some()) {
+            return Err(Unsupported("ACL rules"));
+        }
         Ok(V7(self.clone()))
     }
 }
@@ -114,6 +120,7 @@ impl Downgrade for MetaCommand {
     fn downgrade(&self) -> Result<V7<MetaCommand>, Unsupported> {
         match &self.action {
             Action::Depose { .. } => Err(Unsupported("that a primary is deposed")),
+            Action::ChangeUsers { .. } => Err(Unsupported("ACL rules")),
             Action::SetDiskFailing { .. } => Err(Unsupported("that a node's disk is failing")),
             Action::SetFullCache { .. } => Err(Unsupported("that a tenant is a full cache")),
             Action::AddModel { source, .. } if !source.is_empty() => {

@@ -47,6 +47,12 @@ pub(crate) const CRATES: &[Crate] = &[
         may_use: &["predis-types", "predis-resp", "predis-proto", "predis-router"],
     },
     Crate { package: "predis-meta", folder: "raft/meta", is_pure: true, may_use: &["predis-types"] },
+    Crate {
+        package: "predis-acl",
+        folder: "node/acl",
+        is_pure: true,
+        may_use: &["predis-types", "predis-resp", "predis-meta"],
+    },
     Crate { package: "predis-io", folder: "node/io", is_pure: false, may_use: &["predis-types"] },
     Crate {
         package: "predis-psync",
@@ -157,6 +163,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "node/access",
         is_pure: false,
         may_use: &[
+            "predis-acl",
             "predis-meta",
             "predis-raft",
             "predis-resp",
@@ -170,6 +177,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "node/server",
         is_pure: false,
         may_use: &[
+            "predis-acl",
             "predis-psync",
             "predis-leader",
             "predis-access",
@@ -419,7 +427,7 @@ pub(crate) const CRATES: &[Crate] = &[
         package: "predis-redis-conf",
         folder: "cli/redis-conf",
         is_pure: false,
-        may_use: &["predis-resp", "predis-settings", "predis-types"],
+        may_use: &["predis-acl", "predis-resp", "predis-settings", "predis-types"],
     },
     Crate {
         package: "predis-ctl",
@@ -471,6 +479,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "cli",
         is_pure: false,
         may_use: &[
+            "predis-acl",
             "predis-log",
             "predis-access",
             "predis-server",

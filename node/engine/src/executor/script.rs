@@ -56,6 +56,25 @@ pub trait TransactionHost: Sync {
     /// Executes a command about the node, such as INFO, that a script has called. No lock is held meanwhile, but the script's
     /// partition stays reserved, so the command must not wait until that partition is served.
     fn execute_on_node(&self, command: OwnedCommand) -> Pin<Box<dyn Future<Output = Reply> + Send>>;
+
+    /// Returns the command that a script's call names. This and the following methods are used only if the caller
+    /// [has restricted calls](Caller::has_restricted_calls). A partition is locked, so they must not block.
+    fn resolve(&self, args: &[&[u8]]) -> Option<&'static CommandSpec> {
+        lookup(args).ok()
+    }
+
+    /// Returns true if the client may make a call.
+    fn may_call(&self, _call: &ScriptCall<'_>) -> bool {
+        true
+    }
+
+    /// Authorizes a call of the script that the command `script` has started.
+    ///
+    /// # Errors
+    /// The reply for a denied call.
+    fn authorize(&self, _script: CommandId, _call: &ScriptCall<'_>) -> Result<(), Reply> {
+        Ok(())
+    }
 }
 
 /// A command that a script has called.
@@ -431,9 +450,16 @@ impl RunningScript {
                     is_long_call = false;
                 }
                 (Step::MayCall, Some(mut call)) => {
-                    call.reply.set(&match lookup(&call.args) {
-                        Ok(spec) => Reply::Boolean(spec.role <= self.calls.caller.role),
-                        Err(_) => Reply::error("ERR Invalid command passed to redis.acl_check_cmd()"),
+                    let args = &call.args;
+                    call.reply.set(&match self.calls.resolve(args, host) {
+                        Some(spec) if spec.check_arity(args.len()).is_err() => {
+                            Reply::error("ERR Wrong number of args for redis.acl_check_cmd()")
+                        }
+                        Some(spec) => Reply::Boolean(
+                            !self.calls.caller.has_restricted_calls
+                                || host.may_call(&ScriptCall { spec, args }),
+                        ),
+                        None => Reply::error("ERR Invalid command passed to redis.acl_check_cmd()"),
                     });
                     self.calls.read_clock(executor);
                 }
@@ -479,6 +505,11 @@ impl Calls {
         self.now_us - before_us
     }
 
+    #[inline]
+    fn resolve(&self, args: &[&[u8]], host: &dyn TransactionHost) -> Option<&'static CommandSpec> {
+        if self.caller.has_restricted_calls { host.resolve(args) } else { lookup(args).ok() }
+    }
+
     /// Executes or rejects a call, and gives the script the reply. Returns the continuation if the script has to pause instead.
     fn serve(
         &mut self,
@@ -489,8 +520,8 @@ impl Calls {
     ) -> Option<Continuation> {
         let Call { args, reply: mut slot } = call;
         self.caller.protocol = slot.protocol();
-        let rejection = match lookup(&args) {
-            Ok(spec) => {
+        let rejection = match self.resolve(&args, host) {
+            Some(spec) => {
                 let mut reply = CallReply { slot, spec, arg_count: args.len(), error: None };
                 match self.execute(operation, &args, &mut reply, is_long_call, host) {
                     Ok(Dispatch::Executed) => {
@@ -513,7 +544,7 @@ impl Calls {
                     }
                 }
             }
-            Err(_) => unknown_command_error(&args),
+            None => unknown_command_error(&args),
         };
         slot.set(&rejection);
         if let Reply::Error(line) = rejection {
@@ -576,11 +607,8 @@ impl Calls {
             spec.check_arity(args.len()).is_ok(),
             "ERR Wrong number of args calling Redis command from script",
         )?;
-        if spec.role > self.caller.role {
-            return Err(Reply::error(format!(
-                "ERR ACL failure in script: the user has no permissions to run the '{}' command",
-                spec.name
-            )));
+        if self.caller.has_restricted_calls {
+            host.authorize(self.command, &ScriptCall { spec, args })?;
         }
         // As in Redis, a read-only script may not publish either.
         let affects_others = writes || matches!(spec.id, CommandId::Publish | CommandId::Spublish);

@@ -1,6 +1,6 @@
 //! The client on whose behalf commands are executed.
 
-use predis_resp::{Protocol, Role};
+use predis_resp::Protocol;
 use predis_types::{Database, TenantId};
 
 /// The part of a client's session that affects how its commands are executed.
@@ -12,8 +12,8 @@ pub struct Caller {
     pub database: Database,
     /// The RESP version in which replies are encoded.
     pub protocol: Protocol,
-    /// The client's role, which limits the commands that its scripts may call.
-    pub role: Role,
+    /// Whether the server has to look up and authorize each command that the client's scripts call.
+    pub has_restricted_calls: bool,
     /// Whether all keys of the tenant are stored in one partition.
     pub is_colocated: bool,
     /// Whether reads leave keys untouched: they do not count as accesses for eviction, and do not remove expired keys.
@@ -31,13 +31,13 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Creates a read-write caller in the first database, without tracking.
+    /// Creates an unrestricted caller in the first database, without tracking.
     pub fn new(tenant: TenantId, protocol: Protocol) -> Caller {
         Caller {
             tenant,
             database: Database::FIRST,
             protocol,
-            role: Role::ReadWrite,
+            has_restricted_calls: false,
             is_colocated: false,
             no_touch: false,
             tracking_id: None,

@@ -6,7 +6,7 @@ use super::{
     inspect,
 };
 use predis_proto::replica::{Note, NoteAnswer, Topic};
-use predis_shard::glob_matches;
+use predis_resp::glob_matches;
 use predis_types::{NodeId, Replica, TenantId, lock};
 use std::{collections::BTreeMap, sync::Mutex};
 

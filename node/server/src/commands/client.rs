@@ -145,6 +145,7 @@ fn list(request: &Request<'_>) -> Result<Reply, Error> {
 pub(super) fn visible_sessions(request: &Request<'_>) -> Vec<Arc<Session>> {
     let tenant = request.session.tenant();
     let mut all = request.server.clients.all();
+    all.retain(|session| !session.is_killed());
     if !request.has_cluster_scope() {
         all.retain(|session| session.identity().is_some() && session.tenant() == tenant);
     }

@@ -6,9 +6,7 @@ use super::{Request, is_keyword};
 use crate::error::{Error, quoted};
 use crate::session::Session;
 use bytes::Bytes;
-use predis_access::Identity;
 use predis_resp::{Reply, parse_integer};
-use std::sync::Arc;
 
 /// The filters of CLIENT KILL. A connection is closed if it matches every filter that is set.
 #[derive(Default)]
@@ -24,7 +22,7 @@ struct Filters {
 
 impl Filters {
     /// Parses `filter value` pairs. The USER filter must name one of `users`.
-    fn parse(args: &[Bytes], users: &[Arc<Identity>]) -> Result<Filters, Error> {
+    fn parse(args: &[Bytes], users: &[String]) -> Result<Filters, Error> {
         let mut filters = Filters { skip_me: true, ..Filters::default() };
         for pair in args.chunks(2) {
             let [name, value] = pair else { return Err(Error::Syntax) };
@@ -38,7 +36,7 @@ impl Filters {
             } else if is_keyword(name, "LADDR") {
                 filters.local_addr = Some(value.clone());
             } else if is_keyword(name, "USER") {
-                if !users.iter().any(|user| user.user.as_bytes() == value) {
+                if !users.iter().any(|user| user.as_bytes() == value) {
                     return Err(Error::NoSuchUser(quoted(value)));
                 }
                 filters.user = Some(value.clone());
@@ -82,7 +80,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             let filters = Filters { addr: Some(addr.clone()), ..Filters::default() };
             if kill(request, &filters) > 0 { Ok(Reply::ok()) } else { Err(Error::NoSuchClient) }
         }
-        args => Ok(Reply::Integer(kill(request, &Filters::parse(args, &acl::visible_users(request))?))),
+        args => Ok(Reply::Integer(kill(request, &Filters::parse(args, &acl::user_names(request))?))),
     }
 }
 

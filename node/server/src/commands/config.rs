@@ -7,6 +7,7 @@
 use super::parameters::{self, Change, IMMUTABLE};
 use super::{Request, is_keyword};
 use crate::Server;
+use crate::access::NoPermission;
 use crate::append_log;
 use crate::cluster_bus::{self, bus_message};
 use crate::error::{Error, quoted};
@@ -14,9 +15,10 @@ use crate::glob;
 use crate::notifications;
 use crate::standalone::{ListenError, Settings, Standalone};
 use bytes::Bytes;
-use predis_meta::{Action, Expect};
+use predis_acl::{Definition, Denied};
+use predis_meta::{Action, DEFAULT_USER, Expect};
 use predis_proto::replica::Topic;
-use predis_resp::{CommandId, Reply, Role};
+use predis_resp::{CommandId, Reply};
 use predis_settings::{
     ALL, Access, BIND, PROTECTED_PATHS, REQUIREPASS, SAVE, Scope, Setting, cluster_parameters,
     find_parameter, find_standalone,
@@ -112,8 +114,26 @@ fn get(request: &Request<'_>) -> Reply {
 /// Returns true if the client may read and set `requirepass`. The password grants every command on the default tenant, so a
 /// user with fewer permissions must not get it.
 fn may_access_password(request: &Request<'_>) -> bool {
-    let identity = request.session.identity();
-    identity.as_ref().is_some_and(|identity| identity.role == Role::Admin && identity.has_cluster_scope())
+    request.is_admin() && request.has_cluster_scope()
+}
+
+/// Removes `requirepass` on all nodes, after an ACL command has taken that password from the default user.
+pub(super) async fn clear_requirepass(request: &Request<'_>) -> Result<(), Error> {
+    let cleared =
+        [Assignment { name: REQUIREPASS.name, value: Bytes::new(), target: Target::Directive(REQUIREPASS) }];
+    request.server.assign_locally(&cleared).await?;
+    send_to_peers(request, &cleared).await
+}
+
+/// Replaces the passwords that ACL rules have given the default user by a new `requirepass`, as Redis does.
+async fn replace_default_passwords(request: &Request<'_>, password: &Bytes) -> Result<(), Error> {
+    let state = request.server.context.meta.published().state;
+    if Definition::of_default_user(state.users().get(DEFAULT_USER), None).nopass {
+        return Ok(());
+    }
+    // The password is stored too, because the default user would otherwise have none once the nodes have restarted.
+    let rule = if password.is_empty() { "nopass".into() } else { [b">", &password[..]].concat().into() };
+    request.set_user(DEFAULT_USER, &["resetpass".into(), rule], None).await
 }
 
 /// Executes `CONFIG SET name value [name value ...]`.
@@ -130,7 +150,8 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     if assignments.iter().any(|assignment| assignment.name == REQUIREPASS.name)
         && !may_access_password(request)
     {
-        return Err(Error::NoPermission { user: request.session.user(), command: "config|set requirepass" });
+        let denied = Denied::Command("config|set requirepass");
+        return Err(Error::NoPermission(Box::new(NoPermission { user: request.session.user(), denied })));
     }
     let level = server.context.meta.published().state.metadata_version();
     for assignment in &assignments {
@@ -181,6 +202,9 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     server.assign_locally(&for_nodes).await?;
     if is_standalone && !for_nodes.is_empty() {
         send_to_peers(request, &for_nodes).await?;
+    }
+    if let Some(assignment) = for_nodes.iter().find(|assignment| assignment.name == REQUIREPASS.name) {
+        replace_default_passwords(request, &assignment.value).await?;
     }
     Ok(Reply::ok())
 }
@@ -369,7 +393,7 @@ async fn update_cluster_parameters(request: &Request<'_>, assignments: &[Assignm
 async fn update_cluster_setting(
     request: &Request<'_>,
     key: String,
-    new_value: impl Fn(Option<String>) -> Option<String>,
+    new_value: impl Fn(Option<String>) -> Option<String> + Sync,
 ) -> Result<(), Error> {
     let proposal = request.propose(|state| {
         let old = state.config().get(&key);

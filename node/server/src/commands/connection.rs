@@ -1,17 +1,18 @@
 //! PING, ECHO, HELLO, AUTH, SELECT, QUIT and RESET.
 //!
-//! AUTH and HELLO leave the verification of tokens to [`crate::standalone::auth`], and store the resulting identity in the
+//! AUTH and HELLO leave the verification of credentials to [`crate::access::auth`], and store the resulting identity in the
 //! session.
 
 use super::client::parse_label;
 use super::{Request, is_keyword};
+use crate::access::CommandContext;
+use crate::access::auth::{anonymous, authenticate};
 use crate::error::{Error, quoted};
 use crate::session::ListenerKind;
-use crate::standalone::auth::{anonymous, authenticate, password_digest};
 use bytes::Bytes;
 use predis_access::{DEFAULT_USER, DenialReason, Identity, OverQuota, WrongPass};
 use predis_resp::{CommandId, Protocol, Reply, parse_integer};
-use predis_types::{Secret, TokenDigest};
+use predis_types::Secret;
 use std::sync::Arc;
 
 /// Fails on the user's port of a standalone node that rejects writes. Health checks rely on Redis's PING failing then.
@@ -50,6 +51,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             context.channels.unsubscribe_all(session);
             let reset = session.reset(anonymous(context), context.clock.mono_us());
             reset.map_err(|error| connection_quota_error(request, DEFAULT_USER, error))?;
+            request.server.revalidate(session);
             Ok(Reply::simple("RESET"))
         }
         _ => Err(Error::Unsupported(request.spec.name)),
@@ -81,12 +83,19 @@ fn auth(request: &Request<'_>, args: &[Bytes]) -> Result<(), Error> {
         Err(error) => {
             // If the client sent a valid token or the password in place of the user name, keep it out of the log.
             let is_secret = user.is_some_and(|user| {
-                context.access.authenticate(None, user).is_ok()
-                    || password_digest(context)
-                        .is_some_and(|password| password.matches(&TokenDigest::of(user)))
+                let swapped = String::from_utf8_lossy(token);
+                authenticate(context, ListenerKind::Proxy, None, user).is_ok()
+                    || swapped != DEFAULT_USER
+                        && authenticate(context, ListenerKind::Proxy, Some(&swapped), user).is_ok()
             });
-            let user = user_name.filter(|_| !is_secret).unwrap_or_default();
-            request.server.record_denial(request.session, DenialReason::Auth, request.spec.name, &user);
+            let user = if is_secret { "" } else { user_name.as_deref().unwrap_or(DEFAULT_USER) };
+            request.server.record_denial(
+                request.session,
+                CommandContext::TopLevel,
+                DenialReason::Auth,
+                request.spec.name,
+                user,
+            );
             Err(error.into())
         }
     }
@@ -95,7 +104,13 @@ fn auth(request: &Request<'_>, args: &[Bytes]) -> Result<(), Error> {
 /// Records in the ACL log that `user` was denied a connection by the tenant's quota, and returns the error. The name is
 /// passed in because the session has not taken on that user's identity.
 fn connection_quota_error(request: &Request<'_>, user: &str, error: OverQuota) -> Error {
-    request.server.record_denial(request.session, DenialReason::Quota, "connections", user);
+    request.server.record_denial(
+        request.session,
+        CommandContext::TopLevel,
+        DenialReason::Quota,
+        "connections",
+        user,
+    );
     error.into()
 }
 
@@ -103,22 +118,23 @@ fn connection_quota_error(request: &Request<'_>, user: &str, error: OverQuota) -
 fn log_in(request: &Request<'_>, identity: Arc<Identity>, token: &Bytes) -> Result<(), Error> {
     let session = request.session;
     let context = &request.server.context;
-    let secret = (!identity.is_anonymous()).then(|| Secret::new(String::from_utf8_lossy(token)));
-    if session.tenant() != identity.tenant {
-        // Tracked keys and subscriptions belong to the previous tenant.
+    let secret = identity.has_token().then(|| Secret::new(String::from_utf8_lossy(token)));
+    // Tracked keys and subscriptions belong to the previous tenant, and the new user may not have the same channels.
+    let is_other_tenant = session.tenant() != identity.tenant;
+    if is_other_tenant {
         context.tracking.disable(session);
+    }
+    let may_stay = |name: &[u8], is_pattern| identity.permissions.allows_subscription(name, is_pattern);
+    if is_other_tenant || !predis_types::lock(&session.subscriptions).all(may_stay) {
         context.channels.unsubscribe_all(session);
     }
     session
         .authenticate_as(identity.clone())
         .map_err(|error| connection_quota_error(request, &identity.user, error))?;
     session.set_token(secret);
-    // The token may have been revoked after it was verified but before the session took on the identity. The sweep that
-    // closes revoked connections would have missed this one, so check again.
-    context.access.revalidate(&identity).map(|_| ()).ok_or_else(|| {
-        session.kill();
-        WrongPass.into()
-    })
+    // The user may have changed after it was verified but before the session took on the identity. The sweep that applies
+    // such changes would have missed this connection, so check again.
+    request.server.revalidate(session).then_some(()).ok_or(WrongPass.into())
 }
 
 /// Executes `HELLO [protover [AUTH user password] [SETNAME name]]`. If any part fails, the protocol and the name stay

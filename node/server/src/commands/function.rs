@@ -75,7 +75,7 @@ fn parse_libraries<T: AsRef<[u8]>>(request: &Request<'_>, sources: &[T]) -> Resu
 async fn update_libraries(
     request: &Request<'_>,
     new: &[Library],
-    should_remove: impl Fn(&str) -> bool,
+    should_remove: impl Fn(&str) -> bool + Sync,
 ) -> Result<bool, Error> {
     let tenant = request.session.tenant();
     if super::replication::followed_redis(request).is_some() {

@@ -4,6 +4,7 @@
 //! shard.
 
 mod acl;
+mod acl_file;
 mod client;
 mod client_kill;
 mod cluster;
@@ -73,6 +74,12 @@ impl Request<'_> {
     /// Returns true if the user belongs to the default tenant, whose users administer the whole cluster.
     fn has_cluster_scope(&self) -> bool {
         self.session.identity().as_ref().is_some_and(|identity| identity.has_cluster_scope())
+    }
+
+    /// Returns true if the user may change users. Only such a user is shown passwords and their digests, because it could take
+    /// over any account of its tenant anyway.
+    fn is_admin(&self) -> bool {
+        self.session.identity().as_ref().is_some_and(|identity| identity.permissions.is_admin())
     }
 
     /// Converts the rejection of a command on a whole partition into the client's error. The command has no key, so a
@@ -151,6 +158,8 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         Migrate => migrate::run(request).await,
         AclSetuser => users::set(request).await,
         AclDeluser => users::delete(request).await,
+        AclLoad => acl_file::load(request).await,
+        AclSave => acl_file::save(request).await,
         ScriptLoad | ScriptExists | ScriptFlush | ScriptKill | FunctionKill => script::run(request).await,
         FunctionLoad | FunctionDelete | FunctionFlush | FunctionRestore | FunctionDump | FunctionList
         | FunctionStats => function::run(request).await,

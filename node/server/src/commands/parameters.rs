@@ -74,6 +74,7 @@ pub(super) fn current_value(request: &Request<'_>, setting: &Setting) -> String 
     let tuning = &context.engine.partitions.tuning;
     let state = context.meta.published().state;
     match setting.id {
+        Id::ACLFILE => context.access_config.acl_file.as_ref().map(ToString::to_string).unwrap_or_default(),
         Id::ADMIN_ADDR => {
             state.node(context.node()).map(|member| member.addrs.grpc.clone()).unwrap_or_default()
         }

@@ -1,13 +1,15 @@
 //! Changes to the cluster metadata on behalf of a client's command, such as CONFIG SET or ACL SETUSER.
 
 use super::Request;
-use crate::error::Error;
+use crate::{dispatch, error::Error};
+use futures_util::FutureExt;
 use predis_access::lockout;
 use predis_meta::{Action, ClusterState, MetaCommand};
 use predis_raft::ProposeError;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// How many times a proposal is rebuilt and retried after it conflicts with a concurrent change.
-const MAX_RETRIES: usize = 5;
+const MAX_RETRIES: usize = 50;
 
 impl Request<'_> {
     /// Commits the action that `build_action` derives from the current cluster metadata, then waits for the nodes to
@@ -16,9 +18,22 @@ impl Request<'_> {
     /// `build_action` is called again, with newer metadata, for each retry.
     pub(super) async fn propose(
         &self,
-        build_action: impl Fn(&ClusterState) -> Result<Option<Action>, Error>,
+        build_action: impl Fn(&ClusterState) -> Result<Option<Action>, Error> + Send,
+    ) -> Result<bool, Error> {
+        self.session.is_changing_metadata.store(true, Relaxed);
+        // Erasing the type keeps the futures of Raft out of that of every connection.
+        let result = self.commit(build_action).boxed().await;
+        self.session.is_changing_metadata.store(false, Relaxed);
+        result
+    }
+
+    async fn commit(
+        &self,
+        build_action: impl Fn(&ClusterState) -> Result<Option<Action>, Error> + Send,
     ) -> Result<bool, Error> {
         let context = &self.server.context;
+        // Changes of users conflict with each other, so this node's own take turns.
+        let turn = self.server.proposal_lock.lock().await;
         let mut retries = 0..MAX_RETRIES;
         loop {
             let current =
@@ -29,8 +44,8 @@ impl Request<'_> {
             context.access.update(&current);
             let identity =
                 self.session.identity().as_ref().and_then(|identity| context.access.revalidate(identity));
-            let identity =
-                identity.filter(|identity| identity.role >= self.spec.role).ok_or(Error::NotAuthenticated)?;
+            let identity = identity.ok_or(Error::NotAuthenticated)?;
+            dispatch::authorize(&identity, self.spec, self.args).map_err(Error::NoPermission)?;
             let command = MetaCommand { at_ms: context.clock.wall_ms(), actor: identity.actor(), action };
             // Try the change on a copy first, so that an invalid change, or one that locks out every admin, never
             // reaches the Raft log.
@@ -40,6 +55,7 @@ impl Request<'_> {
                 .map_err(|reason| self.failure(&reason))?;
             match context.meta.propose(&command, context.propose_limit).await {
                 Ok(committed) => {
+                    drop(turn);
                     self.server.wait_until_applied(committed.index).await;
                     return Ok(true);
                 }

@@ -13,7 +13,7 @@ pub(super) use slow::SlowLog;
 use crate::{Server, connection::Connection, pushes::Log, session::Session};
 use bytes::Bytes;
 use predis_engine::TransactionEvent;
-use predis_resp::{CommandId, CommandSpec, Flag, Protocol, Reply, Role};
+use predis_resp::{CommandId, CommandSpec, Flag, Protocol, Reply};
 use predis_settings::{Type, find_standalone};
 use predis_types::{TenantId, lock};
 use std::{
@@ -185,10 +185,9 @@ impl Server {
                 return false;
             };
             // The permission is checked for each command, because the monitor's user may have changed since MONITOR.
-            let may_see = monitor
-                .identity()
-                .as_ref()
-                .is_some_and(|identity| Some(identity.tenant) == tenant && identity.role >= Role::Operator);
+            let may_see = monitor.identity().as_ref().is_some_and(|identity| {
+                Some(identity.tenant) == tenant && identity.permissions.allows_command(CommandId::Monitor)
+            });
             if may_see && !spec.flags.contains(Flag::Admin) {
                 monitor.push_monitor_line(encoded.get_or_insert_with(|| {
                     // A simple string is the same in both protocols.

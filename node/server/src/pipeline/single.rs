@@ -44,6 +44,16 @@ pub(super) async fn execute_restricted(
     requests: &Requests<'_>,
     index: usize,
 ) -> io::Result<usize> {
+    let next = check_and_execute(connection, requests, index).await?;
+    connection.session.is_paused.store(false, Relaxed);
+    Ok(next)
+}
+
+async fn check_and_execute(
+    connection: &mut Connection,
+    requests: &Requests<'_>,
+    index: usize,
+) -> io::Result<usize> {
     use CommandId::{ClientReply, Ping, Quit, Reset};
     if ordered::is_halted(connection) {
         ordered::skip(connection).await?;
@@ -178,7 +188,7 @@ pub(crate) async fn execute_on_node(
         _ => Box::pin(commands::run(&request)).await.map(Some),
     };
     let reply = result
-        .inspect_err(|error| server.audit(&session, error))
+        .inspect_err(|error| server.audit(&session, Some(spec.id), error))
         .unwrap_or_else(|error| Some(Reply::from(error)));
 
     // As for blocking commands, the time that WAIT or WAITAOF waits is not latency.
@@ -224,6 +234,14 @@ fn change_subscriptions(connection: &mut Connection, command: &OwnedCommand) -> 
         Some((source, true)) => {
             channels.subscribe(session, source, names)?;
             *has_subscribed = true;
+            // The user may have lost a channel since the command was checked, unnoticed because it was not subscribed yet.
+            let identity = session.identity();
+            if identity
+                .as_ref()
+                .is_some_and(|identity| !identity.permissions.allows(command.spec, &command.args))
+            {
+                session.kill();
+            }
         }
         Some((source, false)) => {
             channels.unsubscribe(session, source, names, |confirmation| session.push_message(&confirmation))

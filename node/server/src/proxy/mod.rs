@@ -4,9 +4,9 @@
 //! client -> Connection -> keys in this node's partitions ----> the engine
 //!                '------> all other keys -> Upstream (predis-client) -> the cluster port of their primary
 //! ```
-//! Upstream connections authenticate with the client's own token. So the proxy adds no privileges, and permissions are checked on
-//! the node that holds the keys. Clients with the same token share their upstream connections. Routing, redirects and retries are
-//! left to `predis-client`. In standalone mode, the default user's commands are forwarded with the node's internal token.
+//! Upstream connections authenticate with the client's own token, or with the node's internal token and the user's name, as
+//! [`auth::forwarding_credentials`] decides. Clients with the same credentials share their upstream connections. Routing,
+//! redirects and retries are left to `predis-client`.
 
 mod disconnect;
 mod failover;
@@ -22,8 +22,8 @@ pub(crate) use upstream::{FAILURE_PREFIX, Upstream};
 
 use super::error::Error;
 use super::session::Session;
+use crate::access::auth;
 use crate::context::NodeContext;
-use crate::standalone::auth;
 use predis_client::{Connector, Credentials};
 use predis_types::{Database, Secret, lock};
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ use std::sync::{Arc, Mutex, Weak};
 /// The cluster clients through which the proxy reaches other nodes.
 pub(super) struct Proxy {
     context: Arc<NodeContext>,
-    /// Keyed by the user's name and token digest, which are empty for anonymous clients, and by database.
+    /// Keyed by the tenant, the user's name and the token's digest, which are empty for anonymous clients, and by database.
     upstreams: Mutex<BTreeMap<(String, Database), Weak<Upstream>>>,
     /// Whether `proxy-replica-reads` applies to this node. It is cached because every batch needs it.
     reads_from_replicas: AtomicBool,
@@ -57,14 +57,12 @@ impl Proxy {
             return Ok(known);
         }
         let identity = session.identity().as_ref().cloned().ok_or(Error::NotAuthenticated)?;
-        let (key, credentials) =
-            match session.token().or_else(|| auth::forwarding_token(&self.context, &identity)) {
-                None => (String::new(), Credentials::None),
-                Some(token) => {
-                    let key = format!("{} {}", identity.user, token.digest());
-                    (key, Credentials::Token { user: Some(identity.user.to_string()), token })
-                }
-            };
+        let credentials = auth::forwarding_credentials(&self.context, session, &identity);
+        let key = match &credentials {
+            // A user who is removed and created again may belong to another tenant.
+            Credentials::Token { user, token } => format!("{} {user:?} {}", identity.tenant, token.digest()),
+            _ => String::new(),
+        };
         let key = (key, session.database());
         let mut upstreams = lock(&self.upstreams);
         upstreams.retain(|_, upstream| upstream.strong_count() > 0);
@@ -78,6 +76,10 @@ impl Proxy {
             }
         };
         session.set_upstream(Some(upstream.clone()));
+        // The user may have got rules meanwhile, and then needs other credentials for its next command.
+        if !session.has_identity(&identity) {
+            session.set_upstream(None);
+        }
         Ok(upstream)
     }
 }

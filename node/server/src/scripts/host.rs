@@ -1,9 +1,11 @@
 //! What the engine needs from the server while it executes a client's transaction or script.
 
 use super::node_commands;
-use crate::{Server, session::Session};
-use predis_engine::{OwnedCommand, TransactionEvent, TransactionHost};
-use predis_resp::Reply;
+use crate::access::{CommandContext, NoPermission};
+use crate::{Server, error::Error, session::Session};
+use predis_acl::Resolved;
+use predis_engine::{OwnedCommand, ScriptCall, TransactionEvent, TransactionHost};
+use predis_resp::{CommandId, CommandSpec, Reply, lookup};
 use std::{pin::Pin, sync::Arc};
 
 /// Serves the transactions and scripts of one client.
@@ -19,5 +21,35 @@ impl TransactionHost for ClientHost<'_> {
 
     fn execute_on_node(&self, command: OwnedCommand) -> Pin<Box<dyn Future<Output = Reply> + Send>> {
         Box::pin(node_commands::execute(self.server.clone(), self.session.clone(), command))
+    }
+
+    fn resolve(&self, args: &[&[u8]]) -> Option<&'static CommandSpec> {
+        if !self.session.has_renamed_commands {
+            return lookup(args).ok();
+        }
+        match self.server.context.access_config.renames.resolve(args.first()?) {
+            Resolved::Unchanged => lookup(args).ok(),
+            Resolved::Hidden => None,
+            Resolved::Alias(spec) => {
+                lookup(&[&[spec.name.as_bytes()], &args[1..args.len().min(2)]].concat()).ok()
+            }
+        }
+    }
+
+    fn may_call(&self, call: &ScriptCall<'_>) -> bool {
+        self.session
+            .identity()
+            .as_ref()
+            .is_some_and(|identity| identity.permissions.allows(call.spec, call.args))
+    }
+
+    fn authorize(&self, script: CommandId, call: &ScriptCall<'_>) -> Result<(), Reply> {
+        let identity = self.session.identity();
+        let identity = identity.as_ref().ok_or(Error::NotAuthenticated)?;
+        identity.permissions.check(call.spec, call.args).map_err(|denied| {
+            let error = NoPermission::new(identity, denied);
+            self.server.record_no_permission(self.session, Some(script), CommandContext::Script, &error);
+            Reply::error(format!("ERR ACL failure in script: {error}"))
+        })
     }
 }

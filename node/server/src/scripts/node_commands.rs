@@ -13,11 +13,11 @@ use predis_engine::OwnedCommand;
 use predis_resp::{CommandId, Reply};
 use std::sync::Arc;
 
-/// Executes a command that a script of `session` has called. The engine has checked its arity and the user's role.
+/// Executes a command that a script of `session` has called. The engine has checked its arity and the user's permissions.
 pub(super) async fn execute(server: Arc<Server>, session: Arc<Session>, command: OwnedCommand) -> Reply {
     let request = Request { server: &server, session: &session, spec: command.spec, args: &command.args };
     let result = run(&request).await;
-    result.inspect_err(|error| server.audit(&session, error)).unwrap_or_else(Reply::from)
+    result.inspect_err(|error| server.audit(&session, None, error)).unwrap_or_else(Reply::from)
 }
 
 async fn run(request: &Request<'_>) -> Result<Reply, Error> {

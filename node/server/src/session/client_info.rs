@@ -67,7 +67,7 @@ impl Session {
             ('P', self.is_subscriber.load(Relaxed)),
             ('b', self.is_blocked()),
             ('c', self.is_closing()),
-            ('x', self.queued_plus_one.load(Relaxed) > 0),
+            ('x', self.is_in_transaction()),
             ('r', self.readonly.load(Relaxed)),
             ('t', self.tracking_id.load(Relaxed) > 0),
             ('e', self.no_evict.load(Relaxed)),

@@ -2,7 +2,6 @@
 
 use crate::commands::parameters::{self, Change};
 use predis_settings::{OUTPUT_BUFFER, RedisPrimary, Settings, find_parameter, find_standalone};
-use predis_types::Secret;
 use std::collections::BTreeMap;
 
 /// The configuration of standalone mode. It takes effect at every start of the node.
@@ -18,7 +17,6 @@ pub struct StandaloneConfig {
     pub dbfilename: String,
     /// The Redis to follow.
     pub replicaof: Option<RedisPrimary>,
-    pub(super) internal_token: Secret,
     pub(super) parameters: Parameters,
 }
 
@@ -26,12 +24,9 @@ pub struct StandaloneConfig {
 #[derive(Clone, Debug)]
 pub(super) struct Parameters(pub(super) Vec<(&'static str, Change)>);
 
-impl StandaloneConfig {
-    /// Creates a configuration with Redis's defaults.
-    ///
-    /// `internal_token` must be random, and new at each start. The internal RESP ports of all members accept it as the password
-    /// of the default user. The user's port and the admin API do not.
-    pub fn new(internal_token: Secret) -> StandaloneConfig {
+impl Default for StandaloneConfig {
+    /// Returns a configuration with Redis's defaults.
+    fn default() -> StandaloneConfig {
         let output_limits =
             parameters::parse(OUTPUT_BUFFER, OUTPUT_BUFFER.default_in_standalone().as_bytes())
                 .expect("the default is valid");
@@ -41,11 +36,12 @@ impl StandaloneConfig {
             is_loading: false,
             dbfilename: "dump.rdb".to_owned(),
             replicaof: None,
-            internal_token,
             parameters: Parameters(vec![(OUTPUT_BUFFER.name, output_limits)]),
         }
     }
+}
 
+impl StandaloneConfig {
     /// Sets a parameter. `value` is written as for CONFIG SET.
     ///
     /// # Errors

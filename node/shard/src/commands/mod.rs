@@ -10,7 +10,6 @@ pub(crate) mod deadline;
 pub(crate) mod decimal;
 pub(crate) mod expire;
 pub(crate) mod generic;
-pub(crate) mod glob;
 pub(crate) mod hyperloglog;
 pub(crate) mod lcs;
 pub(crate) mod object;

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use predis_resp::Reply;
 
-use super::{glob, integer};
+use super::integer;
 use crate::entry::Entry;
 use crate::error::CommandError;
 
@@ -69,5 +69,6 @@ impl ScanOptions {
 
 /// Whether KEYS or SCAN MATCH lets a key through.
 pub(crate) fn key_matches(pattern: &[u8], key: &[u8]) -> bool {
-    glob::matches_all(pattern) || glob::matches(pattern, key)
+    // A lone star matches even the empty key.
+    pattern == b"*" || predis_resp::glob_matches(pattern, key)
 }

@@ -152,6 +152,7 @@ impl Rig {
                 access: Arc::new(Access::new(clock.clone(), false)),
                 meta,
                 tunables: Arc::new(Tunables::new(Some(MEMORY_BYTES), max_clients, 0)),
+                access_config: Arc::default(),
                 standalone: None,
                 failovers: Arc::default(),
                 propose_limit: LIMIT,

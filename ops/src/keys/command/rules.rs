@@ -64,7 +64,7 @@ pub(super) fn danger(spec: &CommandSpec) -> Option<&'static str> {
         ClientPause => "This suspends the commands of other clients.",
         ConfigSet => "This changes the configuration of a running server.",
         ConfigResetstat => "This resets the node's statistics.",
-        AclSetuser | AclDeluser => "This changes who has access to the cluster.",
+        AclSetuser | AclDeluser | AclLoad | AclSave => "This changes who has access to the cluster.",
         _ => return None,
     })
 }

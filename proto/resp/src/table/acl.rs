@@ -49,6 +49,17 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .role(Role::Admin),
+    CommandSpec::new(CommandId::AclLoad, 2, Group::Server, "6.0.0")
+        .summary("Replaces the users that have no tokens by those of the ACL file")
+        .complexity("O(N), where N is the number of users")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
+        .role(Role::Admin),
+    CommandSpec::new(CommandId::AclSave, 2, Group::Server, "6.0.0")
+        .summary("Writes the users that have no tokens to this node's ACL file")
+        .complexity("O(N), where N is the number of users")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .role(Role::Admin),
     CommandSpec::new(CommandId::AclDryrun, -4, Group::Server, "7.0.0")
         .summary("Checks whether a user may execute a command")
         .complexity("O(1)")

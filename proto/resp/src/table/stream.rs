@@ -54,13 +54,13 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .complexity("O(log N), and O(1) for each element")
         .flags(&[Flag::Readonly, Flag::Blocking])
         .categories(&[Category::Stream, Category::Blocking])
-        .movable(Movable::Streams(1)),
+        .movable(Movable::Streams),
     CommandSpec::new(CommandId::Xreadgroup, -7, Group::Stream, "5.0.0")
         .summary("Delivers entries to a consumer in a group, optionally blocking until there are some")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Blocking])
         .categories(&[Category::Stream, Category::Blocking])
-        .movable(Movable::Streams(4))
+        .movable(Movable::Streams)
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Xack, -4, Group::Stream, "5.0.0")
         .summary("Acknowledges delivered entries")

@@ -137,6 +137,8 @@ fn keys_are_extracted_from_arguments() {
         ("zunionstore a 2 b c weights 1 2", &["a", "b", "c"]),
         ("eval script 3 a b", &[]),
         ("xreadgroup group streams group streams a b > >", &["a", "b"]),
+        ("xreadgroup group group reader streams a >", &["a"]),
+        ("xreadgroup count 1 group streams group noack streams a streams > >", &["a", "streams"]),
         ("sort a by store store b", &["a", "b"]),
         ("scan 0", &[]),
         ("ping a", &[]),

@@ -327,6 +327,7 @@ impl ClusterState {
             tenants: upgrade(&self.tenants),
             next_tenant_id: self.next_tenant_id,
             users: upgrade(&self.users),
+            acl_history: Vec::new(),
             config: self.config,
             roles: upgrade(&self.roles),
             next_fencing_token: self.next_fencing_token,

@@ -76,6 +76,8 @@ fn earlier_versions_round_trip() {
         assert_eq!(unsupported, (level < 7).then_some("that a node is stopping"));
         let depose = decode_command(&read("v8/commands/depose.json")).unwrap();
         assert_eq!(depose.encode_at(level).unwrap_err().what, "that a primary is deposed");
+        let change_users = decode_command(&read("v8/commands/change_users.json")).unwrap();
+        assert_eq!(change_users.encode_at(level).unwrap_err().what, "ACL rules");
     }
 }
 

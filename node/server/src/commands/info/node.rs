@@ -32,6 +32,9 @@ pub(super) fn server(request: &Request<'_>, fields: &mut Fields) {
     fields.put("node_name", &context.name);
     fields.put("node_id", context.node());
     fields.put("incarnation", context.identity.incarnation);
+    if context.is_standalone() && request.has_cluster_scope() {
+        fields.put("predis_admin_addr", parameters::current_value(request, predis_settings::ADMIN_ADDR));
+    }
 }
 
 /// Returns 40 hexadecimal digits that are derived from the cluster, the node and its incarnation, so they change with

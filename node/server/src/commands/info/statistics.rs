@@ -59,6 +59,13 @@ fn node_totals(request: &Request<'_>, fields: &mut Fields) {
     }
     fields.put("total_reads_processed", stats.reads());
     fields.put("total_writes_processed", stats.writes());
+    for (reason, count) in request.server.context.access.denial_counts() {
+        match reason {
+            "auth" | "key" | "channel" => fields.put(&format!("acl_access_denied_{reason}"), count),
+            "command" => fields.put("acl_access_denied_cmd", count),
+            _ => {}
+        }
+    }
 }
 
 /// Writes the `commandstats` section, with a line for each command that was called or rejected.

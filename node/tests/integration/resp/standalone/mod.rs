@@ -81,7 +81,7 @@ impl Launch {
     fn new(directives: &[&str]) -> Launch {
         static NEXT_TOKEN: AtomicU8 = AtomicU8::new(100);
         let internal_token = users::token(NEXT_TOKEN.fetch_add(1, Relaxed));
-        let mut config = StandaloneConfig::new(internal_token.clone());
+        let mut config = StandaloneConfig::default();
         for line in directives {
             let (name, value) = line.split_once(' ').unwrap_or((line, ""));
             config.set(name, value.as_bytes()).unwrap();
@@ -120,6 +120,10 @@ impl Launch {
             query_buffer_bytes: DEFAULT_QUERY_BUFFER_BYTES,
             client_memory_limit: predis_node::config::ClientMemoryLimit::Automatic,
             exposed: false,
+            access: predis_node::config::AccessConfig {
+                internal_token: Some(self.internal_token.clone()),
+                ..Default::default()
+            },
             standalone: Some(self.config),
             profile: Profile::lan(),
         };

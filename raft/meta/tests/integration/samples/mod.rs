@@ -88,6 +88,35 @@ fn change(partition: u16, replicas: &[u64], kind: PlacementKind) -> PlacementCha
 /// Returns at least one action of every kind, in an order in which all are accepted.
 #[allow(dead_code, reason = "not every test binary uses it")]
 pub fn actions() -> Vec<Action> {
+    let mut actions = independent_actions();
+    // A change of users names the digest of the users that precede it.
+    let position = actions.iter().position(|action| action.name() == "set_full_cache").unwrap();
+    let mut state = ClusterState::new();
+    for (index, action) in (1..).zip(&actions[..position]) {
+        state.apply(index, &command(action.clone())).unwrap();
+    }
+    let acl = predis_meta::Acl {
+        selectors: vec![vec!["~report:\u{e9}*".into(), "-@all".into(), "+get".into()], vec!["&news".into()]],
+        passwords: vec!["0d".repeat(32)],
+        is_from_file: true,
+        ..Default::default()
+    };
+    let user = predis_meta::User {
+        name: "reports@example.org".into(),
+        tenant: TenantId(0),
+        role: UserRole::ReadOnly,
+        enabled: true,
+        tokens: Vec::new(),
+        created_at_ms: 2000,
+        acl: Some(acl),
+    };
+    let users = [(user.name.clone(), Some(user)), ("absent".into(), None)].into();
+    let acl_history = Some(vec![7, u64::MAX]);
+    actions.insert(position, Action::ChangeUsers { expect: state.users_digest(), users, acl_history });
+    actions
+}
+
+fn independent_actions() -> Vec<Action> {
     let first = replica(1, 1);
     let second = replica(2, 3);
     let shop = TenantId(1);

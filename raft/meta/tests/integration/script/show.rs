@@ -117,7 +117,7 @@ fn tenant(tenant: &Tenant) -> String {
 }
 
 fn user(user: &User) -> String {
-    let User { name, tenant, role, enabled, tokens, created_at_ms } = user;
+    let User { name, tenant, role, enabled, tokens, created_at_ms, acl: _ } = user;
     let disabled = if *enabled { "" } else { " disabled" };
     let mut text = format!("  user {name} tenant {tenant} {role}{disabled} created {created_at_ms}\n");
     for token in tokens {

@@ -1,13 +1,8 @@
-//! Glob patterns exactly as KEYS and SCAN MATCH understand them.
+//! Redis's glob patterns, as in KEYS, PSUBSCRIBE and ACL rules.
 //!
 //! `*` any bytes, `?` one byte, `[ab]` `[a-z]` `[^a]` one of a set, `\` takes the next byte literally. A mismatch
 //! goes back to the last `*` only, which is enough because all else matches exactly one byte; so the time is at
-//! most the product of both lengths, whatever the pattern. Knows nothing of keys.
-
-/// Whether the pattern is `*` alone, which matches everything, even the empty key.
-pub(crate) fn matches_all(pattern: &[u8]) -> bool {
-    pattern == b"*"
-}
+//! most the product of both lengths, whatever the pattern.
 
 /// Whether a key matches a pattern as a whole.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {

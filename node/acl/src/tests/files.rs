@@ -1,0 +1,152 @@
+//! ACL files: their syntax, ACL LOAD and ACL SAVE, and starts with files that are new, edited or stale.
+
+use super::*;
+
+const WIDE: &str = "user ann on >p ~* +get +set\nuser bob on >q ~* +get";
+const NARROW: &str = "user ann on >p ~* +get";
+
+fn list(text: &str) -> UserList {
+    UserList::parse(text.as_bytes(), ChannelDefault::None).unwrap()
+}
+
+impl Cluster {
+    fn with_two_nodes() -> Cluster {
+        let mut cluster = Cluster::new();
+        cluster.apply(Action::IssueNode { member: member(2, VERSION) });
+        cluster
+    }
+
+    /// Starts a node, and returns the users whose lines are skipped.
+    fn start(&mut self, text: Option<&str>) -> Vec<String> {
+        let list = text.map(list);
+        for _ in 0..3 {
+            match plan_startup(&self.0, list.as_ref(), None, 5).unwrap() {
+                Startup { action: Some(action), .. } => self.apply(action),
+                Startup { skipped, .. } => return skipped,
+            }
+        }
+        panic!("the start does not end")
+    }
+
+    fn load(&mut self, text: &str) {
+        if let Some(action) = list(text).action_to_load(&self.0, 5).unwrap() {
+            self.apply(action);
+        }
+    }
+
+    fn save(&mut self) -> String {
+        let list = UserList::of_cluster(&self.0, None);
+        self.apply(list.action_after_saving(&self.0).unwrap().unwrap());
+        String::from_utf8(list.to_text()).unwrap()
+    }
+
+    fn remove(&mut self, name: &str) {
+        self.apply(Action::RemoveUser { name: name.to_owned() });
+    }
+}
+
+#[test]
+fn files_may_come_from_any_editor_and_errors_show_no_password() {
+    assert_eq!(
+        list("\u{feff}# users\r\n\r\n  user\tann on  >p ~* +get \ruser bob on >q ~* +get\r\n").0.len(),
+        2
+    );
+    let text =
+        "user ann on hunter2\nuser >hunter2 on\nuser bob +nonsense\nhunter2\nuser cy\nuser cy <hunter2";
+    let errors = UserList::parse(text.as_bytes(), ChannelDefault::None).unwrap_err();
+    assert_eq!(errors.iter().map(|error| error.line).collect::<Vec<_>>(), [1, 2, 3, 4, 6]);
+    assert!(!format!("{errors:?}").contains("hunter2") && errors[2].message.contains("+nonsense"));
+}
+
+#[test]
+fn a_stale_file_restores_nothing_that_a_command_removed() {
+    for mut cluster in [Cluster::new(), Cluster::with_two_nodes()] {
+        cluster.start(Some(WIDE));
+        assert!(cluster.may("ann", "set a 1") && cluster.may("bob", "get a"));
+        cluster.set(DEFAULT, "ann -set").unwrap();
+        cluster.set(DEFAULT, "default off").unwrap();
+        cluster.remove("bob");
+        let saved = cluster.save();
+        // Adding a user makes the file new, but its other lines are still stale.
+        for text in [WIDE, &format!("{WIDE}\nuser cy on >r ~* +get")] {
+            assert_eq!(cluster.start(Some(text)), ["ann", "bob"]);
+            assert!(!cluster.may("ann", "set a 1") && !cluster.may("bob", "get a"));
+            assert!(!cluster.user("default").enabled);
+        }
+        assert!(cluster.may("cy", "get a"));
+        assert_eq!(cluster.start(Some(&saved)), [""; 0]);
+    }
+}
+
+#[test]
+fn an_edited_file_applies_and_the_file_before_it_is_then_stale() {
+    for mut cluster in [Cluster::new(), Cluster::with_two_nodes()] {
+        cluster.start(Some(WIDE));
+        for text in [NARROW, WIDE] {
+            cluster.start(Some(text));
+            assert!(!cluster.may("ann", "set a 1") && !cluster.may("bob", "get a"));
+        }
+        cluster.load(WIDE);
+        assert!(cluster.may("ann", "set a 1") && cluster.may("bob", "get a"));
+    }
+}
+
+#[test]
+fn an_earlier_file_takes_rights_away_only_on_a_sole_member() {
+    for (mut cluster, keeps_rights) in [(Cluster::new(), false), (Cluster::with_two_nodes(), true)] {
+        for text in [NARROW, WIDE, NARROW] {
+            cluster.start(Some(text));
+        }
+        assert_eq!([cluster.may("ann", "set a 1"), cluster.may("bob", "get a")], [keeps_rights; 2]);
+    }
+}
+
+#[test]
+fn a_new_node_does_not_widen_a_user_that_a_command_has_changed() {
+    let mut cluster = Cluster::with_two_nodes();
+    cluster.set(DEFAULT, "ann on >p ~* +get").unwrap();
+    assert_eq!(cluster.start(Some(WIDE)), ["ann"]);
+    assert!(!cluster.may("ann", "set a 1") && cluster.may("bob", "get a"));
+}
+
+#[test]
+fn users_return_with_a_file_that_was_left_out_once() {
+    let mut cluster = Cluster::new();
+    cluster.start(Some(WIDE));
+    cluster.set(DEFAULT, "cy on >r ~* +get").unwrap();
+    cluster.start(None);
+    assert!(!cluster.may("ann", "get a") && cluster.may("cy", "get a"));
+    cluster.start(Some(WIDE));
+    assert!(cluster.may("ann", "get a") && cluster.may("cy", "get a"));
+}
+
+#[test]
+fn a_node_whose_file_has_a_password_never_starts_without_one() {
+    let mut cluster = Cluster::with_two_nodes();
+    for _ in 0..2 {
+        cluster.start(Some("user default on >p ~* &* +@all"));
+        assert!(!Definition::of_default_user(cluster.0.users().get("default"), None).nopass);
+        cluster.set(DEFAULT, "default nopass").unwrap();
+    }
+}
+
+#[test]
+fn files_leave_users_with_tokens_and_of_other_tenants_alone() {
+    let mut cluster = Cluster::new();
+    cluster.set(ADMIN, "ann on >a-token-of-some-length ~* &* +@read").unwrap();
+    cluster.set(Author { tenant: TenantId(1), manages_tokens: true }, "bob on >p ~a +get").unwrap();
+    let before = cluster.0.users().clone();
+    assert_eq!(list(WIDE).conflict(&cluster.0), Some("ann"));
+    assert_eq!(cluster.start(Some(WIDE)), ["ann", "bob"]);
+    cluster.load("");
+    assert_eq!(cluster.save(), "user default on nopass ~* &* +@all\n");
+    assert_eq!(*cluster.0.users(), before);
+}
+
+#[test]
+fn a_cluster_with_old_members_starts_only_with_the_lines_that_they_accept() {
+    let cluster = Cluster::of_version(7);
+    let plan = |text| plan_startup(&cluster.0, Some(&list(text)), None, 5);
+    assert_eq!(plan("user default on nopass ~* +@all"), Ok(Startup::default()));
+    assert_eq!(plan(NARROW), Err(ChangeError::ClusterTooOld));
+}

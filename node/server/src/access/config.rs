@@ -1,0 +1,51 @@
+//! [`AccessConfig`]: the users, renamed commands and internal token that a node starts with.
+
+use predis_acl::{Renames, UserList, plan_startup};
+use predis_io::TextFile;
+use predis_meta::{Action, ClusterState};
+use predis_types::{Secret, TokenDigest};
+
+/// A node's configuration of access to its RESP ports.
+#[derive(Clone, Debug, Default)]
+pub struct AccessConfig {
+    /// The token with which this process forwards the commands of users that have no token of their own, or that have ACL rules.
+    /// It must be random, and new at each start. Only the cluster ports of members accept it.
+    pub internal_token: Option<Secret>,
+    /// The file of ACL LOAD and ACL SAVE.
+    pub acl_file: Option<TextFile>,
+    /// The users in that file or in the `user` lines of redis.conf, if the node has either.
+    pub users: Option<UserList>,
+    /// The commands that `rename-command` has renamed or disabled.
+    pub renames: Renames,
+}
+
+impl AccessConfig {
+    /// Returns the next change that gives the cluster the configured users, or `None` if there is none. It then logs the users
+    /// whose lines do not apply.
+    ///
+    /// # Errors
+    /// Why the node must not start.
+    pub fn next_startup_action(
+        &self,
+        state: &ClusterState,
+        requirepass: Option<TokenDigest>,
+        now_ms: u64,
+    ) -> Result<Option<Action>, String> {
+        let requirepass = requirepass.map(|digest| digest.to_string());
+        let startup = plan_startup(state, self.users.as_ref(), requirepass.as_deref(), now_ms).map_err(|_| {
+            "ACL users cannot be loaded until all members of the cluster have been upgraded: start this node without them first"
+        })?;
+        if startup.action.is_none() && !startup.skipped.is_empty() {
+            let remedy = if self.acl_file.is_some() {
+                "ACL LOAD applies the file, and ACL SAVE updates it"
+            } else {
+                "ACL SETUSER changes a user, and CONFIG REWRITE updates the configuration file"
+            };
+            tracing::warn!(
+                users = startup.skipped.join(" "),
+                "keeping the cluster's version of these users, because it is newer than this node's configuration: {remedy}"
+            );
+        }
+        Ok(startup.action)
+    }
+}

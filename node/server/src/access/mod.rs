@@ -1,0 +1,11 @@
+//! Who a RESP client is and what it may do: authentication, the log of denials, and the effect of changed users on connections.
+//!
+//! The permission check itself is [`predis_acl::Permissions::check`].
+
+pub(crate) mod auth;
+mod config;
+mod denials;
+mod revalidation;
+
+pub use config::AccessConfig;
+pub(crate) use denials::{CommandContext, NoPermission};

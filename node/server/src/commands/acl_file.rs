@@ -1,0 +1,81 @@
+//! ACL LOAD and ACL SAVE. Each uses the file of the node that receives it, and a load changes the users of the whole cluster.
+
+use super::{Request, config};
+use crate::error::Error;
+use predis_acl::UserList;
+use predis_io::TextFile;
+use predis_meta::ACL_VERSION;
+use predis_resp::Reply;
+
+/// How many invalid lines an error describes.
+const MAX_REPORTED_LINES: usize = 10;
+
+fn acl_file<'r>(request: &Request<'r>) -> Result<&'r TextFile, Error> {
+    request.require_cluster_scope()?;
+    request.server.context.access_config.acl_file.as_ref().ok_or(Error::Message(
+        "This Redis instance is not configured to use an ACL file. Set aclfile to use one. Users that ACL SETUSER creates are \
+         stored without it.",
+    ))
+}
+
+/// Executes ACL LOAD. An invalid file changes nothing.
+pub(super) async fn load(request: &Request<'_>) -> Result<Reply, Error> {
+    let file = acl_file(request)?;
+    let text = file
+        .read()
+        .await
+        .map_err(|error| Error::Raw(format!("ERR Error loading ACLs, opening file {error}")))?;
+    let unchanged = |problems: String| {
+        Error::Raw(format!(
+            "ERR {problems}WARNING: ACL errors detected, no change to the previously active ACL rules was performed"
+        ))
+    };
+    let list = UserList::parse(&text, request.channel_default()).map_err(|errors| {
+        unchanged(errors.iter().take(MAX_REPORTED_LINES).map(|error| format!("{file}:{error}. ")).collect())
+    })?;
+    let now_ms = request.server.context.clock.wall_ms();
+    let proposal = request.propose(|state| {
+        if let Some(name) = list.conflict(state) {
+            return Err(unchanged(format!(
+                "{file}: the user '{name}' has tokens, or belongs to another tenant. "
+            )));
+        }
+        list.action_to_load(state, now_ms).map_err(|error| request.change_error(error))
+    });
+    proposal.await?;
+    if request.requirepass().is_some_and(|digest| list.replaces_password(&digest)) {
+        config::clear_requirepass(request).await?;
+    }
+    Ok(Reply::ok())
+}
+
+/// Executes ACL SAVE.
+pub(super) async fn save(request: &Request<'_>) -> Result<Reply, Error> {
+    let file = acl_file(request)?;
+    let _writing = request.server.file_lock.lock().await;
+    let list = current_users(request);
+    file.replace(list.to_text()).await.map_err(|error| {
+        tracing::warn!(%error, "cannot write the ACL file");
+        Error::Message(
+            "There was an error trying to save the ACLs. Please check the server logs for more information",
+        )
+    })?;
+    record_saved(request, &list).await?;
+    Ok(Reply::ok())
+}
+
+/// Returns the users that belong in a file.
+pub(super) fn current_users(request: &Request<'_>) -> UserList {
+    UserList::of_cluster(&request.server.context.meta.published().state, request.requirepass().as_deref())
+}
+
+/// Records that a file has these users, so that it is recognized as stale once they have changed.
+pub(super) async fn record_saved(request: &Request<'_>, list: &UserList) -> Result<(), Error> {
+    let proposal = request.propose(|state| {
+        if state.metadata_version() < ACL_VERSION {
+            return Ok(None);
+        }
+        list.action_after_saving(state).map_err(|error| request.change_error(error))
+    });
+    proposal.await.map(drop)
+}

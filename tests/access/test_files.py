@@ -1,0 +1,123 @@
+"""`aclfile`, `user` lines and `rename-command`."""
+
+import pytest
+
+from harness import wait_until
+from harness.peers import Peer
+
+from .raw import Connection
+
+USERS = "user ann on >secret ~* +get +set\nuser bob on >secret ~* +get\n"
+
+
+def may(node, user, command):
+    with Connection(node.port) as client:
+        return client(f"AUTH {user} secret") == "OK" and not str(client(command)).startswith("NOPERM")
+
+
+@pytest.fixture
+def aclfile(lab):
+    path = lab.directory / "users.acl"
+    path.write_text(USERS)
+    return path
+
+
+@pytest.mark.parametrize("mode", ["standalone", "server"])
+def test_a_restart_with_a_stale_file_restores_nothing(lab, aclfile, mode):
+    nodes = lab.cluster("--aclfile", aclfile, mode=mode)
+    assert all(may(node, "ann", "SET a 1") and may(node, "bob", "GET a") for node in nodes)
+    with Connection(nodes[1].port) as admin:
+        assert [admin("ACL SETUSER ann -set"), admin("ACL DELUSER bob")] == ["OK", 1]
+    nodes.stop()
+    nodes.start()
+    for node in nodes:
+        assert (may(node, "ann", "GET a"), may(node, "ann", "SET a 1"), may(node, "bob", "GET a")) == (True, False, False)
+        assert 'newer than this node\'s configuration: ACL LOAD applies the file, and ACL SAVE updates it users="ann bob"' in node.log()
+
+    assert nodes[2].client.acl_load()
+    assert all(may(node, "ann", "SET a 1") and may(node, "bob", "GET a") for node in nodes)
+
+
+@pytest.mark.quick
+def test_an_edited_file_applies_at_the_next_start(lab, aclfile):
+    node = lab.standalone("--aclfile", aclfile)
+    node.stop()
+    aclfile.write_text("user ann on >secret ~* +del\n")
+    node.start()
+    assert (may(node, "ann", "DEL a"), may(node, "ann", "GET a"), may(node, "bob", "GET a")) == (True, False, False)
+
+
+def test_redis_and_predis_read_each_others_files(lab, aclfile):
+    rules = "on >secret %R~a* %W~b &news +@read -keys +select|0 (~c* +set) (&x +publish)"
+    node = lab.standalone("--aclfile", aclfile)
+    node.client.execute_command(f"ACL SETUSER cy {rules}")
+    assert node.client.acl_save()
+    assert aclfile.stat().st_mode & 0o077 == 0
+    redis = Peer(lab, "--aclfile", aclfile)
+    assert redis.client.acl_list()[:3] == node.client.acl_list()[:3]
+    redis.client.execute_command(f"ACL SETUSER dan {rules}")
+    assert redis.client.acl_save()
+    assert node.client.acl_load()
+    assert node.client.acl_list()[:3] == redis.client.acl_list()[:3]
+    assert may(node, "dan", "SET c 1")
+
+
+def test_a_bad_file_changes_nothing_and_its_error_shows_no_password(lab, aclfile):
+    node = lab.standalone("--aclfile", aclfile)
+    with Connection(node.port) as admin:
+        before = admin("ACL LIST")
+        aclfile.write_text("user ann on >secret ~* +@all\nuser bob on hunter2\n")
+        error = admin("ACL LOAD")
+        assert f"{aclfile}:2: " in error
+        assert "hunter2" not in error
+        node_error = lab.node("standalone", "--aclfile", aclfile).failed_start()
+        assert node_error.endswith(f"{aclfile}, line 2: Error in the rules of user 'bob': Syntax error")
+        aclfile.unlink()
+        assert "No such file" in admin("ACL LOAD")
+        assert admin("ACL LIST") == before
+    node.stop()
+    assert "aclfile: cannot read" in node.failed_start()
+
+
+@pytest.mark.root
+def test_a_save_to_a_full_disk_keeps_the_file(lab):
+    disk = lab.small_disk(4)
+    path = lab.directory / "disk/users.acl"
+    path.write_text(USERS)
+    node = lab.standalone("--aclfile", path)
+    disk.fill()
+    with Connection(node.port) as admin:
+        assert admin("ACL SAVE").startswith("ERR There was an error trying to save the ACLs")
+    assert path.read_text() == USERS
+
+
+def test_a_node_joins_a_server_without_a_default_user_and_without_config(lab):
+    flags = ["--user", "default", "off", "--user", "ops", "on", ">secret", "~*", "+@all", "--rename-command", "CONFIG", ""]
+    first = lab.standalone(*flags)
+    assert "masteruser and masterauth" in lab.node("standalone", *flags, join=first).failed_start()
+    second = lab.node("standalone", *flags, "--masteruser", "ops", "--masterauth", "secret", join=first).start()
+    with Connection(second.port, "ops") as ops:
+        wait_until(lambda: ops("SET a 1") == "OK", "the second node forwards")
+
+
+def test_renamed_commands_have_only_their_new_names_on_every_node(lab):
+    renames = [word for pair in [("FLUSHALL", ""), ("keys", "list-keys"), ("BLPOP", "take")] for word in ("--rename-command", *pair)]
+    for node in lab.cluster(*renames, mode="standalone"):
+        with Connection(node.port) as client:
+            for command in ("RPUSH a 1", "flushall now", "LIST-KEYS *", "KEYS *", "take a 0", "PARTITION FLUSH 0"):
+                client.send(command)
+            replies = [client.read() for _ in range(6)]
+            assert replies[:3] == [1, "ERR unknown command 'flushall', with args beginning with: 'now' ", ["a"]]
+            assert [replies[3][:19], replies[4], replies[5][:19]] == ["ERR unknown command", ["a", "1"], "ERR unknown command"]
+            assert [client(line) for line in ("MULTI", "list-keys *", "EXEC")][-1] == [[]]
+            assert [client(line) for line in ("MULTI", "FLUSHALL", "EXEC")][-1].startswith("EXECABORT")
+            assert "Unknown Redis command" in client(["EVAL", "redis.call('flushall')", 0])
+            assert client(["EVAL", "return redis.call('list-keys', '*')", 0]) == []
+            assert client("COMMAND INFO flushall") == [None]
+
+
+def test_the_internal_port_is_no_way_around_a_disabled_command(lab):
+    node = lab.standalone("--requirepass", "secret", "--rename-command", "FLUSHALL", "")
+    with Connection(node.cluster_port) as client:
+        client.socket.sendall(b"AUTH secret\r\nFLUSHALL\r\n")
+        assert [client.read(), client.read()[:19]] == ["OK", "ERR unknown command"]
