@@ -23,10 +23,12 @@ FROM ${ROOTFS:-source} AS rootfs
 FROM scratch
 COPY --from=rootfs /rootfs/system /
 COPY --from=rootfs --chown=65532:65532 /rootfs/owned /
-USER 65532:65532
+# The entry point gives up root for the owner of the volume, or for PREDIS_IMAGE_USER if the volume is root's.
+# checkov:skip=CKV_DOCKER_3:a volume that Redis's image has written belongs to another user than ours
 WORKDIR /data
 # As in Redis's image, standalone mode accepts other containers without a password. Only published ports leave the host.
-ENV PATH=/usr/bin PREDIS_DATA_DIR=/data PREDIS_PROTECTED_MODE=no NVIDIA_DRIVER_CAPABILITIES=compute,utility
+ENV PATH=/usr/bin PREDIS_DATA_DIR=/data PREDIS_IMAGE_USER=65532 PREDIS_PROTECTED_MODE=no \
+    NVIDIA_DRIVER_CAPABILITIES=compute,utility
 EXPOSE 6379 6380 7379 9090
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["predis", "health"]
 ENTRYPOINT ["predis"]

@@ -242,7 +242,7 @@ class Audit:
 
     def logged(self, **wanted):
         """How often it was refused, by ACL LOG."""
-        names = {"user": "username", "client": "client-info"}
+        names = {"user": "username", "client": "client-info", "context": "listener"}
         with self.cluster.raw(self.node.resp, ("admin", self.cluster.admin_token)) as client:
             entries = client.call("ACL", "LOG", "1000")
         entries = [dict(zip((name.decode() for name in entry[::2]), entry[1::2], strict=True)) for entry in entries]

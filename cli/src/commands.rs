@@ -48,7 +48,7 @@ enum Command {
     /// Check whether a local node is ready; exits with status 1 if it is not.
     ///
     /// Takes the same settings as `predis server`, and uses the metrics address and the TLS files from them. For
-    /// `predis standalone`, pass its `dir` as --data-dir.
+    /// `predis standalone`, pass its `dir` as --data-dir. A server that uses another directory does not count.
     #[command(after_help = "Examples:
   predis health
   predis health --config /etc/predis/predis.toml
@@ -93,6 +93,10 @@ impl Cli {
             Command::Standalone(_) | Command::Server(_) | Command::Up(_) | Command::Demo(_)
         ) {
             predis_node::panics::abort_on_panic();
+        }
+        // A server does this once it knows its directory.
+        if !matches!(self.command, Command::Standalone(_) | Command::Server(_)) {
+            crate::image::leave_root()?;
         }
         match self.command {
             Command::Standalone(args) => standalone::run(args),

@@ -10,25 +10,33 @@ mod config;
 mod demo;
 mod deploy;
 mod doctor;
+mod image;
 mod local;
 mod ops;
+mod redis_cli;
 mod server;
 mod standalone;
 mod threads;
 mod trainer;
 mod up;
 
-use std::process::ExitCode;
+use std::{ffi::OsString, process::ExitCode};
 
 use clap::Parser;
 use predis_cli_common::output;
 
 fn main() -> ExitCode {
     allocator::configure();
-    let args =
-        standalone::invocation::normalize(std::env::args_os().collect(), &config::Variables::of_process());
-    let cli = commands::Cli::parse_from(args);
-    match cli.run() {
+    let args: Vec<OsString> = std::env::args_os().collect();
+    if let Some(args) = redis_cli::arguments(&args) {
+        return redis_cli::run(args);
+    }
+    let run = || {
+        image::exec_other_program(&args)?;
+        commands::Cli::parse_from(standalone::invocation::normalize(args, &config::Variables::of_process()))
+            .run()
+    };
+    match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             output::say(format_args!("error: {failure}"));

@@ -6,7 +6,7 @@ umask 077
 home=${NODE_HOME:-/var/lib/predis}
 stop_seconds=${STOP_SECONDS:-120}
 hardened=(--detach --restart unless-stopped --read-only --cap-drop ALL --security-opt no-new-privileges
-    --log-opt max-size=10m --log-opt max-file=5)
+    --user 65532:65532 --log-opt max-size=10m --log-opt max-file=5)
 
 ctl() {
     jq -r .tokens.admin.token "$home/secret.json" | docker exec -i predis predis ctl --token-file /dev/stdin "$@"

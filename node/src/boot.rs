@@ -117,6 +117,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
             group: config.group.clone(),
             inner_resp,
             internal_token_digest: internal_token.map(|token| token.digest().to_string()),
+            client_address: None,
         },
         config,
         announcer,

@@ -252,7 +252,7 @@ impl Listener for TcpAcceptor {
         Box::pin(async {
             let (stream, peer) = self.0.accept().await?;
             stream.set_nodelay(true)?;
-            Ok(Incoming::plain(Box::new(stream), peer))
+            Ok(Incoming { local_addr: stream.local_addr().ok(), ..Incoming::plain(Box::new(stream), peer) })
         })
     }
 

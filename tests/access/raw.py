@@ -53,5 +53,11 @@ class Connection:
         return False
 
 
+def ask(port, command):
+    """Executes one command on a new connection."""
+    with Connection(port) as call:
+        return call(command)
+
+
 def pairs(reply):
     return dict(zip(reply[::2], reply[1::2], strict=True))

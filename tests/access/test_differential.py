@@ -7,10 +7,6 @@ import os
 import random
 from contextlib import ExitStack
 
-import pytest
-
-from harness.peers import Peer
-
 from .raw import Connection, Error, pairs
 
 SEEDS = int(os.environ.get("ACL_SEEDS", "60"))
@@ -20,14 +16,6 @@ PATTERNS = ["*", "{t}a", "{t}a*", "{t}?", "{t}[bc]*", "*1", "{t}\\a", "other:*"]
 DATA_GROUPS = {"string", "list", "set", "sorted-set", "hash", "stream", "bitmap", "hyperloglog", "geo", "generic"}
 # These would wait, connect to another server, or be rejected by a sharded tenant before their permissions matter.
 NOT_EXECUTED = {"migrate", "wait", "waitaof", "pfdebug", "pfselftest"}
-
-
-@pytest.fixture
-def redis_8(lab):
-    peer = Peer(lab, programs=("redis-server",))
-    if int(peer.client.info()["redis_version"].split(".")[0]) < 8:
-        pytest.skip("needs Redis 8")
-    return peer
 
 
 def documented_commands(connection):
@@ -90,7 +78,11 @@ class Generator:
 
     def command(self):
         name = self.random.choice(self.names)
-        return name, name.split("|") + self.arguments(self.commands[name].get("arguments", []))
+        words = name.split("|") + self.arguments(self.commands[name].get("arguments", []))
+        # With both a key and KEYS, the command is invalid, and Redis finds no keys in it.
+        if name == "migrate" and "KEYS" in words:
+            words[3] = ""
+        return name, words
 
 
 def denial(reply):

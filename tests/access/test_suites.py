@@ -25,7 +25,8 @@ def test_redis_acl_suite(lab, unit):
     # The suite finds the process by these words in its log.
     server.write_text(f'#!/bin/sh\necho " PID: $$ Server initialized"\nexec {lab.binary} standalone "$@"\n')
     server.chmod(0o755)
-    base_port = reserve_port(lab.cleanup, range(40)) + 32
+    # The suite also tries each port plus 10000, which must be a valid one.
+    base_port = reserve_port(lab.cleanup, range(40), range(10000, 11000)) + 32
     command = [tclsh, "tests/test_helper.tcl", "--single", unit, "--durable", "--clients", 1, "--timeout", 60]
     command += ["--baseport", base_port, "--portcount", 8]
     lab.spawn("suite", *command, env=os.environ | {"TERM": "dumb"}).wait()

@@ -1,6 +1,6 @@
 """Installs libraries into the cache, without root. Each set has its own folder, because they need different Redis clients.
 
-`python`, `node`, `ruby` and `php` return the command that runs a source file with the given packages.
+`python`, `node`, `go`, `ruby` and `php` return the command that runs a source file with the given packages.
 """
 
 import fcntl
@@ -23,6 +23,10 @@ def python(packages):
 def node(packages):
     program = require_program("node")
     return ["env", f"NODE_PATH={install_once(install_from_npm, packages)}/node_modules", program]
+
+
+def go(packages):
+    return [require_program("go"), "-C", install_once(install_go_modules, packages), "run"]
 
 
 def ruby(packages):
@@ -62,6 +66,11 @@ def install_from_pypi(folder, packages):
 def install_from_npm(folder, packages):
     flags = ["--no-audit", "--no-fund", "--ignore-scripts", "--prefix", folder]
     subprocess.check_call([require_program("npm"), "install", *flags, *packages])
+
+
+def install_go_modules(folder, packages):
+    (folder / "go.mod").write_text("module app\n")
+    subprocess.check_call([require_program("go"), "-C", folder, "get", *packages])
 
 
 def unpack_from_debian(folder, packages):

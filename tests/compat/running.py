@@ -1,8 +1,8 @@
 """Runs the programs in programs/, and reads their outcomes.
 
-A program gets a server's address in APP_URL and leaves every other setting of its library at the default. It repeats
-a job until it is killed, and prints one line for each round: `round ok`, `round error: ...` if the library reported a
-failure or the job timed out, or `round wrong: ...` if the library reported success with a wrong result.
+A program gets a server's address in APP_URL, or ports in APP_SENTINEL_PORTS, and leaves every other setting of its library at the
+default. It repeats a job until it is killed, and prints one line for each round: `round ok`, `round error: ...` if the library
+reported a failure or the job timed out, or `round wrong: ...` if the library reported success with a wrong result.
 """
 
 import os
@@ -11,7 +11,7 @@ from pathlib import Path
 from harness import wait_until
 from harness.nodes import address
 
-from .libraries import node, php, python, ruby
+from .libraries import go, node, php, python, ruby
 
 SOURCES = Path(__file__).parent / "programs"
 GOOD_ROUNDS = 5
@@ -35,10 +35,13 @@ PROGRAMS = {
     "django": (python, [DJANGO, REDIS_PY], "django_app.py", "django.core.cache.backends.redis.RedisCache"),
     "django-redis": (python, ["django-redis==7.0.0", DJANGO, REDIS_PY], "django_app.py", "django_redis.cache.RedisCache"),
     "dramatiq": (python, ["dramatiq[redis]==2.2.1", REDIS_PY], "dramatiq_app.py"),
+    "go-redis-sentinel": (go, ["github.com/redis/go-redis/v9@v9.22.0"], "go_redis_sentinel_app.go"),
     "ioredis": (node, [IOREDIS], "ioredis_app.js"),
+    "ioredis-sentinel": (node, [IOREDIS], "ioredis_sentinel_app.js"),
     "keyv": (node, ["keyv@5.6.0", "@keyv/redis@5.1.6"], "keyv_app.js"),
     "node-redis": (node, ["redis@6.4.0"], "node_redis_app.js"),
     "redis-py": (python, [], "redis_py_app.py"),
+    "redis-py-sentinel": (python, [], "redis_py_sentinel_app.py"),
     "rq": (python, ["rq==3.1.0", REDIS_PY], "rq_app.py"),
     "sidekiq": (ruby, ["ruby-sidekiq=6.4.*"], "sidekiq_app.rb"),
     "symfony": (php, ["php-symfony-cache=5.4.*", "php-cli", "php-redis=5.3.*"], "symfony_app.php"),
@@ -54,10 +57,11 @@ class Program:
         self.name = name
         self.command = [*interpreter(packages), SOURCES / source, *arguments]
 
-    def start(self, server):
+    def start(self, server, sentinel_ports=()):
         """Returns once the first rounds have succeeded."""
         variables = {
             "APP_URL": f"redis://{address(server.port)}",
+            "APP_SENTINEL_PORTS": " ".join(map(str, sentinel_ports)),
             "APP_JOB_TIMEOUT_S": str(JOB_TIMEOUT_S),
             "PYTHONPATH": str(SOURCES),
             "PYTHONDONTWRITEBYTECODE": "1",

@@ -79,10 +79,10 @@ def build_from_source(stack, predis, tag):
         cargo.write_text("#!/usr/bin/bash\ninstall -D /predis target/dist/predis\n")
         cargo.chmod(0o755)
         libc = Path(re.findall(r"/\S+/libc\.so\S*", call("ldd", predis).stdout)[0]).parent
-        same_path = ["/bin/sh", "/bin/bash", "/etc/ssl/certs/ca-certificates.crt"]
+        same_path = ["/bin/sh", "/bin/bash", "/bin/cat", "/bin/grep", "/bin/sed", "/etc/ssl/certs/ca-certificates.crt"]
         same_path += [str(libc / name) for name in ("libdl.so.2", "libpthread.so.0", "librt.so.1")]
         files = {path: path for path in same_path} | {"/usr/bin/cargo": str(cargo), "/predis": predis}
-        programs = "bash cp dirname env grep install ldd ln mkdir strip".split()
+        programs = "bash chmod cp dirname env grep install ldd ln mkdir sort strip timeout".split()
         with ExitStack() as toolchain:
             pack(toolchain, "predis-toolchain:stand-in", programs, "", files)
             copy_build_context(context)

@@ -9,12 +9,12 @@ from contextlib import ExitStack, suppress
 CANDIDATES = range(61000, 65000)
 
 
-def reserve_port(cleanup, offsets=(0,)):
+def reserve_port(cleanup, offsets=(0,), candidates=CANDIDATES):
     """Returns a base at whose offsets the TCP ports are free.
 
     UDP sockets with the same numbers keep other tests away from them until `cleanup` closes.
     """
-    for base in random.SystemRandom().sample(CANDIDATES, 1000):
+    for base in random.SystemRandom().sample(candidates, 1000):
         with suppress(OSError), ExitStack() as claims:
             for offset in offsets:
                 claims.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", base + offset))

@@ -55,26 +55,31 @@ impl Addresses {
     /// # Errors
     /// Fails if several nodes share the directory, or if it cannot be read.
     pub fn find(dir: &Path) -> anyhow::Result<Option<Addresses>> {
-        if dir.join(FILE).exists() {
-            return Addresses::read(dir).map(Some);
-        }
-        let entries = match dir.read_dir() {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            entries => entries.with_context(|| format!("cannot list {}", dir.display()))?,
-        };
-        let mut data_dirs: Vec<PathBuf> = entries
-            .filter_map(|entry| Some(entry.ok()?.path()))
-            .filter(|path| path.extension().is_some_and(|extension| extension == DATA_DIR_EXTENSION))
-            .collect();
-        data_dirs.sort();
-        match &data_dirs[..] {
-            [] => Ok(None),
-            [data_dir] => Addresses::read(data_dir).map(Some),
-            [first, ..] => {
-                bail!("several nodes use {}; name one, such as {}", dir.display(), first.display())
-            }
-        }
+        find_data_dir(dir)?.map(|data_dir| Addresses::read(&data_dir)).transpose()
     }
+}
+
+/// Returns the data directory of the standalone node whose `dir` or data directory is `dir`, if there is such a node.
+///
+/// # Errors
+/// Fails if several nodes share the directory, or if it cannot be read.
+pub fn find_data_dir(dir: &Path) -> anyhow::Result<Option<PathBuf>> {
+    if dir.join(FILE).exists() {
+        return Ok(Some(dir.to_owned()));
+    }
+    let entries = match dir.read_dir() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        entries => entries.with_context(|| format!("cannot list {}", dir.display()))?,
+    };
+    let mut data_dirs: Vec<PathBuf> = entries
+        .filter_map(|entry| Some(entry.ok()?.path()))
+        .filter(|path| path.extension().is_some_and(|extension| extension == DATA_DIR_EXTENSION))
+        .collect();
+    data_dirs.sort();
+    if let [first, _, ..] = &data_dirs[..] {
+        bail!("several nodes use {}; name one, such as {}", dir.display(), first.display());
+    }
+    Ok(data_dirs.pop())
 }
 
 #[cfg(test)]

@@ -45,6 +45,8 @@ pub struct RedisConf {
     pub aclfile: Option<PathBuf>,
     /// The users of the `user` directives, if there are any.
     pub users: Option<UserList>,
+    /// Whether a `user` directive is anywhere but in the main configuration file.
+    pub has_users_elsewhere: bool,
     /// The renamed and disabled commands.
     pub renames: Renames,
     /// The server's parameters, in the order in which they are to be set.
@@ -75,6 +77,7 @@ impl RedisConf {
             replicaof: None,
             aclfile: None,
             users: None,
+            has_users_elsewhere: false,
             renames: Renames::default(),
             parameters: Vec::new(),
             ignored: BTreeMap::new(),
@@ -87,6 +90,8 @@ impl RedisConf {
         // As in Redis, users are loaded after everything else.
         for user in directives.iter().filter(|directive| directive.name == "user") {
             errors.extend(conf.add_user(user).err());
+            conf.has_users_elsewhere |=
+                !matches!(&user.origin, Origin::File { path, .. } if Some(path) == arguments.file.as_ref());
         }
         if errors.is_empty() { Ok(conf) } else { Err(errors) }
     }
@@ -155,7 +160,9 @@ impl RedisConf {
 
     fn add_parameter(&mut self, directive: &Directive, setting: &Setting) -> Result<(), Error> {
         let value = match setting.kind {
-            Type::BindAddresses | Type::OutputLimits => directive.words()?.join(" ").into_bytes(),
+            Type::BindAddresses | Type::OutputLimits | Type::Words => {
+                directive.words()?.join(" ").into_bytes()
+            }
             // Each line adds rules to the earlier ones, and `save ""` removes them.
             Type::SaveRules => {
                 let rules = directive.words()?.join(" ").into_bytes();
@@ -189,10 +196,6 @@ fn is_harmless(directive: &Directive, harmless: Harmless, later: &[Directive]) -
         Harmless::No => !directive.switch()?,
         Harmless::Empty => directive.bytes()?.is_empty(),
         Harmless::Keyword(keyword) => directive.text()?.eq_ignore_ascii_case(keyword),
-        Harmless::Listing(required) => {
-            let words = directive.words()?;
-            words.is_empty() || words.iter().any(|word| word.eq_ignore_ascii_case(required))
-        }
     };
     // `--cluster-enabled no` corrects a file's `cluster-enabled yes`.
     Ok(has_harmless_value || later.iter().any(|other| other.name == directive.name))

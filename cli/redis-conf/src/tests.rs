@@ -157,12 +157,9 @@ fn tuning_is_listed_without_secrets() {
 fn unkept_promises_are_all_rejected_with_an_alternative() {
     let cases = [
         ("loadmodule /a.so", "Lua"),
-        ("rename-command FLUSHALL \"\"", "predis ctl users"),
-        ("aclfile users.acl", "requirepass"),
         ("cluster-enabled yes", "predis server"),
-        ("min-replicas-to-write 1", "--ack quorum"),
-        ("tls-protocols TLSv1.3", "TLSv1.2"),
-        ("user alice on >hunter2 ~* +@all", "--require-auth"),
+        ("sentinel monitor mymaster 127.0.0.1 6379 2", "sentinel-port"),
+        ("tls-ca-cert-dir /etc/ssl", "tls-ca-cert-file"),
     ];
     let message = error(&cases.map(|(line, _)| line).join("\n"));
     assert_eq!(message.lines().count(), cases.len(), "{message}");
@@ -173,33 +170,11 @@ fn unkept_promises_are_all_rejected_with_an_alternative() {
 }
 
 #[test]
-fn the_default_user_is_accepted_only_with_all_permissions() {
-    let digest = predis_types::TokenDigest::of(b"hunter2");
-    for text in [
-        "user default on >hunter2 ~* &* +@all",
-        "user default on >hunter2 allkeys allcommands\nrequirepass hunter2",
-        &format!("requirepass hunter2\nuser default on sanitize-payload #{digest} ~* &* +@all"),
-    ] {
-        assert_eq!(value(&read(&[], text).unwrap(), "requirepass"), "hunter2");
-    }
-    assert!(read(&[], "user default on nopass ~* &* +@all").unwrap().parameter("requirepass").is_none());
-    for text in [
-        "user default off",
-        "user default on ~* +@all",
-        "user default on > ~* +@all",
-        "user default on >hunter2 ~* +@all -flushall",
-        "user default on >hunter2 ~cache:* +@all",
-        "user default on >hunter2 >other ~* +@all",
-        "user default on nopass ~* +@all\nrequirepass hunter2",
-        &format!("user default on #{digest} ~* +@all"),
-        &format!("user default on #{digest} ~* +@all\nrequirepass other"),
-    ] {
-        let message = error(text);
-        assert!(
-            message.starts_with("standard input, line 1: user: ") && !message.contains("hunter2"),
-            "{message}"
-        );
-    }
+fn user_lines_are_read_after_the_directives_that_affect_them() {
+    let conf = read(&[], "user ann on >hunter2 ~a:* +get\nuser default off\nacl-pubsub-default allchannels").unwrap();
+    let users = String::from_utf8(conf.users.unwrap().to_text()).unwrap();
+    assert!(users.contains("~a:* &* -@all +get\nuser default off") && !users.contains("hunter2"), "{users}");
+    assert!(conf.has_users_elsewhere);
 }
 
 #[test]
@@ -213,6 +188,8 @@ fn mistakes_are_explained_without_repeating_a_password() {
         ("requirepass \"hunter2", "unbalanced quotes"),
         ("save 60 1 # hourly", "a comment needs a line of its own"),
         ("save 60", "pairs"),
+        ("user ann on hunter2", "user: "),
+        ("rename-command NONSENSE hunter2", "rename-command: "),
         ("daemonize true", "must be one of yes, no"),
         ("dbfilename ../dump.rdb", "not a path"),
         ("unixsocketperm 999", "octal"),

@@ -36,6 +36,7 @@ impl Variables {
         let is_ours = |variable: &str| {
             variable == FILE_VARIABLE
                 || variable == crate::standalone::PROTECTED_MODE_VARIABLE
+                || variable == crate::image::USER_VARIABLE
                 || fields::fields().iter().flat_map(Field::names).any(|name| name.variable == variable)
         };
         self.0.keys().map(String::as_str).filter(|name| !is_ours(name)).collect()

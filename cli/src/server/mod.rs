@@ -68,6 +68,7 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
     let sources = args.sources();
     let began_small = crate::allocator::begin_small();
     let resolved = sources.resolve().map_err(Failure::usage)?;
+    crate::image::leave_root_for_server(&resolved.file.data_dir)?;
     let filter = logging::filter(&resolved.file.log).map_err(Failure::usage)?;
     let refilter = logging::start(log_format(&resolved.file), filter);
     if let Err(error) = predis_node::system::forbid_core_dumps() {
@@ -100,6 +101,7 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
                 return Ok(());
             }
         };
+        control::publish_directories(&node, data_dir);
         let addrs = node.addresses();
         tracing::info!(resp = addrs.resp, grpc = addrs.grpc, metrics = addrs.metrics, "listening");
         tokio::spawn(crate::allocator::tend(node.status().clone(), began_small));

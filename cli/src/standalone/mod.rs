@@ -60,6 +60,8 @@ const STARTER_WAIT: Duration = Duration::from_secs(5);
       --append-log-dir <DIR>        Directory for the log, relative to --dir [default: dump.predis/append-log]
       --replicaof <HOST> <PORT>     Follow a Redis or Valkey until REPLICAOF NO ONE
       --masterauth <PASSWORD>       Password for that server
+      --aclfile <FILE>              Users in the format of ACL LIST
+      --sentinel-port <PORT>        A further port for Sentinel clients, such as 26379
   -v, --version                     Print the version as redis-server does
 
 Replicas and internal ports:
@@ -98,6 +100,7 @@ pub(crate) fn run(StandaloneArgs { args }: StandaloneArgs) -> Result<(), Failure
     }
     let began_small = crate::allocator::begin_small();
     let settings = Settings::read(arguments, &stdin)?;
+    crate::image::leave_root_for_server(&settings.dir)?;
     if process::must_detach(&settings.conf) {
         return process::run_detached(&args, &stdin);
     }
@@ -148,6 +151,7 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
             return Ok(());
         }
     };
+    server::control::publish_directories(&node, &settings.node.file.data_dir);
     record_addresses(&node, &settings, storage);
     tokio::spawn(crate::allocator::tend(node.status().clone(), began_small));
     tokio::spawn(founding::compare(&node, &settings.node));

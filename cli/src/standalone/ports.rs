@@ -68,7 +68,7 @@ pub(super) fn prefer_defaults(file: &mut File, server: &StandaloneConfig) {
 /// Replaces each port 0 by the port in `preferred`. Returns the addresses that are in use instead.
 fn prefer(preferred: Addresses, file: &mut File, server: &StandaloneConfig) -> Vec<String> {
     let mut in_use = Vec::new();
-    let client_ports = [server.settings.port, server.settings.tls_port];
+    let client_ports = [server.settings.port, server.settings.tls_port, server.settings.sentinel_port];
     let pairs = [
         (&mut file.listen, preferred.cluster),
         (&mut file.grpc, preferred.grpc),

@@ -4,8 +4,10 @@ use super::ports;
 use crate::config::{Field, Flags, Name, Origin, Resolved, Sources, Variables, fields};
 use anyhow::{Context, anyhow};
 use predis_cli_common::{addresses::DATA_DIR_EXTENSION, failure::Failure};
+use predis_io::TextFile;
 use predis_node::config::{AccessConfig, StandaloneConfig, TenantPlacement};
 use predis_redis_conf::{Arguments, Directive, Error, Parameter, RedisConf};
+use predis_server::standalone::ConfigFile;
 use predis_settings::{Setting, find_directive, parse_memory_size};
 use predis_types::Database;
 use std::path::{Path, PathBuf};
@@ -88,6 +90,7 @@ impl Settings {
         }
         settings.server.dbfilename = settings.conf.dbfilename.to_string_lossy().into_owned();
         settings.server.replicaof = settings.conf.replicaof.clone();
+        settings.server.config_file = settings.config_file(&arguments);
         settings.reconcile_requirepass();
         settings.check_listeners().map_err(Failure::usage)?;
         settings.complete_node().map_err(Failure::usage)?;
@@ -189,6 +192,21 @@ impl Settings {
             name => self.server.set(name, value).map_err(|reason| directive.error(reason))?,
         }
         Ok(())
+    }
+
+    /// Describes the file that CONFIG REWRITE updates. A pipe is no such file, and a symbolic link is followed so that it stays.
+    fn config_file(&self, arguments: &Arguments) -> Option<ConfigFile> {
+        let path = arguments.file.as_ref()?.canonicalize().ok().filter(|path| path.is_file())?;
+        let directives = self.conf.parameters.iter().map(|parameter| &parameter.directive);
+        let overriding = directives
+            .filter(|directive| !matches!(directive.origin, predis_redis_conf::Origin::File { .. }));
+        Some(ConfigFile {
+            file: TextFile::at(&path),
+            overridden: overriding
+                .filter_map(|directive| Some(find_directive(&directive.name)?.name))
+                .collect(),
+            holds_users: self.conf.aclfile.is_none() && !self.conf.has_users_elsewhere,
+        })
     }
 
     /// Drops `requirepass` if the configured default user has other passwords, as Redis does. Unlike there, a default user without

@@ -48,15 +48,25 @@ pub enum OverQuota {
 }
 
 impl TenantState {
+    /// Creates the state for clients that belong to no tenant and have no keys. No real tenant has its id.
+    pub fn without_keys(name: &str) -> TenantState {
+        TenantState::unlimited(TenantId(u32::MAX), name, None)
+    }
+
     /// Creates the state of a tenant, with no limits set yet. `partitions` is the cluster's partition count, if known.
     pub fn new(tenant: &Tenant, partitions: Option<PartitionCount>) -> TenantState {
         let is_colocated = tenant.placement == TenantPlacement::Colocated;
+        let colocated = partitions
+            .filter(|count| is_colocated || count.get() == 1)
+            .map(|count| colocated_partition(tenant.id, count));
+        TenantState::unlimited(tenant.id, &tenant.name, colocated)
+    }
+
+    fn unlimited(id: TenantId, name: &str, colocated: Option<PartitionId>) -> TenantState {
         TenantState {
-            id: tenant.id,
-            name: tenant.name.clone(),
-            colocated: partitions
-                .filter(|count| is_colocated || count.get() == 1)
-                .map(|count| colocated_partition(tenant.id, count)),
+            id,
+            name: name.to_owned(),
+            colocated,
             max_connections: AtomicU64::new(UNLIMITED),
             connections: AtomicU64::new(0),
             max_ops_per_second: AtomicU64::new(UNLIMITED),

@@ -28,6 +28,8 @@ pub struct Incoming {
     pub stream: BoxedStream,
     /// The peer's address.
     pub addr: SocketAddr,
+    /// The address to which the peer connected, if the transport knows it.
+    pub local_addr: Option<SocketAddr>,
     /// What the transport has verified about the peer.
     pub peer: Peer,
     /// Set for a connection through the Unix socket, whose peer runs on this machine.
@@ -58,7 +60,7 @@ impl DescriptorSlot {
 impl Incoming {
     /// Wraps a connection that does not use TLS.
     pub fn plain(stream: BoxedStream, addr: SocketAddr) -> Incoming {
-        Incoming { stream, addr, peer: Peer::Unverified, descriptors: None }
+        Incoming { stream, addr, local_addr: None, peer: Peer::Unverified, descriptors: None }
     }
 }
 

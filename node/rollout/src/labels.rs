@@ -23,11 +23,33 @@ pub struct Labels {
     /// The digest of the internal token with which it forwards commands to other members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub internal_token_digest: Option<String>,
+    /// Where clients reach it in standalone mode.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_address: Option<ClientAddress>,
+}
+
+/// The address of a standalone node that is announced to Sentinel clients. A port of 0 is not open.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClientAddress {
+    /// The host, or `None` if all members run on one machine and the node listens on several of its addresses.
+    pub host: Option<String>,
+    /// The port without TLS.
+    pub port: u16,
+    /// The port with TLS.
+    pub tls_port: u16,
+    /// The port for Sentinel's queries alone.
+    pub sentinel_port: u16,
 }
 
 impl Default for Labels {
     fn default() -> Labels {
-        Labels { group: DEFAULT_GROUP.to_owned(), inner_resp: None, internal_token_digest: None }
+        Labels {
+            group: DEFAULT_GROUP.to_owned(),
+            inner_resp: None,
+            internal_token_digest: None,
+            client_address: None,
+        }
     }
 }
 

@@ -14,7 +14,7 @@ mod vitals;
 
 pub use evaluation::{Check, Evaluation, GateLog, Measure, Period, Proportion, Verdict};
 pub use gate::{AddressProbe, Gate, Health, Outcome, Primary, STRIKES_TO_FAIL, Side, WINDOWS};
-pub use labels::{DEFAULT_GROUP, Labels, members_of, serving_group};
+pub use labels::{ClientAddress, DEFAULT_GROUP, Labels, members_of, serving_group};
 pub use rollout::{Order, Phase, ROLLOUT, Rollout, Terms};
 pub use steering::{Decision, Now, Steering};
 pub use vitals::{PartitionTraffic, SLOW_BUCKETS, Traffic, Vitals, slow_bucket};

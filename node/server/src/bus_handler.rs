@@ -66,6 +66,7 @@ impl Server {
 
             // Replication.
             (Topic::Acknowledged, _) => reply.counts = self.report_holders(Goal::Replicated, &message.args),
+            (Topic::SentinelClient, Some(ip)) => self.remember_sentinel_client(ip),
 
             // The append-only log.
             (Topic::Synced, _) => reply.counts = self.report_holders(Goal::Synced, &message.args),

@@ -244,6 +244,34 @@ impl Channels {
         Message { channel, payload, is_remote_notification }.deliver(&mut recipients, &self.message_memory)
     }
 
+    /// Sends each subscriber of a channel on this node the messages that `payloads` returns for it.
+    pub(crate) fn notify_each(
+        &self,
+        tenant: TenantId,
+        channel: &'static [u8],
+        includes_patterns: bool,
+        payloads: impl Fn(&Session) -> Vec<Bytes>,
+    ) {
+        let last_kind = if includes_patterns { SubscriptionKind::Pattern } else { SubscriptionKind::Channel };
+        let subscribers = lock(&self.subscribers);
+        for (&(_, kind), by_name) in
+            subscribers.range((tenant, SubscriptionKind::Channel)..=(tenant, last_kind))
+        {
+            let is_pattern = kind == SubscriptionKind::Pattern;
+            let matches =
+                |name: &Bytes| if is_pattern { glob_matches(name, channel) } else { name == channel };
+            for (name, audience) in by_name.iter().filter(|(name, _)| matches(name)) {
+                for session in audience.sessions.values() {
+                    for payload in payloads(session) {
+                        let parts =
+                            is_pattern.then(|| name.clone()).into_iter().chain([channel.into(), payload]);
+                        session.push_message(&kind.build_push("message", parts.map(Reply::Bulk)));
+                    }
+                }
+            }
+        }
+    }
+
     /// Notifies the subscribers that are smart clients that messages from another node may have been lost.
     pub(crate) fn report_gap(&self) {
         let subscribers = lock(&self.subscribers);

@@ -13,8 +13,8 @@ use predis_engine::{Engine, Lease, steady::SteadyTime};
 use predis_io::Connector;
 use predis_meta::{Action, MetaCommand};
 use predis_raft::{CommittedCommand, MetaRaft, ProposeError};
-use predis_router::Topology;
-use predis_types::{Clock, NodeId, Replica, Rng, lock};
+use predis_router::{Topology, colocated_partition};
+use predis_types::{Clock, NodeId, PartitionId, Replica, Rng, TenantId, lock};
 use std::{
     sync::{
         Arc, Mutex,
@@ -84,6 +84,11 @@ impl NodeContext {
     /// Returns true in standalone mode, in which the proxy endpoint is the user's port and stands for one Redis.
     pub fn is_standalone(&self) -> bool {
         self.standalone.is_some()
+    }
+
+    /// Returns the partition that holds the keys of standalone mode.
+    pub(crate) fn keyspace_partition(&self) -> PartitionId {
+        colocated_partition(TenantId::default(), self.engine.partitions.count())
     }
 
     /// Replaces the topology by which requests are routed.

@@ -35,6 +35,7 @@ mod inheritance;
 mod insight;
 mod libraries;
 mod loading;
+mod memory_marks;
 mod notifications;
 mod pause;
 mod pipeline;

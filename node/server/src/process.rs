@@ -4,7 +4,12 @@
 
 /// Returns the resident set size in bytes.
 pub fn resident_bytes() -> Option<u64> {
-    parse_resident(&std::fs::read_to_string("/proc/self/status").ok()?)
+    parse_size(&std::fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+}
+
+/// Returns the machine's memory in bytes. As in Redis, a container's limit does not change it.
+pub fn system_bytes() -> Option<u64> {
+    parse_size(&std::fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")
 }
 
 /// Returns the system and user CPU time, in that order, in hundredths of a second.
@@ -12,9 +17,9 @@ pub fn cpu_ticks() -> Option<(u64, u64)> {
     parse_cpu(&std::fs::read_to_string("/proc/self/stat").ok()?)
 }
 
-/// Parses the `VmRSS` line of `/proc/self/status` into bytes.
-fn parse_resident(status: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+/// Parses the line that begins with `label` into bytes.
+fn parse_size(text: &str, label: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(label))?;
     Some(line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok()? * 1024)
 }
 
@@ -35,8 +40,8 @@ mod tests {
 
     #[test]
     fn parses_memory_and_cpu_fields() {
-        assert_eq!(parse_resident("Name:\tx\nVmRSS:\t    1234 kB\nVmData: 1 kB\n"), Some(1234 * 1024));
-        assert_eq!(parse_resident("Name:\tx\n"), None);
+        assert_eq!(parse_size("Name:\tx\nVmRSS:\t    1234 kB\nVmData: 1 kB\n", "VmRSS:"), Some(1234 * 1024));
+        assert_eq!(parse_size("Name:\tx\n", "VmRSS:"), None);
         let stat = "7 (a) b) S 1 2 3 4 5 6 7 8 9 10 111 222 0 0 20";
         assert_eq!(parse_cpu(stat), Some((222, 111)));
         assert_eq!(parse_cpu("7"), None);

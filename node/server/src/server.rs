@@ -123,6 +123,7 @@ impl Server {
         });
         if let Some(standalone) = &server.context.standalone {
             standalone.restore_parameters(&server);
+            server.enforce_min_replicas();
             server.context.failovers.disconnect(server.clients.clone());
         }
         server
@@ -238,23 +239,34 @@ impl Server {
 
     /// Starts the task of a new connection, or rejects the client because of protected mode or a connection limit.
     fn spawn_connection(self: &Arc<Self>, tasks: &mut JoinSet<()>, kind: ListenerKind, incoming: Incoming) {
-        let Incoming { stream, addr, descriptors, .. } = incoming;
+        let Incoming { stream, addr, local_addr, descriptors, .. } = incoming;
         if auth::is_denied(&self.context, kind, addr) {
             self.stats.count_rejected_connection();
             tasks.spawn(connection::reject_connection(stream, auth::DENIED.to_owned()));
             return;
         }
-        let local_addr = self.listening[kind as usize].get().copied().unwrap_or(addr);
         let now_us = self.context.clock.mono_us();
-        let registration = self.clients.register(self.max_clients(), |id| {
+        let standalone = self.context.standalone.as_ref().filter(|_| kind == ListenerKind::Proxy);
+        let sentinel = standalone.filter(|standalone| {
+            local_addr.is_some_and(|local_addr| local_addr.port() == standalone.settings().sentinel_port)
+        });
+        // Clients of `sentinel-port` may need no password, so they must not be able to lock the others out.
+        let is_crowded =
+            sentinel.is_some_and(|standalone| standalone.sentinel.client_count() > self.max_clients() / 2);
+        let local_addr = local_addr.or(self.listening[kind as usize].get().copied()).unwrap_or(addr);
+        let registration = self.clients.register(if is_crowded { 0 } else { self.max_clients() }, |id| {
             let mut session = Session::new(id, kind, addr, local_addr, now_us);
-            session.has_renamed_commands = !self.context.access_config.renames.is_empty();
+            session.is_on_sentinel_port = sentinel.is_some();
+            session.has_renamed_commands =
+                sentinel.is_none() && !self.context.access_config.renames.is_empty();
+            session.expects_replicas =
+                standalone.is_some_and(|standalone| standalone.sentinel.expects_replicas(addr.ip(), now_us));
             session
         });
         let admitted = registration.ok_or_else(|| "ERR max number of clients reached".to_owned()).and_then(
             |registration| {
                 // If no authentication is required, a client starts as the default user, within that tenant's limits.
-                if let Some(anonymous) = auth::anonymous(&self.context) {
+                if let Some(anonymous) = auth::initial_identity(&self.context, &registration.session) {
                     registration
                         .session
                         .authenticate_as(anonymous)
@@ -319,6 +331,9 @@ impl Server {
             self.expire_pauses();
             self.proxy.refresh_settings();
             self.follow_rollout();
+            self.enforce_min_replicas();
+            self.tend_sentinel_clients(now_us);
+            self.stats.memory.sample(&self.context.engine.memory);
             let clients = self.revalidate_users();
             self.enforce_memory_limits(&clients, now_us);
 

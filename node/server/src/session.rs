@@ -95,6 +95,10 @@ pub struct Session {
     pub(crate) listener: ListenerKind,
     /// Whether the node has `rename-command` directives.
     pub(crate) has_renamed_commands: bool,
+    /// Whether the client connected to `sentinel-port`.
+    pub(crate) is_on_sentinel_port: bool,
+    /// Whether a client at the same address had just asked SENTINEL for the replicas when this one connected.
+    pub(crate) expects_replicas: bool,
     /// The sizes of the connection's buffers.
     pub buffered: BufferUsage,
     /// Passes file descriptors to the client. It is set only if the client connected through the Unix socket.
@@ -219,6 +223,8 @@ impl Session {
             created_us: now_us,
             listener: listener_kind,
             has_renamed_commands: false,
+            is_on_sentinel_port: false,
+            expects_replicas: false,
             buffered: BufferUsage::default(),
             descriptors: OnceLock::new(),
             ring: ArcSwapOption::empty(),

@@ -37,6 +37,19 @@ pub struct SnapshotStatus {
     pub last_save_s: u64,
     /// The node's count of effects when the last successful snapshot began.
     pub effects_at_last_save: u64,
+    /// How many snapshots there were, and how long they took.
+    pub times: SnapshotTimes,
+}
+
+/// The number and durations of the snapshots since the process started.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SnapshotTimes {
+    /// The number of snapshots that have succeeded.
+    pub succeeded: u64,
+    /// When the running snapshot began, in microseconds of the monotonic clock.
+    pub started_us: Option<u64>,
+    /// How long the last snapshot took.
+    pub last_duration_us: Option<u64>,
 }
 
 /// Returns the period of automatic snapshots in seconds, if one is set.

@@ -7,9 +7,12 @@
 //! [`StandaloneConfig`] is what a node starts with. [`Standalone`] is the state that all of its incarnations share.
 
 mod config;
+pub(crate) mod config_text;
+mod min_replicas;
 pub mod redis_primary;
+pub(crate) mod sentinel;
 
-pub use config::StandaloneConfig;
+pub use config::{ConfigFile, StandaloneConfig};
 pub use predis_settings::{
     BindAddress, LogLevel, Password, RedisPrimary, SaveRule, Settings, TlsAuthClients, TlsSettings,
 };
@@ -24,7 +27,7 @@ use predis_policy::PolicyKind;
 use predis_rdb::Dialect;
 use predis_settings::{APPENDFSYNC, APPENDONLY, RdbDialect, cluster_parameters};
 use predis_types::{TenantId, lock};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
@@ -66,6 +69,11 @@ pub struct Standalone {
     ports: Arc<dyn UserPorts>,
     /// The parameters that CONFIG GET shows and CONFIG SET cannot change.
     pub(crate) read_only: BTreeMap<String, String>,
+    /// The file of CONFIG REWRITE.
+    pub(crate) config_file: Option<ConfigFile>,
+    /// The parameters whose values come from a flag or from CONFIG SET, and so may differ from that file.
+    pub(crate) overridden: Mutex<BTreeSet<&'static str>>,
+    pub(crate) sentinel: sentinel::Sentinel,
     /// The latest value of each parameter that is stored in an incarnation, so that the next incarnation gets it too.
     incarnation_parameters: Mutex<BTreeMap<&'static str, Change>>,
     /// The eviction policy that the node was started with, if it was given one.
@@ -100,6 +108,11 @@ impl Standalone {
             changing: tokio::sync::Mutex::default(),
             ports,
             read_only: config.read_only,
+            overridden: Mutex::new(
+                config.config_file.iter().flat_map(|file| file.overridden.clone()).collect(),
+            ),
+            config_file: config.config_file,
+            sentinel: sentinel::Sentinel::default(),
             incarnation_parameters: Mutex::default(),
             policy: None,
             notifications: None,

@@ -12,6 +12,7 @@ pub use crate::histogram::{BUCKETS, Latency, bound_us};
 pub use crate::rates::Totals;
 
 use crate::histogram::Histogram;
+use crate::memory_marks::MemoryMarks;
 use crate::rates::Rates;
 use crate::traffic::TrafficCounters;
 use arc_swap::ArcSwapOption;
@@ -204,6 +205,7 @@ pub struct Stats {
     has_crossed_slots: Box<[AtomicBool]>,
     rates: Mutex<Rates>,
     pub(crate) traffic: TrafficCounters,
+    pub(crate) memory: MemoryMarks,
 }
 
 impl Default for Stats {
@@ -214,6 +216,7 @@ impl Default for Stats {
             has_crossed_slots: CommandId::ALL.iter().map(|_| AtomicBool::new(false)).collect(),
             rates: Mutex::default(),
             traffic: TrafficCounters::default(),
+            memory: MemoryMarks::default(),
         }
     }
 }

@@ -39,6 +39,8 @@ pub enum Type {
     },
     /// Text that the setting's reader parses.
     Text,
+    /// A list of words.
+    Words,
     /// A password.
     Secret,
     /// The path of a file or directory.

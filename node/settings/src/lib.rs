@@ -24,7 +24,8 @@ pub use grammar::{Type, parse_memory_size};
 pub use registry::*;
 pub use setting::{Access, Change, Conf, Harmless, Scope, Setting};
 pub use standalone::{
-    BindAddress, LogLevel, Password, RdbDialect, RedisPrimary, SaveRule, TlsAuthClients, TlsSettings,
+    BindAddress, LogLevel, Password, RdbDialect, RedisPrimary, SaveRule, TlsAuthClients, TlsProtocols,
+    TlsSettings,
 };
 
 /// Returns the parameters that CONFIG has in every mode, once for each of their names.
@@ -40,7 +41,8 @@ pub fn find_parameter(name: &[u8]) -> Option<(&'static str, &'static Setting)> {
 
 /// Returns the row called `name`, ignoring case, if it has a field in [`Settings`].
 pub fn find_standalone(name: &[u8]) -> Option<&'static Setting> {
-    ALL.iter().copied().find(|row| row.standalone.is_some() && row.name.as_bytes().eq_ignore_ascii_case(name))
+    let has_name = |row: &Setting| row.names().any(|known| known.as_bytes().eq_ignore_ascii_case(name));
+    ALL.iter().copied().find(|row| row.standalone.is_some() && has_name(row))
 }
 
 /// Returns the row for a lowercase directive of `redis.conf`. An exact name takes precedence over a family such as `cluster-*`.

@@ -10,7 +10,9 @@ use crate::setting::Change::{Bootstrap, Reload};
 use crate::setting::{
     Conf, Harmless, Setting, cluster, ignored, node, rejected, sockets, tenant, tuning, warning,
 };
-use crate::standalone::{BindAddress, LogLevel, Password, RdbDialect, SaveRule, TlsAuthClients, Value};
+use crate::standalone::{
+    BindAddress, LogLevel, Password, RdbDialect, SaveRule, TlsAuthClients, TlsProtocols, Value,
+};
 use bytes::Bytes;
 use predis_meta::limits::MAX_WEIGHT;
 use predis_model::drift::Thresholds;
@@ -259,6 +261,18 @@ crate::declare::settings! {
         cluster(Choice(&["no", "remote", "yes"])).named("proxy-replica-reads").default("no").ctl("no, remote or yes");
     /// The number of asynchronous replicas of each partition in every region other than the home region.
     REGION_COPIES = cluster(Integer(0, MAX_REGION_COPIES as i64)).named("region-copies").default("0").ctl("0 to 2");
+    /// How many replicas, not counting the primary, must be connected and keep up for writes to be accepted.
+    MIN_REPLICAS_TO_WRITE, Settings.min_replicas_to_write: u32 = node(StrictInteger(0, INT_MAX))
+        .named("min-replicas-to-write")
+        .other_names(&["min-slaves-to-write"])
+        .default("0")
+        .standalone(Writable);
+    /// For how many seconds a replica may fail to acknowledge writes and still count for that; 0 turns the check off.
+    MIN_REPLICAS_MAX_LAG, Settings.min_replicas_max_lag_s: u32 = node(StrictInteger(0, INT_MAX))
+        .named("min-replicas-max-lag")
+        .other_names(&["min-slaves-max-lag"])
+        .default("10")
+        .standalone(Writable);
 
     // Memory and eviction.
 
@@ -294,6 +308,8 @@ crate::declare::settings! {
     /// Whether clients of the TLS port need a certificate.
     TLS_AUTH_CLIENTS, Settings.tls_auth_clients: TlsAuthClients =
         sockets(Choice(TlsAuthClients::NAMES)).named("tls-auth-clients").default("yes").standalone(Writable);
+    /// The TLS versions that the TLS port accepts. If it is empty, they are TLSv1.2 and TLSv1.3.
+    TLS_PROTOCOLS, Settings.tls_protocols: TlsProtocols = sockets(Words).named("tls-protocols").standalone(Writable);
     /// After how many seconds of silence a client is probed, or 0 for never.
     TCP_KEEPALIVE, Settings.tcp_keepalive_s: u32 =
         sockets(StrictInteger(0, INT_MAX)).named("tcp-keepalive").default("300").standalone(Writable);
@@ -302,6 +318,27 @@ crate::declare::settings! {
     /// Whether remote clients are rejected while they would need no password.
     PROTECTED_MODE, Settings.protected_mode: bool =
         node(Switch).named("protected-mode").default("yes").standalone(Writable);
+
+    // Sentinel clients.
+
+    /// A further port that answers only Sentinel's queries, such as 26379, or 0 for none. It uses TLS if `port` is 0.
+    SENTINEL_PORT, Settings.sentinel_port: u16 =
+        sockets(StrictInteger(0, 65_535)).named("sentinel-port").default("0").standalone(Writable);
+    /// The password for that port.
+    SENTINEL_REQUIREPASS, Settings.sentinel_password: Option<Password> =
+        node(Secret).named("sentinel-requirepass").standalone(Writable);
+    /// The names under which SENTINEL MASTERS lists the primary. The other queries accept any name.
+    SENTINEL_MASTER_NAME, Settings.sentinel_names: Vec<String> =
+        node(Words).named("sentinel-master-name").default("mymaster").standalone(Writable);
+    /// The host at which Sentinel clients reach this node, if it is not the one at which other nodes do.
+    REPLICA_ANNOUNCE_IP, Settings.announced_host: Option<String> =
+        sockets(Host).named("replica-announce-ip").other_names(&["slave-announce-ip"]).standalone(Writable);
+    /// The port at which Sentinel clients reach this node, or 0 for the one that it listens on.
+    REPLICA_ANNOUNCE_PORT, Settings.announced_port: u16 = sockets(StrictInteger(0, 65_535))
+        .named("replica-announce-port")
+        .other_names(&["slave-announce-port"])
+        .default("0")
+        .standalone(Writable);
 
     // Redis's files and replication.
 
@@ -413,20 +450,8 @@ crate::declare::settings! {
     SENTINEL = rejected(
         &["sentinel"],
         Harmless::Never,
-        "Predis needs no Sentinel. Add two nodes with --join, and they take over by themselves",
-    );
-    /// A minimum number of replicas for writes.
-    MIN_REPLICAS_TO_WRITE = rejected(
-        &["min-replicas-to-write", "min-slaves-to-write"],
-        Harmless::Keyword("0"),
-        "writes would be accepted without these replicas. Use --ack quorum, which replies only after the replicas have \
-         a write",
-    );
-    /// A choice of TLS versions.
-    TLS_PROTOCOLS = rejected(
-        &["tls-protocols"],
-        Harmless::Listing("TLSv1.2"),
-        "Predis always accepts TLS 1.2 and TLS 1.3, and no other version. Use \"TLSv1.2 TLSv1.3\"",
+        "Predis needs no Sentinel process. Add two nodes with --join, and they take over by themselves. Every node answers \
+         Sentinel clients on its port, and on sentinel-port if that is set",
     );
     /// Encrypted private keys.
     TLS_KEY_FILE_PASS = rejected(
@@ -561,8 +586,6 @@ crate::declare::settings! {
         "lookahead",
         "lua-replicate-commands",
         "maxmemory-eviction-tenacity",
-        "min-replicas-max-lag",
-        "min-slaves-max-lag",
         "mptcp",
         "no-appendfsync-on-rewrite",
         "prefetch-batch-max-size",

@@ -100,8 +100,6 @@ pub enum Harmless {
     Empty,
     /// This single argument.
     Keyword(&'static str),
-    /// An empty list, or one that contains this word.
-    Listing(&'static str),
 }
 
 /// Begins the row of a node's own setting. The macro replaces `id` and `summary`.

@@ -56,14 +56,33 @@ impl Value for Option<PathBuf> {
 }
 
 impl Value for Option<String> {
-    fn from_text(_: Type, text: &[u8]) -> Result<Self, String> {
+    fn from_text(kind: Type, text: &[u8]) -> Result<Self, String> {
         let text = str::from_utf8(text).map_err(|_| "the value must be valid UTF-8")?;
+        if kind == Type::Host && !text.is_empty() && !is_host(text) {
+            return Err("argument must be a host name or an IP address".to_owned());
+        }
         Ok((!text.is_empty()).then(|| text.to_owned()))
     }
 
     fn to_text(&self, _: Type) -> Bytes {
         self.clone().unwrap_or_default().into()
     }
+}
+
+impl Value for Vec<String> {
+    fn from_text(_: Type, text: &[u8]) -> Result<Self, String> {
+        let text = str::from_utf8(text).map_err(|_| "the value must be valid UTF-8")?;
+        Ok(text.split_whitespace().map(str::to_owned).collect())
+    }
+
+    fn to_text(&self, _: Type) -> Bytes {
+        self.join(" ").into()
+    }
+}
+
+fn is_host(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:%".contains(&byte);
+    (1..=255).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
 /// The address of the Redis that a server follows.
@@ -86,8 +105,7 @@ impl RedisPrimary {
         }
         let port = port.parse().map_err(|_| "Invalid master port")?;
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:%".contains(&byte);
-        if !(1..=255).contains(&host.len()) || !host.bytes().all(is_allowed) {
+        if !is_host(host) {
             return Err("Invalid master host");
         }
         Ok(Some(RedisPrimary { host: host.to_owned(), port }))
@@ -191,6 +209,8 @@ pub struct TlsSettings {
     pub ca_cert_file: Option<PathBuf>,
     /// `tls-auth-clients`.
     pub auth_clients: TlsAuthClients,
+    /// `tls-protocols`.
+    pub protocols: TlsProtocols,
 }
 
 impl Settings {
@@ -201,7 +221,46 @@ impl Settings {
             key_file: self.tls_key_file.clone(),
             ca_cert_file: self.tls_ca_cert_file.clone(),
             auth_clients: self.tls_auth_clients,
+            protocols: self.tls_protocols.clone(),
         }
+    }
+}
+
+/// The versions that `tls-protocols` lists. TLS 1.0 and 1.1 may be among them, but are never accepted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TlsProtocols(Vec<String>);
+
+impl TlsProtocols {
+    /// Returns true if TLS 1.2 is accepted.
+    pub fn has_tls12(&self) -> bool {
+        self.has("TLSv1.2")
+    }
+
+    /// Returns true if TLS 1.3 is accepted.
+    pub fn has_tls13(&self) -> bool {
+        self.has("TLSv1.3")
+    }
+
+    fn has(&self, version: &str) -> bool {
+        self.0.is_empty() || self.0.iter().any(|listed| listed.eq_ignore_ascii_case(version))
+    }
+}
+
+impl Value for TlsProtocols {
+    fn from_text(kind: Type, text: &[u8]) -> Result<Self, String> {
+        let protocols = TlsProtocols(Value::from_text(kind, text)?);
+        let versions = Type::Choice(&["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"]);
+        protocols.0.iter().try_for_each(|listed| versions.parse(listed.as_bytes()).map(drop))?;
+        if !protocols.has_tls12() && !protocols.has_tls13() {
+            return Err(
+                "must include TLSv1.2 or TLSv1.3, because older versions are not supported".to_owned()
+            );
+        }
+        Ok(protocols)
+    }
+
+    fn to_text(&self, kind: Type) -> Bytes {
+        self.0.to_text(kind)
     }
 }
 
@@ -379,10 +438,12 @@ mod tests {
         });
         assert_eq!(
             shown.collect::<Vec<_>>().join(","),
-            "bind=* -::*,databases=16,loglevel=notice,masterauth=,masteruser=,port=6379,protected-mode=yes,\
-             rdb-dialect=auto,requirepass=,save=3600 1 300 100 60 10000,stop-writes-on-bgsave-error=yes,\
-             tcp-keepalive=300,tls-auth-clients=yes,tls-ca-cert-file=,tls-cert-file=,tls-client-cert-file=,\
-             tls-client-key-file=,tls-key-file=,tls-port=0,tls-replication=no"
+            "bind=* -::*,databases=16,loglevel=notice,masterauth=,masteruser=,min-replicas-max-lag=10,\
+             min-replicas-to-write=0,port=6379,protected-mode=yes,rdb-dialect=auto,replica-announce-ip=,\
+             replica-announce-port=0,requirepass=,save=3600 1 300 100 60 10000,sentinel-master-name=mymaster,\
+             sentinel-port=0,sentinel-requirepass=,stop-writes-on-bgsave-error=yes,tcp-keepalive=300,\
+             tls-auth-clients=yes,tls-ca-cert-file=,tls-cert-file=,tls-client-cert-file=,tls-client-key-file=,\
+             tls-key-file=,tls-port=0,tls-protocols=,tls-replication=no"
         );
     }
 
@@ -404,6 +465,8 @@ mod tests {
             ("tls-cert-file", "cert.pem"),
             ("tls-key-file", "key.pem"),
             ("tls-port", "65535"),
+            ("tls-protocols", "TLSv1.1 tlsv1.3"),
+            ("slave-announce-ip", "cache-1.example.org"),
         ] {
             assert_eq!(set_and_get(name, value), Ok(value.into()), "{name}");
         }
@@ -418,6 +481,12 @@ mod tests {
             ("port", "70000", "argument must be between 0 and 65535 inclusive"),
             ("port", "x", "argument couldn't be parsed into an integer"),
             ("protected-mode", "1", "argument must be 'yes' or 'no'"),
+            ("replica-announce-ip", "a b", "argument must be a host name or an IP address"),
+            (
+                "tls-protocols",
+                "TLSv1.1",
+                "must include TLSv1.2 or TLSv1.3, because older versions are not supported",
+            ),
             ("save", "1", "Invalid save parameters"),
             ("save", "0 1", "Invalid save parameters"),
             ("save", "1 -1", "Invalid save parameters"),

@@ -125,7 +125,7 @@ fn reach(request: &Request<'_>) -> Option<Reach> {
         Sort | SortRo | Hgetall | Hkeys | Hvals | Smembers | Sinter | Sunion | Sdiff | Sinterstore
         | Sunionstore | Sdiffstore | Sintercard | Zunion | Zinter | Zdiff | Zunionstore | Zinterstore
         | Zdiffstore | Zintercard | Lrem | Linsert | Lpos | Del | Dump | Copy | Rename | Renamenx | Move
-        | Bitcount | Bitpos | Bitop => Some(Reach::All),
+        | Bitcount | Bitpos | Bitop | Digest => Some(Reach::All),
         Hexpire | Hpexpire | Hexpireat | Hpexpireat => Some(Reach::PlainHash),
         Hgetex | Hsetex if hash_combined::has_expiry_time(request) => Some(Reach::PlainHash),
         Srandmember | Hrandfield | Zrandmember if integer(2)? < 0 => {

@@ -3,6 +3,7 @@
 use predis_resp::{CommandId, Group};
 use predis_types::packed::Unpack;
 
+use crate::commands::bounded_counter;
 use crate::commands::string_set::keeps_ttl;
 use crate::types::{field_expiry, hash_combined};
 use crate::{DeleteReason, Effect, Request};
@@ -95,6 +96,8 @@ fn name(request: &Request<'_>, removes: bool) -> Option<&'static str> {
     Some(match (command.id, removes) {
         (Setnx | Setex | Psetex | Getset | Mset | Msetnx | Msetex | Bitop, _) => "set",
         (Incr | Decr | Decrby, _) => "incrby",
+        (Increx, _) if bounded_counter::is_float(request) => "incrbyfloat",
+        (Increx, _) => "incrby",
         (Bitfield, _) => "setbit",
         (Pfmerge, _) => "pfadd",
         (Lmove | Blmove | Lmpop | Blmpop, true) if is(end, "LEFT") => "lpop",
@@ -124,7 +127,9 @@ fn name(request: &Request<'_>, removes: bool) -> Option<&'static str> {
         (XgroupDestroy, _) => "xgroup-destroy",
         (XgroupCreateconsumer, _) => "xgroup-createconsumer",
         (XgroupDelconsumer, _) => "xgroup-delconsumer",
-        (Xreadgroup | Xack | Xclaim | Xautoclaim | Pfcount, _) => return None,
+        // The edit begins with the stream's counters if it deletes an entry, and otherwise only removes pending entries.
+        (Xdelex | Xackdel, false) => "xdel",
+        (Xdelex | Xackdel | Xnack | Xreadgroup | Xack | Xclaim | Xautoclaim | Pfcount, _) => return None,
         _ => command.name,
     })
 }

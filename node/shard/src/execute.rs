@@ -2,6 +2,7 @@
 
 use predis_resp::{CommandId, Reply};
 
+use crate::commands::compare::Comparison;
 use crate::context::Context;
 use crate::effect::Journal;
 use crate::error::CommandError;
@@ -73,7 +74,8 @@ fn fetch_from_device(
         Get | Mget if defers_reads => false,
         Set => args[3..]
             .iter()
-            .any(|option| option.eq_ignore_ascii_case(b"GET") || option.eq_ignore_ascii_case(b"IFEQ")),
+            .any(|option| option.eq_ignore_ascii_case(b"GET") || Comparison::named(option).is_some()),
+        Delex => args.len() > 2,
         Setnx | Setex | Psetex | Mset | Msetnx | Msetex => false,
         Strlen | Del | Unlink | Exists | Type | Touch => false,
         Expire | Pexpire | Expireat | Pexpireat | Ttl | Pttl | Expiretime | Pexpiretime | Persist => false,

@@ -6,8 +6,8 @@
 use predis_resp::CommandId;
 
 use crate::commands::{
-    bit_field, bits, counter, expire, generic, hyperloglog, lcs, object, range, rename, string_get,
-    string_set,
+    bit_field, bits, bounded_counter, compare, counter, expire, generic, hyperloglog, lcs, object, range,
+    rename, string_get, string_set,
 };
 use crate::error::CommandError;
 use crate::request::Request;
@@ -78,6 +78,10 @@ command_table! {
     Incrby => returning(counter::incrby),
     Decrby => returning(counter::decrby),
     Incrbyfloat => returning(counter::incrbyfloat),
+    Increx => returning(bounded_counter::increx),
+    Digest => returning(compare::digest),
+    Delex => returning(compare::delex),
+    Delifeq => returning(compare::delifeq),
     Append => returning(range::append),
     Setrange => returning(range::setrange),
     Getrange | Substr => returning(range::getrange),
@@ -206,7 +210,9 @@ command_table! {
     Xlen => returning(stream::xlen),
     Xadd => stream::entries::add,
     Xrange | Xrevrange => returning(stream::entries::range),
-    Xdel => returning(stream::entries::delete),
+    Xdel => returning(stream::deletion::xdel),
+    Xdelex => returning(stream::deletion::xdelex),
+    Xackdel => returning(stream::deletion::xackdel),
     Xtrim => returning(stream::entries::trim),
     Xsetid => returning(stream::entries::set_id),
     Xread | Xreadgroup => returning(stream::read::run),
@@ -214,6 +220,7 @@ command_table! {
     XgroupDestroy | XgroupDelconsumer => returning(stream::groups::remove),
     XgroupCreateconsumer => returning(stream::groups::create_consumer),
     Xack => returning(stream::groups::acknowledge),
+    Xnack => returning(stream::release::xnack),
     Xclaim => returning(stream::claim::claim),
     Xautoclaim => returning(stream::claim::claim_idle),
     Xpending => returning(stream::info::pending),

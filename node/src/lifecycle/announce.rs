@@ -11,6 +11,7 @@ use crate::boot::{
 use predis_cluster::agent::end_draining;
 use predis_meta::{Action, Rejected, VERSION};
 use predis_raft::{ProposeError, Published};
+use predis_rollout::Labels;
 use predis_types::{
     Incarnation, NodeId, Replica,
     planted::{self, Bug},
@@ -48,8 +49,10 @@ impl Lifecycle {
             }
             // The labels name the node's rollout group. They are committed before `Boot`, because the leader assigns partitions
             // by group as soon as the node is up.
-            if let Some(action) = self
-                .labels
+            let client_address =
+                self.status.standalone().map(|standalone| standalone.client_address(&self.addrs.grpc));
+            let labels = Labels { client_address, ..self.labels.clone() };
+            if let Some(action) = labels
                 .announce(state, me)
                 .filter(|_| is_booted || !is_labelled)
                 .or_else(|| end_draining(state, me).filter(|_| is_booted))

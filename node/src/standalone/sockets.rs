@@ -1,4 +1,4 @@
-//! The TCP sockets for clients in standalone mode: one for each `bind` address and each of `port` and `tls-port`.
+//! The TCP sockets for clients in standalone mode: one for each `bind` address and each of `port`, `tls-port` and `sentinel-port`.
 //!
 //! Together they act as one listener, whose sockets CONFIG SET can replace while the node serves.
 
@@ -82,6 +82,17 @@ impl UserSockets {
 
     /// Opens and closes sockets to match `settings`. On failure, restores the previous sockets.
     async fn listen(&self, settings: &Settings) -> Result<(), BootError> {
+        if settings.sentinel_port > 0 && [settings.port, settings.tls_port].contains(&settings.sentinel_port)
+        {
+            let source = io::Error::other(
+                "sentinel-port must differ from port and tls-port, which answer Sentinel's queries too",
+            );
+            return Err(BootError::Bind {
+                what: PORT_NAME,
+                addr: format!("port {}", settings.sentinel_port),
+                source,
+            });
+        }
         let tls = (settings.tls_port > 0).then(|| UserTls::load(&settings.tls(), self.clock.clone()));
         let tls = tls.transpose()?.map(Arc::new);
         // The lock is fair, and `join!` polls in order. So this task is queued before the accepting task is woken.
@@ -163,7 +174,9 @@ impl UserPorts for UserSockets {
 
 /// Returns the addresses that `settings` ask for.
 fn wanted(settings: &Settings) -> Vec<Wanted> {
-    let ports = [(settings.port, false), (settings.tls_port, true)].into_iter().filter(|(port, _)| *port > 0);
+    let is_tls_only = settings.port == 0 && settings.tls_port > 0;
+    let ports = [(settings.port, false), (settings.tls_port, true), (settings.sentinel_port, is_tls_only)];
+    let ports = ports.into_iter().filter(|(port, _)| *port > 0);
     let on_each_address = |(port, is_tls)| {
         settings.bind.iter().map(move |bind| Wanted {
             address: Address { addr: bind.with_port(port), is_tls },

@@ -21,6 +21,10 @@ pub trait Pages: Send + Sync + 'static {
 
     /// Returns `Ok` if a write to any key would be accepted, or else the reason.
     fn ready(&self) -> Result<(), String>;
+
+    /// Returns true if `id` identifies a directory of this node. `predis health` sends it, so that another node which has taken
+    /// over the port cannot answer in this one's place.
+    fn has_directory(&self, id: &str) -> bool;
 }
 
 /// The maximum number of open connections. Further ones wait to be accepted.
@@ -83,6 +87,11 @@ fn respond(pages: &dyn Pages, request: &Request<Incoming>) -> Response<Full<Byte
             TEXT,
             "method not allowed: use GET or HEAD\n".to_owned(),
         );
+    }
+    let directories = request.uri().query().and_then(|query| query.strip_prefix("directory="));
+    if directories.is_some_and(|ids| !ids.split(',').any(|id| pages.has_directory(id))) {
+        let text = "not ready: the server at this address is still starting, or uses another directory\n";
+        return page(StatusCode::SERVICE_UNAVAILABLE, TEXT, text.to_owned());
     }
     match request.uri().path() {
         "/metrics" => page(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", pages.metrics()),

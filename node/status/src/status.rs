@@ -12,7 +12,7 @@ use predis_server::tunables::Tunables;
 use predis_tls::Tls;
 use predis_types::{NodeId, lock};
 use std::sync::{
-    Arc, Mutex,
+    Arc, Mutex, OnceLock,
     atomic::{AtomicBool, Ordering},
 };
 
@@ -31,6 +31,8 @@ pub struct Status {
     pub gate_log: Arc<Mutex<GateLog>>,
     /// Keeps exported counters from falling when their sources are reset.
     pub(crate) continued_counters: Mutex<metrics::ContinuedCounters>,
+    /// The ids of the node's directories, which the program sets after the boot.
+    pub directories: OnceLock<Vec<String>>,
     phase: Mutex<&'static str>,
     retiring: AtomicBool,
     startup: Mutex<readiness::Startup>,
@@ -59,6 +61,7 @@ impl Status {
             continued_counters: Mutex::default(),
             startup: Mutex::default(),
             serving_startup: Mutex::default(),
+            directories: OnceLock::new(),
             phase: Mutex::new("starting"),
             retiring: AtomicBool::new(false),
         }
@@ -177,6 +180,10 @@ impl Status {
 }
 
 impl Pages for Status {
+    fn has_directory(&self, id: &str) -> bool {
+        self.directories.get().is_some_and(|ids| ids.iter().any(|own| own == id))
+    }
+
     fn metrics(&self) -> String {
         metrics::render(self)
     }

@@ -19,6 +19,7 @@ mod listener;
 mod member_stream;
 mod peer;
 mod reasons;
+mod self_signed;
 mod time;
 mod user_port;
 

@@ -100,13 +100,13 @@ impl Listener for TlsListener {
 
 /// Runs the server side of a handshake and records the outcome. Returns `None` if it fails.
 async fn handshake(acceptor: Arc<dyn Acceptor>, incoming: Incoming) -> Option<Incoming> {
-    let Incoming { stream, addr, .. } = incoming;
+    let Incoming { stream, addr, local_addr, .. } = incoming;
     let accepting = TlsAcceptor::from(acceptor.config()).accept(stream).into_fallible();
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await {
         Ok(Ok(stream)) => {
             acceptor.completed();
             let peer = peer::identify(stream.get_ref().1.peer_certificates());
-            Some(Incoming { stream: Box::new(stream), addr, peer, descriptors: None })
+            Some(Incoming { stream: Box::new(stream), addr, local_addr, peer, descriptors: None })
         }
         Ok(Err((error, stream))) => {
             let (outcome, reason) = reasons::classify(&error);

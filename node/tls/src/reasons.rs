@@ -4,6 +4,11 @@ use super::{MEMBER_NAME, Outcome};
 use rustls::{AlertDescription, CertificateError, Error, pki_types::UnixTime};
 use std::io;
 
+/// How to replace a certificate that OpenSSL accepts and rustls does not. An extension makes OpenSSL issue version 3.
+const REISSUE: &str = "Issue one for the same key with: echo basicConstraints=CA:FALSE > client.ext && \
+    openssl req -new -key client.key -subj /CN=client | \
+    openssl x509 -req -CA ca.crt -CAkey ca.key -CAcreateserial -days 365 -extfile client.ext -out client.crt";
+
 /// Returns the outcome to count and the reason to log for a handshake that failed with `error`.
 pub(super) fn classify(error: &io::Error) -> (Outcome, String) {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
@@ -68,6 +73,11 @@ fn certificate_problem(error: &CertificateError) -> String {
             format!("is not valid for this purpose ({error})")
         }
         E::BadEncoding => "cannot be decoded".to_owned(),
+        E::Other(other) => match other.0.downcast_ref() {
+            Some(webpki::Error::UnsupportedCertVersion) => format!("has X.509 version 1. {REISSUE}"),
+            Some(webpki::Error::CaUsedAsEndEntity) => format!("is marked as that of a CA. {REISSUE}"),
+            _ => format!("is not accepted ({error})"),
+        },
         _ => format!("is not accepted ({error})"),
     }
 }

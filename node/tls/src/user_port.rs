@@ -8,6 +8,7 @@ use super::{
     files::{self, OnExposedKey, unusable},
     listener::{Acceptor, TlsListener},
     reasons,
+    self_signed::WithSelfSigned,
     time::NodeTime,
 };
 use arc_swap::ArcSwap;
@@ -19,6 +20,7 @@ use rustls::{
     crypto::{CryptoProvider, ring},
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::{CertifiedKey, SingleCertAndKey},
+    version::{TLS12, TLS13},
 };
 use std::{net::SocketAddr, path::Path, sync::Arc};
 
@@ -38,9 +40,12 @@ impl UserTls {
         let provider = Arc::new(ring::default_provider());
         let certified_key = certified_key(settings, &provider)?;
         let clients = client_verifier(settings, &provider)?;
+        let mut versions = Vec::new();
+        versions.extend(settings.protocols.has_tls13().then_some(&TLS13));
+        versions.extend(settings.protocols.has_tls12().then_some(&TLS12));
         let config = ServerConfig::builder_with_details(provider, Arc::new(NodeTime(clock)))
-            .with_safe_default_protocol_versions()
-            .expect("the default provider supports the default versions")
+            .with_protocol_versions(&versions)
+            .expect("tls-protocols has a version, and the default provider supports both")
             .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified_key)));
         Ok(UserTls(ArcSwap::from_pointee(config)))
@@ -102,5 +107,6 @@ fn client_verifier(
     if settings.auth_clients == TlsAuthClients::Optional {
         verifier = verifier.allow_unauthenticated();
     }
-    verifier.build().map_err(|error| unusable(CA_CERT_FILE, ca_file, error.to_string()))
+    let chains = verifier.build().map_err(|error| unusable(CA_CERT_FILE, ca_file, error.to_string()))?;
+    Ok(Arc::new(WithSelfSigned { chains, trusted: files::certificates(CA_CERT_FILE, ca_file)? }))
 }

@@ -17,7 +17,7 @@ pub use download::{Download, Position, Resync};
 pub use feed::{Feed, strings};
 pub use interpreter::{Interpreter, Step};
 pub use link::{Endpoint, Link};
-pub use tls::Tls;
+pub use tls::{Tls, Verification};
 
 /// Why talking to the server has failed. The text never contains a password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

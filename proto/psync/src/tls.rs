@@ -1,6 +1,6 @@
 //! TLS towards a Redis server.
 //!
-//! The server's certificate chain is always verified. Redis's own clients and replicas do not verify the host name, so a
+//! A replica always verifies the server's certificate chain. Redis's own clients and replicas do not verify the host name, so a
 //! private server's certificate often has no subject alternative name. Such a certificate is accepted only from a CA that the user
 //! has configured.
 
@@ -21,17 +21,40 @@ use tokio_rustls::TlsConnector;
 #[derive(Clone)]
 pub struct Tls(Arc<ClientConfig>);
 
+/// What is verified of the server's certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verification {
+    /// A trusted CA has issued it for the server's name.
+    IssuerAndName,
+    /// A trusted CA has issued it, or it is itself one of the CA certificates.
+    Issuer,
+    /// Nothing, for `redis-cli --insecure`.
+    None,
+}
+
 impl Tls {
     /// Reads PEM files. Without `ca`, the system's CAs are trusted. `identity` is a certificate and its private key.
     ///
     /// # Errors
     /// The file that cannot be used, and why.
     pub fn read(ca: Option<&Path>, identity: Option<(&Path, &Path)>) -> Result<Tls, String> {
+        Tls::read_with(ca, identity, Verification::IssuerAndName)
+    }
+
+    /// Like [`Tls::read`], with a choice of what is verified.
+    ///
+    /// # Errors
+    /// As [`Tls::read`].
+    pub fn read_with(
+        ca: Option<&Path>,
+        identity: Option<(&Path, &Path)>,
+        verification: Verification,
+    ) -> Result<Tls, String> {
+        let configured = ca.map(certificates).transpose()?;
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match ca {
-            Some(path) => certificates(path)?,
-            None => rustls_native_certs::load_native_certs().certs,
-        });
+        roots.add_parsable_certificates(
+            configured.clone().unwrap_or_else(|| rustls_native_certs::load_native_certs().certs),
+        );
         let provider = Arc::new(ring::default_provider());
         let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
         let chains = chains.map_err(|_| match ca {
@@ -42,7 +65,11 @@ impl Tls {
             .with_safe_default_protocol_versions()
             .expect("ring has ciphers for the default versions of TLS")
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier { chains, accepts_nameless: ca.is_some() }));
+            .with_custom_certificate_verifier(Arc::new(Verifier {
+                chains,
+                verification,
+                configured: configured.unwrap_or_default(),
+            }));
         let config = match identity {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
@@ -54,7 +81,11 @@ impl Tls {
         Ok(Tls(Arc::new(config)))
     }
 
-    pub(crate) async fn handshake(&self, addr: &str, stream: BoxedStream) -> Result<BoxedStream, String> {
+    /// Secures a connection to the server at `addr`, which is `host:port`.
+    ///
+    /// # Errors
+    /// Why the handshake has failed.
+    pub async fn handshake(&self, addr: &str, stream: BoxedStream) -> Result<BoxedStream, String> {
         let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host).trim_matches(['[', ']']);
         let name =
             ServerName::try_from(host.to_owned()).map_err(|_| "the host is not a valid name for TLS")?;
@@ -74,8 +105,9 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
 #[derive(Debug)]
 struct Verifier {
     chains: Arc<WebPkiServerVerifier>,
-    /// Whether a certificate without a subject alternative name is valid for any host.
-    accepts_nameless: bool,
+    verification: Verification,
+    /// The CAs that the user has configured. Their certificates without a subject alternative name are valid for any host.
+    configured: Vec<CertificateDer<'static>>,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -87,12 +119,18 @@ impl ServerCertVerifier for Verifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
+        let ignores_name = self.verification == Verification::Issuer;
+        if self.verification == Verification::None || ignores_name && self.configured.contains(end_entity) {
+            return Ok(ServerCertVerified::assertion());
+        }
         // The name is compared last, so this error implies a valid chain.
         match self.chains.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
             Err(rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
                 presented,
                 ..
-            })) if self.accepts_nameless && presented.is_empty() => Ok(ServerCertVerified::assertion()),
+            })) if ignores_name || !self.configured.is_empty() && presented.is_empty() => {
+                Ok(ServerCertVerified::assertion())
+            }
             result => result,
         }
     }

@@ -1,7 +1,6 @@
 //! Rows of the table as COMMAND and the HELP subcommands answer them, in the shapes Redis 7 gives them.
 //!
-//! What only the documentation site knows, the arguments' syntax and the history, is left out; both are
-//! optional. Knows nothing of which commands were asked for.
+//! The history of a command, which is optional, is left out.
 
 use crate::{CommandSpec, KeyFlag, KeyRange, Reply, lookup};
 use bytes::Bytes;
@@ -35,6 +34,7 @@ pub fn command_docs_reply(spec: &CommandSpec) -> Reply {
         docs.push(entry("deprecated_since", Reply::text(deprecated.since)));
         docs.push(entry("replaced_by", Reply::text(deprecated.replaced_by)));
     }
+    docs.extend(spec.arguments_reply().map(|arguments| entry("arguments", arguments)));
     if !spec.subcommands.is_empty() {
         let subcommands =
             spec.subcommands.iter().map(|sub| entry(sub.name, command_docs_reply(sub))).collect();
@@ -73,7 +73,8 @@ pub fn help_reply(container: &CommandSpec) -> Reply {
     let heading = format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
     let mut lines = vec![Reply::Simple(heading.into())];
     for sub in container.subcommands {
-        lines.push(Reply::Simple(sub.short_name().to_uppercase().into()));
+        let usage = format!("{} {}", sub.short_name().to_uppercase(), sub.usage());
+        lines.push(Reply::Simple(usage.trim_end().to_owned().into()));
         lines.push(Reply::Simple(format!("    {}.", sub.summary).into()));
     }
     Reply::Array(lines)

@@ -119,6 +119,13 @@ impl CommandSpec {
                     &[Ow, Update]
                 }
             }
+            None if self.id == CommandId::Delex => {
+                if args.len() > 2 {
+                    &[Rw, Delete]
+                } else {
+                    &[Rm, Delete]
+                }
+            }
             None if self.id == CommandId::Bitfield && only_reads_fields(args) => &[Ro, Access],
             None => self
                 .key_ranges

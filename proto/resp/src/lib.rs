@@ -28,6 +28,7 @@ mod request;
 mod shape;
 mod spec;
 mod split;
+mod syntax;
 mod table;
 mod timeout;
 mod traits;
@@ -52,7 +53,7 @@ pub use spec::{CommandSpec, Deprecation, KeyRange, KeySpec};
 pub use table::{command_count, command_named, commands};
 pub use timeout::FOR_EVER;
 pub use traits::{
-    Categories, Category, Flag, Flags, Group, KeyFlag, Retry, Role, SHARED_CONNECTION, UNACKNOWLEDGED,
-    WOULD_BLOCK,
+    Categories, Category, Flag, Flags, Group, KeyFlag, Retry, Role, SHARED_CONNECTION, TOO_FEW_REPLICAS,
+    UNACKNOWLEDGED, WOULD_BLOCK,
 };
 pub use travel::Travel;

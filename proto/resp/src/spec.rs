@@ -64,6 +64,8 @@ pub struct CommandSpec {
     pub complexity: &'static str,
     /// What it does, in a few words.
     pub summary: &'static str,
+    /// Its arguments, in the notation of [`crate::syntax`].
+    pub(crate) syntax: &'static str,
     /// Hints for clients that send one command to several shards.
     pub tips: &'static [&'static str],
     /// Set when it is discouraged.
@@ -114,10 +116,11 @@ impl CommandSpec {
                 .any(|arg| options.iter().any(|option| option.eq_ignore_ascii_case(arg.as_ref())))
         };
         use CommandId::{
-            Expire, Expireat, Hgetex, Hsetex, Msetex, Pexpire, Pexpireat, Set, XgroupSetid, Zadd,
+            Delex, Expire, Expireat, Hgetex, Hsetex, Msetex, Pexpire, Pexpireat, Set, XgroupSetid, Zadd,
         };
         let is_ambiguous = match self.id {
-            Set => has_any(3, &[b"NX", b"XX", b"GET", b"IFEQ"]),
+            Set => has_any(3, &[b"NX", b"XX", b"GET", b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE"]),
+            Delex => args.len() > 2,
             Expire | Pexpire | Expireat | Pexpireat => has_any(3, &[b"NX", b"XX", b"GT", b"LT"]),
             Msetex => !self.is_splittable(args),
             Hsetex => has_any(2, &[b"FNX", b"FXX"]),
@@ -152,6 +155,7 @@ impl CommandSpec {
             since,
             complexity: "",
             summary: "",
+            syntax: "",
             tips: &[],
             deprecated: None,
             role: Role::Any,
@@ -162,6 +166,11 @@ impl CommandSpec {
 
     pub(crate) const fn summary(mut self, summary: &'static str) -> Self {
         self.summary = summary;
+        self
+    }
+
+    pub(crate) const fn syntax(mut self, syntax: &'static str) -> Self {
+        self.syntax = syntax;
         self
     }
 

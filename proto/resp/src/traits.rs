@@ -174,6 +174,10 @@ pub enum Role {
 pub const UNACKNOWLEDGED: &str =
     "AMBIGUOUS The outcome is unknown: the command may or may not have been executed";
 
+/// The error for a write that `min-replicas-to-write` forbids. Unlike a quorum tenant's NOREPLICAS, it is not part of a failover,
+/// so the client gets it at once.
+pub const TOO_FEW_REPLICAS: &str = "NOREPLICAS Not enough good replicas to write. See min-replicas-to-write.";
+
 /// The library name with which the proxy endpoint marks a connection that many of its clients share. A node does not let a
 /// long command hold up such a connection, and replies [`WOULD_BLOCK`] instead.
 pub const SHARED_CONNECTION: &str = "predis-proxy";

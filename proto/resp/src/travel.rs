@@ -40,9 +40,9 @@ impl CommandSpec {
         use CommandId::*;
         match (self.id, reply) {
             (
-                Del | Unlink | Expire | Pexpire | Expireat | Pexpireat | Persist | Hset | Hdel | Sadd | Srem
-                | Zadd | Zrem | Zremrangebyscore | Zremrangebylex | Pfadd | Geoadd | Xdel | Xtrim | Xack
-                | XgroupCreateconsumer | XgroupDelconsumer | XgroupDestroy | AclDeluser,
+                Del | Delex | Unlink | Expire | Pexpire | Expireat | Pexpireat | Persist | Hset | Hdel | Sadd
+                | Srem | Zadd | Zrem | Zremrangebyscore | Zremrangebylex | Pfadd | Geoadd | Xdel | Xtrim
+                | Xack | XgroupCreateconsumer | XgroupDelconsumer | XgroupDestroy | AclDeluser,
                 reply,
             ) => *reply == Reply::Integer(0),
             // A time that has passed deletes the key.
@@ -93,13 +93,22 @@ fn listed_travel(id: CommandId) -> Option<Travel> {
         | PartitionLen
         | PartitionRandomkey
         | PartitionScan
-        | PartitionWatch => Travel::Shared,
+        | PartitionWatch
+        | SentinelCkquorum
+        | SentinelGetMasterAddrByName
+        | SentinelGetPrimaryAddrByName
+        | SentinelMaster
+        | SentinelMasters
+        | SentinelPrimaries
+        | SentinelPrimary
+        | SentinelReplicas
+        | SentinelSlaves => Travel::Shared,
 
         // Messages that different nodes relay could overtake each other.
         Publish | PubsubChannels | PubsubNumpat | PubsubNumsub | PubsubShardchannels | PubsubShardnumsub
         | Info | Lastsave | ConfigGet | ClientList | MemoryStats | AclLog | ClusterInfo | ClusterMyid
         | ClusterNodes | SlowlogGet | SlowlogLen | LatencyDoctor | LatencyHistogram | LatencyHistory
-        | LatencyLatest => Travel::SameNode,
+        | LatencyLatest | SentinelMyid | SentinelSentinels => Travel::SameNode,
 
         AclSetuser | AclDeluser | AclLoad | Debug | Pfselftest | ScriptExists | ScriptFlush | ScriptKill
         | ScriptLoad | FunctionDelete | FunctionFlush | FunctionKill | FunctionLoad | FunctionRestore

@@ -535,6 +535,8 @@ pub enum Topic {
     Compact = 21,
     /// Reports that published messages for the receiver may have been lost. It has no arguments.
     Gap = 22,
+    /// Reports that a client has asked SENTINEL for the replicas. The argument is its IP address.
+    SentinelClient = 23,
 }
 impl Topic {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -566,6 +568,7 @@ impl Topic {
             Self::Synced => "TOPIC_SYNCED",
             Self::Compact => "TOPIC_COMPACT",
             Self::Gap => "TOPIC_GAP",
+            Self::SentinelClient => "TOPIC_SENTINEL_CLIENT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -594,6 +597,7 @@ impl Topic {
             "TOPIC_SYNCED" => Some(Self::Synced),
             "TOPIC_COMPACT" => Some(Self::Compact),
             "TOPIC_GAP" => Some(Self::Gap),
+            "TOPIC_SENTINEL_CLIENT" => Some(Self::SentinelClient),
             _ => None,
         }
     }

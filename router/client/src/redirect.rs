@@ -45,6 +45,9 @@ pub(crate) fn told(reply: Reply) -> Told {
         "WOULDBLOCK" if line == predis_resp::WOULD_BLOCK => return Told::WouldBlock,
         "AMBIGUOUS" => true,
         "CLUSTERDOWN" => line == UNACKNOWLEDGED_BEFORE,
+        "NOREPLICAS" if line.starts_with(predis_resp::TOO_FEW_REPLICAS) => {
+            return Told::Reply(Reply::Error(line));
+        }
         "TRYAGAIN" | "LOADING" | "MASTERDOWN" | "NOREPLICAS" => false,
         _ => return Told::Reply(Reply::Error(line)),
     };

@@ -3,7 +3,12 @@
 import rounds
 from celery import Celery, chord
 
-app = Celery("celery_app", broker=rounds.URL, backend=rounds.URL)
+URL = ";".join(f"sentinel://{host}:{port}" for host, port in rounds.SENTINELS) or rounds.URL
+
+app = Celery("celery_app", broker=URL, backend=URL)
+if rounds.SENTINELS:
+    app.conf.broker_transport_options = {"master_name": "mymaster"}
+    app.conf.result_backend_transport_options = {"master_name": "mymaster"}
 
 
 @app.task

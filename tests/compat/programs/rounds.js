@@ -6,6 +6,7 @@ const RETRY_DELAY_MS = 200;
 const JOB_TIMEOUT_MS = 1000 * Number(process.env.APP_JOB_TIMEOUT_S);
 
 exports.url = process.env.APP_URL;
+exports.sentinels = process.env.APP_SENTINEL_PORTS.split(" ").map((port) => ({ host: "127.0.0.1", port: Number(port) }));
 
 // A listener for "error" events, without which Node.js would exit when a connection is lost.
 exports.logError = (error) => console.log(`error event: ${error.message}`);

@@ -10,6 +10,7 @@ import time
 from collections.abc import Awaitable, Callable
 
 URL = os.environ["APP_URL"]
+SENTINELS = [("127.0.0.1", int(port)) for port in os.environ["APP_SENTINEL_PORTS"].split()]
 JOB_TIMEOUT_S = int(os.environ["APP_JOB_TIMEOUT_S"])
 RETRY_DELAY_S = 0.2
 

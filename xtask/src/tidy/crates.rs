@@ -505,6 +505,7 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-federation",
             "predis-learn",
             "predis-node",
+            "predis-psync",
             "predis-rdb",
             "predis-backup",
             "predis-ops",

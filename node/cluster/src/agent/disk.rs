@@ -31,7 +31,7 @@ pub fn disk_problem(node: &NodeState) -> Option<String> {
         ReadOnlyReason::Metadata => {
             Some(format!("the cluster metadata cannot be stored: {}", node.meta.disk().error()?))
         }
-        ReadOnlyReason::Stopping | ReadOnlyReason::Replica => None,
+        ReadOnlyReason::Stopping | ReadOnlyReason::Replica | ReadOnlyReason::TooFewReplicas => None,
     }
 }
 

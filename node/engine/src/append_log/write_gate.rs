@@ -22,6 +22,8 @@ pub enum ReadOnlyReason {
     Stopping = 8,
     /// The default tenant is a replica of a Redis. This concerns no other tenant, so [`WriteGate::reason`] leaves it out.
     Replica = 32,
+    /// There are fewer replicas than `min-replicas-to-write`. The node itself is healthy, so [`WriteGate::reason`] leaves it out.
+    TooFewReplicas = 64,
 }
 
 impl ReadOnlyReason {
@@ -42,6 +44,7 @@ impl ReadOnlyReason {
             }
             ReadOnlyReason::Stopping => "TRYAGAIN The server is shutting down",
             ReadOnlyReason::Replica => "READONLY You can't write against a read only replica.",
+            ReadOnlyReason::TooFewReplicas => predis_resp::TOO_FEW_REPLICAS,
         }
     }
 }

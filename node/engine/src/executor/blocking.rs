@@ -23,6 +23,8 @@ struct Registration<'a> {
     partition: &'a Partition,
     id: u64,
     epoch: Epoch,
+    /// When to execute the command again even if no key has changed.
+    retry_after: Option<Duration>,
 }
 
 impl Drop for Registration<'_> {
@@ -86,7 +88,7 @@ impl Executor {
             let reply = tokio::select! {
                 biased;
                 reply = &mut woken => reply.ok(),
-                () = self.lease_lost() => None,
+                () = self.retry_is_due(registration.retry_after) => None,
                 () = &mut cancelled => {
                     is_cancelled = true;
                     None
@@ -102,7 +104,7 @@ impl Executor {
                         .map(|()| Some(reply));
                 }
                 None if is_cancelled => return Ok(None),
-                // The partition or the lease may be gone. The next attempt finds out which rejection applies.
+                // An entry may have become idle, or the partition or the lease may be gone. The next attempt finds out.
                 None => {}
             }
         }
@@ -113,9 +115,12 @@ impl Executor {
         self.partitions.all().iter().map(|partition| partition.lock().waiters.key_count(tenant, filter)).sum()
     }
 
-    async fn lease_lost(&self) {
-        while self.partitions.lease.is_valid() {
-            tokio::time::sleep(LEASE_POLL).await;
+    /// Resolves when the node has lost its lease, or when `retry_after` has passed.
+    async fn retry_is_due(&self, retry_after: Option<Duration>) {
+        let mut left = retry_after.unwrap_or(Duration::MAX);
+        while !left.is_zero() && self.partitions.lease.is_valid() {
+            tokio::time::sleep(left.min(LEASE_POLL)).await;
+            left = left.saturating_sub(LEASE_POLL);
         }
     }
 }
@@ -139,13 +144,14 @@ fn register<'p>(
     let given = command.args.clone();
     let given = borrowed(&given);
     let request = operation.shard.request(spec, &given);
-    let args = operation.executor.in_database(caller.database, &request, |request| {
-        operation.shard.pinned(&operation.cx, request, operation.effects)
+    let (args, retry_after) = operation.executor.in_database(caller.database, &request, |request| {
+        let args = operation.shard.pinned(&operation.cx, request, operation.effects);
+        (args, operation.shard.retry_after(&operation.cx, request, operation.effects))
     });
     // Only the resolved ids are copied back. The caller's keys must stay without the database's prefix.
     let ids = spec.keys_of(&args).last().map_or(0, |last| last + 1)..;
     command.args[ids.clone()].clone_from_slice(&args[ids]);
     let (reply_sender, woken) = oneshot::channel();
     let id = operation.waiters.add(Waiter { caller, spec, args, reply_sender });
-    (Registration { partition, id, epoch: operation.epoch }, woken)
+    (Registration { partition, id, epoch: operation.epoch, retry_after }, woken)
 }

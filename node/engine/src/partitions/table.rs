@@ -123,7 +123,7 @@ impl Partitions {
         } else if self.tuning.follows_redis(caller.tenant) {
             Some(ReadOnlyReason::Replica)
         } else {
-            gate.reason()
+            gate.reason().or(Some(ReadOnlyReason::TooFewReplicas).filter(|reason| gate.has(*reason)))
         }
     }
 

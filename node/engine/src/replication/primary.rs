@@ -370,6 +370,11 @@ impl Replication {
         syncs
     }
 
+    /// Returns how many replicas of a partition lag by at most `max_lag_us`, or `None` if this node is not its primary.
+    pub fn replicas_within(&self, id: PartitionId, max_lag_us: u64, now_us: u64) -> Option<usize> {
+        Some(self.partitions.get(id)?.lock().primary()?.stream.replicas_within(max_lag_us, now_us))
+    }
+
     /// Returns a summary of replication across the partitions whose primary is this node.
     pub fn progress(&self) -> ReplicationProgress {
         let mut progress = ReplicationProgress::default();

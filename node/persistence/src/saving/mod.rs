@@ -32,7 +32,7 @@ use predis_engine::SavedReplica;
 use predis_io::{Directory, Disk, Pending};
 use predis_raft::MetadataDisk;
 use predis_rdb::Dialect;
-use predis_server::snapshots::{SnapshotStatus, Snapshots};
+use predis_server::snapshots::{SnapshotStatus, SnapshotTimes, Snapshots};
 use predis_server::standalone::{ShutdownMode, Standalone};
 use predis_types::{
     Incarnation, PartitionId, lock,
@@ -84,6 +84,7 @@ pub struct Saves {
     /// Why the node must stop.
     fatal_error: OnceLock<String>,
     last_save_s: AtomicU64,
+    times: std::sync::Mutex<SnapshotTimes>,
     is_snapshot_scheduled: AtomicBool,
     /// Wakes the task that loads and saves.
     wake: Notify,
@@ -121,6 +122,7 @@ impl Saves {
             damage: std::sync::Mutex::default(),
             fatal_error: OnceLock::new(),
             last_save_s: (now_ms / 1000).into(),
+            times: std::sync::Mutex::default(),
             is_snapshot_scheduled: false.into(),
             wake: Notify::new(),
         }
@@ -232,6 +234,7 @@ impl Snapshots for NodeStorage {
             has_failed: saves.has_failed.load(Relaxed),
             last_save_s: saves.last_save_s.load(Relaxed),
             effects_at_last_save: saves.effects_at_last_save.load(Relaxed),
+            times: *lock(&saves.times),
         }
     }
 }

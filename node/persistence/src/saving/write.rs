@@ -62,7 +62,15 @@ pub(super) async fn take_snapshot(
     let effects = serving.engine.replication.total_effects();
     let full_syncs = rules::received_full_syncs(serving);
     saves.is_incomplete.store(false, Relaxed);
+    let started_us = serving.clock.mono_us();
+    lock(&saves.times).started_us = Some(started_us);
     let result = write_snapshot(serving, index, purpose).await;
+    {
+        let mut times = lock(&saves.times);
+        times.succeeded += u64::from(result.is_ok());
+        times.started_us = None;
+        times.last_duration_us = Some(serving.clock.mono_us().saturating_sub(started_us));
+    }
     match &result {
         Ok(()) => {
             saves.last_save_s.store(serving.clock.wall_ms() / 1000, Relaxed);

@@ -32,6 +32,14 @@ pub(crate) fn anonymous(context: &NodeContext) -> Option<Arc<Identity>> {
         .filter(|_| context.access.is_default_user_open() && password_digest(context).is_none())
 }
 
+/// Like [`anonymous`], for the port to which a client has connected.
+pub(crate) fn initial_identity(context: &NodeContext, session: &Session) -> Option<Arc<Identity>> {
+    match &context.standalone {
+        Some(standalone) if session.is_on_sentinel_port => standalone.sentinel_anonymous(),
+        _ => anonymous(context),
+    }
+}
+
 /// Returns true if protected mode rejects a client of the user's port: it is remote, and would need no password.
 pub(crate) fn is_denied(context: &NodeContext, listener: ListenerKind, client: SocketAddr) -> bool {
     listener == ListenerKind::Proxy

@@ -19,11 +19,12 @@ use predis_acl::{Definition, Denied};
 use predis_meta::{Action, DEFAULT_USER, Expect};
 use predis_proto::replica::Topic;
 use predis_resp::{CommandId, Reply};
+use predis_rollout::Labels;
 use predis_settings::{
-    ALL, Access, BIND, PROTECTED_PATHS, REQUIREPASS, SAVE, Scope, Setting, cluster_parameters,
-    find_parameter, find_standalone,
+    ALL, Access, BIND, PROTECTED_PATHS, REQUIREPASS, SAVE, Scope, Setting, Type, cluster_parameters,
+    find_directive, find_parameter, find_standalone,
 };
-use predis_types::TenantId;
+use predis_types::{TenantId, lock};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -101,17 +102,18 @@ fn get(request: &Request<'_>) -> Reply {
             values.insert(name, value.clone().into());
         }
         let settings = standalone.settings();
-        let fields = ALL.iter().filter_map(|setting| Some((setting.name, settings.get(setting)?)));
-        values.extend(fields.filter(|(name, _)| is_requested(name)));
-        if !may_access_password(request) {
-            values.remove(REQUIREPASS.name);
+        for setting in
+            ALL.iter().filter(|setting| setting.kind != Type::Secret || may_access_password(request))
+        {
+            let names = setting.names().filter(|name| is_requested(name));
+            values.extend(names.filter_map(|name| Some((name, settings.get(setting)?))));
         }
     }
     let entry = |(name, value): (&str, Bytes)| (Reply::bulk(name.to_owned()), Reply::Bulk(value));
     Reply::Map(values.into_iter().map(entry).collect())
 }
 
-/// Returns true if the client may read and set `requirepass`. The password grants every command on the default tenant, so a
+/// Returns true if the client may read passwords and set `requirepass`. That password grants every command on the default tenant, so a
 /// user with fewer permissions must not get it.
 fn may_access_password(request: &Request<'_>) -> bool {
     request.is_admin() && request.has_cluster_scope()
@@ -164,7 +166,10 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     let (for_sockets, assignments): (Vec<_>, Vec<_>) =
         assignments.into_iter().partition(Assignment::affects_sockets);
     // Opening a socket fails more often than anything else here, so it comes first.
-    server.update_settings(&for_sockets).await?;
+    server.assign_locally(&for_sockets).await?;
+    if !for_sockets.is_empty() {
+        announce_client_address(request).await;
+    }
     let changes: Vec<&Change> = assignments.iter().filter_map(Assignment::change).collect();
     let is_in_tenant = |change: &&Change| match change {
         Change::Policy(_) => true,
@@ -209,6 +214,19 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     Ok(Reply::ok())
 }
 
+/// Tells the other members where Sentinel clients reach this node now. After a failure, they learn it at its next start.
+async fn announce_client_address(request: &Request<'_>) {
+    let context = &request.server.context;
+    let proposal = request.propose(|state| {
+        let client_address = (context.standalone.as_ref().zip(state.node(context.node())))
+            .map(|(standalone, member)| standalone.client_address(&member.addrs.grpc));
+        Ok(Labels { client_address, ..Labels::of(state, context.node()) }.announce(state, context.node()))
+    });
+    if let Err(error) = proposal.await {
+        tracing::warn!(%error, "the other members keep giving Sentinel clients this node's previous address");
+    }
+}
+
 /// Applies assignments on all other nodes that are up. It waits for every region, because nothing would repair a lost
 /// assignment, which may be a new password.
 async fn send_to_peers(request: &Request<'_>, assignments: &[Assignment]) -> Result<(), Error> {
@@ -240,6 +258,10 @@ impl Server {
     /// Applies assignments to this node. Those that belong in the cluster metadata are skipped.
     async fn assign_locally(&self, assignments: &[Assignment]) -> Result<(), Error> {
         self.update_settings(assignments).await?;
+        if let Some(standalone) = &self.context.standalone {
+            let rows = assignments.iter().filter_map(|assignment| find_directive(assignment.name));
+            lock(&standalone.overridden).extend(rows.map(|row| row.name));
+        }
         for assignment in assignments {
             let Some(change) = assignment.change() else { continue };
             match (&self.context.standalone, change) {
@@ -297,6 +319,7 @@ impl Server {
             Error::InvalidParameter { name: first.name, reason: reason.to_owned() }
         })?;
         self.snapshots.apply_settings();
+        self.enforce_min_replicas();
         if assignments.iter().any(|assignment| assignment.name == REQUIREPASS.name) {
             // Whether this node has a password decides which credentials it forwards with.
             self.clients.all().iter().for_each(|client| client.set_upstream(None));

@@ -6,9 +6,10 @@
 use super::client::parse_label;
 use super::{Request, is_keyword};
 use crate::access::CommandContext;
-use crate::access::auth::{anonymous, authenticate};
+use crate::access::auth::{anonymous, authenticate, initial_identity};
 use crate::error::{Error, quoted};
 use crate::session::ListenerKind;
+use crate::standalone::sentinel::SENTINEL_USER;
 use bytes::Bytes;
 use predis_access::{DEFAULT_USER, DenialReason, Identity, OverQuota, WrongPass};
 use predis_resp::{CommandId, Protocol, Reply, parse_integer};
@@ -18,7 +19,9 @@ use std::sync::Arc;
 /// Fails on the user's port of a standalone node that rejects writes. Health checks rely on Redis's PING failing then.
 fn ensure_persisting(request: &Request<'_>) -> Result<(), Error> {
     let context = &request.server.context;
-    let is_users_port = context.is_standalone() && request.session.listener == crate::ListenerKind::Proxy;
+    let is_users_port = context.is_standalone()
+        && request.session.listener == ListenerKind::Proxy
+        && !request.session.is_on_sentinel_port;
     let reason = context.engine.partitions.write_gate().reason().filter(|_| is_users_port);
     reason.map_or(Ok(()), |reason| Err(Error::WritesDisabled(reason)))
 }
@@ -49,7 +52,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             let context = &request.server.context;
             context.tracking.disable(session);
             context.channels.unsubscribe_all(session);
-            let reset = session.reset(anonymous(context), context.clock.mono_us());
+            let reset = session.reset(initial_identity(context, session), context.clock.mono_us());
             reset.map_err(|error| connection_quota_error(request, DEFAULT_USER, error))?;
             request.server.revalidate(session);
             Ok(Reply::simple("RESET"))
@@ -77,6 +80,18 @@ fn auth(request: &Request<'_>, args: &[Bytes]) -> Result<(), Error> {
     };
     let context = &request.server.context;
     let user_name = user.map(|user| String::from_utf8_lossy(user));
+    if let Some(standalone) = context.standalone.as_ref().filter(|_| request.session.is_on_sentinel_port) {
+        let identity = standalone.sentinel_authenticate(token).inspect_err(|_| {
+            request.server.record_denial(
+                request.session,
+                CommandContext::TopLevel,
+                DenialReason::Auth,
+                request.spec.name,
+                SENTINEL_USER,
+            );
+        })?;
+        return log_in(request, identity, token);
+    }
     match authenticate(context, request.session.listener, user_name.as_deref(), token) {
         Ok(identity) => log_in(request, identity, token),
         Err(_) if user_name.is_none() && anonymous(context).is_some() => Err(Error::NoPassword),
@@ -182,9 +197,10 @@ fn hello(request: &Request<'_>) -> Result<Reply, Error> {
 }
 
 /// Returns the mode that HELLO and INFO report. The proxy listener presents itself as a standalone Redis.
-pub(super) fn server_mode(listener_kind: ListenerKind) -> &'static str {
+pub(super) fn server_mode(request: &Request<'_>, listener_kind: ListenerKind) -> &'static str {
     match listener_kind {
         ListenerKind::Cluster => "cluster",
+        ListenerKind::Proxy if request.session.is_on_sentinel_port => "sentinel",
         ListenerKind::Proxy => "standalone",
     }
 }
@@ -192,14 +208,16 @@ pub(super) fn server_mode(listener_kind: ListenerKind) -> &'static str {
 /// Builds the reply to HELLO.
 fn hello_reply(request: &Request<'_>, protocol: Protocol) -> Reply {
     let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
-    let role = if super::replication::followed_redis(request).is_some() { "replica" } else { "master" };
+    let is_replica = super::replication::followed_redis(request).is_some()
+        || request.server.primary_for_replica_client(request.session).is_some();
+    let role = if is_replica { "replica" } else { "master" };
     Reply::Map(vec![
         // Clients check for this name. INFO reports the real one as `server_name`.
         (Reply::text("server"), Reply::text("redis")),
         (Reply::text("version"), Reply::text(predis_script::REDIS_VERSION)),
         (Reply::text("proto"), Reply::Integer(version)),
         (Reply::text("id"), Reply::Integer(request.session.id as i64)),
-        (Reply::text("mode"), Reply::text(server_mode(request.session.listener))),
+        (Reply::text("mode"), Reply::text(server_mode(request, request.session.listener))),
         (Reply::text("role"), Reply::text(role)),
         (Reply::text("modules"), Reply::Array(Vec::new())),
     ])

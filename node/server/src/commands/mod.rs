@@ -11,6 +11,7 @@ mod cluster;
 mod cluster_nodes;
 mod command;
 pub(super) mod config;
+mod config_rewrite;
 mod connection;
 pub(super) mod consumer;
 mod function;
@@ -25,6 +26,7 @@ pub(super) mod pubsub;
 mod replication;
 mod scan;
 mod script;
+mod sentinel;
 mod server;
 mod tracking;
 mod users;
@@ -151,8 +153,21 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         Monitor => Ok(insight::monitor(request)),
         MemoryStats => Ok(insight::memory_stats(request)),
         PredisTrace => insight::trace_parent(request.args).map(|_| Reply::ok()),
-        Time | Save | Bgsave | Lastsave | Debug | Swapdb | Bgrewriteaof | Lolwut | ModuleList | Shutdown
-        | ConfigRewrite => server::run(request).await,
+        Time | Save | Bgsave | Lastsave | Debug | Swapdb | Bgrewriteaof | Lolwut | ModuleList | Shutdown => {
+            server::run(request).await
+        }
+        ConfigRewrite => config_rewrite::run(request).await,
+        SentinelCkquorum
+        | SentinelGetMasterAddrByName
+        | SentinelGetPrimaryAddrByName
+        | SentinelMaster
+        | SentinelMasters
+        | SentinelMyid
+        | SentinelPrimaries
+        | SentinelPrimary
+        | SentinelReplicas
+        | SentinelSentinels
+        | SentinelSlaves => sentinel::run(request).await,
         Role => Ok(replication::role(request).await),
         Replicaof | Slaveof => replication::replicaof(request).await,
         Migrate => migrate::run(request).await,

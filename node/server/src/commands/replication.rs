@@ -83,7 +83,16 @@ pub(super) fn link_fields(request: &Request<'_>, primary_info: Option<&str>) -> 
 
 /// Executes ROLE.
 pub(super) async fn role(request: &Request<'_>) -> Reply {
+    if let Some(standalone) =
+        request.server.context.standalone.as_ref().filter(|_| request.session.is_on_sentinel_port)
+    {
+        let names = standalone.settings().sentinel_names.iter().cloned().map(Reply::bulk).collect();
+        return Reply::Array(vec![Reply::text("sentinel"), Reply::Array(names)]);
+    }
     let Some(RedisPrimary { host, port }) = followed_redis(request) else {
+        if let Some(primary) = request.server.primary_for_replica_client(request.session) {
+            return replica_role(primary.host, primary.port, "connected", 0);
+        }
         let (replicas, offset) = replicas_and_offset(request);
         let describe = |replica: &ReplicaSummary| {
             let texts =
@@ -104,11 +113,14 @@ pub(super) async fn role(request: &Request<'_>) -> Reply {
         (_, "1") => ("sync", -1),
         _ => ("connect", -1),
     };
-    let port = Reply::Integer(port.into());
+    replica_role(host, port, state, offset)
+}
+
+fn replica_role(host: String, port: u16, state: &'static str, offset: i64) -> Reply {
     Reply::Array(vec![
         Reply::text("slave"),
         Reply::bulk(host),
-        port,
+        Reply::Integer(port.into()),
         Reply::text(state),
         Reply::Integer(offset),
     ])

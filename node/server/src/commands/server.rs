@@ -42,9 +42,6 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
                 Err(Error::Message("SHUTDOWN is not allowed: send SIGTERM to the process to stop a node"))
             }
         },
-        (CommandId::ConfigRewrite, _) => {
-            Err(Error::Message("CONFIG REWRITE is not allowed: edit the node's configuration file instead"))
-        }
         (CommandId::Debug, [subcommand, seconds]) if is_keyword(subcommand, "SLEEP") => {
             let duration =
                 parse_double(seconds).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());

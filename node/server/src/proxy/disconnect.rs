@@ -29,6 +29,7 @@ pub(crate) fn disconnect_on_failover_error(server: &Server, session: &Session, e
     };
     if session.listener != ListenerKind::Proxy
         || !FAILOVER_ERRORS.iter().any(|prefix| error.starts_with(prefix))
+        || error.contains(predis_resp::TOO_FEW_REPLICAS)
         || !is_enabled()
     {
         return;

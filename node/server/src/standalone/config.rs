@@ -1,6 +1,7 @@
 //! [`StandaloneConfig`]: what a node in standalone mode starts with.
 
 use crate::commands::parameters::{self, Change};
+use predis_io::TextFile;
 use predis_settings::{OUTPUT_BUFFER, RedisPrimary, Settings, find_parameter, find_standalone};
 use std::collections::BTreeMap;
 
@@ -17,7 +18,20 @@ pub struct StandaloneConfig {
     pub dbfilename: String,
     /// The Redis to follow.
     pub replicaof: Option<RedisPrimary>,
+    /// The configuration file, if the node was started with one.
+    pub config_file: Option<ConfigFile>,
     pub(super) parameters: Parameters,
+}
+
+/// The main configuration file, which CONFIG REWRITE updates.
+#[derive(Clone, Debug)]
+pub struct ConfigFile {
+    /// The file.
+    pub file: TextFile,
+    /// The parameters that flags or standard input have set.
+    pub overridden: Vec<&'static str>,
+    /// Whether it may get `user` lines. They would conflict with an ACL file, and with `user` directives elsewhere.
+    pub holds_users: bool,
 }
 
 /// The values of parameters that CONFIG SET has in every mode, with their names, in the order in which they were given.
@@ -36,6 +50,7 @@ impl Default for StandaloneConfig {
             is_loading: false,
             dbfilename: "dump.rdb".to_owned(),
             replicaof: None,
+            config_file: None,
             parameters: Parameters(vec![(OUTPUT_BUFFER.name, output_limits)]),
         }
     }

@@ -1,6 +1,6 @@
 //! SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP. Bit 0 is the highest of the first byte.
 
-use std::ops::Range;
+use std::ops::{BitAnd, BitOr, BitXor, Range};
 
 use bytes::Bytes;
 use predis_resp::{Reply, parse_integer};
@@ -93,32 +93,77 @@ pub(crate) fn bitpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     Ok(found.or(behind).map_or(-1, length).into())
 }
 
-/// `BITOP AND|OR|XOR|NOT destination key [key ...]`
-pub(crate) fn bitop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let operation = &*word(request.args[1]);
-    ensure(matches!(operation, b"AND" | b"OR" | b"XOR" | b"NOT"), "ERR syntax error")?;
-    ensure(
-        operation != b"NOT" || request.args.len() == 4,
-        "ERR BITOP NOT must be called with a single source key.",
-    )?;
-    let mut result = read_string(store, store.key(request.args[3]))?.to_vec();
-    for key in &request.args[4..] {
+/// Combines `other` into `result`. The shorter of the two counts as padded with zeros.
+fn combine(result: &mut Vec<u8>, other: &[u8], operation: impl Fn(u8, u8) -> u8) {
+    result.resize(result.len().max(other.len()), 0);
+    let (shared, rest) = result.split_at_mut(other.len());
+    shared.iter_mut().zip(other).for_each(|(byte, other)| *byte = operation(*byte, *other));
+    rest.iter_mut().for_each(|byte| *byte = operation(*byte, 0));
+}
+
+/// Combines the strings of one or more keys.
+fn reduce(
+    store: &mut Store<'_>,
+    keys: &[&[u8]],
+    operation: impl Fn(u8, u8) -> u8,
+) -> Result<Vec<u8>, CommandError> {
+    let mut result = read_string(store, store.key(keys[0]))?.to_vec();
+    for key in &keys[1..] {
+        combine(&mut result, read_string(store, store.key(key))?, &operation);
+    }
+    Ok(result)
+}
+
+/// Combines the string of the first key with the union of the others.
+fn first_with_others(
+    store: &mut Store<'_>,
+    keys: &[&[u8]],
+    operation: impl Fn(u8, u8) -> u8,
+) -> Result<Vec<u8>, CommandError> {
+    let mut result = reduce(store, &keys[1..], u8::bitor)?;
+    combine(&mut result, read_string(store, store.key(keys[0]))?, |others, first| operation(first, others));
+    Ok(result)
+}
+
+/// Returns the bits that are set in exactly one of the strings.
+fn exactly_one(store: &mut Store<'_>, keys: &[&[u8]]) -> Result<Vec<u8>, CommandError> {
+    let mut once = Vec::new();
+    let mut seen = Vec::new();
+    for key in keys {
         let string = read_string(store, store.key(key))?;
-        result.resize(result.len().max(string.len()), 0);
-        let (shared, rest) = result.split_at_mut(string.len());
-        let pairs = shared.iter_mut().zip(string);
-        match operation {
-            b"OR" => pairs.for_each(|(byte, other)| *byte |= other),
-            b"XOR" => pairs.for_each(|(byte, other)| *byte ^= other),
-            _ => {
-                pairs.for_each(|(byte, other)| *byte &= other);
-                rest.fill(0);
-            }
+        once.resize(once.len().max(string.len()), 0);
+        seen.resize(once.len(), 0);
+        for ((once, seen), byte) in once.iter_mut().zip(&mut seen).zip(string) {
+            *once = *once & !byte | byte & !*seen;
+            *seen |= byte;
         }
     }
-    if operation == b"NOT" {
-        result.iter_mut().for_each(|byte| *byte = !*byte);
-    }
+    Ok(once)
+}
+
+/// `BITOP AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destination key [key ...]`
+pub(crate) fn bitop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let keys = &request.args[3..];
+    let result = match &*word(request.args[1]) {
+        b"AND" => reduce(store, keys, u8::bitand)?,
+        b"OR" => reduce(store, keys, u8::bitor)?,
+        b"XOR" => reduce(store, keys, u8::bitxor)?,
+        b"ONE" => exactly_one(store, keys)?,
+        b"NOT" => {
+            ensure(keys.len() == 1, "ERR BITOP NOT must be called with a single source key.")?;
+            read_string(store, store.key(keys[0]))?.iter().map(|byte| !byte).collect()
+        }
+        name @ (b"DIFF" | b"DIFF1" | b"ANDOR") if keys.len() == 1 => {
+            return Err(CommandError::Worded(format!(
+                "ERR BITOP {} must be called with at least two source keys.",
+                name.escape_ascii()
+            )));
+        }
+        b"DIFF" => first_with_others(store, keys, |first, others| first & !others)?,
+        b"DIFF1" => first_with_others(store, keys, |first, others| !first & others)?,
+        b"ANDOR" => first_with_others(store, keys, u8::bitand)?,
+        _ => return Err(CommandError::Syntax),
+    };
     let len = result.len();
     store.effects.record_work(work(len * request.args.len()));
     if len > 0 {

@@ -1,4 +1,4 @@
-//! The arithmetic of INCRBYFLOAT: decimal text in, decimal text out.
+//! The arithmetic of INCRBYFLOAT and INCREX: decimal text in, decimal text out.
 //!
 //! Redis adds in C's `long double` and prints 17 digits after the point, trailing zeros removed. Adding in `f64`
 //! would show as `0.30000000000000004`, so numbers below 10^20 are added exactly, as integers of 10^-17. That is
@@ -8,6 +8,11 @@
 //! infinite. Hexadecimal floats, which Redis reads, are refused.
 //!
 //! Knows nothing of keys.
+
+use std::cmp::Ordering;
+use std::ops::{Add, Sub};
+
+use predis_resp::Reply;
 
 use crate::error::CommandError;
 
@@ -25,25 +30,62 @@ const MAX_TEXT_BYTES: usize = 5 * 1024;
 /// # Errors
 /// One of them is no number, or the sum is not finite.
 pub(crate) fn add(left: &[u8], right: &[u8]) -> Result<String, CommandError> {
-    let (left, right) = (Number::parse(left)?, Number::parse(right)?);
-    if let (Some(left), Some(right)) = (left.exact, right.exact) {
-        return Ok(print(left + right));
-    }
-    let sum = left.float + right.float;
-    if !sum.is_finite() {
-        return Err(CommandError::NotFinite);
-    }
-    Ok(format!("{}", if sum == 0.0 { 0.0 } else { sum }))
+    (Number::parse(left)? + Number::parse(right)?).text()
 }
 
 /// A number, exactly if it is small enough.
-struct Number {
+#[derive(Clone, Copy)]
+pub(super) struct Number {
     exact: Option<i128>,
     float: f64,
 }
 
+impl Add for Number {
+    type Output = Number;
+
+    fn add(self, other: Number) -> Number {
+        let exact = self.exact.zip(other.exact).and_then(|(left, right)| left.checked_add(right));
+        Number { exact, float: self.float + other.float }
+    }
+}
+
+impl Sub for Number {
+    type Output = Number;
+
+    fn sub(self, other: Number) -> Number {
+        let exact = self.exact.zip(other.exact).and_then(|(left, right)| left.checked_sub(right));
+        Number { exact, float: self.float - other.float }
+    }
+}
+
 impl Number {
-    fn parse(text: &[u8]) -> Result<Number, CommandError> {
+    pub(super) fn is_finite(self) -> bool {
+        self.float.is_finite()
+    }
+
+    pub(super) fn compare(self, other: Number) -> Ordering {
+        match self.exact.zip(other.exact) {
+            Some((left, right)) => left.cmp(&right),
+            None => self.float.partial_cmp(&other.float).unwrap_or(Ordering::Equal),
+        }
+    }
+
+    /// Returns the number as it is stored, or an error if it is not finite.
+    pub(super) fn text(self) -> Result<String, CommandError> {
+        match self.exact {
+            Some(exact) => Ok(print(exact)),
+            // Adding zero removes the sign of a negative zero.
+            None if self.is_finite() => Ok(format!("{}", self.float + 0.0)),
+            None => Err(CommandError::NotFinite),
+        }
+    }
+
+    /// Returns the double that is nearest to the stored text, so that 0.1 + 0.2 is replied as 0.3.
+    pub(super) fn reply(self) -> Result<Reply, CommandError> {
+        self.text()?.parse().map(Reply::Double).map_err(|_| CommandError::NotAFloat)
+    }
+
+    pub(super) fn parse(text: &[u8]) -> Result<Number, CommandError> {
         let text = std::str::from_utf8(text).map_err(|_| CommandError::NotAFloat)?;
         let float: f64 = text.parse().map_err(|_| CommandError::NotAFloat)?;
         if float.is_nan() || text.len() > MAX_TEXT_BYTES {
@@ -88,9 +130,9 @@ fn scale(magnitude: i128, shift: i64) -> Option<i128> {
     let Some(divisor) = power else { return Some(0) };
     let (quotient, rest) = (magnitude / divisor, magnitude % divisor);
     let up = match (rest * 2).cmp(&divisor) {
-        std::cmp::Ordering::Less => false,
-        std::cmp::Ordering::Equal => quotient % 2 == 1,
-        std::cmp::Ordering::Greater => true,
+        Ordering::Less => false,
+        Ordering::Equal => quotient % 2 == 1,
+        Ordering::Greater => true,
     };
     Some(quotient + i128::from(up))
 }

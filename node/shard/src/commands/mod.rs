@@ -5,6 +5,8 @@
 
 pub(crate) mod bit_field;
 pub(crate) mod bits;
+pub(crate) mod bounded_counter;
+pub(crate) mod compare;
 pub(crate) mod counter;
 pub(crate) mod deadline;
 pub(crate) mod decimal;

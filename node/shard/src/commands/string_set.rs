@@ -2,6 +2,7 @@
 
 use predis_resp::{CommandId, Reply, WrongArity, parse_integer};
 
+use super::compare::Comparison;
 use super::deadline::{Deadline, Unit};
 use super::{bulk, ensure};
 use crate::arena::Place;
@@ -15,24 +16,24 @@ use crate::store::Store;
 struct SetOptions<'a> {
     nx: bool,
     xx: bool,
-    /// The value that the key must have, from IFEQ.
-    expected: Option<&'a [u8]>,
+    /// IFEQ, IFNE, IFDEQ or IFDNE, with its argument.
+    condition: Option<(Comparison, &'a [u8])>,
     get: bool,
     keep_ttl: bool,
     deadline: Option<Deadline<'a>>,
 }
 
 impl<'a> SetOptions<'a> {
-    /// Parses the options of SET. If an option is repeated, the last occurrence applies. NX, XX and IFEQ are mutually
-    /// exclusive, and so are EX, PX, EXAT, PXAT and KEEPTTL.
+    /// Parses the options of SET. If an option is repeated, the last occurrence applies. NX, XX and the comparisons are
+    /// mutually exclusive, and so are EX, PX, EXAT, PXAT and KEEPTTL.
     fn parse(options: &[&'a [u8]]) -> Result<SetOptions<'a>, CommandError> {
         let mut parsed = SetOptions::default();
         let mut rest = options.iter();
         while let Some(option) = rest.next() {
             let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
-            if is(b"NX") && !parsed.xx && parsed.expected.is_none() {
+            if is(b"NX") && !parsed.xx && parsed.condition.is_none() {
                 parsed.nx = true;
-            } else if is(b"XX") && !parsed.nx && parsed.expected.is_none() {
+            } else if is(b"XX") && !parsed.nx && parsed.condition.is_none() {
                 parsed.xx = true;
             } else if is(b"GET") {
                 parsed.get = true;
@@ -44,8 +45,12 @@ impl<'a> SetOptions<'a> {
             {
                 let argument = rest.next().ok_or(CommandError::Syntax)?;
                 parsed.deadline = Some(Deadline { unit, argument });
-            } else if is(b"IFEQ") && !parsed.nx && !parsed.xx {
-                parsed.expected = Some(rest.next().ok_or(CommandError::Syntax)?);
+            } else if let Some(comparison) = Comparison::named(option)
+                && !parsed.nx
+                && !parsed.xx
+                && parsed.condition.is_none_or(|(previous, _)| previous == comparison)
+            {
+                parsed.condition = Some((comparison, rest.next().ok_or(CommandError::Syntax)?));
             } else {
                 return Err(CommandError::Syntax);
             }
@@ -55,7 +60,7 @@ impl<'a> SetOptions<'a> {
 
     /// Returns true if the existing key must be looked up before it is overwritten.
     fn needs_lookup(&self) -> bool {
-        self.nx || self.xx || self.expected.is_some() || self.get || self.keep_ttl
+        self.nx || self.xx || self.condition.is_some() || self.get || self.keep_ttl
     }
 
     /// Returns true if NX or XX forbids the write. `found` is the place of the key, if it exists.
@@ -91,7 +96,7 @@ fn set_or_expire(store: &mut Store<'_>, key: Key<'_>, value: Arg<'_>, expire_at_
     store.set(key, value, expire_at_ms);
 }
 
-/// `SET key value [NX | XX | IFEQ value] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
+/// `SET key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] [expiry | KEEPTTL]`
 #[inline(always)]
 pub(crate) fn set(
     store: &mut Store<'_>,
@@ -121,10 +126,11 @@ fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
             // The reply must own the old value, because the key is overwritten before the reply is written.
             reply = bulk(store, found)?.into();
         }
-        let is_forbidden = match (options.expected, found) {
-            (Some(expected), Some(at)) => store.entry(at).string()? != expected,
-            (Some(_), None) => true,
-            (None, _) => options.forbids(found),
+        let is_forbidden = match options.condition {
+            Some((comparison, argument)) => {
+                !comparison.holds(found.map(|at| store.entry(at).string()).transpose()?, argument)?
+            }
+            None => options.forbids(found),
         };
         if is_forbidden {
             return Ok(if options.get { reply } else { Reply::Null.into() });
@@ -224,7 +230,7 @@ pub(crate) fn msetex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     let keys = store.prefetch(request.keys());
     ensure(!keys.is_empty(), "ERR wrong number of key-value pairs")?;
     let options = SetOptions::parse(request.command.options_after_pairs(request.args))?;
-    if options.get || options.expected.is_some() {
+    if options.get || options.condition.is_some() {
         return Err(CommandError::Syntax);
     }
     let expire_at_ms =

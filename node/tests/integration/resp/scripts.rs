@@ -23,7 +23,6 @@ async fn a_script_is_one_change_within_the_slot_of_its_keys() {
 async fn a_script_may_do_what_its_user_may() {
     let rig = Rig::new().await;
     let mut client = rig.client();
-    assert!(client.error("ACL SETUSER ann on ~some:* +@read").await.contains("'~some:*'"));
     assert_eq!(client.call("ACL SETUSER ann on >a-token-of-some-length ~* +@read").await, Reply::ok());
     agent::apply(&rig.serving, &rig.serving.meta.published());
     assert_eq!(client.call("AUTH ann a-token-of-some-length").await, Reply::ok());

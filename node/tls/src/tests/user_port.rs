@@ -19,6 +19,7 @@ fn settings(
         key_file: Some(path("redis.key")),
         ca_cert_file: Some(path("ca.crt")),
         auth_clients,
+        ..TlsSettings::default()
     }
 }
 

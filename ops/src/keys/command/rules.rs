@@ -63,6 +63,7 @@ pub(super) fn danger(spec: &CommandSpec) -> Option<&'static str> {
         ClientKill => "This closes connections of other clients.",
         ClientPause => "This suspends the commands of other clients.",
         ConfigSet => "This changes the configuration of a running server.",
+        ConfigRewrite => "This changes the server's configuration file.",
         ConfigResetstat => "This resets the node's statistics.",
         AclSetuser | AclDeluser | AclLoad | AclSave => "This changes who has access to the cluster.",
         _ => return None,
@@ -87,8 +88,16 @@ pub(super) fn is_sensitive(line: &str) -> bool {
     let line = line.to_ascii_lowercase();
     let mut words = line.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
     words.any(|word| {
-        matches!(word, "auth" | "auth2" | "setuser" | "requirepass" | "masterauth" | "primaryauth")
-            || word.contains("predis_")
+        matches!(
+            word,
+            "auth"
+                | "auth2"
+                | "setuser"
+                | "requirepass"
+                | "masterauth"
+                | "primaryauth"
+                | "sentinel-requirepass"
+        ) || word.contains("predis_")
     })
 }
 

@@ -10,7 +10,7 @@ use serde::Serialize;
 #[derive(Serialize)]
 pub(in crate::keys) struct CommandHelp {
     name: String,
-    /// The required arguments, as far as the table knows them.
+    /// The syntax of the arguments, such as `key [NX | XX]`.
     arguments: String,
     summary: &'static str,
     complexity: &'static str,
@@ -28,7 +28,7 @@ pub(in crate::keys) async fn table(_viewer: Viewer) -> Json<Vec<CommandHelp>> {
     let subcommands = predis_resp::commands().flat_map(|spec| spec.subcommands);
     let help = |spec: &'static CommandSpec| CommandHelp {
         name: rules::display_name(spec),
-        arguments: arguments(spec),
+        arguments: spec.usage(),
         summary: spec.summary,
         complexity: spec.complexity,
         role: spec.role.name(),
@@ -37,55 +37,4 @@ pub(in crate::keys) async fn table(_viewer: Viewer) -> Json<Vec<CommandHelp>> {
     let mut table: Vec<CommandHelp> = callable.chain(subcommands).map(help).collect();
     table.sort_by(|left, right| left.name.cmp(&right.name));
     Json(table)
-}
-
-/// Derives a command's arguments from its arity and the positions of its keys.
-fn arguments(spec: &CommandSpec) -> String {
-    let required = spec.arity.unsigned_abs() as usize;
-    let keys = spec.keys;
-    let last_key = if keys.last < 0 { required.saturating_add_signed(keys.last) } else { keys.last as usize };
-    let is_key = |index: usize| {
-        keys.first > 0
-            && (keys.first..=last_key).contains(&index)
-            && (index - keys.first).is_multiple_of(keys.step)
-    };
-    let name_words = spec.name.split('|').count();
-    let mut words: Vec<&str> =
-        (name_words..required).map(|index| if is_key(index) { "key" } else { "arg" }).collect();
-    if spec.arity < 0 {
-        match keys.last {
-            -1 if keys.step == 2 => words.push("[key arg ...]"),
-            ..0 => words.insert(last_key + 1 - name_words, "[key ...]"),
-            _ => words.push("[arg ...]"),
-        }
-    }
-    words.join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn arguments_follow_the_arity_and_the_keys() {
-        for (name, expected) in [
-            ("get", "key"),
-            ("set", "key arg [arg ...]"),
-            ("mget", "key [key ...]"),
-            ("mset", "key arg [key arg ...]"),
-            ("rename", "key key"),
-            ("blpop", "key [key ...] arg"),
-            ("memory|usage", "key [arg ...]"),
-            ("dbsize", ""),
-        ] {
-            assert_eq!(arguments(predis_resp::find(name.as_bytes()).unwrap()), expected, "{name}");
-        }
-    }
-
-    #[test]
-    fn every_command_with_fixed_keys_shows_one() {
-        for spec in predis_resp::commands().chain(predis_resp::commands().flat_map(|spec| spec.subcommands)) {
-            assert_eq!(arguments(spec).contains("key"), spec.keys.first > 0, "{}", spec.name);
-        }
-    }
 }

@@ -52,15 +52,18 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Stale])
         .tips(&["nondeterministic_output"]),
     CommandSpec::new(CommandId::ClusterKeyslot, 3, Group::Cluster, "3.0.0")
+        .syntax("key")
         .summary("Returns the hash slot of a key")
         .complexity("O(N), where N is the number of bytes of the key")
         .flags(&[Flag::Stale]),
     CommandSpec::new(CommandId::ClusterCountkeysinslot, 3, Group::Cluster, "3.0.0")
+        .syntax("slot:integer")
         .summary("Counts the node's keys in a slot")
         .complexity("O(1)")
         .flags(&[Flag::Stale])
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::ClusterGetkeysinslot, 4, Group::Cluster, "3.0.0")
+        .syntax("slot:integer count:integer")
         .summary("Lists the node's keys in a slot, up to a given number")
         .complexity("O(log(N)), where N is the number of keys requested")
         .flags(&[Flag::Stale])

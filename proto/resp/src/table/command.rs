@@ -19,28 +19,33 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::CommandInfo, -2, Group::Server, "2.8.13")
+        .syntax("[command-name...]")
         .summary("Describes the named commands, or all commands")
         .complexity("O(N), where N is the number of commands requested")
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection])
         .tips(&["nondeterministic_output_order"]),
     CommandSpec::new(CommandId::CommandDocs, -2, Group::Server, "7.0.0")
+        .syntax("[command-name...]")
         .summary("Returns the documentation of the named commands, or of all commands")
         .complexity("O(N), where N is the number of commands requested")
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection])
         .tips(&["nondeterministic_output_order"]),
     CommandSpec::new(CommandId::CommandGetkeys, -4, Group::Server, "2.8.13")
+        .syntax("command [arg...]")
         .summary("Extracts the keys from a command and its arguments")
         .complexity("O(N), where N is the number of arguments of the command")
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::CommandGetkeysandflags, -3, Group::Server, "7.0.0")
+        .syntax("command [arg...]")
         .summary("Extracts the keys and their access flags from a command and its arguments")
         .complexity("O(N), where N is the number of arguments of the command")
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::CommandList, -2, Group::Server, "7.0.0")
+        .syntax("[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]")
         .summary("Lists the command names")
         .complexity("O(N), where N is the number of commands")
         .flags(&[Flag::Loading, Flag::Stale])

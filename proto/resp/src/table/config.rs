@@ -12,10 +12,12 @@ pub(super) static COMMANDS: &[CommandSpec] =
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::ConfigGet, -3, Group::Server, "2.0.0")
+        .syntax("parameter...")
         .summary("Returns the parameters that match patterns")
         .complexity("O(N), where N is the number of parameters requested")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::ConfigSet, -4, Group::Server, "2.0.0")
+        .syntax("<parameter value>...")
         .summary("Sets parameters at run time")
         .complexity("O(N), where N is the number of parameters given")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])

@@ -17,6 +17,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::PredisTrace, 2, Group::Server, "0.1.0")
+        .syntax("traceparent")
         .summary("Attaches a W3C trace context to the next command on keys")
         .complexity("O(1)")
         .flags(&[Flag::Fast]),
@@ -24,6 +25,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
 
 static SLOWLOG: &[CommandSpec] = &[
     CommandSpec::new(CommandId::SlowlogGet, -2, Group::Server, "2.2.12")
+        .syntax("[count:integer]")
         .summary("Returns the latest entries of the slow log")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Loading, Flag::Stale]),
@@ -47,10 +49,12 @@ static LATENCY: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::LatencyHistogram, -2, Group::Server, "7.0.0")
+        .syntax("[command...]")
         .summary("Returns the cumulative latency distribution of commands")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::LatencyHistory, 3, Group::Server, "2.8.13")
+        .syntax("event")
         .summary("Lists the latency spikes of an event")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
@@ -59,6 +63,7 @@ static LATENCY: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::LatencyReset, -2, Group::Server, "2.8.13")
+        .syntax("[event...]")
         .summary("Clears the recorded latency spikes")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),

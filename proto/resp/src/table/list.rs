@@ -5,6 +5,7 @@ use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Movable, Ret
 /// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::Lpush, -3, Group::List, "1.0.0")
+        .syntax("key element...")
         .summary("Prepends elements to a list")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
@@ -12,6 +13,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Insert])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Rpush, -3, Group::List, "1.0.0")
+        .syntax("key element...")
         .summary("Appends elements to a list")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
@@ -19,6 +21,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Insert])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Lpushx, -3, Group::List, "2.2.0")
+        .syntax("key element...")
         .summary("Prepends elements to a list only if the list exists")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
@@ -26,6 +29,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Insert])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Rpushx, -3, Group::List, "2.2.0")
+        .syntax("key element...")
         .summary("Appends elements to a list only if the list exists")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
@@ -33,6 +37,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Insert])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Lpop, -2, Group::List, "1.0.0")
+        .syntax("key [count:integer]")
         .summary("Removes and returns the first elements of a list")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Fast])
@@ -40,6 +45,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Rpop, -2, Group::List, "1.0.0")
+        .syntax("key [count:integer]")
         .summary("Removes and returns the last elements of a list")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Fast])
@@ -47,18 +53,21 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Llen, 2, Group::List, "1.0.0")
+        .syntax("key")
         .summary("Returns the length of a list")
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::List])
         .key(1, &[KeyFlag::Ro]),
     CommandSpec::new(CommandId::Lindex, 3, Group::List, "1.0.0")
+        .syntax("key index:integer")
         .summary("Returns the element at an index")
         .complexity("O(log N)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::List])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Lset, 4, Group::List, "1.0.0")
+        .syntax("key index:integer element")
         .summary("Replaces the element at an index")
         .complexity("O(log N)")
         .flags(&[Flag::Write, Flag::Denyoom])
@@ -66,12 +75,14 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Update])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Lrange, 4, Group::List, "1.0.0")
+        .syntax("key start:integer stop:integer")
         .summary("Returns the elements between two indexes")
         .complexity("O(log N), and O(1) for each element")
         .flags(&[Flag::Readonly])
         .categories(&[Category::List])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Ltrim, 4, Group::List, "1.0.0")
+        .syntax("key start:integer stop:integer")
         .summary("Trims a list to the elements between two indexes")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write])
@@ -79,6 +90,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Delete])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Lrem, 4, Group::List, "1.0.0")
+        .syntax("key count:integer element")
         .summary("Removes the elements that equal a value")
         .complexity("O(N)")
         .flags(&[Flag::Write])
@@ -86,6 +98,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Delete])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Linsert, 5, Group::List, "2.2.0")
+        .syntax("key <BEFORE | AFTER> pivot element")
         .summary("Inserts an element before or after another")
         .complexity("O(N)")
         .flags(&[Flag::Write, Flag::Denyoom])
@@ -93,12 +106,14 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Insert])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Lpos, -3, Group::List, "6.0.6")
+        .syntax("key element [RANK rank:integer] [COUNT num-matches:integer] [MAXLEN len:integer]")
         .summary("Returns the indexes of the elements that equal a value")
         .complexity("O(N)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::List])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Lmove, 5, Group::List, "6.2.0")
+        .syntax("source:key destination:key <LEFT | RIGHT> <LEFT | RIGHT>")
         .summary("Pops an element from one list and pushes it to another")
         .complexity("O(log N)")
         .flags(&[Flag::Write, Flag::Denyoom])
@@ -107,6 +122,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(2, &[KeyFlag::Rw, KeyFlag::Insert])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Rpoplpush, 3, Group::List, "1.2.0")
+        .syntax("source:key destination:key")
         .summary("Pops the last element of one list and prepends it to another")
         .complexity("O(log N)")
         .flags(&[Flag::Write, Flag::Denyoom])
@@ -115,6 +131,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(2, &[KeyFlag::Rw, KeyFlag::Insert])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Lmpop, -4, Group::List, "7.0.0")
+        .syntax("numkeys:integer key... <LEFT | RIGHT> [COUNT count:integer]")
         .summary("Pops elements from the first non-empty list")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write])
@@ -122,6 +139,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .movable(Movable::Counted(1))
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Blpop, -3, Group::List, "2.0.0")
+        .syntax("key... timeout:double")
         .summary("Pops the first element of a list, blocking until there is one")
         .complexity("O(log N)")
         .flags(&[Flag::Write, Flag::Blocking])
@@ -129,6 +147,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .keys_between(1, -2, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Brpop, -3, Group::List, "2.0.0")
+        .syntax("key... timeout:double")
         .summary("Pops the last element of a list, blocking until there is one")
         .complexity("O(log N)")
         .flags(&[Flag::Write, Flag::Blocking])
@@ -136,6 +155,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .keys_between(1, -2, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Blmove, 6, Group::List, "6.2.0")
+        .syntax("source:key destination:key <LEFT | RIGHT> <LEFT | RIGHT> timeout:double")
         .summary("Pops an element from one list and pushes it to another, blocking until there is one")
         .complexity("O(log N)")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Blocking])
@@ -144,6 +164,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(2, &[KeyFlag::Rw, KeyFlag::Insert])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Brpoplpush, 4, Group::List, "2.2.0")
+        .syntax("source:key destination:key timeout:double")
         .summary("Pops the last element of one list and prepends it to another, blocking until there is one")
         .complexity("O(log N)")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Blocking])
@@ -152,6 +173,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(2, &[KeyFlag::Rw, KeyFlag::Insert])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Blmpop, -5, Group::List, "7.0.0")
+        .syntax("timeout:double numkeys:integer key... <LEFT | RIGHT> [COUNT count:integer]")
         .summary("Pops elements from the first non-empty list, blocking until there is one")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Blocking])

@@ -11,6 +11,7 @@ pub(super) static COMMANDS: &[CommandSpec] =
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::MemoryUsage, -3, Group::Server, "4.0.0")
+        .syntax("key [SAMPLES count:integer]")
         .summary("Estimates the memory usage of a key")
         .complexity("O(N), where N is the number of samples taken")
         .flags(&[Flag::Readonly])

@@ -22,6 +22,7 @@ mod object;
 mod partition;
 mod pubsub;
 mod script;
+mod sentinel;
 mod server;
 mod set;
 mod sorted_set;
@@ -56,6 +57,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     expire::COMMANDS,
     object::COMMANDS,
     cluster::COMMANDS,
+    sentinel::COMMANDS,
     transaction::COMMANDS,
     partition::COMMANDS,
 ];

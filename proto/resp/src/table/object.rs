@@ -11,6 +11,7 @@ pub(super) static COMMANDS: &[CommandSpec] =
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::ObjectEncoding, 3, Group::Generic, "2.2.3")
+        .syntax("key")
         .summary("Returns the name of a value's encoding")
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
@@ -18,6 +19,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .key(2, &[KeyFlag::Ro]),
     CommandSpec::new(CommandId::ObjectRefcount, 3, Group::Generic, "2.2.3")
+        .syntax("key")
         .summary("Returns the reference count of a value")
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
@@ -25,6 +27,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .key(2, &[KeyFlag::Ro]),
     CommandSpec::new(CommandId::ObjectIdletime, 3, Group::Generic, "2.2.3")
+        .syntax("key")
         .summary("Returns the seconds since a key was last accessed")
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
@@ -32,6 +35,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .key(2, &[KeyFlag::Ro]),
     CommandSpec::new(CommandId::ObjectFreq, 3, Group::Generic, "4.0.0")
+        .syntax("key")
         .summary("Returns a key's logarithmic access frequency counter")
         .complexity("O(1)")
         .flags(&[Flag::Readonly])

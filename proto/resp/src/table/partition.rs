@@ -20,6 +20,7 @@ pub(super) static COMMANDS: &[CommandSpec] =
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::PartitionAcks, -3, Group::Generic, LOCKS_SINCE)
+        .syntax("<REPLICATED | SYNCED> [<partition:integer epoch:integer sequence>...]")
         .summary("Counts the replicas that have acknowledged or synced the writes of some partitions")
         .complexity("O(1) for every partition")
         .flags(&[Flag::Noscript, Flag::Fast])
@@ -33,6 +34,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .role(Role::ReadOnly)
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::PartitionExec, -4, Group::Generic, SINCE)
+        .syntax("partition:integer numwatched:integer [<key version>...] [<numargs:integer arg...>...]")
         .summary("Executes commands atomically on one partition, unless a watched key has changed")
         .complexity("Depends on the commands")
         .flags(&[Flag::Noscript])
@@ -40,26 +42,31 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .role(Role::ReadOnly)
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::PartitionFlush, 3, Group::Generic, SINCE)
+        .syntax("partition:integer")
         .summary("Deletes the tenant's keys in one partition, in all databases")
         .complexity("O(N), where N is the number of keys of the partition")
         .flags(&[Flag::Write])
         .categories(&[Category::Keyspace, Category::Dangerous]),
     CommandSpec::new(CommandId::PartitionFlushdb, 3, Group::Generic, SINCE)
+        .syntax("partition:integer")
         .summary("Deletes the tenant's keys in one partition, in the selected database")
         .complexity("O(N), where N is the number of keys of the partition")
         .flags(&[Flag::Write])
         .categories(&[Category::Keyspace, Category::Dangerous]),
     CommandSpec::new(CommandId::PartitionKeys, 4, Group::Generic, SINCE)
+        .syntax("partition:integer pattern")
         .summary("Lists the keys in one partition that match a pattern")
         .complexity("O(N), where N is the number of keys of the partition")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace, Category::Dangerous]),
     CommandSpec::new(CommandId::PartitionLen, 3, Group::Generic, SINCE)
+        .syntax("partition:integer")
         .summary("Counts the keys in one partition")
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Keyspace]),
     CommandSpec::new(CommandId::PartitionLock, -2, Group::Generic, LOCKS_SINCE)
+        .syntax("[waitms:integer <numargs:integer arg...>...]")
         .summary("Locks the keys of a transaction across slots on this node")
         .complexity("O(1) for every key")
         .flags(&[Flag::Noscript])
@@ -67,6 +74,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .role(Role::ReadOnly)
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::PartitionRandomkey, 3, Group::Generic, SINCE)
+        .syntax("partition:integer")
         .summary("Returns a random key from one partition")
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
@@ -78,11 +86,13 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .categories(&[Category::Transaction])
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::PartitionScan, -4, Group::Generic, SINCE)
+        .syntax("partition:integer cursor:integer [MATCH pattern] [COUNT count:integer] [TYPE type]")
         .summary("Iterates over the keys in one partition")
         .complexity("O(1) for every call; O(N) for the whole iteration over N keys")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace]),
     CommandSpec::new(CommandId::PartitionWatch, -4, Group::Generic, SINCE)
+        .syntax("partition:integer key...")
         .summary("Returns a version that lets PARTITION EXEC detect changes to the given keys")
         .complexity("O(1) for every key")
         .flags(&[Flag::Noscript, Flag::Fast])

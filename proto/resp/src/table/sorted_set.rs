@@ -5,12 +5,14 @@ use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Movable, Ret
 /// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::Zadd, -4, Group::SortedSet, "1.2.0")
+        .syntax("key [NX | XX] [GT | LT] [CH] [INCR] <score:double member>...")
         .summary("Adds members to a sorted set, or updates their scores")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Rw, KeyFlag::Update]),
     CommandSpec::new(CommandId::Zincrby, 4, Group::SortedSet, "1.2.0")
+        .syntax("key increment:double member")
         .summary("Increments a member's score")
         .complexity("O(log N)")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
@@ -18,60 +20,70 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Zrem, -3, Group::SortedSet, "1.2.0")
+        .syntax("key member...")
         .summary("Removes members from a sorted set")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Rw, KeyFlag::Delete]),
     CommandSpec::new(CommandId::Zcard, 2, Group::SortedSet, "1.2.0")
+        .syntax("key")
         .summary("Counts the members of a sorted set")
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro]),
     CommandSpec::new(CommandId::Zscore, 3, Group::SortedSet, "1.2.0")
+        .syntax("key member")
         .summary("Returns a member's score")
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zmscore, -3, Group::SortedSet, "6.2.0")
+        .syntax("key member...")
         .summary("Returns the scores of several members")
         .complexity("O(1) for each element")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zrank, -3, Group::SortedSet, "2.0.0")
+        .syntax("key member [WITHSCORE]")
         .summary("Returns a member's rank by ascending score")
         .complexity("O(log N)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zrevrank, -3, Group::SortedSet, "2.0.0")
+        .syntax("key member [WITHSCORE]")
         .summary("Returns a member's rank by descending score")
         .complexity("O(log N)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zcount, 4, Group::SortedSet, "2.0.0")
+        .syntax("key min:double max:double")
         .summary("Counts the members in a score range")
         .complexity("O(log N)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zlexcount, 4, Group::SortedSet, "2.8.9")
+        .syntax("key min max")
         .summary("Counts the members in a lexicographical range")
         .complexity("O(log N)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zrange, -4, Group::SortedSet, "1.2.0")
+        .syntax("key start stop [BYSCORE | BYLEX] [REV] [LIMIT <offset:integer count:integer>] [WITHSCORES]")
         .summary("Returns the members in a rank, score or lexicographical range")
         .complexity("O(log N), and O(1) for each element")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zrangestore, -5, Group::SortedSet, "6.2.0")
+        .syntax("dst:key src:key min max [BYSCORE | BYLEX] [REV] [LIMIT <offset:integer count:integer>]")
         .summary("Stores the members in a rank, score or lexicographical range")
         .complexity("O(log N), and O(1) for each element")
         .flags(&[Flag::Write, Flag::Denyoom])
@@ -80,36 +92,42 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(2, &[KeyFlag::Ro, KeyFlag::Access])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Zrevrange, -4, Group::SortedSet, "1.2.0")
+        .syntax("key start:integer stop:integer [WITHSCORES]")
         .summary("Returns the members in a rank range, in descending order")
         .complexity("O(log N), and O(1) for each element")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zrangebyscore, -4, Group::SortedSet, "1.0.5")
+        .syntax("key min:double max:double [WITHSCORES] [LIMIT <offset:integer count:integer>]")
         .summary("Returns the members in a score range")
         .complexity("O(log N), and O(1) for each element")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zrevrangebyscore, -4, Group::SortedSet, "2.2.0")
+        .syntax("key max:double min:double [WITHSCORES] [LIMIT <offset:integer count:integer>]")
         .summary("Returns the members in a score range, in descending order")
         .complexity("O(log N), and O(1) for each element")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zrangebylex, -4, Group::SortedSet, "2.8.9")
+        .syntax("key min max [LIMIT <offset:integer count:integer>]")
         .summary("Returns the members in a lexicographical range")
         .complexity("O(log N), and O(1) for each element")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zrevrangebylex, -4, Group::SortedSet, "2.8.9")
+        .syntax("key max min [LIMIT <offset:integer count:integer>]")
         .summary("Returns the members in a lexicographical range, in descending order")
         .complexity("O(log N), and O(1) for each element")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Zremrangebyrank, 4, Group::SortedSet, "2.0.0")
+        .syntax("key start:integer stop:integer")
         .summary("Removes the members in a rank range")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write])
@@ -117,18 +135,21 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Delete])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Zremrangebyscore, 4, Group::SortedSet, "1.2.0")
+        .syntax("key min:double max:double")
         .summary("Removes the members in a score range")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Rw, KeyFlag::Delete]),
     CommandSpec::new(CommandId::Zremrangebylex, 4, Group::SortedSet, "2.8.9")
+        .syntax("key min max")
         .summary("Removes the members in a lexicographical range")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write])
         .categories(&[Category::Sortedset])
         .key(1, &[KeyFlag::Rw, KeyFlag::Delete]),
     CommandSpec::new(CommandId::Zpopmin, -2, Group::SortedSet, "5.0.0")
+        .syntax("key [count:integer]")
         .summary("Removes and returns the members with the lowest scores")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Fast])
@@ -136,6 +157,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Zpopmax, -2, Group::SortedSet, "5.0.0")
+        .syntax("key [count:integer]")
         .summary("Removes and returns the members with the highest scores")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Fast])
@@ -143,6 +165,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Zmpop, -4, Group::SortedSet, "7.0.0")
+        .syntax("numkeys:integer key... <MIN | MAX> [COUNT count:integer]")
         .summary("Pops members from the first non-empty sorted set")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write])
@@ -150,6 +173,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .movable(Movable::Counted(1))
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Bzpopmin, -3, Group::SortedSet, "5.0.0")
+        .syntax("key... timeout:double")
         .summary("Pops the member with the lowest score, blocking until there is one")
         .complexity("O(log N)")
         .flags(&[Flag::Write, Flag::Blocking, Flag::Fast])
@@ -157,6 +181,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .keys_between(1, -2, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Bzpopmax, -3, Group::SortedSet, "5.0.0")
+        .syntax("key... timeout:double")
         .summary("Pops the member with the highest score, blocking until there is one")
         .complexity("O(log N)")
         .flags(&[Flag::Write, Flag::Blocking, Flag::Fast])
@@ -164,6 +189,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .keys_between(1, -2, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Bzmpop, -5, Group::SortedSet, "7.0.0")
+        .syntax("timeout:double numkeys:integer key... <MIN | MAX> [COUNT count:integer]")
         .summary("Pops members from the first non-empty sorted set, blocking until there is one")
         .complexity("O(log N) for each element")
         .flags(&[Flag::Write, Flag::Blocking])
@@ -171,6 +197,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .movable(Movable::Counted(2))
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Zrandmember, -2, Group::SortedSet, "6.2.0")
+        .syntax("key [count:integer [WITHSCORES]]")
         .summary("Returns random members of a sorted set")
         .complexity("O(1) for each element")
         .flags(&[Flag::Readonly])
@@ -178,6 +205,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .tips(&["nondeterministic_output"]),
     CommandSpec::new(CommandId::Zscan, -3, Group::SortedSet, "2.8.0")
+        .syntax("key cursor:integer [MATCH pattern] [COUNT count:integer]")
         .summary("Iterates over the members of a sorted set")
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
@@ -185,24 +213,37 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .tips(&["nondeterministic_output"]),
     CommandSpec::new(CommandId::Zunion, -3, Group::SortedSet, "6.2.0")
+        .syntax(
+            "numkeys:integer key... [WEIGHTS weight:double...] [AGGREGATE <SUM | MIN | MAX | COUNT>] \
+             [WITHSCORES]",
+        )
         .summary("Returns the union of sorted sets")
         .complexity("O(N log N)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Sortedset])
         .movable(Movable::Counted(1)),
     CommandSpec::new(CommandId::Zinter, -3, Group::SortedSet, "6.2.0")
+        .syntax(
+            "numkeys:integer key... [WEIGHTS weight:double...] [AGGREGATE <SUM | MIN | MAX | COUNT>] \
+             [WITHSCORES]",
+        )
         .summary("Returns the intersection of sorted sets")
         .complexity("O(N log N)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Sortedset])
         .movable(Movable::Counted(1)),
     CommandSpec::new(CommandId::Zdiff, -3, Group::SortedSet, "6.2.0")
+        .syntax("numkeys:integer key... [WITHSCORES]")
         .summary("Returns the difference between the first sorted set and the others")
         .complexity("O(N log N)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Sortedset])
         .movable(Movable::Counted(1)),
     CommandSpec::new(CommandId::Zunionstore, -4, Group::SortedSet, "2.0.0")
+        .syntax(
+            "destination:key numkeys:integer key... [WEIGHTS weight:double...] [AGGREGATE <SUM | MIN | MAX \
+             | COUNT>]",
+        )
         .summary("Stores the union of sorted sets")
         .complexity("O(N log N)")
         .flags(&[Flag::Write, Flag::Denyoom])
@@ -211,6 +252,10 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .movable(Movable::Counted(2))
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Zinterstore, -4, Group::SortedSet, "2.0.0")
+        .syntax(
+            "destination:key numkeys:integer key... [WEIGHTS weight:double...] [AGGREGATE <SUM | MIN | MAX \
+             | COUNT>]",
+        )
         .summary("Stores the intersection of sorted sets")
         .complexity("O(N log N)")
         .flags(&[Flag::Write, Flag::Denyoom])
@@ -219,6 +264,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .movable(Movable::Counted(2))
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Zdiffstore, -4, Group::SortedSet, "6.2.0")
+        .syntax("destination:key numkeys:integer key...")
         .summary("Stores the difference between the first sorted set and the others")
         .complexity("O(N log N)")
         .flags(&[Flag::Write, Flag::Denyoom])
@@ -227,6 +273,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .movable(Movable::Counted(2))
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Zintercard, -3, Group::SortedSet, "7.0.0")
+        .syntax("numkeys:integer key... [LIMIT limit:integer]")
         .summary("Counts the members in the intersection of sorted sets")
         .complexity("O(N)")
         .flags(&[Flag::Readonly])

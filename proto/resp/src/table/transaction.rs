@@ -21,6 +21,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale, Flag::Fast, Flag::AllowBusy])
         .categories(&[Category::Transaction]),
     CommandSpec::new(CommandId::Watch, -2, Group::Transactions, "2.2.0")
+        .syntax("key...")
         .summary("Watches keys, so that the next transaction is aborted if any of them changes")
         .complexity("O(1) for every key")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale, Flag::Fast, Flag::AllowBusy])

@@ -22,6 +22,16 @@ impl<R: EntryStore> PrimaryStream<R> {
         self.peers.values().filter(|peer| peer.stage == Stage::Streaming && peer.matched >= at).count()
     }
 
+    /// Returns the number of streaming replicas that have not left an entry unacknowledged for longer than `max_lag_us`.
+    pub fn replicas_within(&self, max_lag_us: u64, now: u64) -> usize {
+        let streaming = self.peers.values().filter(|peer| peer.stage == Stage::Streaming);
+        streaming
+            .filter(|peer| {
+                peer.awaiting_ack_since.is_none_or(|since| now.saturating_sub(since) <= max_lag_us)
+            })
+            .count()
+    }
+
     /// Returns true if commits wait for `replica` because it is about to join the in-sync set.
     pub fn is_joining(&self, replica: Replica) -> bool {
         self.peers.get(&replica).is_some_and(|peer| peer.is_joining)

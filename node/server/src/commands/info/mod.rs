@@ -4,9 +4,11 @@
 //! value of zero or none, only if clients look for that field.
 
 mod device;
+mod memory;
 mod node;
 mod other_nodes;
 mod persistence;
+mod sentinel;
 mod shadows;
 mod statistics;
 
@@ -61,7 +63,7 @@ static SECTIONS: [Section; 14] = [
         name: "memory",
         heading: "Memory",
         is_default: true,
-        write: Writer::Combined(node::memory),
+        write: Writer::Combined(memory::write),
     },
     Section {
         needs_cluster_scope: false,
@@ -142,6 +144,15 @@ static SECTIONS: [Section; 14] = [
     },
 ];
 
+/// The section that follows `server` at `sentinel-port`, in place of all others.
+static SENTINEL: Section = Section {
+    needs_cluster_scope: false,
+    name: "sentinel",
+    heading: "Sentinel",
+    is_default: true,
+    write: Writer::Local(sentinel::write),
+};
+
 /// The `name:value` lines of one section.
 #[derive(Default)]
 struct Fields(String);
@@ -169,6 +180,12 @@ pub(crate) fn run_on_this_node(request: &Request<'_>) -> Reply {
 /// Returns the sections that the client has asked for and may see.
 fn requested_sections(request: &Request<'_>) -> Vec<&'static Section> {
     let names = &request.args[1..];
+    if request.session.is_on_sentinel_port {
+        return [&SECTIONS[0], &SENTINEL]
+            .into_iter()
+            .filter(|section| is_requested(section, names))
+            .collect();
+    }
     let has_cluster_scope = request.has_cluster_scope();
     SECTIONS
         .iter()

@@ -1,11 +1,12 @@
-//! The INFO sections on the node's state: server, clients, memory, replication, cpu and cluster.
+//! The INFO sections on the node's state: server, clients, replication, cpu and cluster.
 
-use super::{Fields, OtherNodes, Request, human_size};
+use super::{Fields, OtherNodes, Request};
 use crate::commands::{cluster, connection, parameters, replication};
 use crate::process;
-use crate::session::ListenerKind;
+use crate::session::{BufferUsage, ListenerKind};
 use predis_script::REDIS_VERSION;
 use predis_types::mix64;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
@@ -20,7 +21,7 @@ pub(super) fn server(request: &Request<'_>, fields: &mut Fields) {
     // A script that another node's proxy has forwarded sees the same mode as its client.
     let listener =
         if request.session.serves_proxy_client() { ListenerKind::Proxy } else { ListenerKind::Cluster };
-    fields.put("redis_mode", connection::server_mode(listener));
+    fields.put("redis_mode", connection::server_mode(request, listener));
     fields.put("os", std::env::consts::OS);
     fields.put("arch_bits", usize::BITS);
     fields.put("process_id", std::process::id());
@@ -32,7 +33,11 @@ pub(super) fn server(request: &Request<'_>, fields: &mut Fields) {
     fields.put("node_name", &context.name);
     fields.put("node_id", context.node());
     fields.put("incarnation", context.identity.incarnation);
-    if context.is_standalone() && request.has_cluster_scope() {
+    if let Some(standalone) = context.standalone.as_ref().filter(|_| request.has_cluster_scope()) {
+        fields.put(
+            "config_file",
+            standalone.config_file.as_ref().map(|config| config.file.to_string()).unwrap_or_default(),
+        );
         fields.put("predis_admin_addr", parameters::current_value(request, predis_settings::ADMIN_ADDR));
     }
 }
@@ -64,38 +69,14 @@ pub(super) fn clients(request: &Request<'_>, fields: &mut Fields) {
         blocking_keys(|spec| spec.id == predis_resp::CommandId::Xreadgroup),
     );
     fields.put("pubsub_clients", sessions.iter().filter(|session| session.client_type() == "pubsub").count());
+    let largest = |buffer: fn(&BufferUsage) -> &AtomicU64| {
+        sessions.iter().map(|session| buffer(&session.buffered).load(Relaxed)).max().unwrap_or(0)
+    };
+    fields.put("client_recent_max_input_buffer", largest(|usage| &usage.query));
+    fields.put("client_recent_max_output_buffer", largest(|usage| &usage.output));
     if request.has_cluster_scope() {
         fields.put("tracking_clients", request.server.context.tracking.client_count());
     }
-}
-
-/// Writes the `memory` section for the client's tenant.
-pub(super) fn memory(request: &Request<'_>, others: &OtherNodes, fields: &mut Fields) {
-    let budget = request.server.context.engine.memory.budget(request.session.tenant());
-    // Replicas count as used memory, because the limit covers both primaries and replicas.
-    let replica_bytes = budget.map_or(0, |budget| budget.replica_bytes);
-    let used_here = replica_bytes + budget.map_or(0, |budget| budget.used_bytes);
-    let used = others.primary.map_or(used_here, |primary| primary.used_bytes);
-    let limit = budget.and_then(|budget| budget.total_bytes).unwrap_or(0);
-    fields.put("used_memory", used);
-    fields.put("used_memory_human", human_size(used));
-    fields.put("used_memory_dataset", used);
-    fields.put("used_memory_copies", replica_bytes);
-    if request.has_cluster_scope()
-        && let Some(resident) = process::resident_bytes()
-    {
-        fields.put("used_memory_rss", resident);
-        fields.put("used_memory_rss_human", human_size(resident));
-    }
-    fields.put("number_of_cached_scripts", request.server.scripts.count(request.session.tenant()));
-    // Predis has no lazy-free thread: the task that removes a key also frees it.
-    for name in ["lazyfree_pending_objects", "lazyfreed_objects", "mem_not_counted_for_evict"] {
-        fields.put(name, 0);
-    }
-    fields.put("maxmemory", limit);
-    fields.put("maxmemory_human", human_size(limit));
-    fields.put("maxmemory_copies", budget.and_then(|budget| budget.replica_limit_bytes).unwrap_or(0));
-    fields.put("maxmemory_policy", parameters::policy_name(request));
 }
 
 /// Writes the `replication` section.
@@ -112,11 +93,21 @@ pub(super) fn replication(request: &Request<'_>, others: &OtherNodes, fields: &m
             fields.put(name, value);
         }
         fields.put("slave_read_only", 1);
+    } else if let Some(primary) = request.server.primary_for_replica_client(request.session) {
+        fields.put("role", "slave");
+        fields.put("master_host", primary.host);
+        fields.put("master_port", primary.port);
+        fields.put("master_link_status", "up");
+        // A replica forwards writes.
+        fields.put("slave_read_only", 0);
     } else {
         fields.put("role", "master");
     }
     let (redis_replicas, feed_offset) = replication::replicas_and_offset(request);
     fields.put("connected_slaves", engine.replication.replica_count() + redis_replicas.len());
+    if let Some((good, _)) = request.server.good_and_required_replicas() {
+        fields.put("min_slaves_good_slaves", good);
+    }
     for (index, replica) in redis_replicas.iter().enumerate() {
         let (ip, port, offset) = (replica.addr.ip(), replica.addr.port(), replica.offset);
         let state = if replica.is_online { "online" } else { "send_bulk" };

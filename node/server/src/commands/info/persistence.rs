@@ -2,6 +2,7 @@
 
 use super::{Fields, Request};
 use crate::append_log;
+use crate::snapshots::SnapshotTimes;
 use predis_engine::{LoadProgress, LogStatus};
 
 /// Writes the `persistence` section.
@@ -15,6 +16,13 @@ pub(super) fn write(request: &Request<'_>, fields: &mut Fields) {
     fields.put("rdb_bgsave_in_progress", u8::from(status.is_in_progress));
     fields.put("rdb_last_save_time", status.last_save_s);
     fields.put("rdb_last_bgsave_status", outcome(status.has_failed));
+    let SnapshotTimes { succeeded, started_us, last_duration_us } = status.times;
+    fields.put("rdb_saves", succeeded);
+    fields.put("rdb_last_bgsave_time_sec", seconds(last_duration_us));
+    fields.put(
+        "rdb_current_bgsave_time_sec",
+        seconds(started_us.map(|us| context.clock.mono_us().saturating_sub(us))),
+    );
     if let Some(effects) = effects {
         fields.put("rdb_changes_since_last_save", effects.saturating_sub(status.effects_at_last_save));
     }
@@ -34,13 +42,16 @@ pub(super) fn write(request: &Request<'_>, fields: &mut Fields) {
     }
 }
 
+fn seconds(duration_us: Option<u64>) -> i64 {
+    duration_us.map_or(-1, |us| (us / 1_000_000) as i64)
+}
+
 fn outcome(has_failed: bool) -> &'static str {
     if has_failed { "err" } else { "ok" }
 }
 
 /// Writes the fields that Redis has even while the log is off. `now_us` is a time of the monotonic clock.
 fn log_state(log: &LogStatus, now_us: u64, fields: &mut Fields) {
-    let seconds = |duration_us: Option<u64>| duration_us.map_or(-1, |us| (us / 1_000_000) as i64);
     let running_us = log.compaction_started_us.map_or(0, |started_us| now_us.saturating_sub(started_us));
     fields.put("aof_enabled", u8::from(log.is_enabled));
     fields.put("aof_rewrite_in_progress", u8::from(log.is_compacting));

@@ -14,11 +14,13 @@ use crate::types::Kind;
 struct Source<'a> {
     fields: Fields<'a>,
     weight: f64,
+    /// Whether every score counts as 1, as under AGGREGATE COUNT.
+    ignores_scores: bool,
 }
 
 impl<'a> Source<'a> {
     fn weigh(self, value: &[u8]) -> f64 {
-        self.weight * if value.is_empty() { 1.0 } else { score(value) }
+        self.weight * if value.is_empty() || self.ignores_scores { 1.0 } else { score(value) }
     }
 
     fn members(self) -> impl Iterator<Item = Scored<'a>> {
@@ -50,8 +52,10 @@ fn options(id: CommandId, mut args: &[&[u8]], sources: &mut [Source<'_>]) -> Res
                 }
             }
             b"AGGREGATE" if weighs => {
-                options.aggregate = match &*word(next(&mut args)?) {
-                    b"SUM" => sum,
+                let name = &*word(next(&mut args)?);
+                sources.iter_mut().for_each(|source| source.ignores_scores = name == b"COUNT");
+                options.aggregate = match name {
+                    b"SUM" | b"COUNT" => sum,
                     b"MIN" => f64::min,
                     b"MAX" => f64::max,
                     _ => return Err(CommandError::Syntax),
@@ -105,7 +109,7 @@ fn combine(
     Ok((members, work))
 }
 
-/// `[destination] numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES] [LIMIT limit]`
+/// `[destination] numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES] [LIMIT limit]`
 pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (id, stores) = (request.command.id, request.command.flags.contains(Flag::Write));
     let mut args = &request.args[1 + usize::from(stores)..];
@@ -121,7 +125,7 @@ pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     for entry in places.into_iter().map(|at| at.map(|at| store.keyspace.entry(at))) {
         let fields =
             entry.map_or(Ok(Fields::NONE), |entry| entry.fields(ZSET).or(entry.fields(Kind::SET)))?;
-        sources.push(Source { fields, weight: 1.0 });
+        sources.push(Source { fields, weight: 1.0, ignores_scores: false });
     }
     let Options { aggregate, with_scores, limit } = options(id, args, &mut sources)?;
     let (members, work) = combine(id, sources, aggregate)?;

@@ -58,12 +58,13 @@ impl<'a> Claim<'a> {
         if entry.is_none() {
             self.edit.pending(self.group, old, None);
             self.deleted.push(say_id(id));
-        } else if old
-            .map_or(self.forces, |old| self.now_ms.saturating_sub(old.delivered_ms) >= self.least_idle_ms)
-        {
-            let deliveries = self
-                .deliveries
-                .unwrap_or(old.map_or(1, |old| old.deliveries).saturating_add((!self.says_ids).into()));
+        } else if old.map_or(self.forces, |old| old.is_idle(self.now_ms, self.least_idle_ms)) {
+            let deliveries = self.deliveries.unwrap_or(match (old, self.says_ids) {
+                (Some(old), true) => old.deliveries,
+                (Some(old), false) => old.next_delivery(),
+                (None, true) => 1,
+                (None, false) => 2,
+            });
             self.edit.pending(
                 self.group,
                 old,

@@ -1,14 +1,15 @@
-//! XADD, XTRIM, XDEL, XRANGE, XREVRANGE, XSETID.
+//! XADD, XTRIM, XRANGE, XREVRANGE, XSETID.
 
 use std::ops::Range;
 
 use super::Stream;
 use predis_resp::{CommandId, Reply, WrongArity};
 
+use super::deletion::{Readers, References};
 use super::layout::{ALL, Edit, Head, Id, id_of};
-use super::{STREAM, existing, id_text, lookup, parse_id, parse_ids, parse_range, read, say_entries};
+use super::{STREAM, existing, id_text, lookup, parse_id, parse_range, read, say_entries};
 use crate::collection::{Limit, new_edit};
-use crate::commands::{ensure, integer, length, next, word};
+use crate::commands::{ensure, integer, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
 use crate::responder::{ReplyRef, Responder};
@@ -29,6 +30,7 @@ struct Options {
     is_rough: bool,
     limit: Option<usize>,
     must_exist: bool,
+    references: Option<References>,
 }
 
 fn size(text: &[u8], rule: &'static str) -> Result<usize, CommandError> {
@@ -36,14 +38,16 @@ fn size(text: &[u8], rule: &'static str) -> Result<usize, CommandError> {
 }
 
 impl Options {
-    /// Takes `[NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]]` from the front of arguments.
+    /// Takes `[NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT count]]` from the front of arguments.
     fn take(args: &mut &[&[u8]]) -> Result<Options, CommandError> {
         let mut options = Options::default();
-        while let [option @ [b'A'..=b'z', ..], rest @ ..] = *args
-            && !rest.is_empty()
-        {
+        while let [option @ [b'A'..=b'z', ..], rest @ ..] = *args {
             let (option, mut rest) = (&*word(option), rest);
             match option {
+                _ if options.references.is_none() && References::named(option).is_some() => {
+                    options.references = References::named(option)
+                }
+                _ if rest.is_empty() => break,
                 b"MAXLEN" | b"MINID" => {
                     ensure(
                         options.keep.is_none(),
@@ -102,16 +106,64 @@ impl Options {
         let stream = lookup(store, request)?;
         let all = stream.entries(ALL);
         let mut count = self.excess(stream, &all);
+        if self.is_rough && self.limit != Some(0) {
+            count = count.min(self.limit.unwrap_or(100 * batch));
+        }
+        if self.references == Some(References::Respect) {
+            return self.trim_acknowledged(store, request, count);
+        }
         if self.is_rough && count > 0 {
-            count = if self.limit == Some(0) { count } else { count.min(self.limit.unwrap_or(100 * batch)) };
             // Batches are counted from the first entry that was ever added.
             let gone = (added as usize).saturating_sub(all.len()) % batch;
             if count < all.len() {
                 count = count.saturating_sub((gone + count) % batch);
             }
         }
-        store.remove_ranks(request.key(), STREAM, [0..0, all.start..all.start + count])
+        let ranks = all.start..all.start + count;
+        let pending_edit = match self.references {
+            Some(References::Delete) => forget_pending(stream, ranks.clone()),
+            _ => Edit::default(),
+        };
+        let removed = store.remove_ranks(request.key(), STREAM, [0..0, ranks])?;
+        store.commit_edit(request.key(), STREAM, &pending_edit.0);
+        Ok(removed)
     }
+
+    /// Removes up to `count` of the oldest entries that no group refers to. Returns how many were removed.
+    fn trim_acknowledged(
+        &self,
+        store: &mut Store<'_>,
+        request: &Request<'_>,
+        count: usize,
+    ) -> Result<i64, CommandError> {
+        let limit = store.limits().change(STREAM);
+        let stream = lookup(store, request)?;
+        let readers = Readers::of(stream);
+        let mut edit = Edit::default();
+        let mut removed = 0;
+        let ids = stream.0.range(stream.entries(0..=readers.read_by_all)).map(id_of);
+        let ids = ids.take_while(|id| !matches!(self.keep, Some(Keep::From(first)) if *id >= first));
+        // One more than the limit is enough to have the trim rejected.
+        for id in
+            ids.filter(|id| !readers.refer_to(*id, None)).take(count.min(limit.fields.saturating_add(1)))
+        {
+            edit.remove_entry(id);
+            removed += 1;
+        }
+        store.commit_removal(request.key(), STREAM, &edit.0, removed)
+    }
+}
+
+/// Returns the edit that removes the entries of these ranks from the pending entries of all groups.
+fn forget_pending(stream: Stream<'_>, ranks: Range<usize>) -> Edit {
+    let mut edit = Edit::default();
+    let Some(last) = stream.0.take(ranks, 1, true).pop().map(id_of) else { return edit };
+    for (group, _) in stream.groups() {
+        let trimmed =
+            stream.all_pending(group, None, 0..=last).filter(|pending| stream.entry(pending.id).is_some());
+        trimmed.for_each(|pending| edit.pending(group, Some(pending), None));
+    }
+    edit
 }
 
 /// About how many entries an XADD or XTRIM would remove.
@@ -188,7 +240,7 @@ fn is_full(stream: Stream<'_>, entry_bytes: usize, limit: Limit) -> bool {
     has_most_entries || stream.0.cost() + entry_bytes as u64 > limit.bytes
 }
 
-/// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count]`
+/// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]`
 pub(crate) fn trim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let mut args = &request.args[2..];
     let options = Options::take(&mut args)?;
@@ -198,19 +250,6 @@ pub(crate) fn trim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     }
     let added = lookup(store, request)?.head().added;
     options.trim(store, request, added).map(Reply::Integer)
-}
-
-/// `XDEL key id [id ...]`
-pub(crate) fn delete(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let Ok(stream) = existing(lookup(store, request)?) else { return Ok(Reply::Integer(0)) };
-    let (mut ids, head, mut edit) = (parse_ids(&request.args[2..])?, stream.head(), Edit::default());
-    ids.retain(|id| stream.entry(*id).is_some());
-    if let Some(highest) = ids.last() {
-        edit.head(Head { max_deleted: head.max_deleted.max(*highest), ..head });
-        ids.iter().for_each(|id| edit.remove_entry(*id));
-    }
-    store.commit_edit(request.key(), STREAM, &edit.0);
-    Ok(length(ids.len()).into())
 }
 
 /// `XRANGE key start end [COUNT count]`, `XREVRANGE key end start [COUNT count]`

@@ -113,12 +113,17 @@ pub(crate) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     if let Err(error) = find_group(stream, request, request.args[2], group) {
         return consumer.map_or(Ok(Reply::Integer(0)), |_| Err(error));
     }
+    if consumer.is_some_and(|name| stream.consumer(group, name).is_none()) {
+        return Ok(Reply::Integer(0));
+    }
     let pending_count = stream.pending_count(group, consumer);
     // Each pending entry is two fields.
     Limit { fields: limit.fields / 2, ..limit }.ensure_count(pending_count)?;
     let said = consumer.map_or(1, |_| pending_count);
     stream.all_pending(group, consumer, ALL).for_each(|pending| edit.pending(group, Some(pending), None));
-    for (name, _) in stream.consumers(group).filter(|(name, _)| consumer.is_none_or(|one| one == *name)) {
+    for (name, _) in
+        stream.stored_consumers(group).filter(|(name, _)| consumer.is_none_or(|one| one == *name))
+    {
         edit.consumer(group, name, None);
     }
     if consumer.is_none() {

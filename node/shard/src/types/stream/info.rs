@@ -37,10 +37,12 @@ fn full_group(stream: Stream<'_>, (name, group): (&[u8], Group), count: usize) -
                     .collect(),
             )
         });
-        [
-            ("pel-count", length(stream.pending_count(name, consumer)).into()),
-            ("pending", Reply::Array(all.collect())),
-        ]
+        let released =
+            consumer.is_none().then(|| ("nacked-count", length(stream.released_count(name)).into()));
+        [("pel-count", length(stream.pending_count(name, consumer)).into())]
+            .into_iter()
+            .chain(released)
+            .chain([("pending", Reply::Array(all.collect()))])
     };
     let consumers = stream.consumers(name).map(|(name, consumer)| {
         let active = consumer.active_ms.map_or(Reply::Integer(-1), number);
@@ -167,11 +169,18 @@ pub(crate) fn pending(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
     let (now_ms, stream, group) = (store.activity_ms(), read(store, request)?, request.args[2]);
     find_group(stream, request, request.args[1], group)?;
     let Some((count, ids)) = asked else { return Ok(summary(stream, group)) };
-    let said = stream.all_pending(group, args.get(3).copied(), ids).filter_map(|one| {
-        let idle_ms =
-            Some(now_ms.saturating_sub(one.delivered_ms)).filter(|idle_ms| *idle_ms >= least_idle_ms)?;
-        Some(Reply::Array(vec![say_id(one.id), bulk(one.consumer), number(idle_ms), number(one.deliveries)]))
-    });
+    let consumer = args.get(3).copied();
+    let said = stream
+        .all_pending(group, consumer, ids)
+        .filter(|one| one.is_idle(now_ms, least_idle_ms) && !(consumer.is_some() && one.is_released()))
+        .map(|one| {
+            let idle = if one.is_released() {
+                Reply::Integer(-1)
+            } else {
+                number(now_ms.saturating_sub(one.delivered_ms))
+            };
+            Reply::Array(vec![say_id(one.id), bulk(one.consumer), idle, number(one.deliveries)])
+        });
     let said: Vec<Reply> = said.take(count.min(limit.fields + 1)).collect();
     limit.ensure_count(said.len())?;
     Ok(Reply::Array(said))

@@ -9,6 +9,9 @@
 //!   5 group consumer id   the same, found by its consumer
 //!   id                    an entry: 1 and its values if it has the usual names, else 0 and names and values in turn
 //! ```
+//!
+//! An entry that XNACK has released is pending, with the delivery time 0, for a placeholder consumer that has no name and was
+//! never seen. Whatever does not know about releases, such as an older Redis, then lets any consumer claim it at once.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -21,6 +24,8 @@ use crate::types::ordinal::{Encoded, Short, encode, put, take};
 pub(super) type Id = u128;
 
 pub(super) const ALL: RangeInclusive<Id> = 0..=Id::MAX;
+
+pub(super) const MAX_DELIVERIES: u64 = i64::MAX as u64;
 
 const HEAD: [u8; 1] = [0];
 const NAMES: [u8; 1] = [1];
@@ -55,6 +60,35 @@ pub(super) struct Pending<'a> {
     pub(super) delivered_ms: u64,
     pub(super) deliveries: u64,
     pub(super) consumer: &'a [u8],
+}
+
+impl Consumer {
+    /// The consumer that owns the released entries, under the empty name.
+    pub(super) const PLACEHOLDER: Consumer = Consumer { seen_ms: 0, active_ms: None };
+
+    fn is_placeholder(self, name: &[u8]) -> bool {
+        name.is_empty() && self.seen_ms == 0
+    }
+}
+
+impl Pending<'_> {
+    pub(super) fn released(id: Id, deliveries: u64) -> Pending<'static> {
+        Pending { id, delivered_ms: 0, deliveries, consumer: b"" }
+    }
+
+    pub(super) fn is_released(self) -> bool {
+        self.consumer.is_empty() && self.delivered_ms == 0
+    }
+
+    /// Returns true if the entry was released, or delivered at least `min_idle_ms` ago.
+    pub(super) fn is_idle(self, now_ms: u64, min_idle_ms: u64) -> bool {
+        self.is_released() || now_ms.saturating_sub(self.delivered_ms) >= min_idle_ms
+    }
+
+    /// Returns the number of deliveries after one more. Replies cannot show a higher number than XNACK FATAL sets.
+    pub(super) fn next_delivery(self) -> u64 {
+        self.deliveries.saturating_add(1).min(MAX_DELIVERIES)
+    }
 }
 
 fn with_number(mut bytes: Short, number: u64) -> Short {
@@ -228,10 +262,18 @@ impl<'a> Stream<'a> {
     }
 
     pub(super) fn consumer(self, group: &[u8], name: &[u8]) -> Option<Consumer> {
-        self.0.get(&with_rest(tagged(CONSUMER, [group]), name)).map(consumer_of)
+        self.0
+            .get(&with_rest(tagged(CONSUMER, [group]), name))
+            .map(consumer_of)
+            .filter(|consumer| !consumer.is_placeholder(name))
     }
 
     pub(super) fn consumers(self, group: &[u8]) -> impl Iterator<Item = (&'a [u8], Consumer)> {
+        self.stored_consumers(group).filter(|(name, consumer)| !consumer.is_placeholder(name))
+    }
+
+    /// Returns the consumers, including the placeholder that owns the released entries.
+    pub(super) fn stored_consumers(self, group: &[u8]) -> impl Iterator<Item = (&'a [u8], Consumer)> {
         self.under(tagged(CONSUMER, [group])).map(|(name, value)| (name, consumer_of(value)))
     }
 
@@ -254,6 +296,15 @@ impl<'a> Stream<'a> {
 
     pub(super) fn pending_count(self, group: &[u8], consumer: Option<&[u8]>) -> usize {
         self.ranks(&pending_prefix(group, consumer), ALL).len()
+    }
+
+    pub(super) fn released_count(self, group: &[u8]) -> usize {
+        match self.consumer(group, b"") {
+            None => self.pending_count(group, Some(b"")),
+            Some(_) => {
+                self.all_pending(group, Some(b""), ALL).filter(|pending| pending.is_released()).count()
+            }
+        }
     }
 
     /// The lowest id that is pending in a group, or the highest.

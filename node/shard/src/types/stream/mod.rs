@@ -1,6 +1,7 @@
 //! Streams: entries by id, and the groups of consumers that read them. Here is what their commands share.
 
 pub(crate) mod claim;
+pub(crate) mod deletion;
 pub(crate) mod entries;
 mod estimate;
 mod feed;
@@ -9,6 +10,7 @@ pub(crate) mod info;
 mod layout;
 mod rdb;
 pub(crate) mod read;
+pub(crate) mod release;
 
 use std::ops::RangeInclusive;
 
@@ -28,7 +30,7 @@ pub(crate) use estimate::visited_entries;
 pub(crate) use feed::translate_edit;
 pub(crate) use rdb::{EarlierPieces, StreamWriter, payload_of};
 pub(super) use rdb::{export, import};
-pub(crate) use read::pin_ids;
+pub(crate) use read::{pin_ids, retry_after_ms};
 
 pub(super) const TYPE: Type = Type {
     name: "stream",
@@ -144,7 +146,7 @@ fn find_group(
             CommandId::Xreadgroup => format!(
                 "NOGROUP No such key '{key}' or consumer group '{name}' in XREADGROUP with GROUP option"
             ),
-            CommandId::Xpending | CommandId::Xclaim | CommandId::Xautoclaim => {
+            CommandId::Xpending | CommandId::Xclaim | CommandId::Xautoclaim | CommandId::Xnack => {
                 format!("NOGROUP No such key '{key}' or consumer group '{name}'")
             }
             _ => format!("NOGROUP No such consumer group '{name}' for key name '{key}'"),

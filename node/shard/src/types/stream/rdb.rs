@@ -21,7 +21,7 @@ pub(in crate::types) fn export(fields: Fields<'_>) -> rdb::Stream {
 
 fn export_without_entries(stream: Stream<'_>) -> rdb::Stream {
     let groups = stream.groups().map(|(group, Group { last, read })| {
-        let consumers = stream.consumers(group).map(|(name, Consumer { seen_ms, active_ms })| {
+        let consumers = stream.stored_consumers(group).map(|(name, Consumer { seen_ms, active_ms })| {
             let pending = stream.all_pending(group, Some(name), ALL);
             let pending = pending.map(|Pending { id, delivered_ms, deliveries, .. }| rdb::Pending {
                 id,

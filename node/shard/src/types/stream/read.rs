@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use predis_resp::{CommandId, Reply};
+use predis_resp::{CommandId, Reply, parse_integer};
 use predis_types::TenantId;
 
 use super::groups::{Counts, see};
@@ -20,11 +20,16 @@ use crate::types::replies::key_name;
 /// That a consumer found nothing is noted so often at most: it is a change, and every change has those ask again that wait.
 const SEEN_MS: u64 = 50;
 
+/// A blocked XREADGROUP with CLAIM scans the pending entries at most this often, unless the stream changes.
+const MIN_RETRY_MS: u64 = 20;
+
 struct Options<'a> {
     /// The group and its consumer.
     reader: Option<(&'a [u8], &'a [u8])>,
     count: usize,
     is_acknowledged: bool,
+    /// How long a pending entry must have been idle to be claimed, from CLAIM.
+    min_idle_ms: Option<u64>,
     keys: &'a [&'a [u8]],
     ids: &'a [&'a [u8]],
 }
@@ -32,13 +37,14 @@ struct Options<'a> {
 fn options<'a>(request: &Request<'a>) -> Result<Options<'a>, CommandError> {
     let (args, has_group) = (&mut &request.args[1..], request.command.id == CommandId::Xreadgroup);
     let (mut reader, mut count, mut is_acknowledged) = (None, 0, false);
+    let mut min_idle_ms = None;
     loop {
         match &*word(next(args)?) {
             b"BLOCK" => next(args).and_then(|_| {
                 request.command.timeout_of(request.args).map(drop).map_err(CommandError::Other)
             })?,
             b"COUNT" => count = integer(next(args)?)?,
-            option @ (b"GROUP" | b"NOACK") if !has_group => {
+            option @ (b"GROUP" | b"NOACK" | b"CLAIM") if !has_group => {
                 let option = option.escape_ascii();
                 return Err(CommandError::Worded(format!(
                     "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
@@ -46,6 +52,12 @@ fn options<'a>(request: &Request<'a>) -> Result<Options<'a>, CommandError> {
             }
             b"GROUP" => reader = Some((next(args)?, next(args)?)),
             b"NOACK" => is_acknowledged = true,
+            b"CLAIM" => {
+                let ms = parse_integer(next(args)?)
+                    .ok_or(CommandError::Other("ERR min-idle-time is not an integer or out of range"))?;
+                ensure(ms >= 0, "ERR min-idle-time must be a positive integer")?;
+                min_idle_ms = Some(ms.unsigned_abs());
+            }
             b"STREAMS" if !args.is_empty() => break,
             _ => return Err(CommandError::Syntax),
         }
@@ -65,6 +77,7 @@ fn options<'a>(request: &Request<'a>) -> Result<Options<'a>, CommandError> {
         reader,
         count: if count > 0 { count as usize } else { usize::MAX },
         is_acknowledged,
+        min_idle_ms,
         keys,
         ids,
     })
@@ -108,13 +121,76 @@ pub(crate) fn pin_ids(store: &mut Store<'_>, request: &Request<'_>, args: &mut [
 
 /// How many entries the request would read from its stream number `position`.
 pub(super) fn readable(stream: Stream<'_>, request: &Request<'_>, position: usize) -> Option<usize> {
-    let Options { reader, count, ids, .. } = options(request).ok()?;
+    let Options { reader, count, ids, min_idle_ms, .. } = options(request).ok()?;
     let available = match (start(stream, ids.get(position)?, reader.is_some()).ok()?, reader) {
         (Some(_), Some((group, consumer))) => stream.pending_count(group, Some(consumer)),
         (Some(start), None) => stream.entries(behind(start)).len(),
         (None, _) => stream.entries(behind(stream.group(reader?.0)?.last)).len(),
     };
-    Some(available.min(count))
+    let scanned = min_idle_ms.and(reader).map_or(0, |(group, _)| stream.pending_count(group, None));
+    Some(available.min(count) + scanned)
+}
+
+/// Returns after how many milliseconds an XREADGROUP with CLAIM that found nothing should be executed again, because an entry may
+/// have become idle. Returns `None` for any other request.
+pub(crate) fn retry_after_ms(store: &mut Store<'_>, request: &Request<'_>) -> Option<u64> {
+    let Options { reader, min_idle_ms, keys, .. } = options(request).ok()?;
+    // Without a minimum, only a change of the stream can give it something to claim.
+    let ((group, _), min_idle_ms @ 1..) = reader.zip(min_idle_ms)? else { return None };
+    let now_ms = store.activity_ms();
+    // An entry that is delivered from now on cannot be idle any sooner.
+    let mut wait_ms = min_idle_ms;
+    for key in keys {
+        let stream = Stream(store.lookup_fields(store.key(key), STREAM).ok()?);
+        let waits = claimable(stream, group)
+            .map(|old| old.delivered_ms.saturating_add(min_idle_ms).saturating_sub(now_ms));
+        wait_ms = waits.fold(wait_ms, u64::min);
+    }
+    Some(wait_ms.max(MIN_RETRY_MS))
+}
+
+/// Returns the pending entries of a group that have not been deleted.
+fn claimable<'a>(stream: Stream<'a>, group: &[u8]) -> impl Iterator<Item = Pending<'a>> {
+    stream.all_pending(group, None, ALL).filter(move |pending| stream.entry(pending.id).is_some())
+}
+
+/// Returns an entry as XREADGROUP replies it with CLAIM.
+fn claimed_entry(stream: Stream<'_>, id: Id, idle_ms: u64, deliveries: u64) -> Reply {
+    let mut reply = say_entry(stream, id, stream.entry(id));
+    if let Reply::Array(items) = &mut reply {
+        items.extend([idle_ms, deliveries].map(|number| Reply::Integer(number as i64)));
+    }
+    reply
+}
+
+/// Transfers to the consumer the pending entries that have been idle for longest. Returns their replies.
+fn claim_idle(
+    stream: Stream<'_>,
+    options: &Options<'_>,
+    now_ms: u64,
+    limit: Limit,
+    edit: &mut Edit,
+) -> Vec<Reply> {
+    let Some(((group, consumer), min_idle_ms)) = options.reader.zip(options.min_idle_ms) else {
+        return Vec::new();
+    };
+    let mut idle: Vec<Pending<'_>> = stream
+        .all_pending(group, None, ALL)
+        .filter(|old| old.is_idle(now_ms, min_idle_ms) && stream.entry(old.id).is_some())
+        .collect();
+    idle.sort_by_key(|old| old.delivered_ms);
+    let mut replies = Vec::new();
+    let mut size_bytes = 0;
+    for old in idle.into_iter().take(options.count.min(limit.fields)) {
+        if size_bytes > limit.bytes {
+            break;
+        }
+        size_bytes += stream.entry(old.id).map_or(0, <[u8]>::len) as u64;
+        let new = Pending { id: old.id, delivered_ms: now_ms, deliveries: old.next_delivery(), consumer };
+        edit.pending(group, Some(old), Some(new));
+        replies.push(claimed_entry(stream, old.id, now_ms.saturating_sub(old.delivered_ms), old.deliveries));
+    }
+    replies
 }
 
 /// Returns how many of the entries after `last` one request reads. What exceeds `limit` is left for the next request.
@@ -138,8 +214,10 @@ fn deliver(
     let ((name, consumer), mut said) = (options.reader?, Vec::new());
     if let Some(start) = start {
         let mut size_bytes = 0;
-        for old in
-            stream.all_pending(name, Some(consumer), behind(start)).take(options.count.min(limit.fields))
+        for old in stream
+            .all_pending(name, Some(consumer), behind(start))
+            .filter(|old| !old.is_released())
+            .take(options.count.min(limit.fields))
         {
             if size_bytes > limit.bytes {
                 break;
@@ -149,11 +227,7 @@ fn deliver(
             edit.pending(
                 name,
                 None,
-                entry.map(|_| Pending {
-                    delivered_ms: now_ms,
-                    deliveries: old.deliveries.saturating_add(1),
-                    ..old
-                }),
+                entry.map(|_| Pending { delivered_ms: now_ms, deliveries: old.next_delivery(), ..old }),
             );
             said.push(say_entry(stream, old.id, entry));
         }
@@ -161,7 +235,9 @@ fn deliver(
         return Some(said);
     }
     let (mut group, counts) = (stream.group(name)?, Counts::of(stream));
-    let count = batch_len(stream, group.last, options.count, limit);
+    said = claim_idle(stream, options, now_ms, limit, edit);
+    let has_claimed = !said.is_empty();
+    let count = batch_len(stream, group.last, options.count - said.len(), limit);
     for field in stream.0.range(stream.entries(behind(group.last))).take(count) {
         let id = id_of(field);
         group = counts.advance(group, id);
@@ -172,18 +248,27 @@ fn deliver(
                 Some(Pending { id, delivered_ms: now_ms, deliveries: 1, consumer }),
             );
         }
-        said.push(say_entry(stream, id, Some(field.1)));
+        said.push(match options.min_idle_ms {
+            Some(_) => claimed_entry(stream, id, 0, 0),
+            None => say_entry(stream, id, Some(field.1)),
+        });
     }
     if !said.is_empty()
         || stream.consumer(name, consumer).is_none_or(|known| known.seen_ms.abs_diff(now_ms) >= SEEN_MS)
     {
         edit.group(name, Some(group));
-        see(stream, (name, consumer), now_ms, !said.is_empty() && !options.is_acknowledged, edit);
+        see(
+            stream,
+            (name, consumer),
+            now_ms,
+            has_claimed || !said.is_empty() && !options.is_acknowledged,
+            edit,
+        );
     }
     Some(said).filter(|said| !said.is_empty())
 }
 
-/// `[GROUP group consumer] [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]`
+/// `[GROUP group consumer] [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]`
 pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (options, now_ms) = (options(request)?, store.activity_ms());
     let mut starts = Vec::with_capacity(options.keys.len());

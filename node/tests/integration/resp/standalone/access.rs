@@ -52,11 +52,10 @@ async fn the_password_is_not_a_token_and_cannot_create_one() {
     }
 
     let mut client = instance.client_with("p").await;
-    for line in [
-        "ACL SETUSER new on >0123456789abcdef +@all",
-        "ACL SETUSER admin >0123456789abcdef",
-        "ACL DELUSER admin",
-    ] {
+    // It may create users, but their passwords are no tokens either.
+    assert_eq!(client.call("ACL SETUSER own on >fedcba9876543210 ~* &* +@all").await, Reply::ok());
+    assert!([None, Some("own")].iter().all(|user| access.authenticate(*user, b"fedcba9876543210").is_err()));
+    for line in ["ACL SETUSER admin >0123456789abcdef", "ACL DELUSER admin"] {
         assert!(client.error(line).await.starts_with("NOPERM User default "), "{line}");
     }
     assert!(!text_of(&items(client.call("ACL LIST").await)[0]).contains("nopass"));

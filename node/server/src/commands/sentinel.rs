@@ -1,0 +1,181 @@
+//! SENTINEL: the queries by which Sentinel clients find the primary and the replicas of standalone mode.
+
+use super::Request;
+use crate::cluster_bus::{Scope, bus_message};
+use crate::error::Error;
+use crate::session::ListenerKind;
+use crate::standalone::Standalone;
+use crate::standalone::sentinel::MemberAddresses;
+use bytes::Bytes;
+use predis_proto::replica::Topic;
+use predis_resp::{CommandId, Reply};
+use predis_router::{Endpoint, Topology};
+use predis_types::{NodeId, TenantId, mix64};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+/// How long a query for the replicas waits for them to learn of the client, not including the allowance for round trips.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The cluster as Sentinel would describe it to one client.
+pub(super) struct View {
+    topology: Arc<Topology>,
+    addresses: MemberAddresses,
+    this_node: NodeId,
+    primary: NodeId,
+    pub(super) primary_address: Endpoint,
+    epoch: u64,
+    in_sync: Vec<NodeId>,
+    /// The members that vote in Raft.
+    voters: BTreeSet<NodeId>,
+}
+
+impl View {
+    pub(super) fn new(request: &Request<'_>, standalone: &Standalone) -> Result<View, Error> {
+        let context = &request.server.context;
+        let addresses = MemberAddresses::new(request.server, standalone, request.session);
+        let (primary, primary_address) = addresses
+            .primary(request.server)
+            .ok_or(Error::Message("this server has no TCP port for clients"))?;
+        let topology = context.topology.load_full();
+        let owner = topology.owner(context.keyspace_partition()).cloned().unwrap_or_default();
+        Ok(View {
+            topology,
+            addresses,
+            this_node: context.node(),
+            primary,
+            primary_address,
+            epoch: owner.epoch.0,
+            in_sync: owner.replicas,
+            voters: context.meta.members().0,
+        })
+    }
+
+    /// Returns the other members that have an address for data. All of them serve reads.
+    pub(super) fn replicas(&self) -> impl Iterator<Item = (NodeId, Endpoint)> {
+        let others = self.topology.nodes.keys().filter(|node| **node != self.primary);
+        others.filter_map(|node| Some((*node, self.addresses.data(*node)?)))
+    }
+
+    pub(super) fn other_sentinels(&self) -> impl Iterator<Item = (NodeId, Endpoint)> {
+        let others = self.topology.nodes.keys().filter(|node| **node != self.this_node);
+        others.filter_map(|node| Some((*node, self.addresses.sentinel(*node)?)))
+    }
+
+    fn is_up(&self, node: NodeId) -> bool {
+        self.topology.node(node).is_some_and(|info| info.up)
+    }
+
+    fn quorum(&self) -> usize {
+        self.voters.len() / 2 + 1
+    }
+
+    /// Returns a member's id in the form of Sentinel's, which has 40 hexadecimal digits.
+    fn id(&self, node: NodeId) -> String {
+        format!("{:032x}{:08x}", self.topology.cluster.0, mix64(node.0) as u32)
+    }
+
+    /// Describes a member. As in Sentinel, every value is a string.
+    fn describe(
+        &self,
+        name: Bytes,
+        node: NodeId,
+        at: &Endpoint,
+        role: &str,
+        more: &[(&'static str, String)],
+    ) -> Reply {
+        let is_usable = self.is_up(node) || node == self.this_node;
+        let common = [
+            ("ip", at.host.clone()),
+            ("port", at.port.to_string()),
+            ("runid", self.id(node)),
+            ("flags", if is_usable { role.to_owned() } else { format!("s_down,{role},disconnected") }),
+        ];
+        let fields = common.iter().chain(more).map(|(field, value)| (*field, Reply::bulk(value.clone())));
+        Reply::map([("name", Reply::Bulk(name))].into_iter().chain(fields))
+    }
+
+    fn describe_primary(&self, name: Bytes) -> Reply {
+        let more = [
+            ("role-reported", "master".to_owned()),
+            ("config-epoch", self.epoch.to_string()),
+            ("num-slaves", self.replicas().count().to_string()),
+            ("num-other-sentinels", self.other_sentinels().count().to_string()),
+            ("quorum", self.quorum().to_string()),
+        ];
+        self.describe(name, self.primary, &self.primary_address, "master", &more)
+    }
+
+    fn describe_replica(&self, node: NodeId, at: &Endpoint) -> Reply {
+        let more = [
+            ("role-reported", "slave".to_owned()),
+            ("master-link-status", if self.in_sync.contains(&node) { "ok" } else { "err" }.to_owned()),
+            ("master-host", self.primary_address.host.clone()),
+            ("master-port", self.primary_address.port.to_string()),
+        ];
+        self.describe(at.to_string().into(), node, at, "slave", &more)
+    }
+
+    /// Executes CKQUORUM. A member has a lease only while it is in touch with a majority.
+    fn check_quorum(&self, has_lease: bool) -> Result<Reply, Error> {
+        let usable = if has_lease { self.voters.iter().filter(|node| self.is_up(**node)).count() } else { 1 };
+        if usable < self.quorum() {
+            return Err(Error::Raw(format!(
+                "NOQUORUM {usable} usable Sentinels. Not enough available Sentinels to reach the majority and authorize a failover"
+            )));
+        }
+        Ok(Reply::Simple(
+            format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached").into(),
+        ))
+    }
+}
+
+/// Executes a subcommand of SENTINEL.
+pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
+    use CommandId::*;
+    let context = &request.server.context;
+    let standalone = context.standalone.as_ref().filter(|_| request.session.listener == ListenerKind::Proxy);
+    let standalone = standalone.ok_or(Error::Message(
+        "SENTINEL needs the client port of standalone mode. A sharded cluster has no single primary: use a cluster client, or the \
+         proxy endpoint",
+    ))?;
+    let name = request.args.get(2).cloned().unwrap_or_default();
+    if !name.is_empty() {
+        standalone.sentinel.remember_name(&name);
+    }
+    if matches!(request.spec.id, SentinelReplicas | SentinelSlaves) {
+        announce_client(request).await;
+    }
+    let view = View::new(request, standalone)?;
+    Ok(match request.spec.id {
+        SentinelGetMasterAddrByName | SentinelGetPrimaryAddrByName => {
+            let Endpoint { host, port } = view.primary_address;
+            Reply::Array(vec![Reply::bulk(host), Reply::bulk(port.to_string())])
+        }
+        SentinelMaster | SentinelPrimary => view.describe_primary(name),
+        SentinelMasters | SentinelPrimaries => {
+            let names = standalone.settings().sentinel_names.clone();
+            Reply::Array(names.into_iter().map(|name| view.describe_primary(name.into())).collect())
+        }
+        SentinelReplicas | SentinelSlaves => {
+            Reply::Array(view.replicas().map(|(node, at)| view.describe_replica(node, &at)).collect())
+        }
+        SentinelSentinels => {
+            let describe = |(node, at)| view.describe(view.id(node).into(), node, &at, "sentinel", &[]);
+            Reply::Array(view.other_sentinels().map(describe).collect())
+        }
+        SentinelMyid => Reply::bulk(view.id(view.this_node)),
+        SentinelCkquorum => view.check_quorum(context.lease.is_valid())?,
+        _ => return Err(Error::Unsupported(request.spec.name)),
+    })
+}
+
+/// Tells all members that this client may connect to them next, and will then expect a replica.
+async fn announce_client(request: &Request<'_>) {
+    let ip = Bytes::from(request.session.addr.ip().to_string());
+    request.server.remember_sentinel_client(&ip);
+    let context = &request.server.context;
+    let message = bus_message(TenantId::default(), Topic::SentinelClient, &[ip]);
+    let delivered = context.channels.bus.query(&message, Scope::Cluster);
+    // A member that has just died must not hold up the reply, because clients give a Sentinel little time.
+    let _ = tokio::time::timeout(ANNOUNCE_TIMEOUT + context.round_trip, delivered).await;
+}
