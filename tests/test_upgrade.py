@@ -1,9 +1,11 @@
 """A cluster of the previous release is upgraded one node at a time, under writes."""
 
 import pytest
+import redis
 
 from durability.background import repeating
 from harness import fill, missing_keys, wait_until
+from harness.nodes import Cluster
 from harness.writer import Writer
 from ops.clusters import add_model, models
 
@@ -63,3 +65,42 @@ def test_a_rejected_model_keeps_its_source_once_all_nodes_are_upgraded(lab, pred
     assert models(new)[later]["status"] == "refused"
     assert "trace-2.csv" in models(new)[later]["source"]
     assert "trace-2.csv" in new.ctl("models", "list")
+
+
+def test_users_keep_their_reach_and_get_rules_once_all_nodes_are_upgraded(lab, predis, old_predis):
+    old = lab.node("server", binary=old_predis).start()
+    login = {"username": "app", "password": "a-token-of-some-length"}
+    old.client.execute_command("ACL", "SETUSER", "app", "on", f">{login['password']}", "+@read", "+@write")
+    new = lab.node("server", join=old).start()
+    restricted = ["ACL", "SETUSER", "ann", "on", ">secret", "~a:*", "+get"]
+    with pytest.raises(redis.ResponseError, match="until all nodes are upgraded"):
+        new.client.execute_command(*restricted)
+    assert all(node.connect(**login).mset({f"key:{number}": 1 for number in range(50)}) for node in (old, new))
+
+    old.stop()
+    old.binary = predis
+    old.start()
+    wait_until(lambda: new.status()["metadata_version"] == NEW_VERSION, "the cluster is upgraded")
+    new.client.execute_command(*restricted)
+    for node in (old, new):
+        assert wait_until(lambda node=node: node.connect(**login).set("any key", 1), "the old user writes")
+        with pytest.raises(redis.exceptions.NoPermissionError):
+            node.connect(username="ann", password="secret").get("any key")
+
+
+def test_standalone_nodes_with_a_user_line_are_upgraded_one_at_a_time(lab, predis, old_predis):
+    line = ["--user", "default", "on", ">secret", "~*", "&*", "+@all"]
+    first = lab.standalone(*line, binary=old_predis)
+    nodes = [first, *(lab.standalone(*line, join=first, binary=old_predis) for _ in range(2))]
+    for node in reversed(nodes):
+        Cluster(nodes).wait_for_voters().settle()
+        node.stop()
+        node.binary = predis
+        node.start()
+        for other in nodes:
+            assert wait_until(lambda other=other: other.connect(password="secret").incr("writes"), "every node forwards")
+            with pytest.raises(redis.AuthenticationError):
+                other.connect().ping()
+        # An old primary announces no address, so the node names itself.
+        port = node.connect(password="secret").execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1]
+        assert int(port) in [other.port for other in nodes if other.binary == predis]

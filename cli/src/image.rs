@@ -11,10 +11,13 @@ use std::ffi::OsString;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::{env, io, process::Command};
+use std::{env, fs::File, io, io::Read, process::Command};
 
 /// The variable that only the image sets. It has the id of the user for a directory that belongs to root.
 pub(crate) const USER_VARIABLE: &str = "PREDIS_IMAGE_USER";
+
+/// The names under which this program takes a container's whole command.
+const ENTRY_POINTS: [&str; 2] = ["predis", "docker-entrypoint.sh"];
 
 /// The extensions and names of what a server has to write in its directory.
 const DATA_EXTENSIONS: [&str; 3] = ["aof", "predis", "rdb"];
@@ -28,18 +31,25 @@ struct User {
 
 /// Replaces this process by the container's command if that is a shell or a script. `args` begins with the program's name.
 pub(crate) fn exec_other_program(args: &[OsString]) -> Result<(), Failure> {
-    let [_, program, rest @ ..] = args else { return Ok(()) };
+    let [own_name, program, rest @ ..] = args else { return Ok(()) };
+    let is_entry_point =
+        Path::new(own_name).file_name().is_some_and(|name| ENTRY_POINTS.iter().any(|known| name == *known));
     let path = Path::new(program);
-    let is_executable =
-        path.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.mode() & 0o111 != 0);
-    // A configuration file that is mounted from Windows is executable too.
-    let is_script =
-        path.is_absolute() && is_executable && path.extension().is_none_or(|extension| extension != "conf");
-    if env::var_os(USER_VARIABLE).is_none() || !(program == "sh" || is_script) {
+    if env::var_os(USER_VARIABLE).is_none()
+        || !is_entry_point
+        || !(program == "sh" || path.is_absolute() && is_program(path))
+    {
         return Ok(());
     }
     let error = Command::new(program).args(rest).exec();
     Err(Failure::failed(anyhow!("cannot execute {}: {error}", path.display())))
+}
+
+/// Looks at the content, because a mounted configuration file often has the mode of a program.
+fn is_program(path: &Path) -> bool {
+    let mut start = [0; 4];
+    let is_read = path.is_file() && File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok();
+    is_read && (start.starts_with(b"#!/") || start == *b"\x7fELF")
 }
 
 /// Makes a command other than a server run as the user who owns the image's data directory.
@@ -69,7 +79,7 @@ fn user_for(dir: &Path) -> Result<Option<User>, Failure> {
     })))
 }
 
-/// Gives `user` the directory and the data files in it that belong to root, such as a `dump.rdb` that `docker cp` has put there.
+/// Gives `user` the directory and the data files in it, such as a `dump.rdb` that `docker cp` has put there.
 fn take_over(dir: &Path, user: User) -> io::Result<()> {
     let dir = dir.canonicalize()?;
     // A configuration may say `dir /`.
@@ -91,7 +101,7 @@ fn take_over(dir: &Path, user: User) -> io::Result<()> {
 fn give(path: &Path, user: User) -> io::Result<()> {
     let metadata = path.symlink_metadata()?;
     // A second link could be a file from outside the directory.
-    if metadata.uid() == 0 && (metadata.is_dir() || metadata.is_file() && metadata.nlink() == 1) {
+    if metadata.uid() != user.uid && (metadata.is_dir() || metadata.is_file() && metadata.nlink() == 1) {
         lchown(path, Some(user.uid), Some(user.gid))?;
     }
     Ok(())

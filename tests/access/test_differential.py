@@ -31,6 +31,8 @@ class Generator:
         self.random = random.Random(seed)
         self.commands = commands
         self.categories = categories
+        # `%R~* %W~*` is the same as `~*` to Predis, which then rejects a further pattern. Redis accepts it, without effect.
+        self.partial_access = self.random.choice(["%R~", "%W~"])
         # Rules and commands come from a small sample, so that they often concern each other.
         self.names = self.random.sample(sorted(commands), 25) + self.random.sample(["publish", "set", "sort", "copy"], 2)
 
@@ -42,7 +44,7 @@ class Generator:
                 f"{choose('++-')}{choose(self.names).split('|')[0].upper()}",
                 f"{choose('++-')}@{choose(self.categories)}",
                 f"{choose(['~', '~', '%R~', '%W~', '%RW~'])}{choose(PATTERNS[1:])}",
-                f"{choose(['~', '%R~', '%W~'])}{choose(PATTERNS)}",
+                f"{choose(['~', self.partial_access])}{choose(PATTERNS)}",
                 f"&{choose(['news*', 'news', 'c?at', '*'])}",
                 choose(["+@all"] * 12 + ["-@all", "resetkeys", "resetchannels", "allkeys", "+select|0", "+nonsense", "%X~a"]),
             ]

@@ -149,7 +149,9 @@ def test_a_rejected_client_certificate_can_be_replaced_with_the_command_in_the_l
     assert server.admits("ca")
     assert not server.admits("other")
     # The CA has issued this one, but `req -x509` marks it as a CA too.
-    server.shell("openssl req -x509 -newkey rsa:2048 -nodes -keyout client.key -out client.crt -subj /CN=app -CA ca.crt -CAkey ca.key")
+    server.shell(
+        "openssl req -x509 -newkey rsa:2048 -nodes -keyout client.key -out client.crt -subj /CN=app -CA ca.crt -CAkey ca.key"
+    )
     assert not server.admits("client")
     server.node.wait_logged("openssl")
     server.shell(re.findall(r"Issue one for the same key with: (.*client\.crt)", server.node.log())[-1])
@@ -175,7 +177,10 @@ DEPLOYMENTS = {
     "mailcow": (["FILE"], ["requirepass secret", "user quota_notify on nopass ~QW_* -@all +get +hget +ping"]),
     "authentik": (["--save", "60", "1", "--loglevel", "warning"], []),
     "NetBox": (["--appendonly", "yes", "--requirepass", "secret"], []),
-    "Nextcloud": (["--save", "", "--maxmemory-policy", "allkeys-lru", "--replica-lazy-flush", "yes", "--activedefrag", "yes"], []),
+    "Nextcloud": (
+        ["--save", "", "--maxmemory-policy", "allkeys-lru", "--replica-lazy-flush", "yes", "--activedefrag", "yes"],
+        [],
+    ),
     "Sentry": (["FILE"], ["maxmemory 0", "maxmemory-policy volatile-lru"]),
     "Valkey's chart": (["FILE"], ["protected-mode no", "dir DIR", "aclfile DIR/users.acl"]),
     "Redis Operator": (["FILE"], ["supervised no", "masterauth secret", "requirepass secret", "save 900 1", "appendonly yes"]),

@@ -32,7 +32,10 @@ def test_a_restart_with_a_stale_file_restores_nothing(lab, aclfile, mode):
     nodes.start()
     for node in nodes:
         assert (may(node, "ann", "GET a"), may(node, "ann", "SET a 1"), may(node, "bob", "GET a")) == (True, False, False)
-        assert 'newer than this node\'s configuration: ACL LOAD applies the file, and ACL SAVE updates it users="ann bob"' in node.log()
+        assert (
+            'newer than this node\'s configuration: ACL LOAD applies the file, and ACL SAVE updates it users="ann bob"'
+            in node.log()
+        )
 
     assert nodes[2].client.acl_load()
     assert all(may(node, "ann", "SET a 1") and may(node, "bob", "GET a") for node in nodes)
@@ -101,7 +104,9 @@ def test_a_node_joins_a_server_without_a_default_user_and_without_config(lab):
 
 
 def test_renamed_commands_have_only_their_new_names_on_every_node(lab):
-    renames = [word for pair in [("FLUSHALL", ""), ("keys", "list-keys"), ("BLPOP", "take")] for word in ("--rename-command", *pair)]
+    renames = [
+        word for pair in [("FLUSHALL", ""), ("keys", "list-keys"), ("BLPOP", "take")] for word in ("--rename-command", *pair)
+    ]
     for node in lab.cluster(*renames, mode="standalone"):
         with Connection(node.port) as client:
             for command in ("RPUSH a 1", "flushall now", "LIST-KEYS *", "KEYS *", "take a 0", "PARTITION FLUSH 0"):
@@ -121,3 +126,16 @@ def test_the_internal_port_is_no_way_around_a_disabled_command(lab):
     with Connection(node.cluster_port) as client:
         client.socket.sendall(b"AUTH secret\r\nFLUSHALL\r\n")
         assert [client.read(), client.read()[:19]] == ["OK", "ERR unknown command"]
+
+
+@pytest.mark.parametrize("flags", [["--requirepass", "old"], ["--user", "default", "on", ">old", "~*", "&*", "+@all"]])
+def test_a_restart_does_not_bring_back_a_removed_password_of_the_default_user(lab, flags):
+    node = lab.standalone(*flags)
+    with Connection(node.port, "default", "old") as admin:
+        assert admin("ACL SETUSER default resetpass >new") == "OK"
+    node.stop()
+    with Connection(node.start().port) as client:
+        assert [client("PING")[:6], client("AUTH old")[:9], client("AUTH new")] == ["NOAUTH", "WRONGPASS", "OK"]
+        assert "requirepass has no effect" in node.log()
+        assert client("CONFIG SET requirepass third") == "OK"
+        assert [client("AUTH new")[:9], client("AUTH third")] == ["WRONGPASS", "OK"]

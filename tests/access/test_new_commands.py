@@ -100,8 +100,10 @@ def test_random_commands_on_streams_also_reach_a_redis_replica(lab, standalone, 
                 assert_same([ours, theirs], [command, *state], (seed, command))
             # The replica shows the owner of released entries as a consumer, so the owners are not compared.
             wait_until(
-                lambda: all(follower(query)[:3] == ours(query)[:3] for query in ("XPENDING s g", "XPENDING s h"))
-                and follower("XRANGE s - +") == ours("XRANGE s - +"),
+                lambda: (
+                    all(follower(query)[:3] == ours(query)[:3] for query in ("XPENDING s g", "XPENDING s h"))
+                    and follower("XRANGE s - +") == ours("XRANGE s - +")
+                ),
                 f"the replica has the stream of seed {seed}",
                 timeout=20,
             )
@@ -109,7 +111,12 @@ def test_random_commands_on_streams_also_reach_a_redis_replica(lab, standalone, 
 
 def test_delifeq(standalone):
     with Connection(standalone.port) as call:
-        assert [call("SET lock mine"), call("DELIFEQ lock other"), call("DELIFEQ lock mine"), call("DELIFEQ lock mine")] == ["OK", 0, 1, 0]
+        assert [call("SET lock mine"), call("DELIFEQ lock other"), call("DELIFEQ lock mine"), call("DELIFEQ lock mine")] == [
+            "OK",
+            0,
+            1,
+            0,
+        ]
         call("RPUSH list a")
         assert call("DELIFEQ list a").startswith("WRONGTYPE")
 
@@ -144,8 +151,21 @@ def test_a_released_entry_survives_a_restart(standalone):
 
 
 def test_keyspace_events(standalone, redis_8):
-    commands = ["INCREX n", "INCREX n BYFLOAT 1 EX 100", "INCREX n PERSIST", "INCREX n UBOUND 1", "DELEX n IFNE x", "XADD s 1 a b"]
-    commands += ["XADD s 2 a b", "XGROUP CREATE s g 0", "XNACK s g FAIL IDS 2 1 2 FORCE", "XDELEX s IDS 1 1", "XDELEX s DELREF IDS 1 1"]
+    commands = [
+        "INCREX n",
+        "INCREX n BYFLOAT 1 EX 100",
+        "INCREX n PERSIST",
+        "INCREX n UBOUND 1",
+        "DELEX n IFNE x",
+        "XADD s 1 a b",
+    ]
+    commands += [
+        "XADD s 2 a b",
+        "XGROUP CREATE s g 0",
+        "XNACK s g FAIL IDS 2 1 2 FORCE",
+        "XDELEX s IDS 1 1",
+        "XDELEX s DELREF IDS 1 1",
+    ]
     commands += ["XACKDEL s g IDS 1 2", "SET end 1"]
 
     def events(port):
@@ -167,5 +187,8 @@ def tokens(arguments):
 def test_command_docs_has_the_options_of_redis(standalone, redis_8):
     with Connection(standalone.port) as ours, Connection(redis_8.port) as theirs:
         own, expected = documented_commands(ours), documented_commands(theirs)
-    differences = {name: tokens(own[name].get("arguments", [])) ^ tokens(expected[name].get("arguments", [])) for name in own.keys() & expected}
+    differences = {
+        name: tokens(own[name].get("arguments", [])) ^ tokens(expected[name].get("arguments", []))
+        for name in own.keys() & expected
+    }
     assert {name: different for name, different in differences.items() if different} == {"xadd": {"IDMP", "IDMPAUTO"}}

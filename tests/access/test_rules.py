@@ -187,3 +187,14 @@ def test_the_operator_can_restore_a_default_user_who_locked_everyone_out(standal
     standalone.client.execute_command("ACL SETUSER default off")
     standalone.ctl("users", "remove", "default")
     wait_until(standalone.connect().ping, "clients are accepted again")
+
+
+def test_locked_slots_are_not_committed_after_the_rules_have_changed(lab):
+    node = lab.node("server", "--partitions", 1).start()
+    with Connection(node.cluster_port) as admin:
+        assert admin("ACL SETUSER ann on >secret ~* +@all") == "OK"
+        with Connection(node.cluster_port, "ann") as ann:
+            assert ann("PARTITION LOCK 10 6 0 0 3 set key 1") == "OK"
+            assert admin("ACL SETUSER ann -set") == "OK"
+            assert ann("PARTITION COMMIT").startswith("TRYAGAIN")
+        assert admin("GET key") is None

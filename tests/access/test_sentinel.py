@@ -26,9 +26,17 @@ def test_every_node_describes_the_primary_and_the_replicas_and_announces_a_failo
         with Connection(node.sentinel_port) as call:
             assert call("SENTINEL GET-MASTER-ADDR-BY-NAME cache") == ["127.0.0.1", str(primary.port)]
             [master] = map(pairs, call("SENTINEL MASTERS"))
-            expected = {"name": "mymaster", "port": str(primary.port), "flags": "master", "num-slaves": "2", "num-other-sentinels": "2"}
+            expected = {
+                "name": "mymaster",
+                "port": str(primary.port),
+                "flags": "master",
+                "num-slaves": "2",
+                "num-other-sentinels": "2",
+            }
             assert expected.items() <= master.items()
-            assert [int(pairs(entry)["port"]) for entry in call("SENTINEL REPLICAS cache")] == [replica.port for replica in replicas]
+            assert [int(pairs(entry)["port"]) for entry in call("SENTINEL REPLICAS cache")] == [
+                replica.port for replica in replicas
+            ]
             others = [other.sentinel_port for other in cluster if other is not node]
             assert [int(pairs(entry)["port"]) for entry in call("SENTINEL SENTINELS cache")] == others
             assert call("SENTINEL CKQUORUM cache").startswith("OK 3 usable")
@@ -45,8 +53,9 @@ def test_every_node_describes_the_primary_and_the_replicas_and_announces_a_failo
         assert list(flags.values()) == ["slave"]
 
         replicas[1].kill()
-        wait_until(lambda: not replicas[0].is_ready(), "the last node has lost its lease")
-    wait_until(lambda: ask(replicas[0].sentinel_port, "SENTINEL CKQUORUM cache").startswith(("NOQUORUM", "LOADING")), "it says so")
+        wait_until(lambda: call("SENTINEL CKQUORUM cache").startswith("NOQUORUM"), "the last node has lost its lease")
+        assert call("SENTINEL GET-MASTER-ADDR-BY-NAME cache") is None
+        assert pairs(call("SENTINEL MASTER cache"))["flags"] == "s_down,master,disconnected"
 
 
 def test_only_a_client_that_has_asked_for_replicas_is_told_that_a_node_is_one(lab):
@@ -71,7 +80,15 @@ def test_the_sentinel_port_has_its_own_password_and_gives_no_access_to_data(lab)
         assert "used_memory" not in call("INFO everything")
         for login in ("PING", "AUTH secret", "HELLO 2 AUTH default secret", "RESET"):
             assert not str(call(login)).startswith(("ERR", "WRONG"))
-            for command in ("GET key", "CONFIG GET requirepass", "ACL LIST", "CLIENT LIST", "PUBLISH a b", "EVAL return 0", "SYNC"):
+            for command in (
+                "GET key",
+                "CONFIG GET requirepass",
+                "ACL LIST",
+                "CLIENT LIST",
+                "PUBLISH a b",
+                "EVAL return 0",
+                "SYNC",
+            ):
                 assert call(command).startswith("NOPERM"), command
         subscriber("PSUBSCRIBE *")
         assert admin("PUBLISH news hello") == 0

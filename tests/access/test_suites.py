@@ -13,7 +13,13 @@ from harness.ports import reserve_port
 from harness.tools import REPOSITORY, require_path, require_program
 
 # Each test of Redis's suite that Predis fails, with the reason.
-EXPECTED_FAILURES = {}
+EXPECTED_FAILURES = {
+    "ACLs can block all DEBUG subcommands except one": "there is no DEBUG OBJECT",
+    "ACLs set can include subcommands, if already full command exists": "there is no MEMORY DOCTOR",
+    "ACLs set can exclude subcommands, if already full command exists": "there is no MEMORY DOCTOR",
+    "ACL load and save": "as in Redis 8, ACL LOAD keeps the connections of users who remain",
+    "ACL load and save with restricted channels": "as in Redis 8, ACL LOAD keeps the connections of users who remain",
+}
 
 
 @pytest.mark.parametrize("unit", ["unit/acl", "unit/acl-v2"])
@@ -43,7 +49,15 @@ def test_redis_py_acl_tests(lab, standalone, protocol):
     outcomes, url = lab.directory / "outcomes", f"redis://127.0.0.1:{standalone.port}/0"
     command = [sys.executable, "-m", "pytest", "tests/test_commands.py", "tests/test_asyncio/test_commands.py", "-q"]
     command += ["-k", "acl or test_auth or kill_filter_by_user", "-m", "not (onlycluster or redismod)", "--tb=short"]
-    command += ["-p", "confined", "-p", "no:cacheprovider", f"--redis-url={url}", f"--redis-mod-url={url}", f"--protocol={protocol}"]
+    command += [
+        "-p",
+        "confined",
+        "-p",
+        "no:cacheprovider",
+        f"--redis-url={url}",
+        f"--redis-mod-url={url}",
+        f"--protocol={protocol}",
+    ]
     variables = {
         "PYTHONPATH": str(REPOSITORY / ".ci/acceptance/suites"),
         "SUITE_PORT": str(standalone.port),

@@ -16,7 +16,9 @@ from .test_directives import TlsServer
 
 def run(program, *arguments, stdin="", **variables):
     command = [str(word) for word in [program, *arguments]]
-    result = subprocess.run(command, input=stdin, capture_output=True, text=True, env=os.environ | variables, timeout=60, check=False)
+    result = subprocess.run(
+        command, input=stdin, capture_output=True, text=True, env=os.environ | variables, timeout=60, check=False
+    )
     return result.returncode, result.stdout
 
 
@@ -31,12 +33,19 @@ def test_redis_cli_prints_and_exits_as_that_of_redis(lab, redis_cli):
     real = require_program("redis-cli")
     port = lab.standalone("--requirepass", "secret").port
     login = ["-p", port, "-a", "secret", "--no-auth-warning"]
-    assert run(redis_cli, *login, stdin='RPUSH list a "b c" "\\x00\\"" 4 5 6 7 8 9 10\nHSET hash field value\nXADD stream 1 a b\n')[0] == 0
+    assert (
+        run(redis_cli, *login, stdin='RPUSH list a "b c" "\\x00\\"" 4 5 6 7 8 9 10\nHSET hash field value\nXADD stream 1 a b\n')[
+            0
+        ]
+        == 0
+    )
     lines = [["-p", port, "ping"], ["-p", port, "-e", "ping"], ["-p", port, "-a", "wrong", "ping"], ["-p", lab.port(), "ping"]]
     lines += [["-h", "localhost", "-p", port, "--user", "default", "--pass", "secret", "PING"], [*login, "-n", 1, "dbsize"]]
     commands = ["ping", "get none", "get list", "lrange list 0 -1", "lrange none 0 -1", "xrange stream - +", "hgetall hash"]
     commands += ["llen list", "role", "info cluster", "zincrby none 0 a", "smembers empty"]
-    lines += [[*login, *flags, *command.split()] for command in commands for flags in ([], ["--no-raw"], ["-3"], ["-3", "--no-raw"])]
+    lines += [
+        [*login, *flags, *command.split()] for command in commands for flags in ([], ["--no-raw"], ["-3"], ["-3", "--no-raw"])
+    ]
     for line in lines:
         assert run(redis_cli, *line) == run(real, *line), line
     assert run(redis_cli, "-p", port, "-x", "echo", stdin="text", REDISCLI_AUTH="secret") == (0, "text\n")
@@ -82,7 +91,7 @@ def test_the_peak_stays_and_the_fragmentation_ratio_is_plausible(standalone):
     full = client.info("memory")
     assert 100e6 < full["used_memory"] == full["used_memory_peak"] < full["total_system_memory"]
     assert 0.8 < full["mem_fragmentation_ratio"] < 4
-    client.flushall()
+    client.delete(*client.keys())
     client.save()
     info = client.info()
     assert (info["used_memory_peak"], info["used_memory_peak_perc"]) == (full["used_memory_peak"], "0.00%")
@@ -91,7 +100,15 @@ def test_the_peak_stays_and_the_fragmentation_ratio_is_plausible(standalone):
 
 def test_redis_exporter_has_the_metrics_of_the_usual_dashboards(lab, standalone):
     program, port = require_program("redis_exporter", "prometheus-redis-exporter"), lab.port()
-    lab.spawn("exporter", program, "-redis.addr", address(standalone.port), "-web.listen-address", address(port), "-include-system-metrics")
+    lab.spawn(
+        "exporter",
+        program,
+        "-redis.addr",
+        address(standalone.port),
+        "-web.listen-address",
+        address(port),
+        "-include-system-metrics",
+    )
     standalone.client.set("key", 1)
     page = wait_until(lambda: urllib.request.urlopen(f"http://{address(port)}/metrics").read().decode(), "the exporter replies")
     names = {line.split()[2] for line in page.splitlines() if line.startswith("# TYPE redis_")}

@@ -10,7 +10,7 @@ from harness import wait_until
 from harness.tools import require_program
 
 from .customer import call
-from .images import build_prebuilt
+from .images import build_from_source
 
 pytestmark = [pytest.mark.docker, pytest.mark.root, pytest.mark.xdist_group("image")]
 
@@ -22,13 +22,15 @@ def image(module_lab):
     if call(require_program("docker"), "ps", codes=()).returncode:
         pytest.skip("needs a running Docker engine")
     tag = f"predis-test:{uuid.uuid4().hex[:8]}"
-    build_prebuilt(module_lab.cleanup, module_lab.binary, tag)
+    build_from_source(module_lab.cleanup, module_lab.binary, tag)
     return tag
 
 
 class Container:
     def __init__(self, lab, image, *command, flags=()):
-        self.id = call("docker", "run", "--detach", "--network", "none", "--health-interval", "1s", *flags, image, *command).stdout.strip()
+        self.id = call(
+            "docker", "run", "--detach", "--network", "none", "--health-interval", "1s", *flags, image, *command
+        ).stdout.strip()
         lab.cleanup.callback(call, "docker", "rm", "--force", "--volumes", self.id)
 
     def execute(self, *command):
@@ -38,7 +40,9 @@ class Container:
         return json.loads(call("docker", "inspect", self.id).stdout)[0]["State"]
 
     def wait_healthy(self):
-        wait_until(lambda: not self.state()["Running"] or self.state()["Health"]["Status"] == "healthy", "it is healthy", interval=0.3)
+        wait_until(
+            lambda: not self.state()["Running"] or self.state()["Health"]["Status"] == "healthy", "it is healthy", interval=0.3
+        )
         assert self.state()["Running"], self.logs()
         return self
 
@@ -57,8 +61,14 @@ class Container:
 
 
 def test_health_checks_for_redis_work_and_fail_when_the_server_is_down(lab, image):
-    container = Container(lab, image, "redis-server", "--requirepass", "secret", flags=["--env", "PASSWORD=secret"]).wait_healthy()
-    checks = [["redis-cli", "ping"], ["redis-cli", "-a", "secret", "ping"], ["valkey-cli", "--pass", "secret", "--raw", "incr", "ping"]]
+    container = Container(
+        lab, image, "redis-server", "--requirepass", "secret", flags=["--env", "PASSWORD=secret"]
+    ).wait_healthy()
+    checks = [
+        ["redis-cli", "ping"],
+        ["redis-cli", "-a", "secret", "ping"],
+        ["valkey-cli", "--pass", "secret", "--raw", "incr", "ping"],
+    ]
     checks += [
         ["/bin/sh", "-c", line]
         for line in [
@@ -74,16 +84,19 @@ def test_health_checks_for_redis_work_and_fail_when_the_server_is_down(lab, imag
     assert all(container.execute(*check).returncode for check in checks)
 
 
-@pytest.mark.parametrize(("owner", "user"), [(REDIS_USER, REDIS_USER), (OUR_USER, OUR_USER), (0, OUR_USER)])
-def test_a_volume_opens_whoever_owns_it(lab, image, peer, owner, user):
+@pytest.mark.parametrize(
+    ("owner", "file_owner", "user"),
+    [(REDIS_USER,) * 3, (OUR_USER,) * 3, (0, 0, OUR_USER), (0, REDIS_USER, OUR_USER), (REDIS_USER, 0, REDIS_USER)],
+)
+def test_a_volume_opens_whoever_owns_it(lab, image, peer, owner, file_owner, user):
     volume = lab.directory / "volume"
     volume.mkdir(0o700)
     peer.client.set("kept", "yes")
     peer.client.save()
     (lab.directory / "dump.rdb").rename(volume / "dump.rdb").chmod(0o600)
     (volume / "notes.txt").touch()
-    for path in (volume, volume / "dump.rdb"):
-        os.chown(path, owner, owner)
+    os.chown(volume, owner, owner)
+    os.chown(volume / "dump.rdb", file_owner, file_owner)
 
     for expected in ("1", "2"):
         container = Container(lab, image, "--appendonly", "yes", flags=["--volume", f"{volume}:/data"]).wait_healthy()
@@ -113,3 +126,12 @@ def test_a_container_that_cannot_give_up_root_says_what_to_do(lab, image):
     container = Container(lab, image, flags=["--cap-drop", "ALL"])
     assert call("docker", "wait", container.id).stdout.strip() == "1"
     assert "--user 65532:65532" in container.logs()
+
+
+def test_a_configuration_file_with_the_mode_of_a_program_is_not_executed(lab, image):
+    path = lab.directory / "redis.cfg"
+    path.write_text("maxmemory 1mb\n")
+    path.chmod(0o755)
+    flags = ["--volume", f"{path}:/redis.cfg", "--entrypoint", "redis-server"]
+    container = Container(lab, image, "/redis.cfg", flags=flags).wait_healthy()
+    assert container.execute("redis-cli", "config", "get", "maxmemory").stdout.split() == ["maxmemory", "1048576"]

@@ -180,7 +180,12 @@ fn table(users: &[User]) -> String {
         vec![
             user.name.clone(),
             user.tenant.clone(),
-            if user.has_command_rules { format!("{} (ACL)", user.role) } else { user.role.clone() },
+            match (user.has_command_rules, user.tokens.is_empty()) {
+                (false, _) => user.role.clone(),
+                (true, false) => format!("{} (ACL)", user.role),
+                // Without a token, the role has no effect.
+                (true, true) => "(ACL)".to_owned(),
+            },
             if user.enabled { "yes" } else { "no" }.to_owned(),
             utc(user.created_at_ms),
             tokens.collect::<Vec<_>>().join(", "),

@@ -171,7 +171,8 @@ fn unkept_promises_are_all_rejected_with_an_alternative() {
 
 #[test]
 fn user_lines_are_read_after_the_directives_that_affect_them() {
-    let conf = read(&[], "user ann on >hunter2 ~a:* +get\nuser default off\nacl-pubsub-default allchannels").unwrap();
+    let conf = read(&[], "user ann on >hunter2 ~a:* +get\nuser default off\nacl-pubsub-default allchannels")
+        .unwrap();
     let users = String::from_utf8(conf.users.unwrap().to_text()).unwrap();
     assert!(users.contains("~a:* &* -@all +get\nuser default off") && !users.contains("hunter2"), "{users}");
     assert!(conf.has_users_elsewhere);

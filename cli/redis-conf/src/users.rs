@@ -33,14 +33,14 @@ impl RedisConf {
     /// metadata and lets nodes change it one at a time.
     fn move_password_to_requirepass(&mut self, directive: &Directive) {
         let requirepass = self.parameter("requirepass").map(|parameter| parameter.value.clone());
-        let Some(default) = self.users.as_mut().and_then(|users| users.0.get_mut("default")) else { return };
+        let Some(list) = &mut self.users else { return };
+        let Some(default) = list.users.get("default") else { return };
         let in_rules = directive.args.iter().filter_map(|rule| rule.strip_prefix(b">"));
         let is_only = |password: &&[u8]| {
             !password.is_empty() && default.passwords == [TokenDigest::of(password).to_string()]
         };
         let Some(password) = requirepass.as_deref().into_iter().chain(in_rules).find(is_only) else { return };
-        default.passwords.clear();
-        default.nopass = true;
+        list.open_default_user();
         if requirepass.as_deref() == Some(password) {
             return;
         }

@@ -227,7 +227,7 @@ impl Settings {
 
     /// Returns true if the configured users let no client in without credentials.
     fn closes_default_user(&self) -> bool {
-        let default = self.access.users.as_ref().and_then(|users| users.0.get("default"));
+        let default = self.access.users.as_ref().and_then(|list| list.users.get("default"));
         default.is_some_and(|default| !(default.is_enabled && default.nopass))
     }
 

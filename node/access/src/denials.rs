@@ -141,12 +141,7 @@ impl DenialLog {
         if let Some(entry) =
             self.entries.iter().rposition(is_repetition).and_then(|at| self.entries.remove(at))
         {
-            return self.push(DenialEntry {
-                count: entry.count + 1,
-                last_at_ms: now_ms,
-                denial: denial,
-                ..entry
-            });
+            return self.push(DenialEntry { count: entry.count + 1, last_at_ms: now_ms, denial, ..entry });
         }
         let Denial { reason, context, object, user, client, .. } = &denial;
         // A client that is denied one key after another must not flood the node's log, nor fill it with the names of keys.
@@ -161,7 +156,7 @@ impl DenialLog {
         }
         let id = self.next_id;
         self.next_id += 1;
-        self.push(DenialEntry { id, denial: denial, count: 1, first_at_ms: now_ms, last_at_ms: now_ms });
+        self.push(DenialEntry { id, denial, count: 1, first_at_ms: now_ms, last_at_ms: now_ms });
     }
 
     fn push(&mut self, entry: DenialEntry) {

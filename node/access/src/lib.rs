@@ -116,7 +116,7 @@ impl Access {
             .ok_or(WrongPass)
     }
 
-    /// Verifies a password, which only RESP accepts. `local` is a further password of the user that only this node knows.
+    /// Verifies a password, which only RESP accepts. `local` is the password that this node requires of a user without one.
     ///
     /// # Errors
     /// [`WrongPass`] for every cause.
@@ -128,7 +128,7 @@ impl Access {
     ) -> Result<Arc<Identity>, WrongPass> {
         let directory = self.directory.load();
         let is_accepted = directory.has_password(user, presented)
-            | local.map_or_else(|| directory.is_nopass(user), |local| local.matches(presented));
+            | (directory.is_nopass(user) && local.is_none_or(|local| local.matches(presented)));
         let identity = directory.identity(user).filter(|_| is_accepted && directory.is_enabled(user));
         identity.map(|identity| Arc::new(identity.with_password())).ok_or(WrongPass)
     }

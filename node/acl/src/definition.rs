@@ -58,7 +58,7 @@ impl Definition {
     }
 
     /// Returns the definition of the default user, who may do everything unless it is `stored`. `requirepass` is the digest of
-    /// the node's password, if it has one.
+    /// the node's password, if it has one. Stored passwords replace it, so that a restart cannot bring back one that was removed.
     pub fn of_default_user(stored: Option<&User>, requirepass: Option<&str>) -> Definition {
         let unchanged = || Definition {
             is_enabled: true,
@@ -68,7 +68,7 @@ impl Definition {
             selectors: vec![Selector::of_role(Role::Admin)],
         };
         let mut definition = stored.map_or_else(unchanged, Definition::of_user);
-        if let Some(digest) = requirepass {
+        if let Some(digest) = requirepass.filter(|_| definition.nopass) {
             definition.add_password(digest.to_owned());
         }
         definition

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Startup {
     /// The change to commit, after which the plan must be made again.
     pub action: Option<Action>,
-    /// The configured users whose lines are not applied.
+    /// The users that stay although their lines differ or are gone.
     pub skipped: Vec<String>,
 }
 
@@ -44,12 +44,12 @@ pub fn plan_startup(
                 && definition.nopass
                 && definition.allows_all_but_channels()
         };
-        return list.0.iter().all(is_compatible).then(Startup::default).ok_or(ChangeError::ClusterTooOld);
+        return list.users.iter().all(is_compatible).then(Startup::default).ok_or(ChangeError::ClusterTooOld);
     }
 
     let mut users = BTreeMap::new();
     let mut skipped = Vec::new();
-    for (name, definition) in &list.0 {
+    for (name, definition) in &list.users {
         let stored = state.users().get(name);
         let is_default = name == DEFAULT_USER;
         let current = if is_default {
@@ -59,7 +59,7 @@ pub fn plan_startup(
         };
         if is_reserved(state, name) {
             skipped.push(name.clone());
-        } else if planner.applies(name, definition, current.as_ref()) {
+        } else if planner.applies(list, name, definition, current.as_ref()) {
             users.insert(name.clone(), from_file(state, name, definition, now_ms));
         } else if let Some(mut open) =
             current.filter(|current| is_default && current.nopass && !definition.nopass)
@@ -74,16 +74,21 @@ pub fn plan_startup(
         }
     }
     let is_new_list = !planner.history.contains(&list.fingerprint());
-    for user in file_users(state).filter(|user| !list.0.contains_key(&user.name)) {
+    for user in file_users(state).filter(|user| !list.users.contains_key(&user.name)) {
         let was_listed = planner.history.contains(&fingerprint(user.name.as_bytes()));
-        // Removing the default user gives it all permissions.
         let is_removed = if user.name == DEFAULT_USER {
-            is_new_list && planner.is_alone && is_from_file(user)
+            // That gives it all permissions, so it needs another password.
+            is_new_list && planner.is_alone && is_from_file(user) && requirepass.is_some()
+        } else if planner.is_alone {
+            is_new_list || is_from_file(user)
         } else {
-            is_new_list || planner.is_alone && is_from_file(user)
+            // An empty file is more likely to be damaged than to speak for the whole cluster.
+            is_new_list && !list.users.is_empty()
         };
         if was_listed && is_removed {
             users.insert(user.name.clone(), None);
+        } else if was_listed && is_from_file(user) {
+            skipped.push(user.name.clone());
         }
     }
     Ok(Startup { action: change_users(state, users, Some(list.extend_history(state)))?, skipped })
@@ -98,7 +103,7 @@ struct Planner<'s> {
 
 impl Planner<'_> {
     /// Returns true if a line replaces the `current` definition of its user.
-    fn applies(&self, name: &str, line: &Definition, current: Option<&Definition>) -> bool {
+    fn applies(&self, list: &UserList, name: &str, line: &Definition, current: Option<&Definition>) -> bool {
         if current.is_some_and(|current| is_same(current, line)) {
             return true;
         }
@@ -107,7 +112,15 @@ impl Planner<'_> {
             Some(user) => !is_from_file(user),
             None => name != DEFAULT_USER && self.history.contains(&fingerprint(name.as_bytes())),
         };
-        if self.history.contains(&line_fingerprint(name, line)) {
+        let was_seen = |line: &Definition| self.history.contains(&line_fingerprint(name, line));
+        let other_reading = list.with_other_channels.get(name);
+        // Only `acl-pubsub-default` has changed since the user was made from this line.
+        if !was_changed_by_command
+            && current.zip(other_reading).is_some_and(|(current, other)| is_same(current, other))
+        {
+            return self.is_alone || !was_seen(line);
+        }
+        if was_seen(line) || other_reading.is_some_and(was_seen) {
             // An earlier line is either stale or a deliberate return to it, and only taking rights away is safe in both cases.
             self.is_alone && !was_changed_by_command && grants_nothing_new
         } else {

@@ -20,7 +20,12 @@ pub struct LineError {
 
 /// User definitions by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UserList(pub BTreeMap<String, Definition>);
+pub struct UserList {
+    /// The users.
+    pub users: BTreeMap<String, Definition>,
+    /// What each line would mean with the other value of `acl-pubsub-default`. A line is not new just because that has changed.
+    pub(crate) with_other_channels: BTreeMap<String, Definition>,
+}
 
 impl UserList {
     /// Parses an ACL file. Its words are separated by blanks and have no quotes. A line that begins with `#` is a comment.
@@ -63,13 +68,13 @@ impl UserList {
     ) -> Result<(), String> {
         let name = String::from_utf8_lossy(name).into_owned();
         // If the name was left out, this may be a password.
-        if limits::user_name(&name).is_err() || name.starts_with('>') {
+        if limits::user_name(&name).is_err() {
             return Err(
                 "the user name must be 1 to 64 visible ASCII characters, and not begin with '<' or '>'"
                     .into(),
             );
         }
-        if self.0.contains_key(&name) {
+        if self.users.contains_key(&name) {
             return Err(format!("Duplicate user '{name}' found"));
         }
         let mut definition = Definition::new(channels);
@@ -83,20 +88,36 @@ impl UserList {
             }
             _ => format!("Error in the rules of user '{name}': {error}"),
         })?;
-        self.0.insert(name, definition);
+        let other_channels =
+            if channels == ChannelDefault::All { ChannelDefault::None } else { ChannelDefault::All };
+        let mut other = Definition::new(other_channels);
+        if other.apply(rules, other_channels).is_ok() {
+            self.with_other_channels.insert(name.clone(), other);
+        }
+        self.users.insert(name, definition);
         Ok(())
+    }
+
+    /// Removes the default user's passwords from the list, because `requirepass` takes their place.
+    pub fn open_default_user(&mut self) {
+        for users in [&mut self.users, &mut self.with_other_channels] {
+            if let Some(default) = users.get_mut(DEFAULT_USER) {
+                default.passwords.clear();
+                default.nopass = true;
+            }
+        }
     }
 
     /// Returns the cluster's users that a file can describe. `requirepass` is the digest of the node's password.
     pub fn of_cluster(state: &ClusterState, requirepass: Option<&str>) -> UserList {
         let users = file_users(state).map(|user| (user.name.clone(), Definition::of_user(user)));
         let default = Definition::of_default_user(state.users().get(DEFAULT_USER), requirepass);
-        UserList(users.chain([(DEFAULT_USER.to_owned(), default)]).collect())
+        UserList { users: users.chain([(DEFAULT_USER.to_owned(), default)]).collect(), ..UserList::default() }
     }
 
     /// Returns the text of an ACL file.
     pub fn to_text(&self) -> Vec<u8> {
-        self.0
+        self.users
             .iter()
             .flat_map(|(name, definition)| [definition.line(name), b"\n".to_vec()])
             .flatten()
@@ -105,13 +126,13 @@ impl UserList {
 
     /// Returns true if the list gives the default user passwords, and the one with this digest is not among them.
     pub fn replaces_password(&self, digest: &str) -> bool {
-        let default = self.0.get(DEFAULT_USER);
+        let default = self.users.get(DEFAULT_USER);
         default.is_some_and(|default| !default.nopass && default.passwords.iter().all(|own| own != digest))
     }
 
     /// Returns a name in the list that belongs to a user whom files cannot change.
     pub fn conflict<'l>(&'l self, state: &ClusterState) -> Option<&'l str> {
-        self.0.keys().map(String::as_str).find(|name| is_reserved(state, name))
+        self.users.keys().map(String::as_str).find(|name| is_reserved(state, name))
     }
 
     /// Returns the action of ACL LOAD, which replaces all users that a file can describe. The list must have no
@@ -122,7 +143,7 @@ impl UserList {
     pub fn action_to_load(&self, state: &ClusterState, now_ms: u64) -> Result<Option<Action>, ChangeError> {
         let removed = file_users(state).map(|user| (user.name.clone(), None));
         let loaded = self
-            .0
+            .users
             .iter()
             .map(|(name, definition)| (name.clone(), from_file(state, name, definition, now_ms)));
         change_users(state, removed.chain(loaded).collect(), Some(self.extend_history(state)))
@@ -133,7 +154,7 @@ impl UserList {
     /// # Errors
     /// As [`change_users`].
     pub fn action_after_saving(&self, state: &ClusterState) -> Result<Option<Action>, ChangeError> {
-        let is_saved = |user: &&User| self.0.get(&user.name) == Some(&Definition::of_user(user));
+        let is_saved = |user: &&User| self.users.get(&user.name) == Some(&Definition::of_user(user));
         let marked =
             file_users(state).filter(is_saved).map(|user| (user.name.clone(), Some(mark(user.clone()))));
         change_users(state, marked.collect(), Some(self.extend_history(state)))
@@ -142,13 +163,13 @@ impl UserList {
     /// Returns the fingerprint of the whole list.
     pub(crate) fn fingerprint(&self) -> u64 {
         let lines =
-            self.0.iter().flat_map(|(name, definition)| line_fingerprint(name, definition).to_le_bytes());
+            self.users.iter().flat_map(|(name, definition)| line_fingerprint(name, definition).to_le_bytes());
         fingerprint(&lines.collect::<Vec<u8>>())
     }
 
     /// Returns the cluster's ACL history with the fingerprints of this list, of its lines and of its names.
     pub(crate) fn extend_history(&self, state: &ClusterState) -> Vec<u64> {
-        let of_users = self.0.iter().flat_map(|(name, definition)| {
+        let of_users = self.users.iter().flat_map(|(name, definition)| {
             [fingerprint(name.as_bytes()), line_fingerprint(name, definition)]
         });
         let own: BTreeSet<u64> = of_users.chain([self.fingerprint()]).collect();

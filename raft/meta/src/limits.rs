@@ -169,11 +169,12 @@ pub fn tenant(tenant: &NewTenant) -> Result<(), Rejected> {
 }
 
 /// Checks the name of a user with ACL rules. Redis's users are often called `app:prod` or `ops@example.org`, so more characters
-/// are allowed than in a [`name`]. A leading `<` is reserved for the identities that nodes use among themselves.
+/// are allowed than in a [`name`]. A leading `<` is reserved for the identities that nodes use among themselves. A leading
+/// `>` is a password whose user name was forgotten.
 pub fn user_name(text: &str) -> Result<(), Rejected> {
     let is_visible = text.bytes().all(|b| b.is_ascii_graphic());
-    let is_valid = (1..=MAX_NAME_BYTES).contains(&text.len()) && is_visible && !text.starts_with('<');
-    ensure(is_valid, "name", text, "must be 1 to 64 visible ASCII characters, and not begin with '<'")
+    let is_valid = (1..=MAX_NAME_BYTES).contains(&text.len()) && is_visible && !text.starts_with(['<', '>']);
+    ensure(is_valid, "name", text, "must be 1 to 64 visible ASCII characters, and not begin with '<' or '>'")
 }
 
 /// Validates a complete user.

@@ -19,9 +19,8 @@ fn samples(field: &Field) -> [&'static str; 3] {
         "advertise_listen" | "advertise_grpc" | "advertise_metrics" | "listen" | "proxy_listen" | "grpc"
         | "metrics" => ["127.0.0.1:1", "localhost:2", "[::1]:3"],
         "advertise" => ["one.example.org", "192.0.2.1", "[2001:db8::1]"],
-        "unixsocket" | "data_dir" | "append_log_dir" | "tls.authority" | "tls.certificate" | "tls.key" => {
-            ["one", "./two", "/three"]
-        }
+        "aclfile" | "unixsocket" | "data_dir" | "append_log_dir" | "tls.authority" | "tls.certificate"
+        | "tls.key" => ["one", "./two", "/three"],
         "join" => ["a:1,b:2", "c:3", "[::1]:4,d:5"],
         "device" => ["auto", "cuda:1", "host"],
         "admin_sha256" => ["0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"; 3],

@@ -18,7 +18,10 @@ impl Cluster {
 
     /// Starts a node, and returns the users whose lines are skipped.
     fn start(&mut self, text: Option<&str>) -> Vec<String> {
-        let list = text.map(list);
+        self.start_with(text.map(list))
+    }
+
+    fn start_with(&mut self, list: Option<UserList>) -> Vec<String> {
         for _ in 0..3 {
             match plan_startup(&self.0, list.as_ref(), None, 5).unwrap() {
                 Startup { action: Some(action), .. } => self.apply(action),
@@ -48,7 +51,7 @@ impl Cluster {
 #[test]
 fn files_may_come_from_any_editor_and_errors_show_no_password() {
     assert_eq!(
-        list("\u{feff}# users\r\n\r\n  user\tann on  >p ~* +get \ruser bob on >q ~* +get\r\n").0.len(),
+        list("\u{feff}# users\r\n\r\n  user\tann on  >p ~* +get \ruser bob on >q ~* +get\r\n").users.len(),
         2
     );
     let text =
@@ -69,12 +72,41 @@ fn a_stale_file_restores_nothing_that_a_command_removed() {
         let saved = cluster.save();
         // Adding a user makes the file new, but its other lines are still stale.
         for text in [WIDE, &format!("{WIDE}\nuser cy on >r ~* +get")] {
-            assert_eq!(cluster.start(Some(text)), ["ann", "bob"]);
+            assert_eq!(cluster.start(Some(text)), ["ann", "bob", "default"]);
             assert!(!cluster.may("ann", "set a 1") && !cluster.may("bob", "get a"));
             assert!(!cluster.user("default").enabled);
         }
         assert!(cluster.may("cy", "get a"));
-        assert_eq!(cluster.start(Some(&saved)), [""; 0]);
+        assert!(!cluster.start(Some(&saved)).iter().any(|name| name != "cy"));
+    }
+}
+
+#[test]
+fn another_channel_default_applies_to_unchanged_users_and_does_not_make_a_line_new() {
+    for mut cluster in [Cluster::new(), Cluster::with_two_nodes()] {
+        let text = format!("{WIDE}\nuser cy on >r +publish");
+        cluster.start(Some(&text));
+        cluster.set(DEFAULT, "ann -set").unwrap();
+        cluster.remove("bob");
+        assert_eq!(
+            cluster.start_with(UserList::parse(text.as_bytes(), ChannelDefault::All).ok()),
+            ["ann", "bob"]
+        );
+        assert!(
+            cluster.may("cy", "publish news a")
+                && !cluster.may("ann", "set a 1")
+                && !cluster.may("bob", "get a")
+        );
+    }
+}
+
+#[test]
+fn an_empty_file_never_opens_the_default_user_and_removes_no_user_of_other_nodes() {
+    for (mut cluster, keeps_users) in [(Cluster::new(), false), (Cluster::with_two_nodes(), true)] {
+        cluster.start(Some(&format!("{WIDE}\nuser default on >p ~* &* +@all")));
+        assert!(cluster.start(Some("")).contains(&"default".to_owned()));
+        assert!(!Definition::of_default_user(cluster.0.users().get("default"), None).nopass);
+        assert_eq!(cluster.may("ann", "get a"), keeps_users);
     }
 }
 

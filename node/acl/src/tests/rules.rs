@@ -135,7 +135,7 @@ fn every_accepted_definition_survives_a_file_and_the_metadata() {
         }
         with_selectors += definition.other_selectors().len().min(1);
         let line = definition.line("ann");
-        let read = UserList::parse(&line, ChannelDefault::All).map(|list| list.0["ann"].clone());
+        let read = UserList::parse(&line, ChannelDefault::All).map(|list| list.users["ann"].clone());
         assert_eq!(read.as_ref(), Ok(&definition), "{}", line.escape_ascii());
         let stored = set_user::stored_user("ann", &definition, None, 0).unwrap();
         assert_eq!(Definition::of_user(&stored), definition);

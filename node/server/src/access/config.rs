@@ -1,8 +1,8 @@
 //! [`AccessConfig`]: the users, renamed commands and internal token that a node starts with.
 
-use predis_acl::{Renames, UserList, plan_startup};
+use predis_acl::{Definition, Renames, UserList, plan_startup};
 use predis_io::TextFile;
-use predis_meta::{Action, ClusterState};
+use predis_meta::{Action, ClusterState, DEFAULT_USER};
 use predis_types::{Secret, TokenDigest};
 
 /// A node's configuration of access to its RESP ports.
@@ -35,6 +35,24 @@ impl AccessConfig {
         let startup = plan_startup(state, self.users.as_ref(), requirepass.as_deref(), now_ms).map_err(|_| {
             "ACL users cannot be loaded until all members of the cluster have been upgraded: start this node without them first"
         })?;
+        if let Some(Action::ChangeUsers { users, .. }) = &startup.action {
+            for (user, _) in
+                users.iter().filter(|(name, user)| user.is_none() && state.users().contains_key(*name))
+            {
+                tracing::warn!(
+                    user,
+                    "removing the rules of a user that this node's configuration no longer has"
+                );
+            }
+        }
+        let default = Definition::of_default_user(state.users().get(DEFAULT_USER), requirepass.as_deref());
+        if startup.action.is_none() && requirepass.is_some_and(|digest| !default.passwords.contains(&digest))
+        {
+            tracing::warn!(
+                "requirepass has no effect, because ACL rules have given the default user other passwords: CONFIG SET requirepass \
+                 replaces them"
+            );
+        }
         if startup.action.is_none() && !startup.skipped.is_empty() {
             let remedy = if self.acl_file.is_some() {
                 "ACL LOAD applies the file, and ACL SAVE updates it"

@@ -241,7 +241,7 @@ async fn send_to_peers(request: &Request<'_>, assignments: &[Assignment]) -> Res
     {
         return Ok(());
     }
-    Err(request.failure(&"this node was changed, but another one did not reply or is not in standalone mode"))
+    Err(request.failure(&"this node was changed, but another one did not reply, has an older release, or is not in standalone mode"))
 }
 
 impl Server {

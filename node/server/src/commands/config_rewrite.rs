@@ -33,26 +33,26 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     for setting in ALL {
         write_setting(request, standalone, setting, &mut text);
     }
-    let users = acl_file::current_users(request);
-    let has_users = users.0.len() > 1
+    let list = acl_file::current_users(request);
+    let has_users = list.users.len() > 1
         || request.server.context.meta.published().state.users().contains_key(predis_meta::DEFAULT_USER);
     let writes_users = *holds_users && (has_users || text.has(&["user"]));
     if writes_users {
-        text.replace(&["user"], user_lines(&users));
+        text.replace(&["user"], user_lines(&list));
     }
     file.replace(text.to_bytes()).await.map_err(|error| failure(&error))?;
     if writes_users {
-        acl_file::record_saved(request, &users).await?;
+        acl_file::record_saved(request, &list).await?;
     }
     tracing::info!(%file, "CONFIG REWRITE executed with success");
     Ok(Reply::ok())
 }
 
-fn user_lines(users: &UserList) -> Vec<Vec<u8>> {
+fn user_lines(list: &UserList) -> Vec<Vec<u8>> {
     let user_line = |(name, definition): (&String, &Definition)| {
         line("user", [name.as_bytes().to_vec()].into_iter().chain(definition.rules()))
     };
-    users.0.iter().map(user_line).collect()
+    list.users.iter().map(user_line).collect()
 }
 
 /// Updates the lines of a setting, if its value may differ from what the file says.

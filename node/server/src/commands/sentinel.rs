@@ -21,6 +21,8 @@ pub(super) struct View {
     topology: Arc<Topology>,
     addresses: MemberAddresses,
     this_node: NodeId,
+    /// Whether this node is in touch with a majority. Without one, its metadata may be outdated, and clients should ask another.
+    pub(super) has_lease: bool,
     primary: NodeId,
     pub(super) primary_address: Endpoint,
     epoch: u64,
@@ -42,6 +44,7 @@ impl View {
             topology,
             addresses,
             this_node: context.node(),
+            has_lease: context.lease.is_valid(),
             primary,
             primary_address,
             epoch: owner.epoch.0,
@@ -62,7 +65,7 @@ impl View {
     }
 
     fn is_up(&self, node: NodeId) -> bool {
-        self.topology.node(node).is_some_and(|info| info.up)
+        self.has_lease && self.topology.node(node).is_some_and(|info| info.up)
     }
 
     fn quorum(&self) -> usize {
@@ -83,12 +86,11 @@ impl View {
         role: &str,
         more: &[(&'static str, String)],
     ) -> Reply {
-        let is_usable = self.is_up(node) || node == self.this_node;
         let common = [
             ("ip", at.host.clone()),
             ("port", at.port.to_string()),
             ("runid", self.id(node)),
-            ("flags", if is_usable { role.to_owned() } else { format!("s_down,{role},disconnected") }),
+            ("flags", if self.is_up(node) { role.to_owned() } else { format!("s_down,{role},disconnected") }),
         ];
         let fields = common.iter().chain(more).map(|(field, value)| (*field, Reply::bulk(value.clone())));
         Reply::map([("name", Reply::Bulk(name))].into_iter().chain(fields))
@@ -108,16 +110,18 @@ impl View {
     fn describe_replica(&self, node: NodeId, at: &Endpoint) -> Reply {
         let more = [
             ("role-reported", "slave".to_owned()),
-            ("master-link-status", if self.in_sync.contains(&node) { "ok" } else { "err" }.to_owned()),
+            (
+                "master-link-status",
+                if self.has_lease && self.in_sync.contains(&node) { "ok" } else { "err" }.to_owned(),
+            ),
             ("master-host", self.primary_address.host.clone()),
             ("master-port", self.primary_address.port.to_string()),
         ];
         self.describe(at.to_string().into(), node, at, "slave", &more)
     }
 
-    /// Executes CKQUORUM. A member has a lease only while it is in touch with a majority.
-    fn check_quorum(&self, has_lease: bool) -> Result<Reply, Error> {
-        let usable = if has_lease { self.voters.iter().filter(|node| self.is_up(**node)).count() } else { 1 };
+    fn check_quorum(&self) -> Result<Reply, Error> {
+        let usable = self.voters.iter().filter(|node| self.is_up(**node)).count().max(1);
         if usable < self.quorum() {
             return Err(Error::Raw(format!(
                 "NOQUORUM {usable} usable Sentinels. Not enough available Sentinels to reach the majority and authorize a failover"
@@ -147,6 +151,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     }
     let view = View::new(request, standalone)?;
     Ok(match request.spec.id {
+        SentinelGetMasterAddrByName | SentinelGetPrimaryAddrByName if !view.has_lease => Reply::NullArray,
         SentinelGetMasterAddrByName | SentinelGetPrimaryAddrByName => {
             let Endpoint { host, port } = view.primary_address;
             Reply::Array(vec![Reply::bulk(host), Reply::bulk(port.to_string())])
@@ -164,7 +169,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
             Reply::Array(view.other_sentinels().map(describe).collect())
         }
         SentinelMyid => Reply::bulk(view.id(view.this_node)),
-        SentinelCkquorum => view.check_quorum(context.lease.is_valid())?,
+        SentinelCkquorum => view.check_quorum()?,
         _ => return Err(Error::Unsupported(request.spec.name)),
     })
 }

@@ -60,10 +60,11 @@ impl Session {
         CommandId::ALL.get(usize::try_from(number).ok()?).copied()
     }
 
-    /// Returns the `flags` field in Redis's letters: `P` subscribed, `b` blocked, `c` closing, `x` in a transaction,
+    /// Returns the `flags` field in Redis's letters: `S` a replica, `P` subscribed, `b` blocked, `c` closing, `x` in a transaction,
     /// `r` read-only, `t` tracking, `e` NO-EVICT, `T` NO-TOUCH, or `N` for none of these.
     fn flags(&self) -> String {
         let letters = [
+            ('S', self.is_replica.load(Relaxed)),
             ('P', self.is_subscriber.load(Relaxed)),
             ('b', self.is_blocked()),
             ('c', self.is_closing()),

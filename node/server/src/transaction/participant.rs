@@ -18,6 +18,7 @@ use crate::{
     scripts::ClientHost,
 };
 use bytes::Bytes;
+use predis_acl::Permissions;
 use predis_engine::{
     Caller, OwnedCommand, Rejection, Transaction, TransactionCommand, TransactionLocks, TransactionReplies,
 };
@@ -39,6 +40,8 @@ pub(super) fn lock_lifetime(server: &Server) -> Duration {
 /// Parts whose slots are locked on this node, and which have passed their checks.
 pub(super) struct Prepared {
     caller: Caller,
+    /// The permissions that the commands were checked against.
+    permissions: Option<Permissions>,
     units: Vec<Unit>,
     locks: TransactionLocks,
 }
@@ -58,6 +61,7 @@ impl Prepared {
         units: Vec<Unit>,
         max_wait: Duration,
     ) -> Result<Option<Prepared>, Error> {
+        let permissions = request_permissions(session);
         let commands = resolve_all(server, session, &units).await;
         let host = &ClientHost { server, session };
         let parts = transactions(&units, &commands, host);
@@ -82,7 +86,7 @@ impl Prepared {
         }
         drop(parts);
         drop(commands);
-        Ok(Some(Prepared { caller, units, locks }))
+        Ok(Some(Prepared { caller, permissions, units, locks }))
     }
 
     /// Extends the locks' lifetime. Fails with [`Error::TryAgain`] if they have been lost.
@@ -98,7 +102,7 @@ impl Prepared {
         server: &Arc<Server>,
         session: &Arc<Session>,
     ) -> Result<Committed, Error> {
-        let Prepared { caller, units, locks } = self;
+        let Prepared { caller, units, locks, .. } = self;
         let commands = resolve_all(server, session, &units).await;
         let host = &ClientHost { server, session };
         let parts = transactions(&units, &commands, host);
@@ -131,6 +135,10 @@ impl Committed {
             })
         });
     }
+}
+
+fn request_permissions(session: &Session) -> Option<Permissions> {
+    session.identity().as_ref().map(|identity| identity.request_permissions.clone())
 }
 
 async fn resolve_all<'u>(
@@ -171,6 +179,10 @@ pub(super) async fn execute(
         (CommandId::PartitionLock, prepared) if args.len() > 2 => {
             drop(prepared);
             lock(connection, &args[2..]).await
+        }
+        // The client starts over, and its commands are then checked against its new rules.
+        (_, Some(prepared)) if prepared.permissions != request_permissions(&connection.session) => {
+            Err(Error::TryAgain)
         }
         (CommandId::PartitionLock, Some(prepared)) => prepared.renew(&connection.server).map(|()| {
             connection.transaction.prepared = Some(prepared);

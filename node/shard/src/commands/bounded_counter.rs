@@ -111,8 +111,10 @@ impl Step<i64> {
 impl Step<Number> {
     fn of(options: &Options<'_>) -> Result<Step<Number>, CommandError> {
         let defaults = Step { increment: "1", lower: "-inf", upper: "inf" };
-        let step = Step::parse(options, defaults, |text| Number::parse(text).ok(), "a valid float")?;
-        ensure(step.increment.is_finite(), "ERR BYFLOAT increment cannot be Infinity")?;
+        let parse = |text| Number::parse(text).ok();
+        let is_finite = options.increment.and_then(parse).is_none_or(Number::is_finite);
+        ensure(is_finite, "ERR BYFLOAT increment cannot be Infinity")?;
+        let step = Step::parse(options, defaults, parse, "a valid float")?;
         ensure(step.lower.compare(step.upper).is_le(), BOUNDS_CROSS)?;
         Ok(step)
     }

@@ -122,7 +122,7 @@ mod tests {
             privileged.filter(|spec| unsupported(spec).is_none() && !is_change(spec, &Args::new()));
         let mut names: Vec<&str> = unaudited.map(|spec| spec.name).collect();
         names.sort_unstable();
-        let only_read = "acl|dryrun acl|getuser acl|list acl|log acl|users client|list config|get config|help config|rewrite \
+        let only_read = "acl|dryrun acl|getuser acl|list acl|log acl|users client|list config|get config|help \
                          debug latency|doctor latency|histogram latency|history latency|latest module|list pfselftest \
                          slowlog|get slowlog|len";
         assert_eq!(names.join(" "), only_read);

@@ -32,7 +32,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection])
         .tips(&["nondeterministic_output_order"]),
-    CommandSpec::new(CommandId::CommandGetkeys, -4, Group::Server, "2.8.13")
+    CommandSpec::new(CommandId::CommandGetkeys, -3, Group::Server, "2.8.13")
         .syntax("command [arg...]")
         .summary("Extracts the keys from a command and its arguments")
         .complexity("O(N), where N is the number of arguments of the command")

@@ -298,9 +298,12 @@ fn command_info_has_the_shape_of_redis() {
 fn command_docs_has_the_shape_of_redis() {
     assert_eq!(
         wire(&command_docs_reply(spec_of("substr k 0 1"))),
-        "%7 $7 summary $19 Returns a substring $5 since $5 1.0.0 $5 group $6 string \
+        "%8 $7 summary $19 Returns a substring $5 since $5 1.0.0 $5 group $6 string \
          $10 complexity $45 O(N), where N is the number of bytes returned $9 doc_flags ~1 +deprecated \
-         $16 deprecated_since $5 2.0.0 $11 replaced_by $10 `GETRANGE` "
+         $16 deprecated_since $5 2.0.0 $11 replaced_by $10 `GETRANGE` $9 arguments *3 \
+         %4 $4 name $3 key $4 type $3 key $12 display_text $3 key $14 key_spec_index :0 \
+         %3 $4 name $5 start $4 type $7 integer $12 display_text $5 start \
+         %3 $4 name $3 end $4 type $7 integer $12 display_text $3 end "
     );
     let Reply::Map(docs) = command_docs_reply(spec_of("cluster")) else { panic!("a map") };
     let Some((_, Reply::Map(subcommands))) = docs.iter().find(|(key, _)| *key == Reply::text("subcommands"))
@@ -341,7 +344,7 @@ fn getkeysandflags_depends_on_the_options() {
 fn help_lists_the_subcommands() {
     assert_eq!(
         wire(&help_reply(spec_of("memory"))),
-        "*7 +MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are: +USAGE \
+        "*7 +MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are: +USAGE key [SAMPLES count] \
          +    Estimates the memory usage of a key. +STATS +    Reports the tenant's memory usage on this node. \
          +HELP +    Lists the subcommands. "
     );

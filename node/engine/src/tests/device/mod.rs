@@ -82,7 +82,8 @@ const LINES: &str = "SET k v|SET k v|SET k v PX n|SET k v GET|SET k v XX KEEPTTL
     GETSET k v|MSET k v k v k v|MSETNX k v k v|GET k|GET k|MGET k k k|GETDEL k|GETEX k PX n|GETEX k PERSIST|STRLEN k|INCR k|\
     DECR k|INCRBY k n|DECRBY k n|INCRBYFLOAT k 0.5|APPEND k v|SETRANGE k n v|GETRANGE k n n|SUBSTR k n -1|LCS k k LEN|\
     DEL k k|EXISTS k|TYPE k|RENAME k k|RENAMENX k k|COPY k k REPLACE|PEXPIRE k n|PTTL k|PERSIST k|OBJECT ENCODING k|\
-    HSET k f v|HGET k f|SADD k v|SUNIONSTORE k k k|MSETEX 2 k v k expected KEEPTTL|MSETEX 1 k v PX n|SET k v IFEQ expected";
+    HSET k f v|HGET k f|SADD k v|SUNIONSTORE k k k|MSETEX 2 k v k expected KEEPTTL|MSETEX 1 k v PX n|SET k v IFEQ expected|\
+    SET k v IFNE expected|SET k v IFDNE 0123456789abcdef|DIGEST k|DELEX k|DELEX k IFNE expected|DELIFEQ k expected|INCREX k PX n";
 
 #[test]
 fn every_string_command_answers_as_on_the_host_while_strings_change_tiers() {

@@ -62,6 +62,9 @@ impl Options {
                 b"LIMIT" => {
                     options.limit = Some(size(next(&mut rest)?, "ERR The LIMIT argument must be >= 0.")?)
                 }
+                b"IDMP" | b"IDMPAUTO" => {
+                    return Err(CommandError::UnsupportedOption(option.escape_ascii().to_string()));
+                }
                 b"NOMKSTREAM" => options.must_exist = true,
                 _ => break,
             }
