@@ -87,8 +87,6 @@ impl Directory {
             // ACL rules concern RESP only, so every caller of the admin API is an admin unless authentication is required.
             default.identity.role = Role::Admin;
             default.identity.created_at_ms = 0;
-            // No rule opens a cluster that requires authentication.
-            default.nopass &= !required;
         }
         let default = users.get(DEFAULT_USER).filter(|_| !required);
         let anonymous = default.map(|default| Arc::new(default.identity.clone()));

@@ -127,8 +127,10 @@ impl Access {
         local: Option<TokenDigest>,
     ) -> Result<Arc<Identity>, WrongPass> {
         let directory = self.directory.load();
+        // No rule opens a cluster that requires authentication.
+        let accepts_any = user != DEFAULT_USER || !directory.required;
         let is_accepted = directory.has_password(user, presented)
-            | (directory.is_nopass(user) && local.is_none_or(|local| local.matches(presented)));
+            | (directory.is_nopass(user) && local.map_or(accepts_any, |local| local.matches(presented)));
         let identity = directory.identity(user).filter(|_| is_accepted && directory.is_enabled(user));
         identity.map(|identity| Arc::new(identity.with_password())).ok_or(WrongPass)
     }
@@ -136,7 +138,7 @@ impl Access {
     /// Returns true if the metadata lets RESP clients be the default user without a password.
     pub fn is_default_user_open(&self) -> bool {
         let directory = self.directory.load();
-        directory.is_enabled(DEFAULT_USER) && directory.is_nopass(DEFAULT_USER)
+        !directory.required && directory.is_enabled(DEFAULT_USER) && directory.is_nopass(DEFAULT_USER)
     }
 
     /// Returns the identity for a user's requests that another member forwards. The caller has verified that member.
