@@ -6,10 +6,28 @@
 
 use predis_model::{Draft, miniature::Miniature};
 use predis_policy::{Lesson, Model, PolicyKind};
+use predis_proto::admin::Tenant;
 use predis_types::mix64;
 
 /// The number of keys that the drill's tenant should hold. The drill works with a fifth more or fewer.
 pub const CACHE_ENTRIES: u64 = 1_024;
+
+/// The size of each value. It dwarfs the overhead of an entry, so the number of keys that fit is predictable.
+pub const VALUE_BYTES: usize = 500;
+
+/// The memory that an entry takes in addition to its value, roughly.
+const ENTRY_OVERHEAD_BYTES: u64 = 60;
+
+/// The budget of the drill's tenant on each node.
+pub const BUDGET_BYTES: u64 = CACHE_ENTRIES * (VALUE_BYTES as u64 + ENTRY_OVERHEAD_BYTES);
+
+/// All keys are in one partition, so the cache has the same size on any number of nodes.
+pub const PLACEMENT: &str = "colocated";
+
+/// Returns true if `tenant` has the placement and the odd budget that a drill gives its tenant, whatever its name.
+pub fn is_drill_tenant(tenant: &Tenant) -> bool {
+    tenant.placement == PLACEMENT && tenant.memory_bytes == Some(BUDGET_BYTES)
+}
 
 /// The number of jobs that are queued together, and are then worked off in another order. The cache holds only half of them.
 const BATCH_JOBS: u64 = 2_048;

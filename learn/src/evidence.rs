@@ -5,7 +5,7 @@
 
 use predis_model::{Document, comparison};
 use predis_proto::admin::{
-    self, ExperimentPoint, ExperimentReport, ModelOrigin, ModelStatus, ProbationReport,
+    self, ExperimentPoint, ExperimentReport, ModelOrigin, ModelStatus, ProbationReport, SearchReport,
 };
 use serde::{Deserialize, Serialize};
 
@@ -76,6 +76,9 @@ pub struct Arm {
     pub hits: u64,
     /// Their share of all sampled reads, or `None` before the first block.
     pub hit_ratio: Option<f64>,
+    /// The mean origin time of a read in milliseconds, if the experiment compares that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin_ms: Option<f64>,
 }
 
 /// The state of an experiment at one time. Counts are totals since the test began.
@@ -87,15 +90,19 @@ pub struct Figures {
     pub reads: u64,
     /// The blocks into which the reads were grouped.
     pub blocks: u64,
-    /// The blocks in which the treatment had more hits than the control.
+    /// The blocks in which the treatment was ahead of the control.
     pub blocks_won: u64,
-    /// The blocks in which it had fewer.
+    /// The blocks in which it was behind.
     pub blocks_lost: u64,
     /// The arm without the model.
     pub control: Arm,
     /// The arm with the model.
     pub treatment: Arm,
-    /// The treatment's hit ratio minus the control's, or `None` before the first block.
+    /// The treatment's origin time relative to the control's, such as -0.2 for a fifth less, if the experiment compares that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin_time_change: Option<f64>,
+    /// The treatment's hit ratio minus the control's, or `None` before the first block. If the experiment compares origin time,
+    /// each read counts as its miss cost.
     pub lift: Option<f64>,
     /// The bounds of the lift, or `None` before [`Criteria::min_blocks`].
     pub lift_interval: Option<Interval>,
@@ -108,8 +115,17 @@ pub struct Figures {
 impl From<&ExperimentPoint> for Figures {
     fn from(point: &ExperimentPoint) -> Figures {
         let share = |part: f64, whole: u64| (whole > 0).then(|| part / whole as f64);
-        let arm = |hits: u64| Arm { hits, hit_ratio: share(hits as f64, point.reads) };
+        let has_costs = point.cost_us > 0;
+        let spent_us = |saved_us: u64| point.cost_us.saturating_sub(saved_us);
+        let arm = |hits: u64, saved_us: u64| Arm {
+            hits,
+            hit_ratio: share(hits as f64, point.reads),
+            origin_ms: share(spent_us(saved_us) as f64 / 1e3, point.reads).filter(|_| has_costs),
+        };
+        let extra_saved_us = point.treatment_saved_us as f64 - point.control_saved_us as f64;
         let extra_hits = point.treatment_hits as f64 - point.control_hits as f64;
+        let lift =
+            if has_costs { share(extra_saved_us, point.cost_us) } else { share(extra_hits, point.reads) };
         let extra_wins = point.blocks_won as f64 - point.blocks_lost as f64;
         Figures {
             at_ms: point.at_ms,
@@ -117,9 +133,10 @@ impl From<&ExperimentPoint> for Figures {
             blocks: point.blocks,
             blocks_won: point.blocks_won,
             blocks_lost: point.blocks_lost,
-            control: arm(point.control_hits),
-            treatment: arm(point.treatment_hits),
-            lift: point.lift.map(|lift| lift.mean).or(share(extra_hits, point.reads)),
+            control: arm(point.control_hits, point.control_saved_us),
+            treatment: arm(point.treatment_hits, point.treatment_saved_us),
+            origin_time_change: share(-extra_saved_us, spent_us(point.control_saved_us)),
+            lift: point.lift.map(|lift| lift.mean).or(lift),
             lift_interval: point.lift.map(Interval::from),
             win_margin: point.win_margin.map(|margin| margin.mean).or(share(extra_wins, point.blocks)),
             win_margin_interval: point.win_margin.map(Interval::from),
@@ -145,7 +162,7 @@ pub struct Criteria {
 }
 
 /// How a promoted model (the treatment) has done against the model that it replaced (the control).
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Probation {
     /// True until the probation has ended.
     pub is_running: bool,
@@ -157,6 +174,9 @@ pub struct Probation {
     pub losing_streak: Option<Figures>,
     /// The smallest loss that leads to a rollback, as a difference of hit ratios.
     pub min_loss: f64,
+    /// The totals over time, oldest first.
+    #[serde(default)]
+    pub history: Vec<Figures>,
 }
 
 impl From<&ProbationReport> for Probation {
@@ -167,6 +187,7 @@ impl From<&ProbationReport> for Probation {
             total: Figures::from(&report.total.unwrap_or_default()),
             losing_streak: report.losing_streak.as_ref().map(Figures::from),
             min_loss: report.min_loss,
+            history: report.history.iter().map(Figures::from).collect(),
         }
     }
 }
@@ -196,6 +217,9 @@ pub struct Evidence {
     pub trial_blocks: u64,
     /// How many more hits than the control the model had in those blocks.
     pub trial_extra_hits: i64,
+    /// How much more origin time than the control it saved in them, in milliseconds. It is 0 if the experiment compares hits.
+    #[serde(default)]
+    pub trial_extra_saved_ms: f64,
     /// The figures over time, oldest first. The last are [`Evidence::latest`].
     pub history: Vec<Figures>,
     /// How the model has done since its promotion, if a trainer has watched that.
@@ -248,9 +272,51 @@ impl From<&ExperimentReport> for Evidence {
             latest: Figures::from(report.history.last().unwrap_or(&start)),
             trial_blocks: report.trial_blocks,
             trial_extra_hits: report.trial_extra_hits,
+            trial_extra_saved_ms: report.trial_extra_saved_us as f64 / 1e3,
             history: report.history.iter().map(Figures::from).collect(),
             probation: report.probation.as_ref().map(Probation::from),
         }
+    }
+}
+
+/// The result of the trainer's search for a model.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Search {
+    /// The tenant's name.
+    pub tenant: String,
+    /// When the search ended, in milliseconds since the Unix epoch.
+    pub at_ms: u64,
+    /// The id of the model that was submitted, or `None` if no better model was found.
+    pub model: Option<String>,
+    /// How the best trained candidate compared with the control, or why nothing could be compared.
+    pub summary: String,
+    /// What was compared, best first.
+    pub rows: Vec<SearchRow>,
+}
+
+/// The result of a candidate, of the control or of a conventional policy in a search.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SearchRow {
+    /// The name that is shown to users.
+    pub name: String,
+    /// The share of the replayed reads that hit.
+    pub hit_ratio: f64,
+    /// The mean origin time of a read in milliseconds, if the search compared that.
+    pub origin_ms: Option<f64>,
+    /// Whether this is the best trained candidate.
+    pub is_winner: bool,
+}
+
+impl From<SearchReport> for Search {
+    fn from(SearchReport { tenant, at_ms, model_id, summary, rows }: SearchReport) -> Search {
+        let row = |admin::SearchRow { name, hit_ratio, origin_ms, is_winner }| SearchRow {
+            name,
+            hit_ratio,
+            origin_ms,
+            is_winner,
+        };
+        let model = Some(model_id).filter(|id| !id.is_empty());
+        Search { tenant, at_ms, model, summary, rows: rows.into_iter().map(row).collect() }
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //!   trainer     the nodes' shadow caches --> plan (pure) --> steps --> the admin API
 //!   retraining  the nodes' traffic samples --> a search among candidates --> a model
-//!   lessons     the nodes' training statistics --> a model, where there is no sample
+//!   lessons     the nodes' training statistics --> a model, for operators who ask for one without a sample
 //!   publisher   the trainer's reports on experiments --> every node --> evidence, for `ctl` and the console
 //!   drill       the workloads and the model with which `predis drill rollback` provokes a rollback
 //!   export      sampled commands of all nodes --> encrypted files

@@ -1,13 +1,14 @@
 //! Decides the trainer's next step for each tenant, from what the nodes report. It has no side effects.
 //!
 //! ```text
-//!   drift was detected, or retraining is due           -> Learn: a candidate, which nodes run in a shadow cache
-//!   its shadow cache has a higher hit ratio            -> Try: it manages a share of the keys
+//!   drift was detected, or retraining is due           -> Learn: a better candidate, if there is one
+//!   its shadow cache is ahead of the control's         -> Try: it manages a share of the keys
 //!   it still has, and latency and errors are as before -> Promote: it manages all keys, on probation
 //!   it has not, or they are not                        -> Refuse
-//!   on probation it loses hits, or harms either        -> RollBack
+//!   on probation it falls behind, or harms either      -> RollBack
 //! ```
-//! The shadow caches of both arms see the same requests, so any difference is due to the model.
+//! The shadow caches of both arms see the same requests, so any difference is due to the model. They are compared by origin
+//! time if miss costs differ, and otherwise by hits.
 
 mod experiment;
 mod health;
@@ -36,7 +37,7 @@ pub use step::Step;
 /// The settings for training and evaluating models.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Terms {
-    /// The lift that a model must reach, as a difference of hit ratios from 0 to 1.
+    /// The lift that a model must reach, as a difference of hit ratios from 0 to 1, weighted by the objective.
     pub least_gain: f64,
     /// The share of the keys that a model manages in its experiment, out of 10,000.
     pub share: u32,
@@ -124,9 +125,14 @@ impl Plan {
         steps
     }
 
+    /// Returns the settings.
+    pub(crate) fn terms(&self) -> &Terms {
+        &self.terms
+    }
+
     /// Records that a step has been executed.
     pub(crate) fn done(&mut self, step: &Step, at_ms: u64) {
-        if let Step::Learn { tenant, .. } = step
+        if let Step::Learn { tenant, .. } | Step::KeepModel { tenant, .. } = step
             && let Some(tenant) = self.tenants.get_mut(tenant)
         {
             tenant.has_changed = false;
@@ -162,9 +168,8 @@ impl Tenant {
         }
         // Of several candidates, the nodes take the one with the lowest id first.
         let under_test = on_real_keys.or_else(|| look.ids(name, ModelStatus::Candidate).min());
-        self.experiment.take_if(|experiment| {
-            Some(experiment.id()) != under_test || experiment.has_lost_its_control(name, look)
-        });
+        self.experiment
+            .take_if(|experiment| Some(experiment.id()) != under_test || experiment.is_outdated(name, look));
         if let Some(id) = under_test {
             let experiment = self.experiment.get_or_insert_with(|| Experiment::new(id, name, look));
             let step = experiment.next(terms, name, look, on_real_keys.is_some(), has_drifted);
@@ -182,7 +187,7 @@ impl Tenant {
             Some("latency and errors to return to normal")
         } else if self.probation.as_ref().is_some_and(Probation::is_behind) {
             // Beating a harmful model proves little, and a promotion would delete the model that a rollback restores.
-            Some("a decision on the production model, which is losing hits on probation")
+            Some("a decision on the production model, which is behind on probation")
         } else {
             None
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use predis_client::AdminChannel;
 use predis_proto::admin::{
-    ExperimentReport, ListExperimentsRequest, ReportExperimentsRequest, ReportVersion,
+    ExperimentReport, ListExperimentsRequest, ReportExperimentsRequest, ReportVersion, SearchReport,
     models_client::ModelsClient,
 };
 
@@ -29,16 +29,34 @@ struct Holdings {
     versions: BTreeMap<String, u64>,
 }
 
-/// What each node holds, by its id.
 #[derive(Default)]
-pub(crate) struct Publisher(BTreeMap<u64, Holdings>);
+pub(crate) struct Publisher {
+    /// What each node holds, by its id.
+    holdings: BTreeMap<u64, Holdings>,
+    /// The latest search of each tenant. They are few and small, so every request has all of them.
+    searches: BTreeMap<String, SearchReport>,
+}
 
 impl Publisher {
+    /// Adds a search, which the next call of [`Publisher::publish`] sends to every node.
+    pub(crate) fn add_search(&mut self, search: SearchReport) {
+        self.searches.insert(search.tenant.clone(), search);
+        self.holdings.values_mut().for_each(|holdings| holdings.checked_at_ms = 0);
+    }
+
     /// Exchanges reports with the nodes that replied in `look`.
     pub(crate) async fn publish(&mut self, nodes: &Nodes, look: &Look, token: u64, reports: &mut Reports) {
-        self.0.retain(|node, _| look.nodes.contains_key(node));
+        self.holdings.retain(|node, _| look.nodes.contains_key(node));
+        if look.have_all_replied() {
+            let tenants = look.tenants();
+            self.searches.retain(|tenant, _| tenants.contains(tenant.as_str()));
+        }
         let exchanges = look.nodes.iter().filter(|(_, reply)| reply.is_some()).filter_map(|(&node, _)| {
-            let request = ReportExperimentsRequest { reports: self.due(node, reports, look.at_ms)?, token };
+            let request = ReportExperimentsRequest {
+                reports: self.due(node, reports, look.at_ms)?,
+                token,
+                searches: self.searches.values().cloned().collect(),
+            };
             let exchange = exchange(nodes.client(node)?, request, reports);
             Some(async move { (node, exchange.await) })
         });
@@ -59,7 +77,7 @@ impl Publisher {
     /// Returns the reports to send to a node, or `None` if it need not be called.
     fn due(&self, node: u64, reports: &Reports, now_ms: u64) -> Option<Vec<ExperimentReport>> {
         // Nothing is sent before the node has said what it holds, which may be more recent.
-        let Some(holdings) = self.0.get(&node) else { return Some(Vec::new()) };
+        let Some(holdings) = self.holdings.get(&node) else { return Some(Vec::new()) };
         let is_lacking = |report: &&ExperimentReport| {
             holdings.versions.get(&report.model_id).is_none_or(|held| *held < report.updated_at_ms)
         };
@@ -69,7 +87,7 @@ impl Publisher {
 
     fn note(&mut self, node: u64, held: Vec<ReportVersion>, now_ms: u64) {
         let versions = held.into_iter().map(|version| (version.model_id, version.updated_at_ms)).collect();
-        self.0.insert(node, Holdings { checked_at_ms: now_ms, versions });
+        self.holdings.insert(node, Holdings { checked_at_ms: now_ms, versions });
     }
 }
 

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //!   summaries of all nodes --enough traffic?--> samples of up to four nodes --> search, on a thread --> a model
-//!        '--no samples, or a node of an older release--> the nodes' merged statistics
 //! ```
+//! Without a replay, nothing shows that a model is better. The trainer then submits none, but an operator who asks for one gets
+//! the nodes' merged statistics.
 
 mod archive;
 mod samples;
@@ -12,19 +13,19 @@ mod searches;
 use std::fmt;
 
 use predis_model::Draft;
-use predis_model::search::{Outcome, Ranking, Readiness, Wait};
+use predis_model::search::{Outcome, Ranking, Readiness, Row, Wait};
 use predis_policy::Model;
-use predis_proto::admin::{self, ListModelsRequest, ModelStatus};
+use predis_proto::admin::{self, ListModelsRequest, ModelStatus, SearchReport, SearchRow};
 use serde::Serialize;
 
-use crate::LearnError;
 use crate::lessons::lessons;
 use crate::members::{Nodes, answer};
+use crate::{LearnError, Terms};
 use archive::Archive;
 use samples::Survey;
 pub(crate) use searches::Searches;
 
-/// Why a candidate was built from the nodes' statistics, without a replay.
+/// Why no traffic could be replayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NoReplay {
@@ -76,34 +77,63 @@ impl Trained {
         let (model, draft) = lessons(nodes, tenant).await?;
         Ok(Trained { model, draft, replay: Err(reason) })
     }
+}
+
+/// What a search of the trainer has found: the best trained candidate, or why there is none.
+#[derive(Clone, Debug)]
+pub(crate) struct Finding(Result<Trained, NoReplay>);
+
+impl Finding {
+    fn replay(&self) -> Result<&Ranking, &NoReplay> {
+        self.0.as_ref().and_then(|trained| trained.replay.as_ref())
+    }
+
+    /// Returns the candidate if it is better than what the nodes do without it.
+    pub(crate) fn better_model(&self) -> Option<&Trained> {
+        self.0.as_ref().ok().filter(|_| self.replay().is_ok_and(|ranking| ranking.is_better))
+    }
+
+    /// Says how the best candidate did, or why nothing was compared.
+    pub(crate) fn summary(&self) -> String {
+        match self.replay() {
+            Ok(ranking) => format!("the best trained candidate was {}", ranking.summary()),
+            Err(reason) => reason.to_string(),
+        }
+    }
+
+    /// Returns the report for operators. `model_id` is empty if nothing was submitted.
+    pub(crate) fn report(&self, tenant: &str, model_id: String, at_ms: u64) -> SearchReport {
+        let row = |row: &Row| SearchRow {
+            name: row.name.clone(),
+            hit_ratio: row.hit_ratio,
+            origin_ms: row.origin_ms,
+            is_winner: row.is_winner,
+        };
+        let rows = self.replay().iter().flat_map(|ranking| &ranking.rows).map(row).collect();
+        SearchReport { tenant: tenant.to_owned(), at_ms, model_id, summary: self.summary(), rows }
+    }
 
     /// Logs what was compared.
     pub(crate) fn log(&self, tenant: &str) {
-        let ranking = match &self.replay {
-            Ok(ranking) => ranking,
-            Err(reason) => {
-                return tracing::info!(
-                    "tenant {tenant}: merged the nodes' statistics without a replay: {reason}"
-                );
-            }
-        };
-        let Ranking { nodes, reads, rows } = ranking;
+        let Ok(ranking @ Ranking { nodes, reads, rows, .. }) = self.replay() else { return };
         let plural = if *nodes == 1 { "" } else { "s" };
         tracing::info!("tenant {tenant}: replayed {reads} reads from {nodes} node{plural}");
         for (rank, row) in (1..).zip(rows) {
+            let origin_time = row.origin_ms.map(|ms| format!(", {ms:.3} ms a read"));
             tracing::info!(
-                "tenant {tenant}: {rank:>2}. hit ratio {:.2}% ({:+.2} points) {}{}",
+                "tenant {tenant}: {rank:>2}. hit ratio {:.2}%{} ({}) {}{}",
                 100.0 * row.hit_ratio,
-                100.0 * row.gain,
+                origin_time.unwrap_or_default(),
+                ranking.difference(row),
                 row.name,
-                if row.is_winner { ", submitted" } else { "" }
+                if row.is_winner && ranking.is_better { ", submitted" } else { "" }
             );
         }
     }
 }
 
 /// Builds a candidate from the traffic that the nodes have sampled so far. Unlike the trainer, it does not wait for more,
-/// and knows only the earlier models whose documents are in the cluster metadata.
+/// returns a model even if that is not better, and knows only the earlier models whose documents are in the cluster metadata.
 ///
 /// # Errors
 /// See [`LearnError`].
@@ -122,7 +152,7 @@ pub async fn train_now(nodes: &Nodes, tenant: &str) -> Result<Trained, LearnErro
     let mut archive = Archive::default();
     archive.update(&models);
     let earlier = archive.models_of(tenant, &survey.trusted_signers);
-    match survey.search(windows, earlier).await? {
+    match survey.search(windows, earlier, Terms::default().least_gain).await? {
         Some(outcome) => Ok(Trained::from_search(tenant, false, &models, outcome)),
         None => Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await,
     }

@@ -20,13 +20,6 @@ use crate::time::Time;
 /// How often the trainer lease is renewed. It expires after 30 seconds.
 const RENEW_MS: u64 = 10_000;
 
-/// How far a step has been executed.
-enum Execution {
-    Completed,
-    /// The plan asks for the step again until it is completed.
-    Pending,
-}
-
 /// The trainer of one cluster.
 pub struct Trainer {
     members: Members,
@@ -98,13 +91,13 @@ impl Trainer {
         let mut done = Vec::new();
         let mut failed = None;
         for step in steps {
-            match self.execute(&nodes, &look, step.clone()).await {
-                Ok(Execution::Completed) => {
+            match self.execute(&nodes, &look, step).await {
+                Ok(Some(step)) => {
                     tracing::info!("{}", step.words());
                     self.plan.done(&step, at_ms);
                     done.push(step);
                 }
-                Ok(Execution::Pending) | Err(LearnError::TooLittle(_)) => {}
+                Ok(None) => {}
                 // An error for one tenant does not hold up the others.
                 Err(error) => failed = Some(error),
             }
@@ -113,20 +106,15 @@ impl Trainer {
         failed.filter(|_| done.is_empty()).map_or(Ok(done), Err)
     }
 
-    async fn execute(&mut self, nodes: &Nodes, look: &Look, step: Step) -> Result<Execution, LearnError> {
+    /// Returns the step as it was completed, or `None` if it is pending. The plan then asks for it again.
+    async fn execute(&mut self, nodes: &Nodes, look: &Look, step: Step) -> Result<Option<Step>, LearnError> {
         let mut client = nodes.first.clone();
         let token = self.token;
-        match step {
+        match step.clone() {
             Step::Learn { tenant, has_changed } => {
-                let Some(trained) = self.searches.poll(nodes, look, &tenant, has_changed).await? else {
-                    return Ok(Execution::Pending);
-                };
-                let draft = Draft { made_at_ms: self.time.wall_ms(), ..trained.draft.clone() };
-                let document = sign(&draft, &trained.model, &self.key)?;
-                answer(client.add(AddModelRequest { tenant: tenant.clone(), document, token })).await?;
-                self.searches.finish(&tenant);
-                trained.log(&tenant);
+                return self.retrain(nodes, look, tenant, has_changed).await;
             }
+            Step::KeepModel { .. } => {}
             Step::Try { id, share, longest_ms, .. } => {
                 answer(client.r#try(TryModelRequest { id, share, longest_ms, token })).await?;
             }
@@ -140,6 +128,35 @@ impl Trainer {
                 answer(client.roll_back(RollBackModelRequest { id, reason, token })).await?;
             }
         }
-        Ok(Execution::Completed)
+        Ok(Some(step))
+    }
+
+    /// Advances a tenant's search, and submits its candidate if that is better.
+    async fn retrain(
+        &mut self,
+        nodes: &Nodes,
+        look: &Look,
+        tenant: String,
+        has_changed: bool,
+    ) -> Result<Option<Step>, LearnError> {
+        let min_gain = self.plan.terms().least_gain;
+        let Some(finding) = self.searches.poll(nodes, look, &tenant, has_changed, min_gain).await? else {
+            return Ok(None);
+        };
+        let now_ms = self.time.wall_ms();
+        let (model_id, step) = match finding.better_model() {
+            Some(trained) => {
+                let draft = Draft { made_at_ms: now_ms, ..trained.draft.clone() };
+                let document = sign(&draft, &trained.model, &self.key)?;
+                let request = AddModelRequest { tenant: tenant.clone(), document, token: self.token };
+                let id = answer(nodes.first.clone().add(request)).await?.id;
+                (id, Step::Learn { tenant: tenant.clone(), has_changed })
+            }
+            None => (String::new(), Step::KeepModel { tenant: tenant.clone(), reason: finding.summary() }),
+        };
+        self.searches.finish(&tenant);
+        finding.log(&tenant);
+        self.publisher.add_search(finding.report(&tenant, model_id, now_ms));
+        Ok(Some(step))
     }
 }

@@ -57,6 +57,9 @@ pub struct Tenant {
     pub max_ops_per_second: Option<u64>,
     /// How many connections it may have.
     pub max_connections: Option<u64>,
+    /// What learned eviction optimizes. It is left out for the default, so that older releases can read the index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objective: Option<String>,
     /// The texts of its libraries of functions. Left out where there are none, so that older checksums hold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub libraries: Vec<String>,

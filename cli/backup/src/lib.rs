@@ -25,8 +25,8 @@ pub use fate::Key;
 pub use index::{FileEntry, Index, Tenant};
 pub use open::{Backup, Checked, Keys, OpenError};
 
-/// The newest version of the format that this program reads. It writes this version only for an incomplete backup, which an older
-/// release would restore without a warning.
+/// The newest version of the format that this program reads. It writes this version only for a backup that an older release would
+/// restore wrongly without a warning: an incomplete one, or one with a tenant that optimises hits.
 pub const FORMAT: u32 = 5;
 
 /// The version of a complete backup that has collections in pieces.

@@ -12,7 +12,7 @@ use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use predis_cli_common::failure::Failure;
 use predis_client::AdminChannel;
-use predis_learn::evidence::is_under_test;
+use predis_learn::evidence::{Search, is_under_test};
 use predis_model::document::short;
 use predis_proto::admin::{
     ListExperimentsRequest, ListModelsRequest, PromoteModelRequest, RefuseModelRequest, TryModelRequest,
@@ -79,19 +79,19 @@ pub(crate) async fn run(session: &Session, args: &ExperimentsArgs) -> Result<Ans
     let refused = |status| session.failure(&status);
     let (id, words) = match args.command.as_ref().unwrap_or(&ExperimentsCommand::List { all: true }) {
         ExperimentsCommand::List { all } => {
-            let mut experiments = fetch(session, &mut client).await?;
+            let (mut experiments, searches) = fetch(session, &mut client).await?;
             experiments.retain(|experiment| *all || is_under_test(experiment.model.status()));
-            return Ok(report::list(&experiments));
+            return Ok(report::list(&experiments, &searches));
         }
         ExperimentsCommand::Show { id: None } => {
-            let newest = fetch(session, &mut client).await?.pop();
+            let newest = fetch(session, &mut client).await?.0.pop();
             return newest
                 .as_ref()
                 .map(report::show)
                 .ok_or_else(|| Failure::failed(anyhow!("there is no model yet")));
         }
         ExperimentsCommand::Show { id: Some(id) } => {
-            let experiments = fetch(session, &mut client).await?;
+            let (experiments, _) = fetch(session, &mut client).await?;
             return find_by_prefix(&experiments, |experiment| &experiment.model, id).map(report::show);
         }
         ExperimentsCommand::Start { id, share, max_duration } => {
@@ -122,14 +122,20 @@ pub(crate) async fn run(session: &Session, args: &ExperimentsArgs) -> Result<Ans
 async fn fetch(
     session: &Session,
     client: &mut ModelsClient<AdminChannel>,
-) -> Result<Vec<Experiment>, Failure> {
+) -> Result<(Vec<Experiment>, Vec<Search>), Failure> {
     let listed = client.list(ListModelsRequest {}).await.map_err(|status| session.failure(&status))?;
     let reports = match client.experiments(ListExperimentsRequest::default()).await {
         Ok(reply) => Some(reply.into_inner()),
         Err(status) if status.code() == Code::Unimplemented => None,
         Err(status) => return Err(session.failure(&status)),
     };
-    Ok(listed.into_inner().models.into_iter().map(|model| Experiment::new(model, reports.as_ref())).collect())
+    let experiments = listed
+        .into_inner()
+        .models
+        .into_iter()
+        .map(|model| Experiment::new(model, reports.as_ref()))
+        .collect();
+    Ok((experiments, reports.into_iter().flat_map(|reply| reply.searches).map(Search::from).collect()))
 }
 
 #[cfg(test)]

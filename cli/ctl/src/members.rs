@@ -34,7 +34,7 @@ impl ClusterArgs {
         let context = self.target.settle(self.context.as_deref())?;
         let token_file = context.token_file.clone();
         let Target { addr, token, tls, address_map } = Target::read(context)?;
-        Ok(predis_ops::Cluster { addr, tls, token, token_file, address_map })
+        Ok(predis_ops::Cluster { name: None, addr, tls, token, token_file, address_map })
     }
 
     /// Returns a handle that discovers the cluster's nodes and connects to them. It follows a rotation of the token file.

@@ -216,11 +216,12 @@ struct SettingsView {
     weight: u32,
     fade_percent: u8,
     is_frozen: bool,
+    cost_exponent_percent: u8,
 }
 
 impl From<Settings> for SettingsView {
-    fn from(Settings { weight, fade_percent, is_frozen }: Settings) -> SettingsView {
-        SettingsView { weight, fade_percent, is_frozen }
+    fn from(Settings { weight, fade_percent, is_frozen, cost_exponent_percent }: Settings) -> SettingsView {
+        SettingsView { weight, fade_percent, is_frozen, cost_exponent_percent }
     }
 }
 

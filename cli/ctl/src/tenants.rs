@@ -46,6 +46,9 @@ pub(crate) struct CreateArgs {
     /// When writes are acknowledged: async (once the primary has them) or quorum (once every in-sync replica does).
     #[arg(long, default_value = "async", value_parser = word)]
     ack: String,
+    /// What learned eviction optimizes: origin-time (the time that misses cost) or hits [default: origin-time].
+    #[arg(long, default_value = "", hide_default_value = true, value_parser = word)]
+    objective: String,
     #[command(flatten)]
     quotas: QuotaArgs,
 }
@@ -59,12 +62,15 @@ pub(crate) struct UpdateArgs {
         long,
         value_name = "NAME",
         value_parser = policy,
-        required_unless_present_any = ["ack", "memory", "max_ops", "max_connections"]
+        required_unless_present_any = ["ack", "objective", "memory", "max_ops", "max_connections"]
     )]
     policy: Option<String>,
     /// When writes are acknowledged: async (once the primary has them) or quorum (once every in-sync replica does).
     #[arg(long, value_parser = word)]
     ack: Option<String>,
+    /// What learned eviction optimizes: origin-time (the time that misses cost) or hits.
+    #[arg(long, value_parser = word)]
+    objective: Option<String>,
     #[command(flatten)]
     quotas: QuotaArgs,
 }
@@ -115,6 +121,7 @@ pub(crate) async fn run(session: &Session, command: &TenantsCommand) -> Result<A
                 placement: args.placement.clone(),
                 policy: args.policy.clone(),
                 ack: args.ack.clone(),
+                objective: args.objective.clone(),
                 memory_bytes: limit(args.quotas.memory),
                 max_ops_per_second: limit(args.quotas.max_ops),
                 max_connections: limit(args.quotas.max_connections),
@@ -128,6 +135,7 @@ pub(crate) async fn run(session: &Session, command: &TenantsCommand) -> Result<A
                 name: args.name.clone(),
                 policy: args.policy.clone(),
                 ack: args.ack.clone(),
+                objective: args.objective.clone(),
                 memory_bytes: args.quotas.memory,
                 max_ops_per_second: args.quotas.max_ops,
                 max_connections: args.quotas.max_connections,
@@ -143,7 +151,8 @@ pub(crate) async fn run(session: &Session, command: &TenantsCommand) -> Result<A
 }
 
 fn table(tenants: &[Tenant]) -> String {
-    let head = ["ID", "NAME", "PLACEMENT", "ACK", "POLICY", "MEMORY", "OPS/S", "CONNECTIONS", "USERS"];
+    let head =
+        ["ID", "NAME", "PLACEMENT", "ACK", "POLICY", "MEMORY", "OPS/S", "CONNECTIONS", "USERS", "OBJECTIVE"];
     let row = |tenant: &Tenant| {
         vec![
             tenant.id.to_string(),
@@ -155,9 +164,15 @@ fn table(tenants: &[Tenant]) -> String {
             table::limit(tenant.max_ops_per_second),
             table::limit(tenant.max_connections),
             tenant.users.to_string(),
+            objective(tenant).to_owned(),
         ]
     };
     table::render(&head, &tenants.iter().map(row).collect::<Vec<_>>())
+}
+
+/// Returns a tenant's objective. A release that reports none optimizes hits.
+fn objective(tenant: &Tenant) -> &str {
+    if tenant.objective.is_empty() { "hits" } else { &tenant.objective }
 }
 
 /// Returns a tenant as JSON. An absent limit is null.
@@ -167,5 +182,6 @@ pub(crate) fn json(tenant: &Tenant) -> Value {
         "policy": tenant.policy, "memory_bytes": tenant.memory_bytes,
         "max_ops_per_second": tenant.max_ops_per_second, "max_connections": tenant.max_connections,
         "created_at_ms": tenant.created_at_ms, "users": tenant.users, "full_cache": tenant.full_cache,
+        "objective": objective(tenant),
     })
 }

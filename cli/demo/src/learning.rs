@@ -38,7 +38,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 pub(crate) struct Learned {
     /// How many requests there had been.
     pub(crate) after_requests: u64,
-    /// What was done: learn, try, promote, refuse or roll_back.
+    /// What was done: learn, keep_model, try, promote, refuse or roll_back.
     pub(crate) step: &'static str,
     /// The same in words.
     pub(crate) words: String,
@@ -61,6 +61,7 @@ pub(crate) fn trainer(observer: &dyn Observer, seed: u64, clock: Arc<dyn Clock>)
 fn note(journal: &Journal, step: &Step, after_requests: u64) -> Learned {
     let (name, severity) = match step {
         Step::Learn { .. } => ("learn", Severity::Plain),
+        Step::KeepModel { .. } => ("keep_model", Severity::Plain),
         Step::Try { .. } => ("try", Severity::Plain),
         Step::Promote { .. } => ("promote", Severity::Good),
         Step::Refuse { .. } => ("refuse", Severity::Bad),

@@ -34,7 +34,8 @@ Examples:
 pub struct ReplayArgs {
     /// Trace file, or - for standard input.
     ///
-    /// Accepts CSV with a header such as time,key,size (time in seconds, size in bytes), and the published Twitter,
+    /// Accepts CSV with a header such as time,key,size (time in seconds, size in bytes), optionally with a column cost
+    /// (the milliseconds that a miss takes), and the published Twitter,
     /// Meta kvcache and oracleGeneral formats. The file may be compressed with zstd or gzip.
     pub(crate) trace: PathBuf,
 
@@ -63,9 +64,14 @@ pub struct ReplayArgs {
     #[arg(long, requires = "model")]
     pub(crate) online: bool,
 
+    /// Make `learned` weigh each key by its cost in the trace, raised to this power: 0 maximizes hits, and 1 minimizes origin
+    /// time. On a cluster, the trainer finds the exponent.
+    #[arg(long, value_name = "0..2", value_parser = cost_exponent_percent, conflicts_with_all = ["model", "trainer"])]
+    pub(crate) cost_exponent: Option<u8>,
+
     /// Run shadow caches (small simulations of other policies) alongside each policy, as a node does, and print their
     /// hit ratios. As on a node, `learned` may be replaced by a fallback policy that performs better.
-    #[arg(long, requires = "cache_size", conflicts_with = "model")]
+    #[arg(long, requires = "cache_size", conflicts_with_all = ["model", "cost_exponent"])]
     pub(crate) shadows: bool,
 
     /// Measure what `predis trainer` would add: replay the trace on three simulated nodes under `learned`, once with and
@@ -157,6 +163,12 @@ fn contender() -> impl TypedValueParser<Value = Contender> {
     let named = |kind: PolicyKind| PossibleValue::new(kind.name()).alias(kind.redis_name());
     let names = PolicyKind::every().map(named).chain([PossibleValue::new(Contender::Belady.name())]);
     PossibleValuesParser::new(names).map(|name| name.parse().map_or(Contender::Belady, Contender::Policy))
+}
+
+/// Parses a cost exponent into percent.
+fn cost_exponent_percent(text: &str) -> Result<u8, &'static str> {
+    let exponent = text.parse::<f64>().ok().filter(|exponent| (0.0..=2.0).contains(exponent));
+    exponent.map(|exponent| (exponent * 100.0).round() as u8).ok_or("must be a number from 0 to 2")
 }
 
 /// Reads a number of partitions; what is wrong with it is said in one way, however it is wrong.

@@ -68,11 +68,9 @@ impl Belady {
     /// One request: finds its object or, like any policy's cache, stores it, and makes room for it before.
     pub(crate) fn request(&mut self, request: &Request, future: &Future) {
         let number = self.tally.requests;
-        self.tally.requests += 1;
-        self.tally.bytes += u128::from(request.size_bytes);
-        if let Some(cost) = self.held.remove(&number) {
-            self.tally.hits += 1;
-            self.tally.hit_bytes += u128::from(request.size_bytes);
+        let held = self.held.remove(&number);
+        self.tally.count(request, held.is_some());
+        if let Some(cost) = held {
             self.held.insert(future.next(number), cost);
             return;
         }
@@ -105,7 +103,7 @@ mod tests {
         keys.iter().for_each(|(key, _)| future.note(u64::from(*key)));
         for (key, size_bytes) in keys {
             let key = Bytes::copy_from_slice(&[*key]);
-            cache.request(&Request { time_ms: 0, key, size_bytes: *size_bytes }, &future);
+            cache.request(&Request { time_ms: 0, key, size_bytes: *size_bytes, cost_us: None }, &future);
         }
         cache.tally()
     }

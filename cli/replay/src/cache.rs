@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use predis_model::shadows::Shadows;
-use predis_policy::{Lesson, Model, PolicyKind, Pool};
+use predis_policy::{Lesson, MissCost, Model, PolicyKind, Pool};
 use predis_resp::{CommandSpec, Protocol, find};
 use predis_shard::{Context, Cost, Effect, Evicted, Journal, KeyHasher, ReplyWriter, Shard};
 use predis_types::limits::MAX_BULK_BYTES;
@@ -34,6 +34,10 @@ pub struct Tally {
     pub bytes: u128,
     /// The total size of the objects that were hits, in bytes.
     pub hit_bytes: u128,
+    /// The total miss cost of all requests, in microseconds.
+    pub cost_us: u128,
+    /// The part of it that belongs to the hits.
+    pub saved_us: u128,
     /// The number of evicted objects.
     pub evictions: u64,
     /// The number of misses whose object was not stored, because it exceeds the cache's capacity or the maximum value
@@ -42,6 +46,24 @@ pub struct Tally {
 }
 
 impl Tally {
+    /// Counts a request.
+    pub(crate) fn count(&mut self, request: &Request, is_hit: bool) {
+        let cost_us = u128::from(request.cost_us.unwrap_or(0));
+        self.requests += 1;
+        self.bytes += u128::from(request.size_bytes);
+        self.cost_us += cost_us;
+        if is_hit {
+            self.hits += 1;
+            self.hit_bytes += u128::from(request.size_bytes);
+            self.saved_us += cost_us;
+        }
+    }
+
+    /// Returns the time that the misses have cost, in seconds, or `None` if the trace has no costs.
+    pub(crate) fn origin_s(&self) -> Option<f64> {
+        (self.cost_us > 0).then(|| (self.cost_us - self.saved_us) as f64 / 1e6)
+    }
+
     /// The share of requests that found their key; 0 without requests.
     pub(crate) fn hit_ratio(&self) -> f64 {
         if self.requests == 0 { 0.0 } else { self.hits as f64 / self.requests as f64 }
@@ -171,20 +193,17 @@ impl Cache {
     pub fn request(&mut self, request: &Request) {
         self.learn(request.time_ms);
         let tick = self.tally.requests;
-        self.tally.requests += 1;
-        self.tally.bytes += u128::from(request.size_bytes);
         let home = usize::from(self.partitions.partition_of(key_slot(&request.key)).0);
         let cx = context(&self.pool, request.time_ms, tick);
         self.answer.clear();
         let args: [&[u8]; 2] = [b"GET", &request.key];
         let hash = self.hasher.hash(&request.key);
         answer(&mut self.shards[home], &cx, (self.get, hash), &args, &mut self.answer);
-        if self.answer.first() == Some(&b'$') {
-            self.tally.hits += 1;
-            self.tally.hit_bytes += u128::from(request.size_bytes);
-            return;
+        let is_hit = self.answer.first() == Some(&b'$');
+        self.tally.count(request, is_hit);
+        if !is_hit {
+            self.store(home, request, tick);
         }
-        self.store(home, request, tick);
     }
 
     /// Makes room for an object and stores it; one that never fits leaves the cache as it is.
@@ -212,6 +231,10 @@ impl Cache {
         let args: [&[u8]; 3] = [b"SET", key, &length];
         let hash = self.hasher.hash(key);
         answer(&mut self.shards[home], &cx, (self.set, hash), &args, &mut self.answer);
+        // No time passes between the miss and the write, so the cost is stated instead of measured.
+        if let Some(cost_us) = request.cost_us {
+            self.shards[home].set_miss_cost(&cx, key, MissCost::from_micros(cost_us));
+        }
     }
 }
 
@@ -247,7 +270,7 @@ mod tests {
     use bytes::Bytes;
 
     fn request(key: &str, size_bytes: u64) -> Request {
-        Request { time_ms: 0, key: Bytes::copy_from_slice(key.as_bytes()), size_bytes }
+        Request { time_ms: 0, key: Bytes::copy_from_slice(key.as_bytes()), size_bytes, cost_us: None }
     }
 
     fn replay(kind: PolicyKind, cost: Cost, size: u64, partitions: u16, requests: &[Request]) -> Tally {

@@ -59,7 +59,7 @@ mod tests {
             let mut footprint = Footprint::new(cost);
             for (key, size_bytes) in sizes {
                 let key = Bytes::from_static(key.as_bytes());
-                footprint.count(&Request { time_ms: 0, key, size_bytes: *size_bytes });
+                footprint.count(&Request { time_ms: 0, key, size_bytes: *size_bytes, cost_us: None });
             }
             footprint.total()
         };

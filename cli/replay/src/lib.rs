@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use predis_policy::{Model, PolicyKind};
+use predis_policy::{Model, PolicyKind, Settings};
 
 use args::Contender;
 pub use args::ReplayArgs;
@@ -77,7 +77,12 @@ pub fn run(args: &ReplayArgs) -> Result<(), Failure> {
 
 /// The model that the policy learned is to go by, if one is named.
 fn model(args: &ReplayArgs) -> Result<Option<Arc<Model>>, Failure> {
-    let Some(path) = &args.model else { return Ok(None) };
+    let Some(path) = &args.model else {
+        let weighted = |cost_exponent_percent| {
+            Model::start().with_settings(Settings { cost_exponent_percent, ..Settings::DEFAULT })
+        };
+        return Ok(args.cost_exponent.map(weighted).map(Arc::new));
+    };
     if !args.contenders().contains(&Contender::Policy(PolicyKind::Learned)) {
         return Err(ReplayError::NobodyLearns.into());
     }
@@ -149,7 +154,7 @@ impl<'a> Run<'a> {
                     cache.add_shadows();
                 }
                 if let Some(model) = &survey.model {
-                    cache.begin_with(model.clone(), !args.online);
+                    cache.begin_with(model.clone(), args.model.is_some() && !args.online);
                 }
                 Judge::Policy(Box::new(cache))
             }

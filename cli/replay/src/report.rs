@@ -42,6 +42,9 @@ pub(crate) struct PolicyReport {
     refused: u64,
     seconds: f64,
     requests_per_second: f64,
+    /// The time that the misses have cost, if the trace has a cost column.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    origin_seconds: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     shadows: Option<ShadowReport>,
 }
@@ -106,6 +109,7 @@ impl PolicyReport {
             refused: tally.refused,
             seconds,
             requests_per_second: if seconds > 0.0 { tally.requests as f64 / seconds } else { 0.0 },
+            origin_seconds: tally.origin_s(),
             shadows: None,
         }
     }
@@ -140,9 +144,10 @@ impl fmt::Display for Report {
         }
         let plural = if *partitions == 1 { "" } else { "s" };
         writeln!(f, ", {partitions} partition{plural}")?;
+        let has_costs = self.policies.iter().any(|row| row.origin_seconds.is_some());
         writeln!(
             f,
-            "{:<8}{:>11}{:>12}{:>16}{:>12}{:>12}{:>10}{:>12}",
+            "{:<8}{:>11}{:>12}{:>16}{:>12}{:>12}{:>10}{:>12}{}",
             "policy",
             "hit ratio",
             "miss ratio",
@@ -150,12 +155,13 @@ impl fmt::Display for Report {
             "requests",
             "evictions",
             "seconds",
-            "requests/s"
+            "requests/s",
+            if has_costs { "  origin seconds" } else { "" }
         )?;
         for row in &self.policies {
             writeln!(
                 f,
-                "{:<8}{:>11.4}{:>12.4}{:>16.4}{:>12}{:>12}{:>10.2}{:>12.0}",
+                "{:<8}{:>11.4}{:>12.4}{:>16.4}{:>12}{:>12}{:>10.2}{:>12.0}{}",
                 row.policy,
                 row.hit_ratio,
                 row.miss_ratio,
@@ -164,6 +170,7 @@ impl fmt::Display for Report {
                 row.evictions,
                 row.seconds,
                 row.requests_per_second,
+                row.origin_seconds.map(|seconds| format!("{seconds:>16.1}")).unwrap_or_default(),
             )?;
             if let Some(ShadowReport { entries, hit_ratios, drifts, takeovers, baselines, .. }) = &row.shadows
             {
@@ -192,7 +199,15 @@ mod tests {
     use super::*;
 
     fn report() -> Report {
-        let tally = Tally { requests: 8, hits: 2, bytes: 170, hit_bytes: 17, evictions: 3, refused: 1 };
+        let tally = Tally {
+            requests: 8,
+            hits: 2,
+            bytes: 170,
+            hit_bytes: 17,
+            evictions: 3,
+            refused: 1,
+            ..Tally::default()
+        };
         Report {
             trace: "t.csv".to_owned(),
             requests: 8,

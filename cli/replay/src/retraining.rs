@@ -40,6 +40,11 @@ impl Cluster {
     fn hits(&self) -> u64 {
         self.0.iter().map(|node| node.tally().hits).sum()
     }
+
+    /// Returns the time that the misses have cost, in seconds, or `None` if the trace has no costs.
+    fn origin_s(&self) -> Option<f64> {
+        self.0.iter().filter_map(|node| node.tally().origin_s()).reduce(|sum, seconds| sum + seconds)
+    }
 }
 
 /// The result. The names of its JSON fields are stable.
@@ -53,6 +58,10 @@ struct Report {
     hit_ratio_without_trainer: f64,
     hit_ratio_with_trainer: f64,
     retrainings: Vec<Retraining>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    origin_seconds_without_trainer: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    origin_seconds_with_trainer: Option<f64>,
 }
 
 /// Replays the trace and prints the report.
@@ -75,6 +84,8 @@ pub(crate) fn run(args: &ReplayArgs, cache_size: u64) -> Result<(), Failure> {
         hit_ratio_without_trainer: plain.hits() as f64 / requests as f64,
         hit_ratio_with_trainer: retrained.hits() as f64 / requests as f64,
         retrainings: trainer.retrainings,
+        origin_seconds_without_trainer: plain.origin_s(),
+        origin_seconds_with_trainer: retrained.origin_s(),
     };
     if args.json {
         return output::print(serde_json::to_string(&report).map_err(Failure::failed)?);
@@ -95,7 +106,7 @@ impl fmt::Display for Report {
         } else {
             writeln!(
                 f,
-                "{:>10}  {:>11}  {:>9}  {:<8}  candidate",
+                "{:>10}  {:>11}  {:>9}  {:<10}  candidate",
                 "request", "replay gain", "test lift", "result"
             )?;
         }
@@ -105,7 +116,7 @@ impl fmt::Display for Report {
             let replay_gain = points(*replay_gain);
             writeln!(
                 f,
-                "{after_requests:>10}  {replay_gain:>11}  {lift:>9}  {:<8}  {candidate}",
+                "{after_requests:>10}  {replay_gain:>11}  {lift:>9}  {:<10}  {candidate}",
                 result.name()
             )?;
         }
@@ -115,7 +126,18 @@ impl fmt::Display for Report {
             f,
             "\nhit ratio {without:.4} without the trainer, {with:.4} with it: {}",
             points(with - without)
-        )
+        )?;
+        if let Some((without, with)) =
+            self.origin_seconds_without_trainer.zip(self.origin_seconds_with_trainer)
+        {
+            let change = if without > 0.0 { with / without - 1.0 } else { 0.0 };
+            write!(
+                f,
+                "\norigin time {without:.1} s without the trainer, {with:.1} s with it: {:+.1}%",
+                100.0 * change
+            )?;
+        }
+        Ok(())
     }
 }
 
@@ -127,12 +149,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steady_traffic_is_left_alone_and_a_drift_leads_to_a_test() {
+    fn steady_traffic_is_left_alone_and_a_drift_leads_to_a_search() {
         let mut cluster = Cluster::new(SizeUnit::Objects, 1_500, PartitionCount::new(1).unwrap());
         let mut trainer = Trainer::default();
         let mut send = |keys: &mut dyn Iterator<Item = u64>| {
             for key in keys {
-                cluster.request(&Request { time_ms: 0, key: key.to_string().into(), size_bytes: 1 });
+                cluster.request(&Request {
+                    time_ms: 0,
+                    key: key.to_string().into(),
+                    size_bytes: 1,
+                    cost_us: None,
+                });
                 trainer.after_request(&mut cluster.0);
             }
             trainer.retrainings.clone()
@@ -145,7 +172,28 @@ mod tests {
         let retrainings = send(&mut (0..150_000).map(|read| 100_000 + read / 2 + read % 2 * 1_500));
         let first = &retrainings[0];
         assert!((110_000..170_000).contains(&first.after_requests), "{first:?}");
-        assert!(first.lift.is_some(), "{first:?}");
+        assert_eq!(first.lift.is_some(), first.result != TestResult::NotBetter, "{first:?}");
         assert!(first.result != TestResult::Promoted || first.lift > Some(0.0), "{first:?}");
+    }
+
+    #[test]
+    fn costs_that_differ_lead_to_a_promotion_that_saves_time() {
+        let [mut plain, mut retrained] =
+            [(); 2].map(|()| Cluster::new(SizeUnit::Objects, 1_500, PartitionCount::new(1).unwrap()));
+        let mut trainer = Trainer::default();
+        let mut rng = SplitMix64::new(1);
+        for _ in 0..250_000 {
+            let key = (0..3).fold(20_000, |bound, _| 1 + rng.below(bound));
+            let cost_us = Some(if key % 20 == 0 { 2_000_000 } else { 5_000 });
+            let request = Request { time_ms: 0, key: key.to_string().into(), size_bytes: 1, cost_us };
+            plain.request(&request);
+            retrained.request(&request);
+            trainer.after_request(&mut retrained.0);
+        }
+        assert_eq!(trainer.retrainings[0].result, TestResult::Promoted, "{:?}", trainer.retrainings);
+        assert!(
+            retrained.origin_s() < plain.origin_s().map(|seconds| 0.85 * seconds)
+                && retrained.hits() < plain.hits()
+        );
     }
 }

@@ -67,6 +67,7 @@ pub fn train(args: &TrainArgs) -> Result<(), Failure> {
         policy: vec![Contender::Policy(PolicyKind::Learned)],
         partitions: PartitionCount::new(1).unwrap_or_default(),
         model: None,
+        cost_exponent: None,
         online: false,
         json: args.json,
         plot: None,

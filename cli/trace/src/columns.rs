@@ -1,4 +1,4 @@
-//! Maps the names in a text trace's header to the columns that hold the key, time, size and operation.
+//! Maps the names in a text trace's header to the columns that hold the key, time, size, miss cost and operation.
 //!
 //! Names are compared ignoring case, spaces, hyphens, underscores and brackets. The names `time`, `key` and `size` take
 //! precedence over their synonyms. Finding the header line is the job of `layout`.
@@ -14,6 +14,8 @@ const KEYS: &str =
 /// What a size may be called. That of a key is none: it is what the value takes that counts.
 const SIZES: &str =
     "size valuesize valsize objectsize objsize itemsize bytes length valuelength sizebytes sizeinbytes";
+/// The names of the column that has the cost of a miss. Without a unit, it is in milliseconds.
+const COSTS: &str = "cost misscost origintime";
 /// What the column may be called that tells reads from writes.
 const OPERATIONS: &str = "op operation optype opname command cmd";
 /// What the column is called that says how often a request was made in a row.
@@ -41,6 +43,8 @@ pub(super) struct Columns {
     pub(super) time: Option<(usize, i64)>,
     /// The size in bytes.
     pub(super) size: Option<usize>,
+    /// The cost of a miss, and the power of ten that makes microseconds of it.
+    pub(super) cost: Option<(usize, i64)>,
     /// What was done: reads are requests.
     pub(super) operation: Option<usize>,
     /// How often.
@@ -63,14 +67,16 @@ impl Columns {
         let time = only(&times, TIMES)?.map(|at| (at, units[at]));
         let (size, operation, repeats) =
             (only(&names, SIZES)?, only(&names, OPERATIONS)?, only(&names, REPEATS)?);
-        let known = [Some(key), time.map(|(at, _)| at), operation, repeats];
+        let (costs, units): (Vec<&str>, Vec<i64>) = names.iter().map(|name| cost_without_unit(name)).unzip();
+        let cost = only(&costs, COSTS)?.map(|at| (at, units[at]));
+        let known = [Some(key), time.map(|(at, _)| at), cost.map(|(at, _)| at), operation, repeats];
         let is_unknown = |at: usize| !names[at].is_empty() && !known.contains(&Some(at));
         if size.is_none() && (0..names.len()).any(is_unknown) {
             return Err("must have a column named size".to_owned());
         }
         // A separator at the end of each row makes a column without a name.
         let width = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
-        Ok(Some(Columns { width, key, time, size, operation, repeats, is_raw: false }))
+        Ok(Some(Columns { width, key, time, size, cost, operation, repeats, is_raw: false }))
     }
 
     /// The columns of Twitter's traces (<https://github.com/twitter/cache-trace>), if this is a line of one: they have
@@ -85,6 +91,7 @@ impl Columns {
             key: 1,
             time: Some((0, SECONDS)),
             size: Some(3),
+            cost: None,
             operation: Some(5),
             repeats: None,
             is_raw: true,
@@ -125,6 +132,16 @@ pub(super) fn is_time(name: &str) -> bool {
 pub(super) fn without_unit(name: &str) -> (&str, i64) {
     let mut stripped = UNITS.iter().filter_map(|(unit, tens)| Some((name.strip_suffix(*unit)?, *tens)));
     stripped.find(|(name, _)| is_time(name)).unwrap_or((name, SECONDS))
+}
+
+/// Splits a name such as `costus` into `cost` and the power of ten that makes microseconds of its unit.
+fn cost_without_unit(name: &str) -> (&str, i64) {
+    // That is a plural, not seconds.
+    let name = if name == "costs" { "cost" } else { name };
+    let mut stripped = UNITS.iter().filter_map(|(unit, tens)| Some((name.strip_suffix(*unit)?, *tens)));
+    let (name, tens) =
+        stripped.find(|(name, _)| COSTS.split(' ').any(|cost| cost == *name)).unwrap_or((name, 0));
+    (name, tens + 3)
 }
 
 #[cfg(test)]
@@ -176,6 +193,15 @@ mod tests {
             [("time", 3), ("ts", 3), ("Time (s)", 3), ("time_ms", 0), ("ts us", -3), ("timestamp_ns", -6)]
         {
             assert_eq!(of_header(&format!("{name},key")).unwrap().unwrap().time, Some((0, tens)), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_cost_is_in_milliseconds_unless_it_has_a_unit() {
+        for (name, tens) in
+            [("cost", 3), ("Cost (ms)", 3), ("miss_cost_us", 0), ("origin time s", 6), ("costs", 3)]
+        {
+            assert_eq!(of_header(&format!("key,{name}")).unwrap().unwrap().cost, Some((1, tens)), "{name}");
         }
     }
 

@@ -57,6 +57,8 @@ pub struct Request {
     pub key: Bytes,
     /// The size of the object in bytes.
     pub size_bytes: u64,
+    /// The time that the origin takes if the request misses, in microseconds, if the trace has a cost column.
+    pub cost_us: Option<u64>,
 }
 
 /// An open trace, read once from its first request to its last.

@@ -49,6 +49,11 @@ pub(super) fn milliseconds(text: &[u8], tens: i64, comma: bool) -> Option<u64> {
     {
         return seconds.checked_mul(1000);
     }
+    decimal(text, tens, comma)
+}
+
+/// Returns a decimal number times ten to the power of `tens`, without its fraction.
+pub(super) fn decimal(text: &[u8], tens: i64, comma: bool) -> Option<u64> {
     scaled(text, tens, comma).map(|(number, _)| number)
 }
 

@@ -13,6 +13,9 @@ use super::{BATCH, KEYS_BYTES, Request, dates, numbers};
 /// More often in a row nobody asks for a key: larger numbers are mistakes.
 const MAX_REPEATS: u64 = 1_000_000;
 
+/// No miss costs more than an hour.
+const MAX_COST_US: u64 = 3_600_000_000;
+
 /// Requests as they are read.
 pub(super) struct Rows {
     records: Records,
@@ -105,8 +108,10 @@ impl Rows {
         if times == 0 || size_bytes == 0 && columns.operation.is_some() {
             return Ok(None);
         }
+        let cost_us =
+            columns.cost.map(|(at, tens)| cost_us(field(at), tens, self.has_commas)).transpose()?.flatten();
         self.keys.extend_from_slice(key);
-        let request = Request { time_ms, key: self.keys.split().freeze(), size_bytes };
+        let request = Request { time_ms, key: self.keys.split().freeze(), size_bytes, cost_us };
         self.requests += times;
         if times > 1 {
             self.again = Some((request.clone(), times - 1));
@@ -156,6 +161,16 @@ fn time_ms(time: &[u8], tens: i64, has_commas: bool) -> Result<u64, BadLine> {
 fn size_bytes(size: &[u8], has_commas: bool) -> Result<u64, BadLine> {
     let rule = "must be a whole number of bytes, from 0 to 18446744073709551615";
     numbers::size(size, has_commas).ok_or_else(|| BadLine::new("size", size, rule))
+}
+
+/// Parses a cost. An empty field means that it is unknown.
+fn cost_us(cost: &[u8], tens: i64, has_commas: bool) -> Result<Option<u64>, BadLine> {
+    if cost.is_empty() {
+        return Ok(None);
+    }
+    let rule = "must be empty or a time of at most an hour, such as 20 or 0.5: in milliseconds, unless the header has a unit";
+    let micros = numbers::decimal(cost, tens, has_commas).filter(|micros| *micros <= MAX_COST_US);
+    micros.map(Some).ok_or_else(|| BadLine::new("cost", cost, rule))
 }
 
 fn repeats(count: &[u8], has_commas: bool) -> Result<u64, BadLine> {

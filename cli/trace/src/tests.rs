@@ -23,7 +23,12 @@ fn all(bytes: &[u8]) -> Result<Vec<Request>, String> {
 }
 
 fn request(seconds: u64, key: &str, size_bytes: u64) -> Request {
-    Request { time_ms: 1000 * seconds, key: Bytes::copy_from_slice(key.as_bytes()), size_bytes }
+    Request {
+        time_ms: 1000 * seconds,
+        key: Bytes::copy_from_slice(key.as_bytes()),
+        size_bytes,
+        cost_us: None,
+    }
 }
 
 #[test]
@@ -203,7 +208,7 @@ proptest! {
     fn what_is_written_is_read_back(ms in any::<u64>(), key in "[!-~]([ -~]{0,40}[!-~])?", size in any::<u64>()) {
         let quoted = key.replace('"', "\"\"");
         let text = format!("time,key,size\n{}.{:03},\"{quoted}\",{size}\n", ms / 1000, ms % 1000);
-        let expected = Request { time_ms: ms, key: Bytes::from(key), size_bytes: size };
+        let expected = Request { time_ms: ms, key: Bytes::from(key), size_bytes: size, cost_us: None };
         prop_assert_eq!(all(text.as_bytes()), Ok(vec![expected]));
     }
 }

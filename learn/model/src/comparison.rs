@@ -9,6 +9,63 @@
 //! Sinha, Kennedy, Ramdas: "Time-uniform central limit theory and asymptotic confidence sequences", Annals of Statistics
 //! 2024). Does not know what is compared.
 
+use serde::Serialize;
+
+/// What caches are compared by.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Objective {
+    /// Every hit counts the same.
+    #[default]
+    Hits,
+    /// A hit counts as the time that a miss of its key would have cost.
+    OriginTime,
+}
+
+impl Objective {
+    /// Returns the name that the admin API and JSON use.
+    pub fn name(self) -> &'static str {
+        match self {
+            Objective::Hits => "hits",
+            Objective::OriginTime => "origin_time",
+        }
+    }
+}
+
+/// A number of reads, and the sum of their keys' miss costs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reads {
+    /// The number of reads.
+    pub count: u64,
+    /// The time that the origin would need for all of them.
+    pub cost_us: u64,
+}
+
+impl Reads {
+    /// Adds one read.
+    pub fn add(&mut self, cost_us: u64) {
+        self.count += 1;
+        self.cost_us = self.cost_us.saturating_add(cost_us);
+    }
+
+    /// Returns the figure that counts under `objective`.
+    pub fn weight(self, objective: Objective) -> u64 {
+        match objective {
+            Objective::Hits => self.count,
+            Objective::OriginTime => self.cost_us,
+        }
+    }
+}
+
+impl std::iter::Sum for Reads {
+    fn sum<I: Iterator<Item = Reads>>(parts: I) -> Reads {
+        parts.fold(Reads::default(), |sum, part| Reads {
+            count: sum.count + part.count,
+            cost_us: sum.cost_us.saturating_add(part.cost_us),
+        })
+    }
+}
+
 /// The number of blocks before the first confidence interval.
 pub const MIN_BLOCKS: u64 = 30;
 
@@ -145,7 +202,7 @@ impl Contest {
         Contest { hits: Comparison::new(alpha / 2.0), wins: Comparison::new(alpha / 2.0), won: 0 }
     }
 
-    /// Adds a block: the reads, and the hits of each.
+    /// Adds a block: the reads, and the hits of each. All three are [weights](Reads::weight) under the same objective.
     pub fn add(&mut self, reads: u64, control: u64, candidate: u64) {
         self.hits.add(reads, control, candidate);
         self.wins.add(1, (control > candidate).into(), (candidate > control).into());

@@ -4,8 +4,8 @@
 //!   {"format":"predis model", version, source, made_at_ms, intervals, parent, table, [settings,] id, signer, signature}
 //!                     id = SHA-256 of the fields before it; the signature (Ed25519) is of the id
 //! ```
-//! Version 1 has no `settings`, and version 2 has them. A model with the default settings is written in version 1, which
-//! every release can read. The caller decides which signers it trusts.
+//! Version 1 has no `settings`, version 2 has them, and version 3 adds the cost exponent. A model is written in the oldest
+//! version that can hold it. The caller decides which signers it trusts.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -23,11 +23,8 @@ use serde::{Deserialize, Serialize};
 /// The value of the first field.
 const FORMAT: &str = "predis model";
 
-/// The format version of a model with the default settings.
-const VERSION_WITHOUT_SETTINGS: u32 = 1;
-
 /// The newest format version.
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 
 /// The maximum length of a document.
 pub const MAX_BYTES: usize = 64 * 1024;
@@ -91,12 +88,37 @@ pub struct Document {
 }
 
 /// [`Settings`] as they are stored. They contain no floating-point number, which might not survive parsing and change the id.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct StoredSettings {
     weight: u32,
     fade_percent: u8,
     is_frozen: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cost_exponent_percent: Option<u8>,
+}
+
+impl StoredSettings {
+    /// Returns `None` for the default settings, which are not stored.
+    fn of(settings: Settings) -> Option<StoredSettings> {
+        let Settings { weight, fade_percent, is_frozen, cost_exponent_percent } = settings;
+        let cost_exponent_percent = (cost_exponent_percent > 0).then_some(cost_exponent_percent);
+        (settings != Settings::DEFAULT).then_some(StoredSettings {
+            weight,
+            fade_percent,
+            is_frozen,
+            cost_exponent_percent,
+        })
+    }
+}
+
+/// Returns the format version in which a model with these settings is written.
+pub fn version_of(settings: Settings) -> u32 {
+    match settings {
+        Settings::DEFAULT => 1,
+        Settings { cost_exponent_percent: 0, .. } => 2,
+        _ => VERSION,
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -115,19 +137,18 @@ struct Body {
 
 impl Body {
     fn settings(&self) -> Result<Settings, Unusable> {
-        let settings = match (self.version, self.settings) {
-            (VERSION_WITHOUT_SETTINGS, None) => Settings::DEFAULT,
-            (VERSION, Some(StoredSettings { weight, fade_percent, is_frozen })) => {
-                Settings { weight, fade_percent, is_frozen }
-            }
-            _ => return Err(Unusable::Damaged("its settings do not match its format version")),
-        };
+        let settings = self.settings.map_or(Settings::DEFAULT, |stored| Settings {
+            weight: stored.weight,
+            fade_percent: stored.fade_percent,
+            is_frozen: stored.is_frozen,
+            cost_exponent_percent: stored.cost_exponent_percent.unwrap_or(0),
+        });
         if !settings.is_valid() {
             return Err(Unusable::Damaged("its settings are out of range"));
         }
         // Otherwise a node could not tell from the settings whether an older release can read the document.
-        if self.version == VERSION && settings == Settings::DEFAULT {
-            return Err(Unusable::Damaged("a model with the default settings must have format version 1"));
+        if self.version != version_of(settings) || self.settings != StoredSettings::of(settings) {
+            return Err(Unusable::Damaged("its settings do not match its format version"));
         }
         Ok(settings)
     }
@@ -189,17 +210,15 @@ pub fn sign(draft: &Draft, model: &Model, key: &[u8]) -> Result<String, Unusable
     let Draft { source, made_at_ms, intervals, parent } = draft.clone();
     let end = (0..=MAX_SOURCE_BYTES.min(source.len())).rev().find(|end| source.is_char_boundary(*end));
     let source = source[..end.unwrap_or_default()].to_owned();
-    let Settings { weight, fade_percent, is_frozen } = model.settings();
-    let has_settings = model.settings() != Settings::DEFAULT;
     let body = Body {
         format: FORMAT.to_owned(),
-        version: if has_settings { VERSION } else { VERSION_WITHOUT_SETTINGS },
+        version: version_of(model.settings()),
         source,
         made_at_ms,
         intervals,
         parent,
         table: pack(model),
-        settings: has_settings.then_some(StoredSettings { weight, fade_percent, is_frozen }),
+        settings: StoredSettings::of(model.settings()),
     };
     let id = id_of(&body);
     let signature = HEXLOWER.encode(key.sign(id.as_bytes()).as_ref());
@@ -290,7 +309,8 @@ mod tests {
     fn other_settings_are_signed_in_the_second_version() {
         let signed =
             |settings| sign(&draft(), &Model::start().with_settings(settings), &key_of_seed(1)).unwrap();
-        let settings = Settings { weight: 50_000, fade_percent: 30, is_frozen: true };
+        let settings =
+            Settings { weight: 50_000, fade_percent: 30, is_frozen: true, cost_exponent_percent: 0 };
         let text = signed(settings);
         assert!(text.contains(r#""version":2"#));
         assert_eq!(Document::read(&text).unwrap().model.settings(), settings);
@@ -299,6 +319,18 @@ mod tests {
         assert!(is_damaged(&text.replace(r#""is_frozen":true"#, r#""is_frozen":false"#)));
         assert!(is_damaged(&signed(Settings { weight: 0, ..settings })));
         assert!(is_damaged(&signed(Settings { fade_percent: 100, ..settings })));
+        assert!(text.contains(r#""settings":{"weight":50000,"fade_percent":30,"is_frozen":true}"#));
+    }
+
+    #[test]
+    fn a_cost_exponent_needs_the_third_version() {
+        let signed = |cost_exponent_percent| {
+            let settings = Settings { cost_exponent_percent, ..Settings::DEFAULT };
+            sign(&draft(), &Model::start().with_settings(settings), &key_of_seed(1)).unwrap()
+        };
+        assert!(signed(75).contains(r#""version":3"#));
+        assert_eq!(Document::read(&signed(75)).unwrap().model.settings().cost_exponent_percent, 75);
+        assert!(matches!(Document::read(&signed(201)), Err(Unusable::Damaged(_))));
     }
 
     #[test]
@@ -306,7 +338,7 @@ mod tests {
         let text = written();
         let refused = |text: &str| Document::read(text).map(|read| read.id).unwrap_err();
         assert_eq!(refused(&text[..text.len() / 2]), Unusable::CutOff);
-        assert_eq!(refused(&text.replace("\"version\":1", "\"version\":3")), Unusable::OtherVersion(3));
+        assert_eq!(refused(&text.replace("\"version\":1", "\"version\":4")), Unusable::OtherVersion(4));
         assert!(matches!(refused("GIF89a"), Unusable::Foreign(_)));
         assert!(matches!(refused(""), Unusable::Foreign(_)));
         assert!(matches!(refused("{\"format\":\"x\",\"version\":1}"), Unusable::Foreign(_)));

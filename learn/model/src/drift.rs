@@ -7,6 +7,8 @@
 //!     outcomes      whether it hit                              ADWIN, the fall of the hit ratio
 //!   --> votes --> drift, if enough of them agree three times in a row
 //! ```
+//! Miss costs have a test of their own, in `costs.rs`, because they can change while the reads stay the same.
+//!
 //! With so many reads any change is significant: a test votes if the change is large, too, and larger than windows differ
 //! anyway. Where they differ much, a large change counts once it has lasted twice as long as those that passed. Does not
 //! know what follows from a drift.
@@ -45,6 +47,9 @@ const PATIENCE_KEPT: f64 = 0.999;
 /// That ADWIN found a change counts for so many windows: it sees one once.
 const REMEMBERED: u32 = 4;
 
+/// Sizes within this factor are the same. An entry's size includes its key, so equal values differ by a few bytes.
+const SIZE_TOLERANCE: f64 = 1.25;
+
 /// Ages fall into bins by their octave.
 const BINS: usize = 40;
 
@@ -77,6 +82,8 @@ pub struct Scores {
     pub predictions: f64,
     /// By how much the hit ratio is below that of the first windows.
     pub loss: f64,
+    /// By how many octaves miss costs have changed relative to each other.
+    pub costs: f64,
     /// Whether ADWIN found lately that the hit ratio has changed.
     pub has_turned: bool,
 }
@@ -184,6 +191,11 @@ impl Drift {
         self.scores
     }
 
+    /// Returns the thresholds in force.
+    pub fn thresholds(&self) -> Thresholds {
+        self.thresholds
+    }
+
     /// Changes from where on the tests vote.
     pub fn set_thresholds(&mut self, thresholds: Thresholds) {
         self.thresholds = thresholds;
@@ -231,13 +243,14 @@ impl Drift {
             [&first.ages, &first.sizes].map(|all| all.iter().copied().step_by(FIRST).collect::<Vec<_>>());
         let scores = Scores {
             ages: distance(&ages, &now.ages).unwrap_or_default(),
-            sizes: distance(&sizes, &now.sizes).unwrap_or_default(),
+            sizes: ks::distance_beyond(SIZE_TOLERANCE, &sizes, &now.sizes),
             stability: population_stability(&first.bins(), &now.bins()).unwrap_or_default(),
             predictions: first
                 .prediction()
                 .zip(now.prediction())
                 .map_or(0.0, |(first, now)| (first - now).abs()),
             loss: first.ratio() - now.ratio(),
+            costs: 0.0,
             has_turned: self.turned > 0,
         };
         (self.scores, self.turned) = (scores, self.turned.saturating_sub(1));
@@ -247,7 +260,7 @@ impl Drift {
             self.usual.iter_mut().zip(found).for_each(|(usual, score)| usual.add(score));
             return false;
         }
-        let Thresholds { distance, stability, predictions, loss, votes } = self.thresholds;
+        let Thresholds { distance, stability, predictions, loss, votes, .. } = self.thresholds;
         let least = [distance, stability, predictions, loss];
         let mut tests: [bool; 4] =
             std::array::from_fn(|at| found[at] > least[at] && self.usual[at].is_exceeded(found[at]));

@@ -9,12 +9,14 @@
 //! search       which of several candidate models does best in a replay of those accesses
 //! guard        which of them should run
 //! comparison   which of two is better, however often one looks
+//! costs        the miss costs of the sampled keys, and whether they differ
 //! drift        whether the traffic is still what it was
 //! ```
 //! Does not know nodes, files or time.
 
 pub mod baselines;
 pub mod comparison;
+mod costs;
 pub mod document;
 pub mod drift;
 mod guard;

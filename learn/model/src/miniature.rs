@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use predis_policy::{Deed, Entries, Eviction, Evictor, Key, PolicyKind, Pool, Rank, Seen, Shown};
+use predis_policy::{Deed, Entries, Eviction, Evictor, Key, MissCost, PolicyKind, Pool, Rank, Seen, Shown};
 
 /// The number of entries that one call of [`Entries::walk`] returns.
 const STRIDE: usize = 64;
@@ -13,6 +13,7 @@ const STRIDE: usize = 64;
 struct Resident {
     rank: Rank,
     cost: u64,
+    miss_cost: MissCost,
     expire_at_ms: Option<u64>,
     /// Whether the real cache missed it last time.
     was_missed: bool,
@@ -31,6 +32,10 @@ impl Shown for Entry<'_> {
 
     fn cost(&self) -> u64 {
         self.1.cost
+    }
+
+    fn miss_cost(&self) -> MissCost {
+        self.1.miss_cost
     }
 }
 
@@ -102,6 +107,11 @@ impl Miniature {
         self.evictions
     }
 
+    /// Returns the miss cost of a key, which is unknown unless the key is resident.
+    pub fn miss_cost(&self, hash: u64) -> MissCost {
+        self.table.0.get(&hash).map_or(MissCost::UNKNOWN, |resident| resident.miss_cost)
+    }
+
     /// Removes the keys whose hash is not below `end`, and evicts down to `budget`.
     pub fn resize(&mut self, end: u64, budget: u64) {
         for (hash, resident) in self.table.0.split_off(&end) {
@@ -136,6 +146,11 @@ impl Miniature {
             self.insert(hash, seen);
             return None;
         };
+        resident.miss_cost = seen.miss_cost.or(resident.miss_cost);
+        if seen.deed == Deed::CostStated {
+            self.pool.note_stated_cost(hash, seen.miss_cost);
+            return None;
+        }
         // If the real cache still has the key, its expiration time was extended.
         let has_expired = resident.expire_at_ms.take_if(|end| *end <= now_ms).is_some();
         if seen.deed == Deed::Left || has_expired && matches!(seen.deed, Deed::Missed | Deed::Entered) {
@@ -157,18 +172,24 @@ impl Miniature {
             }
         }
         self.now += 1;
-        resident.rank = self.evictor.hit(&self.pool, (hash, &|| resident.cost), resident.rank, self.now);
+        resident.rank = self.evictor.hit(
+            &self.pool,
+            (hash, &|| resident.cost),
+            resident.rank,
+            resident.miss_cost,
+            self.now,
+        );
         Some(resident.rank)
     }
 
-    fn insert(&mut self, hash: u64, &Seen { deed, cost, expire_at_ms, .. }: &Seen) {
-        if matches!(deed, Deed::Left | Deed::Missed) || cost > self.pool.budget() {
+    fn insert(&mut self, hash: u64, &Seen { deed, cost, expire_at_ms, miss_cost, .. }: &Seen) {
+        if matches!(deed, Deed::Left | Deed::Missed | Deed::CostStated) || cost > self.pool.budget() {
             return;
         }
         self.now += 1;
         self.evict_to_fit(cost);
-        let rank = self.evictor.insert(&self.pool, Key { hash, cost, expire_at_ms }, self.now);
-        self.table.0.insert(hash, Resident { rank, cost, expire_at_ms, was_missed: false });
+        let rank = self.evictor.insert(&self.pool, Key { hash, cost, expire_at_ms }, miss_cost, self.now);
+        self.table.0.insert(hash, Resident { rank, cost, miss_cost, expire_at_ms, was_missed: false });
     }
 
     fn evict_to_fit(&mut self, incoming: u64) {

@@ -4,15 +4,15 @@
 //!   | snapshot, accesses | snapshot, accesses | snapshot, acc...      the oldest segment is dropped as a whole
 //! ```
 //! Each segment begins with a snapshot of what the policy had learned by then, so a replay can start where the node was.
-//! An access is a hash, a size and two times; no key or value is stored.
+//! An access is a hash, a size, a miss cost and two times; no key or value is stored.
 //!
 //! Nothing is recorded until the cache has been full, and memory is allocated only as accesses arrive. A tenant's sample
-//! takes at most 1.2 MB with a small cache, and 3.7 MB with a large one.
+//! takes at most 1.3 MB with a small cache, and 3.9 MB with a large one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use predis_policy::{Deed, Model, PolicyKind, Pool, Seen, Settings};
+use predis_policy::{Deed, MissCost, Model, PolicyKind, Pool, Seen, Settings};
 
 use crate::miniature::Miniature;
 
@@ -26,6 +26,9 @@ const MAX_CAPACITY: usize = 12 * SEGMENT_ACCESSES;
 
 /// The number of short segments that a sample may have in addition to the full ones that its capacity allows.
 const SPARE_SEGMENTS: usize = 2;
+
+/// A stated cost amends its key's last access, if that is among this many recent ones.
+const AMENDED_ACCESSES: usize = 256;
 
 /// The kinds of access, in the order of their numbers in the admin API.
 pub const DEEDS: [Deed; 5] = [Deed::Hit, Deed::Missed, Deed::Written, Deed::Entered, Deed::Left];
@@ -48,6 +51,8 @@ pub struct Access {
     pub deed: Deed,
     /// The part of the budget that the entry used.
     pub cost: u32,
+    /// The cost of missing the key.
+    pub miss_cost: MissCost,
     /// The time since the first access of the sample.
     pub at_s: u32,
     /// The time to live of an inserted key, or 0 if it has none or one that is too long to be stored.
@@ -78,10 +83,12 @@ pub struct Sample {
     pub accesses: Vec<Access>,
 }
 
-/// An [`Access`] in 16 bytes.
+/// An [`Access`] in 17 bytes.
+#[repr(C, packed)]
 struct Record {
     hash: u64,
     deed_and_cost: u32,
+    miss_cost: MissCost,
     /// The time since the segment began.
     offset_s: u16,
     ttl_s: u16,
@@ -158,12 +165,21 @@ impl Recorder {
         segment.records.push(Record {
             hash,
             deed_and_cost: deed_number(seen.deed) << COST_BITS | seen.cost.min(MAX_COST.into()) as u32,
+            miss_cost: seen.miss_cost,
             offset_s: now_s.saturating_sub(segment.began_s) as u16,
             ttl_s: u16::try_from(ttl_s).unwrap_or(0),
         });
         self.total_accesses += 1;
         if let Some(accesses) = &mut self.accesses_since_drift {
             *accesses += 1;
+        }
+    }
+
+    /// Records the cost that an application has stated for a key that it has just accessed.
+    pub(crate) fn amend_cost(&mut self, hash: u64, miss_cost: MissCost) {
+        let latest = self.segments.iter_mut().rev().flat_map(|segment| segment.records.iter_mut().rev());
+        if let Some(record) = latest.take(AMENDED_ACCESSES).find(|record| record.hash == hash) {
+            record.miss_cost = miss_cost;
         }
     }
 
@@ -242,6 +258,7 @@ impl Recorder {
                 hash: record.hash,
                 deed: DEEDS[(record.deed_and_cost >> COST_BITS) as usize],
                 cost: record.deed_and_cost & MAX_COST,
+                miss_cost: record.miss_cost,
                 at_s: began_s.saturating_add(record.offset_s.into()),
                 ttl_s: record.ttl_s,
             }));
@@ -294,17 +311,33 @@ mod tests {
         recorder.record(1, &Seen::new(1, Deed::Entered, 300, Some(9_500)), 5_000, &cache);
         recorder.record(2, &Seen::new(2, Deed::Left, u64::MAX, None), 7_900, &cache);
         recorder.record(3, &Seen::new(3, Deed::Entered, 1, Some(u64::MAX)), 100_005_000, &cache);
+        let stated = MissCost::from_micros(700);
+        recorder.amend_cost(1, stated);
         let expected = [
-            Access { hash: 1, deed: Deed::Entered, cost: 300, at_s: 0, ttl_s: 5 },
-            Access { hash: 2, deed: Deed::Left, cost: MAX_COST, at_s: 2, ttl_s: 0 },
-            Access { hash: 3, deed: Deed::Entered, cost: 1, at_s: 100_000, ttl_s: 0 },
+            Access { hash: 1, deed: Deed::Entered, cost: 300, miss_cost: stated, at_s: 0, ttl_s: 5 },
+            Access {
+                hash: 2,
+                deed: Deed::Left,
+                cost: MAX_COST,
+                miss_cost: MissCost::UNKNOWN,
+                at_s: 2,
+                ttl_s: 0,
+            },
+            Access {
+                hash: 3,
+                deed: Deed::Entered,
+                cost: 1,
+                miss_cost: MissCost::UNKNOWN,
+                at_s: 100_000,
+                ttl_s: 0,
+            },
         ];
         assert_eq!(recorder.to_sample().unwrap().accesses, expected);
     }
 
     #[test]
     fn the_sample_is_bounded_and_ends_with_the_latest_access() {
-        assert_eq!(size_of::<Record>(), 16);
+        assert_eq!(size_of::<Record>(), 17);
         for (entries, capacity) in [(10, MIN_CAPACITY), (9_000, MAX_CAPACITY)] {
             let cache = cache(PolicyKind::Learned, entries, entries + 1);
             let mut recorder = Recorder::default();

@@ -1,4 +1,4 @@
-//! Replays the nodes' traffic samples against several candidate models, and picks the best one.
+//! Replays the nodes' traffic samples against several candidate models, and picks the best one that was trained.
 //!
 //! ```text
 //!                                  drift
@@ -9,8 +9,8 @@
 //! This is what happens to a model in an experiment: it takes over a full cache and goes on learning. No candidate has seen
 //! the reads on which it is scored. Once the winner is known, it is trained again on the scored part as well.
 //!
-//! The first round compares tables with the default settings, and the second tries the best of them with other settings.
-//! The same samples always give the same result.
+//! The first round compares tables. If miss costs differ, the second tries the best table with several cost exponents, and
+//! origin time takes the place of the hit ratio. The last tries other settings. The same samples always give the same result.
 
 mod ranking;
 mod replay;
@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use predis_policy::{Model, PolicyKind, Settings};
 
+use crate::comparison::{Objective, Reads};
 use crate::sample::Sample;
 pub use ranking::{Kind, Ranking, Row};
 use replay::{Replay, Statistics};
@@ -33,19 +34,19 @@ const MIN_SCORED_READS: u64 = 1_000;
 /// The built-in model's part in a table of fresh counts. It supplies the ages that are longer than the sample.
 const BUILT_IN_PART: f32 = 0.1;
 
-/// The settings of the second round: a light table that the node soon overrules, a heavy one, and a short memory.
+/// The cost exponents that are tried, in percent.
+const COST_EXPONENTS: [u8; 4] = [0, 50, 75, 100];
+
+/// The settings of the last round: a light table that the node soon overrules, a heavy one, and a short memory.
 const OTHER_SETTINGS: [Settings; 4] = [
     Settings { weight: 500, ..Settings::DEFAULT },
     Settings { weight: 50_000, ..Settings::DEFAULT },
     Settings { fade_percent: 40, ..Settings::DEFAULT },
-    Settings { weight: 500, fade_percent: 40, is_frozen: false },
+    Settings { weight: 500, fade_percent: 40, ..Settings::DEFAULT },
 ];
 
 /// The lead in hit ratio that other settings need over the defaults, because they outlast the traffic that chose them.
 const SETTINGS_MARGIN: f64 = 0.001;
-
-/// The lead that a frozen table needs, because it cannot adapt. The guard asks the same of a fallback policy.
-const FROZEN_MARGIN: f64 = 0.003;
 
 /// A node's sample, and the part of it that shows the present workload.
 #[derive(Clone, Debug)]
@@ -76,12 +77,16 @@ pub struct Search {
     pub earlier: Vec<EarlierModel>,
     /// Whether the cluster accepts models whose settings are not the defaults.
     pub accepts_settings: bool,
+    /// What the candidates are compared by. [`Objective::OriginTime`] requires a cluster that accepts cost exponents.
+    pub objective: Objective,
+    /// The lead over the control that makes a candidate better, as a difference of (weighted) hit ratios.
+    pub min_gain: f64,
 }
 
 /// The result of a search.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The model to submit. It is the best candidate, even if the control did better.
+    /// The best trained candidate. [`Ranking::is_better`] says whether it is worth an experiment.
     pub model: Model,
     /// The number of reuse intervals that the model was trained on.
     pub intervals: u64,
@@ -95,32 +100,45 @@ struct Candidate {
     /// The id of the earlier model that the table comes from.
     earlier_id: Option<String>,
     table: Statistics,
-    hits: u64,
+    hits: Reads,
 }
 
-impl Candidate {
-    fn scored(kind: Kind, table: Statistics, replays: &[Replay<'_>]) -> Candidate {
+/// Scores candidates on the samples of all nodes.
+struct Scorer<'a> {
+    replays: &'a [Replay<'a>],
+    reads: Reads,
+    objective: Objective,
+}
+
+impl Scorer<'_> {
+    fn score(&self, kind: Kind, earlier_id: Option<String>, table: Statistics) -> Candidate {
         let model = Arc::new(table.model.clone());
-        let hits = replays.iter().map(|replay| replay.hits_with(&model)).sum();
-        Candidate { kind, earlier_id: None, table, hits }
+        let hits = self.replays.iter().map(|replay| replay.hits_with(&model)).sum();
+        Candidate { kind, earlier_id, table, hits }
     }
 
-    /// Returns its hits, less the margin by which it must lead.
-    fn merit(&self, reads: u64) -> f64 {
-        let margin = match self.table.model.settings() {
-            Settings::DEFAULT => 0.0,
-            Settings { is_frozen: true, .. } => FROZEN_MARGIN,
-            _ => SETTINGS_MARGIN,
-        };
-        self.hits as f64 - margin * reads as f64
+    /// Scores a candidate's table with other settings.
+    fn score_variant(&self, candidate: &Candidate, settings: Settings) -> Candidate {
+        let table = Statistics { model: candidate.table.model.with_settings(settings), ..candidate.table };
+        self.score(candidate.kind, candidate.earlier_id.clone(), table)
     }
-}
 
-/// Returns the position of the best candidate; of equally good ones, the first.
-fn best(candidates: &[Candidate], reads: u64) -> Option<usize> {
-    (0..candidates.len())
-        .rev()
-        .max_by(|a, b| candidates[*a].merit(reads).total_cmp(&candidates[*b].merit(reads)))
+    /// Returns the share of the reads that `hits` are, weighted by the objective.
+    fn ratio(&self, hits: Reads) -> f64 {
+        hits.weight(self.objective) as f64 / self.reads.weight(self.objective).max(1) as f64
+    }
+
+    /// Returns a candidate's weighted hit ratio, less the margin by which it must lead.
+    fn merit(&self, candidate: &Candidate) -> f64 {
+        let settings = Settings { cost_exponent_percent: 0, ..candidate.table.model.settings() };
+        self.ratio(candidate.hits) - if settings == Settings::DEFAULT { 0.0 } else { SETTINGS_MARGIN }
+    }
+
+    /// Returns the position of the best candidate that was trained; of equally good ones, the first.
+    fn best(&self, candidates: &[Candidate]) -> Option<usize> {
+        let trained = (0..candidates.len()).rev().filter(|index| candidates[*index].table.intervals > 0);
+        trained.max_by(|a, b| self.merit(&candidates[*a]).total_cmp(&self.merit(&candidates[*b])))
+    }
 }
 
 /// Merges the nodes' statistics, each weighted by its number of intervals.
@@ -138,15 +156,18 @@ fn fresh_counts<'a>(nodes: impl Iterator<Item = &'a Statistics> + Clone) -> Opti
 }
 
 impl Search {
-    /// Runs the search, which takes up to several seconds. Returns `None` if the samples contain too few reads.
+    /// Runs the search, which takes up to several seconds. Returns `None` if the samples have too few reads to train a model
+    /// and to score it.
     pub fn run(&self) -> Option<Outcome> {
         let replays: Vec<Replay<'_>> = self.recordings.iter().map(Replay::prepare).collect();
-        let reads = replays.iter().map(|replay| replay.reads).sum();
-        if reads < MIN_SCORED_READS {
+        let reads: Reads = replays.iter().map(|replay| replay.reads).sum();
+        if reads.count < MIN_SCORED_READS {
             return None;
         }
-        let candidates = self.compare(&replays, reads);
-        let winner = best(&candidates, reads)?;
+        let objective = if reads.cost_us == 0 { Objective::Hits } else { self.objective };
+        let scorer = Scorer { replays: &replays, reads, objective };
+        let candidates = self.compare(&scorer)?;
+        let winner = scorer.best(&candidates)?;
 
         let Candidate { kind, table, .. } = &candidates[winner];
         let retrained = match kind {
@@ -160,75 +181,93 @@ impl Search {
         Some(Outcome {
             model: model.with_settings(table.model.settings()),
             intervals: *intervals,
-            ranking: rank(&candidates, winner, &replays, reads),
+            ranking: self.rank(&candidates, winner, &scorer),
         })
     }
 
-    /// Scores all candidates.
-    fn compare(&self, replays: &[Replay<'_>], reads: u64) -> Vec<Candidate> {
-        let untrained = |model: Model| Statistics { model, intervals: 0 };
-        let tables = [
-            (
-                Kind::FreshCounts,
-                fresh_counts(replays.iter().filter_map(|replay| replay.fresh.at_split.as_ref())),
-            ),
-            (
-                Kind::CurrentCounts,
-                merge(replays.iter().filter_map(|replay| replay.current.at_split.as_ref())),
-            ),
-            (Kind::BuiltIn, Some(untrained(Model::start().as_ref().clone()))),
-        ];
-        let mut candidates: Vec<Candidate> = tables
-            .into_iter()
-            .filter_map(|(kind, table)| Some(Candidate::scored(kind, table?, replays)))
-            .collect();
-        for EarlierModel { id, model, intervals } in &self.earlier {
-            let table = Statistics { model: model.with_settings(Settings::DEFAULT), intervals: *intervals };
-            candidates.push(Candidate {
-                earlier_id: Some(id.clone()),
-                ..Candidate::scored(Kind::Earlier, table, replays)
-            });
-        }
-        let Some(best) = best(&candidates, reads).filter(|_| self.accepts_settings) else {
-            return candidates;
+    /// Scores all candidates. Returns `None` if no table could be trained.
+    fn compare(&self, scorer: &Scorer<'_>) -> Option<Vec<Candidate>> {
+        let replays = scorer.replays;
+        let weighs_costs = scorer.objective == Objective::OriginTime;
+        // The tables compete with the exponent that is in production, so that they can be told from the control.
+        let snapshots = self.recordings.iter().filter_map(|recording| recording.sample.snapshot.as_ref());
+        let in_production = snapshots.map(|model| model.settings().cost_exponent_percent).max();
+        let first_exponent = in_production.filter(|_| weighs_costs).unwrap_or(0);
+        let first_settings = Settings { cost_exponent_percent: first_exponent, ..Settings::DEFAULT };
+        let first_round = |kind, earlier_id, model: &Model, intervals| {
+            scorer.score(
+                kind,
+                earlier_id,
+                Statistics { model: model.with_settings(first_settings), intervals },
+            )
         };
 
-        for settings in OTHER_SETTINGS {
-            let Candidate { kind, earlier_id, table, .. } = &candidates[best];
-            let table = Statistics { model: table.model.with_settings(settings), intervals: table.intervals };
-            let variant =
-                Candidate { earlier_id: earlier_id.clone(), ..Candidate::scored(*kind, table, replays) };
-            candidates.push(variant);
+        let fresh = fresh_counts(replays.iter().filter_map(|replay| replay.fresh.at_split.as_ref()));
+        let current = merge(replays.iter().filter_map(|replay| replay.current.at_split.as_ref()));
+        let mut candidates = Vec::new();
+        for (kind, table) in [(Kind::FreshCounts, fresh), (Kind::CurrentCounts, current)] {
+            candidates.extend(table.map(|table| first_round(kind, None, &table.model, table.intervals)));
         }
-        // Only these two tables are ever frozen. A learned table can be arbitrarily bad for the next workload.
-        candidates.push(Candidate::scored(Kind::Lru, untrained(Model::lru()), replays));
-        candidates.push(Candidate::scored(Kind::Lfu, untrained(Model::lfu()), replays));
-        candidates
-    }
-}
+        candidates.push(first_round(Kind::BuiltIn, None, &Model::start(), 0));
+        for EarlierModel { id, model, intervals } in &self.earlier {
+            candidates.push(first_round(Kind::Earlier, Some(id.clone()), model, *intervals));
+        }
+        let best = scorer.best(&candidates)?;
+        if !self.accepts_settings {
+            return Some(candidates);
+        }
 
-/// Ranks the candidates together with the control and with S3-FIFO, which cannot be expressed as a model.
-fn rank(candidates: &[Candidate], winner: usize, replays: &[Replay<'_>], reads: u64) -> Ranking {
-    let control_hits: u64 = replays.iter().map(|replay| replay.control_hits).sum();
-    let row = |kind: Kind, earlier_id: Option<&str>, settings: Settings, hits: u64| Row {
-        name: kind.describe(earlier_id, settings),
-        kind,
-        hit_ratio: hits as f64 / reads as f64,
-        gain: (hits as f64 - control_hits as f64) / reads as f64,
-        is_winner: false,
-    };
-    let mut rows = vec![row(Kind::Control, None, Settings::DEFAULT, control_hits)];
-    rows.extend(candidates.iter().enumerate().map(|(position, candidate)| Row {
-        is_winner: position == winner,
-        ..row(
-            candidate.kind,
-            candidate.earlier_id.as_deref(),
-            candidate.table.model.settings(),
-            candidate.hits,
-        )
-    }));
-    let s3fifo_hits = replays.iter().map(|replay| replay.hits_of_policy(PolicyKind::S3fifo)).sum();
-    rows.push(row(Kind::S3fifo, None, Settings::DEFAULT, s3fifo_hits));
-    rows.sort_by(|a, b| b.hit_ratio.total_cmp(&a.hit_ratio));
-    Ranking { nodes: replays.len(), reads, rows }
+        for cost_exponent_percent in COST_EXPONENTS {
+            if weighs_costs && cost_exponent_percent != first_exponent {
+                let settings = Settings { cost_exponent_percent, ..Settings::DEFAULT };
+                candidates.push(scorer.score_variant(&candidates[best], settings));
+            }
+        }
+        let best = scorer.best(&candidates)?;
+        let cost_exponent_percent = candidates[best].table.model.settings().cost_exponent_percent;
+        for settings in OTHER_SETTINGS {
+            let settings = Settings { cost_exponent_percent, ..settings };
+            candidates.push(scorer.score_variant(&candidates[best], settings));
+        }
+        Some(candidates)
+    }
+
+    /// Ranks the candidates together with the control and the conventional policies.
+    fn rank(&self, candidates: &[Candidate], winner: usize, scorer: &Scorer<'_>) -> Ranking {
+        let &Scorer { replays, reads, objective } = scorer;
+        let control_hits: Reads = replays.iter().map(|replay| replay.control_hits).sum();
+        let row = |kind: Kind, earlier_id: Option<&str>, settings: Settings, hits: Reads| Row {
+            name: kind.describe(earlier_id, settings),
+            kind,
+            hit_ratio: hits.count as f64 / reads.count as f64,
+            gain: (hits.count as f64 - control_hits.count as f64) / reads.count as f64,
+            origin_ms: (objective == Objective::OriginTime)
+                .then(|| reads.cost_us.saturating_sub(hits.cost_us) as f64 / reads.count as f64 / 1e3),
+            is_winner: false,
+        };
+        let mut rows = vec![row(Kind::Control, None, Settings::DEFAULT, control_hits)];
+        rows.extend(candidates.iter().enumerate().map(|(position, candidate)| Row {
+            is_winner: position == winner,
+            ..row(
+                candidate.kind,
+                candidate.earlier_id.as_deref(),
+                candidate.table.model.settings(),
+                candidate.hits,
+            )
+        }));
+        let policies =
+            [(Kind::Lru, PolicyKind::Lru), (Kind::Lfu, PolicyKind::Lfu), (Kind::S3fifo, PolicyKind::S3fifo)];
+        rows.extend(policies.map(|(kind, policy)| {
+            row(
+                kind,
+                None,
+                Settings::DEFAULT,
+                replays.iter().map(|replay| replay.hits_of_policy(policy)).sum(),
+            )
+        }));
+        let loss = |row: &Row| row.origin_ms.unwrap_or(-row.hit_ratio);
+        rows.sort_by(|a, b| loss(a).total_cmp(&loss(b)));
+        let is_better = scorer.merit(&candidates[winner]) - scorer.ratio(control_hits) >= self.min_gain;
+        Ranking { nodes: replays.len(), reads: reads.count, rows, objective, is_better }
+    }
 }

@@ -6,6 +6,8 @@
 //!                        |--> after a promotion: the replaced model
 //!                        '--> drift detection, baselines
 //! ```
+//! If miss costs differ between keys, the caches are compared by the origin time that their hits save.
+//!
 //! The sampling rate is halved while the shadow caches hold too many entries or use too much CPU time. It is doubled again
 //! when both have been low for long.
 
@@ -16,9 +18,11 @@ mod tests;
 
 use std::sync::Arc;
 
-use predis_policy::{Deed, Model, PolicyKind, Pool, Seen};
+use predis_policy::{Deed, MissCost, Model, PolicyKind, Pool, Seen};
 
 use crate::baselines::{BaselineReport, Baselines, Hits};
+use crate::comparison::{Objective, Reads};
+use crate::costs::SampledCosts;
 use crate::drift::{Ages, Drift, Read, Scores, Thresholds};
 use crate::guard::Guard;
 use crate::miniature::Miniature;
@@ -75,7 +79,10 @@ pub struct Shadows {
     /// The calls since the sampling rate was last reviewed, and the accesses that they replayed.
     recent_calls: usize,
     recent_accesses: usize,
-    in_block: u64,
+    block_reads: Reads,
+    /// The objective that the tenant has chosen.
+    wanted_objective: Objective,
+    costs: SampledCosts,
     /// The size of the last key that existed, which stands in for the unknown size of a missed key.
     size: u64,
     guard: Guard,
@@ -104,7 +111,9 @@ impl Shadows {
             excess_accesses: 0,
             recent_calls: 0,
             recent_accesses: 0,
-            in_block: 0,
+            block_reads: Reads::default(),
+            wanted_objective: Objective::OriginTime,
+            costs: SampledCosts::default(),
             size: 0,
             guard: Guard::default(),
             ages: Ages::default(),
@@ -162,14 +171,24 @@ impl Shadows {
         self.runners.iter_mut().for_each(|runner| runner.more_hits = 0.0);
     }
 
-    /// Returns the fallback policy that should evict instead of `learned`, because it has a higher hit ratio.
+    /// Returns the fallback policy that should evict instead of `learned`, because it does better.
     pub fn stand_in(&self) -> Option<PolicyKind> {
         self.guard.fallback()
     }
 
     /// Returns the scores of the drift tests, and the number of times that they have detected drift.
     pub fn drift(&self) -> (Scores, u64) {
-        (self.drift.scores(), self.drifts)
+        (Scores { costs: self.costs.score(), ..self.drift.scores() }, self.drifts)
+    }
+
+    /// Sets the objective that the tenant has chosen.
+    pub fn set_objective(&mut self, objective: Objective) {
+        self.wanted_objective = objective;
+    }
+
+    /// Returns what the caches are compared by. That is hits unless miss costs are known to differ.
+    pub fn objective(&self) -> Objective {
+        if self.costs.do_differ() == Some(true) { self.wanted_objective } else { Objective::Hits }
     }
 
     /// Returns the scores with which drift was last detected. The current scores fall back within five windows, because
@@ -228,6 +247,10 @@ impl Shadows {
             self.budget = pool.room();
             self.set_share(self.share);
         }
+        // Until the costs are known, a model keeps the weighting with which it has won its experiment.
+        let ignores_costs = self.wanted_objective == Objective::Hits || self.costs.do_differ() == Some(false);
+        pool.ignore_costs(ignores_costs);
+        self.caches_mut().for_each(|cache| cache.pool().ignore_costs(ignores_costs));
         let (drifts, mut count) = (self.drifts, 0);
         pool.learn_with(|seen| count = self.see(seen, allowance, now_ms));
         if self.drifts != drifts {
@@ -332,8 +355,40 @@ impl Shadows {
         self.baselines.restart(self.share);
     }
 
+    /// Returns the miss cost of the key of an access. The real cache does not know that of a key that it has evicted.
+    fn miss_cost(&mut self, access: &Seen) -> MissCost {
+        let remembered = self.costs.see(access);
+        if remembered.is_known() || access.deed != Deed::Missed || self.costs.is_empty() {
+            return remembered;
+        }
+        // A cache that keeps expensive keys holds them for longer than they are remembered.
+        let mut resident = self.caches_mut().map(|cache| cache.miss_cost(!access.hash));
+        resident.find(|cost| cost.is_known()).unwrap_or_default()
+    }
+
+    fn note_drift(&mut self) {
+        self.drifts += 1;
+        self.sample.mark_drift();
+        self.detected_scores = Some(self.drift().0);
+    }
+
     fn see_one(&mut self, access: &Seen, now_ms: u64) {
-        self.baselines.see(!access.hash, access, now_ms);
+        let access = &access.with_miss_cost(self.miss_cost(access));
+        if access.deed == Deed::CostStated {
+            self.sample.amend_cost(!access.hash, access.miss_cost);
+            for cache in self.caches_mut() {
+                cache.see(!access.hash, access, now_ms);
+            }
+            return;
+        }
+        if self.costs.has_drifted(self.drift.thresholds().costs)
+            && self.wanted_objective == Objective::OriginTime
+        {
+            self.note_drift();
+        }
+        let weighted = access.with_miss_cost(access.miss_cost.or(self.costs.typical()));
+        let cost_us = weighted.miss_cost.micros();
+        self.baselines.see(!access.hash, &weighted, now_ms);
         let own = self.own();
         self.sample.record(!access.hash, access, now_ms, &self.runners[own].cache);
         let evictions = self.lru().evictions();
@@ -348,7 +403,7 @@ impl Shadows {
         for runner in &mut self.runners {
             let found = runner.cache.see(!access.hash, access, now_ms);
             if counts {
-                runner.count(found.is_some(), hit, self.share);
+                runner.count(found.is_some(), hit, cost_us, self.share);
             }
             if runner.who == Who::Policy(PolicyKind::Learned) {
                 is_learned_hit = found.is_some();
@@ -359,7 +414,7 @@ impl Shadows {
         if let Some(probation) = &mut self.probation {
             let is_previous_hit = probation.previous.see(!access.hash, access, now_ms).is_some();
             if counts && is_representative {
-                probation.count_read(is_learned_hit, is_previous_hit);
+                probation.count_read(is_learned_hit, is_previous_hit, cost_us);
             }
         }
         if counts && evictions > 0 {
@@ -369,26 +424,26 @@ impl Shadows {
             let prediction = prediction.map(|worth| f64::from(worth) * self.share);
             let read = Read { age, size: self.size, prediction, hit };
             if self.ages.longest() >= horizon && self.drift.see(&read) {
-                self.drifts += 1;
-                self.sample.mark_drift();
-                self.detected_scores = Some(self.drift.scores());
+                self.note_drift();
             }
         }
-        self.in_block += u64::from(counts);
-        if self.in_block == BLOCK_READS {
+        if counts {
+            self.block_reads.add(cost_us);
+        }
+        if self.block_reads.count == BLOCK_READS {
             self.end_block();
         }
     }
 
     fn end_block(&mut self) {
-        self.in_block = 0;
+        let reads = std::mem::take(&mut self.block_reads);
         let hits = self.runners.iter_mut().filter_map(|runner| match (runner.end_block(), runner.who) {
             (hits, Who::Policy(kind)) => Some((kind, hits)),
             _ => None,
         });
-        let hits: Vec<(PolicyKind, u64)> = hits.collect();
+        let hits: Vec<(PolicyKind, Reads)> = hits.collect();
         if self.is_representative() {
-            self.guard.add(BLOCK_READS, &hits);
+            self.guard.add(self.objective(), reads, &hits);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! The A/B test of one model against its control, from candidate to verdict.
 
-use predis_model::comparison::{Contest, MIN_BLOCKS, Verdict};
+use predis_model::comparison::{Contest, MIN_BLOCKS, Objective, Verdict};
 use predis_proto::admin::{ExperimentCriteria, ExperimentReport, ModelOrigin};
 
 use super::look::{Blocks, Look};
-use super::progress::{Block, History, explain};
+use super::progress::{Block, History, MAX_POINTS, compare_origin_times, explain};
 use super::{Step, Terms};
 use crate::evidence::{self, Origin};
 
@@ -25,15 +25,17 @@ pub(super) struct Experiment {
     id: String,
     /// The production model that the control started from, or `None` for the built-in model.
     control: Option<String>,
+    objective: Objective,
     began_ms: u64,
     /// The last time at which every node that replied had verified the model.
     ready_ms: u64,
-    blocks: Blocks,
+    blocks: Blocks<6>,
     contest: Contest,
     /// The number of blocks while it managed real keys.
     trial_blocks: u64,
-    /// How many more hits than the control it had in those blocks.
+    /// How many more hits than the control it had in those blocks, and how much more origin time it saved.
     trial_extra_hits: i64,
+    trial_extra_saved_us: i64,
     history: History,
     trial_began_at_ms: Option<u64>,
     origin: Option<ModelOrigin>,
@@ -44,13 +46,15 @@ impl Experiment {
         Experiment {
             id: id.to_owned(),
             control: look.model_in_force(tenant).map(str::to_owned),
+            objective: look.objective(tenant),
             began_ms: look.at_ms,
             ready_ms: look.at_ms,
             blocks: Blocks::default(),
             contest: Contest::new(ALPHA),
             trial_blocks: 0,
             trial_extra_hits: 0,
-            history: History::new(),
+            trial_extra_saved_us: 0,
+            history: History::new(MAX_POINTS),
             trial_began_at_ms: None,
             origin: look.model(id).and_then(|model| Origin::of_document(&model.document)).map(Into::into),
         }
@@ -60,9 +64,32 @@ impl Experiment {
         &self.id
     }
 
-    /// Returns true if the production model has changed, in which case the nodes have restarted both arms.
-    pub(super) fn has_lost_its_control(&self, tenant: &str, look: &Look) -> bool {
+    /// Returns true if the blocks so far no longer count: the objective has changed, or the production model has, in which case
+    /// the nodes have restarted both arms.
+    pub(super) fn is_outdated(&self, tenant: &str, look: &Look) -> bool {
         self.control.as_deref() != look.model_in_force(tenant)
+            || look.have_all_replied() && self.objective != look.objective(tenant)
+    }
+
+    /// Returns true if the model has been behind its control since it began to manage real keys.
+    fn is_behind_on_real_keys(&self) -> bool {
+        if self.objective == Objective::OriginTime {
+            self.trial_extra_saved_us < 0
+        } else {
+            self.trial_extra_hits < 0
+        }
+    }
+
+    /// Describes the results so far.
+    fn results(&self) -> String {
+        let totals = self.history.totals();
+        match compare_origin_times(&totals).filter(|_| totals.lift.is_some()) {
+            Some(times) => format!(
+                "{times} over {} reads, better than the control in {} of {} blocks",
+                totals.reads, totals.blocks_won, totals.blocks
+            ),
+            None => self.contest.to_string(),
+        }
     }
 
     /// Adds the reads since the last poll, and returns the step that follows from them.
@@ -78,10 +105,11 @@ impl Experiment {
         if !has_real_keys {
             self.trial_blocks = 0;
             self.trial_extra_hits = 0;
+            self.trial_extra_saved_us = 0;
         }
         self.trial_began_at_ms = look.model(&self.id).and_then(|model| Some(model.trial?.began_at_ms));
         let id = self.id.clone();
-        let reason = self.contest.to_string();
+        let reason = self.results();
         let age_ms = look.at_ms - self.began_ms;
         if let Some(node) = look.node_without(&id) {
             let reason = format!("node {node} could not verify the model");
@@ -96,7 +124,7 @@ impl Experiment {
             Verdict::Better
                 if look.have_all_replied()
                     && self.trial_blocks >= TRIAL_BLOCKS
-                    && self.trial_extra_hits >= 0 =>
+                    && !self.is_behind_on_real_keys() =>
             {
                 Some(Step::Promote { id, reason })
             }
@@ -142,6 +170,7 @@ impl Experiment {
             history: self.history.points().to_vec(),
             trial_blocks,
             trial_extra_hits,
+            trial_extra_saved_us: self.trial_extra_saved_us,
             origin: self.origin.clone(),
             probation: None,
         }
@@ -152,7 +181,7 @@ impl Experiment {
         if let Some(node) = look.node_without(&self.id) {
             return Some(format!("node {node} to verify the model"));
         }
-        let blocks = self.history.points().last().map_or(0, |point| point.blocks);
+        let blocks = self.history.totals().blocks;
         let &Experiment { trial_blocks, trial_extra_hits, .. } = self;
         let more_blocks = |count: u64| format!("{count} more block{}", if count == 1 { "" } else { "s" });
         match self.contest.verdict(terms.least_gain) {
@@ -167,10 +196,15 @@ impl Experiment {
                 "{} while the model manages real keys",
                 more_blocks(TRIAL_BLOCKS - trial_blocks)
             )),
-            Verdict::Better if trial_extra_hits < 0 => Some(format!(
-                "the model to make up the {} hits by which it has been behind since it began to manage real keys",
-                -trial_extra_hits
-            )),
+            Verdict::Better if self.is_behind_on_real_keys() => {
+                let deficit = match self.objective {
+                    Objective::Hits => format!("{} hits", -trial_extra_hits),
+                    Objective::OriginTime => format!("{:.1} ms", -self.trial_extra_saved_us as f64 / 1e3),
+                };
+                Some(format!(
+                    "the model to make up the {deficit} by which it has been behind since it began to manage real keys"
+                ))
+            }
             Verdict::Better => promotion_obstacle.map(str::to_owned),
         }
     }
@@ -180,14 +214,23 @@ impl Experiment {
             look.judgements(tenant).filter(|(_, of)| of.candidate == self.id).filter_map(|(node, of)| {
                 let score = |name: &str| of.scores.iter().find(|score| score.name == name);
                 let (control, candidate) = score("control").zip(score("candidate"))?;
-                Some((node, [candidate.requests, control.hits, candidate.hits]))
+                let counters = [
+                    candidate.requests,
+                    control.hits,
+                    candidate.hits,
+                    candidate.cost_us,
+                    control.saved_us,
+                    candidate.saved_us,
+                ];
+                Some((node, counters))
             });
-        if let Some([reads, control_hits, treatment_hits]) = self.blocks.add(counters, BLOCK_READS) {
-            let block = Block { at_ms: look.at_ms, reads, control_hits, treatment_hits };
-            self.contest.add(reads, control_hits, treatment_hits);
-            self.history.add(block, &self.contest);
+        if let Some(counters) = self.blocks.add(counters, BLOCK_READS) {
+            let block = Block::new(look.at_ms, self.objective, counters);
+            block.add_to(&mut self.contest);
+            self.history.add(block, Some(&self.contest));
             self.trial_blocks += 1;
             self.trial_extra_hits += block.extra_hits();
+            self.trial_extra_saved_us += block.extra_saved_us();
         }
     }
 }

@@ -23,7 +23,7 @@ const ERROR_RATE_SLACK: f64 = 0.01;
 /// The latency and the errors of a cluster over time.
 #[derive(Default)]
 pub(super) struct Health {
-    blocks: Blocks,
+    blocks: Blocks<3>,
     /// The commands, their total time and the errors while no new model evicted.
     baseline: [f64; 3],
     worse: u32,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use predis_model::comparison::Objective;
 use predis_proto::admin::{JudgeModelsReply, Judgement, Model, ModelStatus};
 
 /// The tenant whose production model also serves the tenants that have none.
@@ -23,12 +24,12 @@ impl Look {
     }
 
     /// Returns true if every node that is up has replied.
-    pub(super) fn have_all_replied(&self) -> bool {
+    pub(crate) fn have_all_replied(&self) -> bool {
         self.nodes.values().all(Option::is_some)
     }
 
     /// Returns the tenants whose policy is `learned`, and that have shadow caches on some node.
-    pub(super) fn tenants(&self) -> BTreeSet<&str> {
+    pub(crate) fn tenants(&self) -> BTreeSet<&str> {
         let judgements = self.replies().flat_map(|(_, reply)| &reply.judgements);
         let learning = judgements.filter(|of| of.scores.iter().any(|score| score.name == "learned"));
         learning.map(|of| of.tenant.as_str()).collect()
@@ -67,6 +68,15 @@ impl Look {
         })
     }
 
+    /// Returns what a tenant's models are compared by. Each node sees a part of the keys, so one that finds their costs to differ
+    /// suffices. All of them must report costs, or the comparison would leave some nodes out.
+    pub(super) fn objective(&self, tenant: &str) -> Objective {
+        let objectives = || self.judgements(tenant).map(|(_, judgement)| judgement.objective.as_str());
+        let weighs_costs =
+            objectives().any(|name| name == Objective::OriginTime.name()) && !objectives().any(str::is_empty);
+        if weighs_costs { Objective::OriginTime } else { Objective::Hits }
+    }
+
     /// Returns the nodes on which a fallback policy evicts for a tenant.
     pub(super) fn nodes_in_fallback(&self, tenant: &str) -> BTreeSet<u64> {
         self.judgements(tenant)
@@ -83,28 +93,33 @@ impl Look {
     }
 }
 
-/// Sums the increases of three counters over all nodes, and cuts them into blocks by the first counter.
-#[derive(Default)]
-pub(super) struct Blocks {
-    last: BTreeMap<u64, [u64; 3]>,
-    open: [u64; 3],
+/// Sums the increases of some counters over all nodes, and cuts them into blocks by the first counter.
+pub(super) struct Blocks<const N: usize> {
+    last: BTreeMap<u64, [u64; N]>,
+    open: [u64; N],
 }
 
-impl Blocks {
+impl<const N: usize> Default for Blocks<N> {
+    fn default() -> Self {
+        Blocks { last: BTreeMap::new(), open: [0; N] }
+    }
+}
+
+impl<const N: usize> Blocks<N> {
     /// Returns the increases since the last block, once the first has reached `min_count`. A node that is new, or whose
     /// counters were reset, counts from now on.
     pub(super) fn add(
         &mut self,
-        counters: impl Iterator<Item = (u64, [u64; 3])>,
+        counters: impl Iterator<Item = (u64, [u64; N])>,
         min_count: u64,
-    ) -> Option<[u64; 3]> {
+    ) -> Option<[u64; N]> {
         for (node, now) in counters {
             if let Some(before) =
-                self.last.insert(node, now).filter(|before| (0..3).all(|at| before[at] <= now[at]))
+                self.last.insert(node, now).filter(|before| (0..N).all(|at| before[at] <= now[at]))
             {
-                (0..3).for_each(|at| self.open[at] += now[at] - before[at]);
+                (0..N).for_each(|at| self.open[at] += now[at] - before[at]);
             }
         }
-        (self.open[0] >= min_count).then(|| std::mem::take(&mut self.open))
+        (self.open[0] >= min_count).then(|| std::mem::replace(&mut self.open, [0; N]))
     }
 }

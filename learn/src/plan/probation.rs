@@ -1,4 +1,4 @@
-//! The probation of a promoted model: decides whether it must be rolled back because it loses hits.
+//! The probation of a promoted model: decides whether it must be rolled back because it loses hits or origin time.
 //!
 //! The nodes keep simulating the replaced model, on the same reads as the promoted one. Harm may begin at any time, so the
 //! test covers only the current *losing streak*: it restarts whenever the model's mean loss since its start falls below
@@ -6,17 +6,17 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use predis_model::comparison::{Contest, Verdict};
+use predis_model::comparison::{Contest, Objective, Verdict};
 use predis_proto::admin::{ExperimentPoint, Judgement, ProbationReport, ProbationScore};
 
 use super::experiment::{ALPHA, BLOCK_READS};
 use super::look::{Blocks, Look};
-use super::progress::{Block, with_intervals};
+use super::progress::{Block, History, MAX_PROBATION_POINTS, compare_origin_times, with_intervals};
 
-/// The smallest loss of hit ratio that is worth a rollback, which discards what the nodes have learned.
+/// The smallest loss of hit ratio, weighted by the objective, that is worth a rollback, which discards what the nodes have learned.
 const MIN_LOSS: f64 = 0.005;
 
-/// How many times the square root of its reads a streak must have lost in hits. The square root is the largest standard
+/// How many times the square root of its reads a streak must have lost in typical hits. The square root is the largest standard
 /// deviation that independent reads can have. The confidence intervals alone raise too many false alarms, because every
 /// restart of a streak gives them another chance.
 const MIN_LOSS_DEVIATIONS: f64 = 2.0;
@@ -31,13 +31,20 @@ struct LosingStreak {
 }
 
 impl LosingStreak {
-    fn lost_hits(&self) -> f64 {
-        self.totals.control_hits as f64 - self.totals.treatment_hits as f64
+    /// Returns what the model has lost, and what all reads amount to: in microseconds if the totals have costs, or else in hits.
+    fn loss(&self) -> (f64, f64) {
+        let totals = &self.totals;
+        if totals.cost_us > 0 {
+            (totals.control_saved_us as f64 - totals.treatment_saved_us as f64, totals.cost_us as f64)
+        } else {
+            (totals.control_hits as f64 - totals.treatment_hits as f64, totals.reads as f64)
+        }
     }
 
-    fn is_significant(&self) -> bool {
+    /// `read_weight` is the root mean square of what a read counts as.
+    fn is_significant(&self, read_weight: f64) -> bool {
         self.contest.verdict(0.0) == Verdict::Worse
-            && self.lost_hits() >= MIN_LOSS_DEVIATIONS * (self.totals.reads as f64).sqrt()
+            && self.loss().0 >= MIN_LOSS_DEVIATIONS * read_weight * (self.totals.reads as f64).sqrt()
     }
 }
 
@@ -47,11 +54,14 @@ pub(super) struct Probation {
     ends_at_ms: u64,
     /// The nodes that already had a fallback policy when the probation began.
     earlier_fallbacks: BTreeSet<u64>,
-    blocks: Blocks,
-    totals: ExperimentPoint,
+    objective: Objective,
+    /// The root mean square of what a read counts as under the objective.
+    read_weight: f64,
+    blocks: Blocks<6>,
+    history: History,
     streak: Option<LosingStreak>,
-    /// How many more hits than the replaced model it had in each of the last [`RECENT_BLOCKS`] blocks.
-    recent_extra_hits: VecDeque<i64>,
+    /// By how much it was ahead of the replaced model in each of the last [`RECENT_BLOCKS`] blocks.
+    recent_leads: VecDeque<i64>,
 }
 
 impl Probation {
@@ -60,10 +70,12 @@ impl Probation {
             id: id.to_owned(),
             ends_at_ms,
             earlier_fallbacks,
+            objective: Objective::Hits,
+            read_weight: 1.0,
             blocks: Blocks::default(),
-            totals: ExperimentPoint::default(),
+            history: History::new(MAX_PROBATION_POINTS),
             streak: None,
-            recent_extra_hits: VecDeque::new(),
+            recent_leads: VecDeque::new(),
         }
     }
 
@@ -77,31 +89,52 @@ impl Probation {
 
     /// Adds the reads since the last poll. Returns the reason for a rollback, if there is one.
     pub(super) fn evaluate(&mut self, tenant: &str, look: &Look) -> Option<String> {
-        let counters = look.judgements(tenant).filter_map(|(node, judgement)| {
-            let score = self.score_in(judgement)?;
-            Some((node, [score.reads, score.previous_hits, score.hits]))
+        let objective = look.objective(tenant);
+        if look.have_all_replied() && objective != self.objective {
+            // Hits and times cannot be added up.
+            let restarted =
+                Probation::new(&self.id, self.ends_at_ms, std::mem::take(&mut self.earlier_fallbacks));
+            *self = Probation { objective, ..restarted };
+        }
+        let scores: Vec<(u64, &ProbationScore)> = look
+            .judgements(tenant)
+            .filter_map(|(node, judgement)| Some((node, self.score_in(judgement)?)))
+            .collect();
+        if self.objective == Objective::OriginTime {
+            self.read_weight = scores.iter().map(|(_, score)| score.rms_cost_us).fold(1.0, f64::max);
+        }
+        let counters = scores.iter().map(|(node, score)| {
+            (
+                *node,
+                [
+                    score.reads,
+                    score.previous_hits,
+                    score.hits,
+                    score.cost_us,
+                    score.previous_saved_us,
+                    score.saved_us,
+                ],
+            )
         });
-        let counters: Vec<(u64, [u64; 3])> = counters.collect();
-        if let Some([reads, control_hits, treatment_hits]) =
-            self.blocks.add(counters.into_iter(), BLOCK_READS)
-        {
-            self.add(Block { at_ms: look.at_ms, reads, control_hits, treatment_hits });
+        if let Some(counters) = self.blocks.add(counters, BLOCK_READS) {
+            self.add(Block::new(look.at_ms, self.objective, counters));
         }
         self.significant_loss().or_else(|| self.unexplained_fallback(tenant, look))
     }
 
-    /// Returns true if the model is losing hits, whether or not that is significant yet.
+    /// Returns true if the model is losing, whether or not that is significant yet.
     pub(super) fn is_behind(&self) -> bool {
-        self.streak.is_some() && self.recent_extra_hits.iter().sum::<i64>() < 0
+        self.streak.is_some() && self.recent_leads.iter().sum::<i64>() < 0
     }
 
     pub(super) fn report(&self) -> ProbationReport {
         ProbationReport {
             ends_at_ms: self.ends_at_ms,
             is_running: true,
-            total: Some(self.totals),
+            total: Some(self.history.totals()),
             losing_streak: self.streak.as_ref().map(|streak| with_intervals(streak.totals, &streak.contest)),
             min_loss: MIN_LOSS,
+            history: self.history.points().to_vec(),
         }
     }
 
@@ -110,37 +143,42 @@ impl Probation {
     }
 
     fn add(&mut self, block: Block) {
-        self.totals = block.added_to(self.totals);
-        if self.recent_extra_hits.len() == RECENT_BLOCKS {
-            self.recent_extra_hits.pop_front();
+        self.history.add(block, None);
+        if self.recent_leads.len() == RECENT_BLOCKS {
+            self.recent_leads.pop_front();
         }
-        self.recent_extra_hits.push_back(block.extra_hits());
+        self.recent_leads.push_back(block.lead());
 
         let streak = self.streak.get_or_insert_with(|| LosingStreak {
             contest: Contest::new(ALPHA),
             totals: ExperimentPoint::default(),
         });
-        streak.contest.add(block.reads, block.control_hits, block.treatment_hits);
+        block.add_to(&mut streak.contest);
         streak.totals = block.added_to(streak.totals);
-        if streak.lost_hits() < MIN_LOSS * streak.totals.reads as f64 {
+        let (lost, all) = streak.loss();
+        if lost < MIN_LOSS * all {
             self.streak = None;
         }
     }
 
     fn significant_loss(&self) -> Option<String> {
-        let LosingStreak { contest, totals } =
-            self.streak.as_ref().filter(|streak| streak.is_significant() && self.is_behind())?;
+        let LosingStreak { contest, totals } = self
+            .streak
+            .as_ref()
+            .filter(|streak| streak.is_significant(self.read_weight) && self.is_behind())?;
         let lift = contest.lift()?;
         let percent = |hits: u64| 100.0 * hits as f64 / totals.reads as f64;
+        let comparison = compare_origin_times(totals).unwrap_or_else(|| {
+            format!(
+                "hit ratio {:.2}% against {:.2}% ({:+.2} points)",
+                percent(totals.treatment_hits),
+                percent(totals.control_hits),
+                100.0 * lift.mean
+            )
+        });
         Some(format!(
-            "behind the model that it replaced: hit ratio {:.2}% against {:.2}% ({:+.2} points) over {} reads, worse in {} \
-             of {} blocks",
-            percent(totals.treatment_hits),
-            percent(totals.control_hits),
-            100.0 * lift.mean,
-            totals.reads,
-            totals.blocks_lost,
-            totals.blocks
+            "behind the model that it replaced: {comparison} over {} reads, worse in {} of {} blocks",
+            totals.reads, totals.blocks_lost, totals.blocks
         ))
     }
 
@@ -189,7 +227,7 @@ mod tests {
             noise = correlation * noise + normal(rng);
             let extra_hits = reads as f64 * lift(block) + (0.04 * reads as f64).sqrt() * noise;
             let treatment_hits = ((reads / 2) as f64 + extra_hits).round() as u64;
-            probation.add(Block { at_ms: 0, reads, control_hits: reads / 2, treatment_hits });
+            probation.add(Block::new(0, Objective::Hits, [reads, reads / 2, treatment_hits, 0, 0, 0]));
             probation.significant_loss().is_some()
         })
     }
@@ -243,17 +281,15 @@ mod tests {
 
     #[test]
     fn the_longest_reason_fits_into_the_cluster_metadata() {
-        let mut probation = Probation::new("ab", u64::MAX, BTreeSet::new());
-        for block in 0..100_000 {
-            probation.add(Block {
-                at_ms: 0,
-                reads: 10_000_000,
-                control_hits: 10_000_000,
-                treatment_hits: block % 2,
-            });
+        for objective in [Objective::Hits, Objective::OriginTime] {
+            let mut probation = Probation::new("ab", u64::MAX, BTreeSet::new());
+            for block in 0..100_000 {
+                let counters = [10_000_000, 10_000_000, block % 2, 1 << 45, (1 << 45) - 100_000, block % 2];
+                probation.add(Block::new(0, objective, counters));
+            }
+            let reason = probation.significant_loss().unwrap();
+            assert!(reason.len() <= 200, "{reason}");
         }
-        let reason = probation.significant_loss().unwrap();
-        assert!(reason.len() <= 200, "{reason}");
     }
 
     #[test]

@@ -57,7 +57,7 @@ impl Reports {
     pub(super) fn update_probations(&mut self, look: &Look, mut running: BTreeMap<String, ProbationReport>) {
         let changed = self.iter().filter_map(|report| {
             let probation = running.remove(&report.model_id).or_else(|| {
-                let mut ended = report.probation.filter(|probation| probation.is_running)?;
+                let mut ended = report.probation.clone().filter(|probation| probation.is_running)?;
                 ended.is_running = false;
                 let model = look.model(&report.model_id)?;
                 if model.status() != ModelStatus::Production {

@@ -67,7 +67,7 @@ impl Simulation {
                 Step::Promote { .. } => "production",
                 Step::Refuse { .. } => "refused",
                 Step::RollBack { .. } => "rolled_back",
-                Step::Learn { .. } => continue,
+                Step::Learn { .. } | Step::KeepModel { .. } => continue,
             };
             self.model.status = status.into();
             self.model.changed_at_ms = self.now_ms;

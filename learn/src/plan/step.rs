@@ -12,6 +12,13 @@ pub enum Step {
         /// True after drift, when earlier traffic does not count. False for a scheduled retraining.
         has_changed: bool,
     },
+    /// Submit nothing. A [`Step::Learn`] ends as this if the search finds no better model.
+    KeepModel {
+        /// The tenant's name.
+        tenant: String,
+        /// What was compared.
+        reason: String,
+    },
     /// Start an experiment in which a model manages a share of the keys.
     Try {
         /// The model's id.
@@ -54,6 +61,7 @@ impl Step {
                 let why = if *has_changed { "drift detected" } else { "scheduled retraining" };
                 format!("tenant {tenant}: trained a candidate model ({why})")
             }
+            Step::KeepModel { tenant, reason } => format!("tenant {tenant}: no better model found: {reason}"),
             Step::Try { id, share, reason, .. } => {
                 format!(
                     "model {} started an experiment on {}% of the keys: {reason}",

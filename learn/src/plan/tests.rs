@@ -266,7 +266,7 @@ fn the_report_has_the_figures_that_decided_and_keeps_them() {
     world.look.models[0].changed_at_ms = 77;
     world.pass(100, -50);
     let ended = world.evidence();
-    let Evidence { updated_at_ms, probation, .. } = ended;
+    let Evidence { updated_at_ms, probation, .. } = ended.clone();
     assert_eq!(ended, Evidence { ended_at_ms: Some(77), updated_at_ms, probation, ..decided });
 
     world.look.models.clear();
@@ -403,10 +403,60 @@ fn a_successor_is_not_promoted_over_a_model_that_is_losing_and_is_tested_again_a
     assert_eq!(world.pass(20, 8), "");
     let successor = |world: &World| Evidence::from(world.plan.reports.iter().nth(1).unwrap());
     assert_eq!(successor(&world).verdict, Verdict::Better);
-    assert!(successor(&world).waiting_for.unwrap().contains("losing hits on probation"));
+    assert!(successor(&world).waiting_for.unwrap().contains("behind on probation"));
     world.says(20, 8, "model ab was rolled back");
 
     world.look.models[0].status = "rolled_back".into();
     assert_eq!(world.pass(11, 8), "");
     assert_eq!(successor(&world).latest.blocks, 10, "its lead was over a control that is gone");
+}
+
+/// Passes seconds in which every read costs 1 ms, and the model has fewer hits than its control but saves `extra_saved_us` more.
+fn pass_with_costs(world: &mut World, seconds: u64, extra_saved_us: i64) -> String {
+    world.probation_lift = -30;
+    let words = (0..seconds).map(|second| {
+        let judgement = &mut world.node().judgements[0];
+        judgement.objective = "origin_time".into();
+        let saved_us = (700_000 + 2_000 * (second % 3)).saturating_add_signed(extra_saved_us);
+        for score in &mut judgement.scores {
+            score.cost_us += 1_000_000;
+            score.saved_us += if score.name == "candidate" { saved_us } else { 702_000 };
+        }
+        if let Some(score) = &mut judgement.probation {
+            score.cost_us += 1_000_000;
+            score.saved_us += saved_us;
+            score.previous_saved_us += 702_000;
+            score.rms_cost_us = 3_000.0;
+        }
+        world.pass(1, -30)
+    });
+    words.into_iter().find(|words| !words.is_empty()).unwrap_or_default()
+}
+
+#[test]
+fn a_model_with_fewer_hits_is_promoted_if_it_saves_time_and_is_rolled_back_if_that_changes() {
+    let mut world = World::with("candidate");
+    assert!(pass_with_costs(&mut world, 60, 100_000).contains("started an experiment"));
+    world.has("trial");
+    let words = pass_with_costs(&mut world, 60, 100_000);
+    assert!(words.contains("was promoted: origin time 0.198 ms a read against 0.298 ms (-33.5%)"), "{words}");
+    let latest = world.evidence().latest;
+    assert!(latest.treatment.hit_ratio < latest.control.hit_ratio && latest.lift > Some(0.09), "{latest:?}");
+
+    world.has("production");
+    world.node().judgements[0].probation =
+        Some(ProbationScore { model_id: "ab".into(), ..Default::default() });
+    assert_eq!(pass_with_costs(&mut world, 100, 100_000), "", "the lost hits are no reason");
+    let words = pass_with_costs(&mut world, 200, -200_000);
+    assert!(words.contains("rolled back: behind the model that it replaced: origin time"), "{words}");
+    let probation = world.evidence().probation.unwrap();
+    assert_eq!(probation.history.last(), Some(&probation.total));
+}
+
+#[test]
+fn an_experiment_starts_again_when_the_objective_changes() {
+    let mut world = World::with("candidate");
+    assert_eq!(world.pass(20, -30), "");
+    assert_eq!(pass_with_costs(&mut world, 11, 100_000), "");
+    assert_eq!(world.evidence().latest.blocks, 10);
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use predis_client::AdminChannel;
+use predis_model::comparison::Objective;
 use predis_model::sample::{Access, DEEDS, Sample, Summary};
 use predis_model::search::{EarlierModel, Outcome, Recording, Search, Window};
-use predis_policy::{Model, Settings};
+use predis_policy::{MissCost, Model, Settings};
 use predis_proto::admin::{
     ModelSettings, SampledTraffic, TrafficSampleReply, TrafficSampleRequest, models_client::ModelsClient,
 };
@@ -29,6 +30,7 @@ pub(super) struct Survey {
     /// The keys whose models the cluster accepts. Empty if it accepts any.
     pub(super) trusted_signers: Vec<String>,
     accepts_settings: bool,
+    objective: Objective,
 }
 
 async fn request(client: Client, tenant: &str, summary_only: bool) -> Result<TrafficSampleReply, LearnError> {
@@ -72,6 +74,7 @@ impl Survey {
             summaries: BTreeMap::new(),
             trusted_signers: Vec::new(),
             accepts_settings: true,
+            objective: Objective::Hits,
         };
         for (node, reply) in any_succeeded(results)? {
             let TrafficSampleReply { accesses, total_accesses, accesses_since_drift, entries, .. } = reply;
@@ -79,6 +82,9 @@ impl Survey {
                 .summaries
                 .insert(node, Summary { accesses, total_accesses, accesses_since_drift, entries });
             survey.accepts_settings &= reply.accepts_settings;
+            if reply.weighs_costs {
+                survey.objective = Objective::OriginTime;
+            }
             survey.trusted_signers = reply.trusted_signers;
         }
         Ok(Some(survey))
@@ -89,13 +95,20 @@ impl Survey {
         self,
         windows: Vec<Window>,
         earlier: Vec<EarlierModel>,
+        min_gain: f64,
     ) -> Result<Option<Outcome>, LearnError> {
         let mut fetches = Vec::new();
         for window in windows {
             fetches.push(self.fetch(window));
         }
         let recordings = any_succeeded(join_all(fetches).await)?;
-        let search = Search { recordings, earlier, accepts_settings: self.accepts_settings };
+        let search = Search {
+            recordings,
+            earlier,
+            accepts_settings: self.accepts_settings,
+            objective: self.objective,
+            min_gain,
+        };
         // A runtime waits for its blocking tasks when it shuts down, so a search gets a detached thread instead.
         let (sender, receiver) = oneshot::channel();
         let thread = std::thread::Builder::new().name("model-search".to_owned());
@@ -115,8 +128,17 @@ impl Survey {
 }
 
 fn decode(traffic: &SampledTraffic) -> Option<Sample> {
-    let SampledTraffic { budget_bytes, table, settings, key_hashes, kinds, sizes_bytes, times_s, ttls_s } =
-        traffic;
+    let SampledTraffic {
+        budget_bytes,
+        table,
+        settings,
+        key_hashes,
+        kinds,
+        sizes_bytes,
+        times_s,
+        ttls_s,
+        miss_costs,
+    } = traffic;
     if [kinds, sizes_bytes, times_s, ttls_s].iter().any(|list| list.len() != key_hashes.len()) {
         return None;
     }
@@ -125,14 +147,20 @@ fn decode(traffic: &SampledTraffic) -> Option<Sample> {
             hash: key_hashes[at],
             deed: *DEEDS.get(kinds[at] as usize)?,
             cost: sizes_bytes[at],
+            miss_cost: miss_costs.get(at).copied().map_or(MissCost::UNKNOWN, MissCost::from_level),
             at_s: times_s[at],
             ttl_s: ttls_s[at].try_into().ok()?,
         })
     };
     let snapshot = match *settings {
         None => None,
-        Some(ModelSettings { weight, fade_percent, is_frozen }) => {
-            let settings = Settings { weight, fade_percent: fade_percent.try_into().ok()?, is_frozen };
+        Some(ModelSettings { weight, fade_percent, is_frozen, cost_exponent_percent }) => {
+            let settings = Settings {
+                weight,
+                fade_percent: fade_percent.try_into().ok()?,
+                is_frozen,
+                cost_exponent_percent: cost_exponent_percent.try_into().ok()?,
+            };
             Some(Model::from_bytes(table).filter(|_| settings.is_valid())?.with_settings(settings))
         }
     };
@@ -153,12 +181,18 @@ mod tests {
         SampledTraffic {
             budget_bytes: 900,
             table: Model::start().to_bytes().into(),
-            settings: Some(ModelSettings { weight: 70, fade_percent: 8, is_frozen: false }),
+            settings: Some(ModelSettings {
+                weight: 70,
+                fade_percent: 8,
+                is_frozen: false,
+                cost_exponent_percent: 50,
+            }),
             key_hashes: vec![5, 5],
             kinds: vec![1, 3],
             sizes_bytes: vec![0, 40],
             times_s: vec![0, 2],
             ttls_s: vec![0, 60],
+            miss_costs: vec![0, 80].into(),
         }
     }
 
@@ -166,13 +200,20 @@ mod tests {
     fn a_sample_is_decoded_as_the_admin_api_describes_it() {
         let sample = decode(&traffic()).unwrap();
         let expected = [
-            Access { hash: 5, deed: Deed::Missed, cost: 0, at_s: 0, ttl_s: 0 },
-            Access { hash: 5, deed: Deed::Entered, cost: 40, at_s: 2, ttl_s: 60 },
+            Access { hash: 5, deed: Deed::Missed, cost: 0, miss_cost: MissCost::UNKNOWN, at_s: 0, ttl_s: 0 },
+            Access {
+                hash: 5,
+                deed: Deed::Entered,
+                cost: 40,
+                miss_cost: MissCost::from_micros(8_192),
+                at_s: 2,
+                ttl_s: 60,
+            },
         ];
         assert_eq!((sample.budget, sample.accesses), (900, expected.to_vec()));
         assert_eq!(
             sample.snapshot.unwrap().settings(),
-            Settings { weight: 70, fade_percent: 8, is_frozen: false }
+            Settings { weight: 70, fade_percent: 8, is_frozen: false, cost_exponent_percent: 50 }
         );
         assert!(decode(&SampledTraffic::default()).unwrap().accesses.is_empty());
     }

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::archive::Archive;
 use super::samples::Survey;
-use super::{NoReplay, Trained};
+use super::{Finding, NoReplay, Trained};
 use crate::LearnError;
 use crate::members::Nodes;
 use crate::plan::{Look, Step};
@@ -34,9 +34,9 @@ impl Drop for Task {
 enum Progress {
     Collecting(Wait),
     Searching(Task),
-    /// The candidate is kept until the cluster has accepted it.
+    /// The finding is kept until the cluster has accepted its candidate.
     Found {
-        trained: Box<Trained>,
+        finding: Box<Finding>,
         expires_at_ms: u64,
     },
     Paused {
@@ -69,19 +69,20 @@ impl Searches {
         });
     }
 
-    /// Forgets a tenant's candidate, which the cluster has accepted.
+    /// Forgets a tenant's finding, which has been acted on.
     pub(crate) fn finish(&mut self, tenant: &str) {
         self.tenants.remove(tenant);
     }
 
-    /// Advances the retraining of a tenant, and returns its candidate once there is one.
+    /// Advances the retraining of a tenant, and returns its finding once there is one.
     pub(crate) async fn poll(
         &mut self,
         nodes: &Nodes,
         look: &Look,
         tenant: &str,
         is_after_drift: bool,
-    ) -> Result<Option<Trained>, LearnError> {
+        min_gain: f64,
+    ) -> Result<Option<Finding>, LearnError> {
         let is_busy = self.tenants.values().any(|progress| matches!(progress, Progress::Searching(_)));
         let progress =
             self.tenants.entry(tenant.to_owned()).or_insert_with(|| Progress::Collecting(Wait::default()));
@@ -91,16 +92,15 @@ impl Searches {
             let has_replied = |node: &u64| look.nodes.get(node).is_some_and(Option::is_some);
             let clients: Vec<_> = nodes.clients().filter(|(node, _)| has_replied(node)).collect();
             let Some(survey) = Survey::take(clients.into_iter(), tenant).await? else {
-                return Trained::from_statistics(nodes, tenant, NoReplay::OlderRelease).await.map(Some);
+                return Ok(Some(Finding(Err(NoReplay::OlderRelease))));
             };
             match wait.poll(&survey.summaries) {
-                Readiness::NoSample => {
-                    return Trained::from_statistics(nodes, tenant, NoReplay::NoSample).await.map(Some);
-                }
+                Readiness::NoSample => return Ok(Some(Finding(Err(NoReplay::NoSample)))),
                 Readiness::Collecting => return Ok(None),
                 Readiness::Ready(windows) => {
                     let earlier = self.archive.models_of(tenant, &survey.trusted_signers);
-                    *progress = Progress::Searching(Task(tokio::spawn(survey.search(windows, earlier))));
+                    *progress =
+                        Progress::Searching(Task(tokio::spawn(survey.search(windows, earlier, min_gain))));
                 }
             }
         }
@@ -110,18 +110,16 @@ impl Searches {
         {
             let result = task.await.unwrap_or_else(|error| Err(LearnError::SearchFailed(error.to_string())));
             *progress = Progress::Paused { until_ms: look.at_ms + RETRY_MS };
-            let trained = match result? {
-                Some(outcome) => Trained::from_search(tenant, is_after_drift, &look.models, outcome),
-                None => Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await?,
-            };
+            let trained =
+                result?.map(|outcome| Trained::from_search(tenant, is_after_drift, &look.models, outcome));
             *progress = Progress::Found {
-                trained: Box::new(trained),
+                finding: Box::new(Finding(trained.ok_or(NoReplay::TooLittleTraffic))),
                 expires_at_ms: look.at_ms + CANDIDATE_LIFETIME_MS,
             };
         }
 
         match progress {
-            Progress::Found { trained, .. } => Ok(Some(trained.as_ref().clone())),
+            Progress::Found { finding, .. } => Ok(Some(finding.as_ref().clone())),
             _ => Ok(None),
         }
     }

@@ -5,7 +5,7 @@
 
 use crate::fields::{Field, message_len, put_header};
 use bytes::Bytes;
-use predis_shard::{DeleteReason, Effect, Effects, Kind, Value};
+use predis_shard::{DeleteReason, Effect, Effects, Kind, MissCost, Value};
 use predis_types::{
     TenantId,
     planted::{self, Bug},
@@ -17,6 +17,11 @@ use std::mem;
 const TENANT: u8 = 1;
 const AT_MS: u8 = 2;
 const EFFECTS: u8 = 3;
+const MISS_COSTS: u8 = 4;
+
+/// The field numbers of the `MissCost` message.
+const COST_KEY: u8 = 1;
+const COST_LEVEL: u8 = 2;
 
 /// The field numbers of the `Effect` message, one for each kind of effect.
 const SET: u8 = 1;
@@ -38,6 +43,8 @@ pub struct Change<'a> {
     pub at_ms: u64,
     /// The effects, in the order in which they must be applied.
     pub effects: SmallVec<[Effect<&'a [u8]>; 1]>,
+    /// The keys that have a new miss cost once the effects have been applied.
+    pub miss_costs: SmallVec<[(&'a [u8], MissCost); 1]>,
 }
 
 /// The reason why a change cannot be decoded.
@@ -80,6 +87,15 @@ impl ChangeEncoder {
                 _ => field.put(tag, &mut self.bytes),
             }
         }
+    }
+
+    /// Appends the miss cost of a key. A release that does not know the field skips it.
+    pub fn add_miss_cost(&mut self, key: &[u8], cost: MissCost) {
+        let key = Field::bytes(key);
+        let level = Field::number(cost.level().into());
+        put_header(MISS_COSTS, key.len() + level.len(), &mut self.bytes);
+        key.put(COST_KEY, &mut self.bytes);
+        level.put(COST_LEVEL, &mut self.bytes);
     }
 
     /// Returns the encoded size of the effects added so far.
@@ -161,6 +177,7 @@ pub fn encode_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Bytes {
     }
     let mut encoder = ChangeEncoder::default();
     effects.as_slice().iter().for_each(|effect| encoder.add(&effect.borrowed(), None));
+    effects.miss_costs().iter().for_each(|(key, cost)| encoder.add_miss_cost(key, *cost));
     to_bytes(&encoder.as_change(tenant, at_ms))
 }
 
@@ -188,12 +205,14 @@ pub(crate) fn shift_expiry(change: &mut Change<'_>, by_ms: i64) -> ChangeEncoder
         }
         encoder.add(effect, None);
     }
+    change.miss_costs.iter().for_each(|(key, cost)| encoder.add_miss_cost(key, *cost));
     encoder
 }
 
 /// Decodes a change. `now_ms`, the time at which it is applied, is used only by a deliberate bug that tests can enable.
 pub fn read(mut bytes: &[u8], now_ms: u64) -> Result<Change<'_>, ChangeError> {
-    let mut change = Change { tenant: TenantId(0), at_ms: 0, effects: SmallVec::new() };
+    let mut change =
+        Change { tenant: TenantId(0), at_ms: 0, effects: SmallVec::new(), miss_costs: SmallVec::new() };
     while !bytes.is_empty() {
         let (tag, field) = Field::read(&mut bytes).ok_or(ChangeError::Damaged)?;
         let number = || field.as_number().ok_or(ChangeError::Damaged);
@@ -205,6 +224,11 @@ pub fn read(mut bytes: &[u8], now_ms: u64) -> Result<Change<'_>, ChangeError> {
             Ok(EFFECTS) => {
                 change.effects.push(read_effect(field.as_bytes().ok_or(ChangeError::Damaged)?)?);
             }
+            Ok(MISS_COSTS) => {
+                change
+                    .miss_costs
+                    .push(field.as_bytes().and_then(read_miss_cost).ok_or(ChangeError::Damaged)?);
+            }
             _ => {}
         }
     }
@@ -212,6 +236,20 @@ pub fn read(mut bytes: &[u8], now_ms: u64) -> Result<Change<'_>, ChangeError> {
         change.effects.iter_mut().for_each(|effect| rebase(effect, change.at_ms, now_ms));
     }
     Ok(change)
+}
+
+fn read_miss_cost(mut bytes: &[u8]) -> Option<(&[u8], MissCost)> {
+    let mut key: &[u8] = &[];
+    let mut cost = MissCost::UNKNOWN;
+    while !bytes.is_empty() {
+        let (tag, field) = Field::read(&mut bytes)?;
+        match u8::try_from(tag) {
+            Ok(COST_KEY) => key = field.as_bytes()?,
+            Ok(COST_LEVEL) => cost = MissCost::from_level(field.as_number()?.try_into().ok()?),
+            _ => {}
+        }
+    }
+    cost.is_known().then_some((key, cost))
 }
 
 fn read_effect(mut bytes: &[u8]) -> Result<Effect<&[u8]>, ChangeError> {

@@ -58,6 +58,7 @@ impl Changes {
             };
             encoder.add(&effect.borrowed(), shared);
         }
+        effects.miss_costs().iter().for_each(|(key, cost)| encoder.add_miss_cost(key, *cost));
         let mut changes = Changes::default();
         if !effects.is_empty() {
             changes.push(&encoder.as_change(tenant, at_ms));

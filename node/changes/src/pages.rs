@@ -45,6 +45,7 @@ pub fn page(
         page = shard.iterate(tenant, position, keys, bytes)?;
     }
     *unread = page.unread;
+    effects.add_miss_costs(page.miss_costs);
     for entry in page.entries {
         effects.push(Effect::Set { key: entry.key, value: entry.value, expire_at_ms: entry.expire_at_ms });
     }

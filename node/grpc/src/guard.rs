@@ -239,8 +239,13 @@ impl<S> Guarded<S> {
         if access.version() == 0 {
             return Err(Status::unavailable("this node has not joined a cluster yet"));
         }
-        let identity = authenticate(access, request.headers())
-            .inspect_err(|_| record_denial(access, DenialReason::Auth, method, "", &client))?;
+        // Asking for one's identity without a token is how the console learns that it must show its login page.
+        let is_attempt = method.name != "WhoAmI" || request.headers().contains_key(AUTHORIZATION);
+        let identity = authenticate(access, request.headers()).inspect_err(|_| {
+            if is_attempt {
+                record_denial(access, DenialReason::Auth, method, "", &client);
+            }
+        })?;
         authorize(access, method, identity, client)
     }
 }

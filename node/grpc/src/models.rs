@@ -7,10 +7,10 @@ mod sample;
 use super::{change::Admin, guard::Permit, tenants};
 use predis_cluster::{Running, agent::is_trusted};
 use predis_meta::{
-    Action, ClusterState, MODEL_SOURCE_VERSION,
+    Action, ClusterState, MISS_COST_VERSION, MODEL_SOURCE_VERSION,
     limits::{MAX_SHARE, MAX_SOURCE_CHARS},
 };
-use predis_model::Document;
+use predis_model::{Document, document::version_of};
 use predis_policy::{Lesson, PolicyKind, Settings};
 use predis_proto::admin::{
     self, AccessEvent, AddModelReply, AddModelRequest, CollectReply, CollectRequest, JudgeModelsReply,
@@ -92,10 +92,15 @@ fn ensure_control(state: &ClusterState, id: &str) -> Result<(), Status> {
 
 /// Rejects a model that a member of an older release could not read.
 fn ensure_readable(metadata_version: u32, settings: Settings) -> Result<(), Status> {
-    if settings != Settings::DEFAULT && metadata_version < MODEL_SETTINGS_VERSION {
+    let (what, required) = match version_of(settings) {
+        1 => return Ok(()),
+        2 => ("its own settings", MODEL_SETTINGS_VERSION),
+        _ => ("a cost exponent", MISS_COST_VERSION),
+    };
+    if metadata_version < required {
         return Err(Status::failed_precondition(format!(
-            "a model with its own settings needs metadata version {MODEL_SETTINGS_VERSION}, but the cluster has \
-             version {metadata_version}: upgrade all nodes first"
+            "a model with {what} needs metadata version {required}, but the cluster has version {metadata_version}: \
+             upgrade all nodes first"
         )));
     }
     Ok(())
@@ -289,7 +294,8 @@ impl models_server::Models for Models {
         let mut stored = lock(&self.reports);
         stored.retain(|id| state.models().contains_key(id));
         let reports = stored.changed_since(&request.get_ref().known);
-        Ok(Response::new(ListExperimentsReply { reports, has_trainer, trainer_until_ms }))
+        let searches = stored.searches(|tenant| state.tenant_named(tenant).is_some());
+        Ok(Response::new(ListExperimentsReply { reports, has_trainer, trainer_until_ms, searches }))
     }
 
     async fn report(
@@ -297,12 +303,13 @@ impl models_server::Models for Models {
         request: Request<ReportExperimentsRequest>,
     ) -> Result<Response<ReportExperimentsReply>, Status> {
         Permit::of(&request)?;
-        let ReportExperimentsRequest { reports, token } = request.into_inner();
+        let ReportExperimentsRequest { reports, token, searches } = request.into_inner();
         // A report on a model that this node does not know yet is dropped. The reply omits it, so the trainer sends it again.
         let state = self.admin.shared.meta.published().state;
         ensure_trainer(&state, token)?;
         let mut stored = lock(&self.reports);
         stored.store(reports, |id| state.models().contains_key(id))?;
+        stored.store_searches(searches, |tenant| state.tenant_named(tenant).is_some())?;
         Ok(Response::new(ReportExperimentsReply { held: stored.versions() }))
     }
 
@@ -323,5 +330,8 @@ mod tests {
         assert!(ensure_readable(6, Settings::DEFAULT).is_ok());
         assert!(ensure_readable(6, frozen).unwrap_err().message().contains("upgrade all nodes"));
         assert!(ensure_readable(7, frozen).is_ok());
+        let weighted = Settings { cost_exponent_percent: 100, ..Settings::DEFAULT };
+        assert!(ensure_readable(7, weighted).unwrap_err().message().contains("a cost exponent"));
+        assert!(ensure_readable(8, weighted).is_ok());
     }
 }

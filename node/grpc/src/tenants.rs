@@ -1,7 +1,9 @@
 //! The admin API's `Tenants` service.
 
 use super::{change::Admin, guard::Permit, view};
-use predis_meta::{Ack, Action, ClusterState, NewTenant, Outcome, Tenant, TenantPlacement, TenantSettings};
+use predis_meta::{
+    Ack, Action, ClusterState, NewTenant, Outcome, Tenant, TenantObjective, TenantPlacement, TenantSettings,
+};
 use predis_policy::PolicyKind;
 use predis_proto::admin::{
     CreateTenantReply, CreateTenantRequest, ListTenantsReply, ListTenantsRequest, RemoveTenantReply,
@@ -43,6 +45,11 @@ impl tenants_server::Tenants for Tenants {
                 memory_bytes: request.memory_bytes,
                 max_ops_per_second: request.max_ops_per_second,
                 max_connections: request.max_connections,
+                objective: if request.objective.is_empty() {
+                    TenantObjective::DEFAULT
+                } else {
+                    objective(&request.objective)?
+                },
             };
             let id = state.next_tenant_id();
             let tenant = NewTenant { id, name: request.name.clone(), placement, settings };
@@ -112,6 +119,7 @@ fn updated_settings(
         memory_bytes: limit(current.memory_bytes, request.memory_bytes),
         max_ops_per_second: limit(current.max_ops_per_second, request.max_ops_per_second),
         max_connections: limit(current.max_connections, request.max_connections),
+        objective: request.objective.as_deref().map_or(Ok(current.objective), objective)?,
     })
 }
 
@@ -119,6 +127,10 @@ fn policy(text: &str) -> Result<String, Status> {
     let kind: PolicyKind =
         text.parse().map_err(|error| Status::invalid_argument(format!("policy: {error}")))?;
     Ok(kind.name().to_owned())
+}
+
+fn objective(text: &str) -> Result<TenantObjective, Status> {
+    text.replace('_', "-").parse().map_err(Status::invalid_argument)
 }
 
 fn ack(text: &str) -> Result<Ack, Status> {

@@ -150,5 +150,6 @@ pub(super) fn tenant(state: &ClusterState, tenant: &Tenant) -> admin::Tenant {
         created_at_ms: tenant.created_at_ms,
         users: state.users_of(tenant.id).count() as u32,
         full_cache: tenant.full_cache,
+        objective: settings.objective.to_string(),
     }
 }

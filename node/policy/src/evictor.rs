@@ -8,6 +8,7 @@ use std::ops::Range;
 use crate::kind::PolicyKind;
 use crate::learned::{self, Hint, Look, Unheeded};
 use crate::lineup::Lineup;
+use crate::miss_cost::MissCost;
 use crate::policy::{CLASSES, History, Key, Policy, Verdict};
 use crate::pool::Pool;
 use crate::rank::Rank;
@@ -20,6 +21,11 @@ pub trait Shown {
 
     /// What it takes of the budget.
     fn cost(&self) -> u64;
+
+    /// Returns the cost of missing it.
+    fn miss_cost(&self) -> MissCost {
+        MissCost::UNKNOWN
+    }
 }
 
 /// The entries, as their owner has them.
@@ -119,13 +125,14 @@ impl Evictor {
     }
 
     /// A key entered.
-    pub fn insert(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
+    pub fn insert(&mut self, pool: &Pool, key: Key, miss_cost: MissCost, tick: u64) -> Rank {
+        pool.note_miss_cost(miss_cost);
         self.policy.holds(self.entries() + 1);
         let rank = self.policy.enters(pool, key, tick);
         let rank = self.in_arm(pool, key.hash, rank);
         if pool.sample().has(key.hash) {
             let Key { hash, cost, expire_at_ms } = key;
-            pool.sample().see(Seen { hash, deed: Deed::Entered, cost, expire_at_ms, rank });
+            pool.sample().see(Seen { hash, deed: Deed::Entered, cost, expire_at_ms, miss_cost, rank });
         }
         self.entered(pool, key, rank)
     }
@@ -162,14 +169,21 @@ impl Evictor {
 
     /// The key with this hash was read; what it costs is asked for only where that counts.
     #[inline(always)]
-    pub fn hit(&mut self, pool: &Pool, entry: (u64, &dyn Fn() -> u64), rank: Rank, tick: u64) -> Rank {
-        self.used(pool, entry, rank, tick, Deed::Hit)
+    pub fn hit(
+        &mut self,
+        pool: &Pool,
+        entry: (u64, &dyn Fn() -> u64),
+        rank: Rank,
+        miss_cost: MissCost,
+        tick: u64,
+    ) -> Rank {
+        self.used(pool, entry, rank, miss_cost, tick, Deed::Hit)
     }
 
     /// The same for a key that was changed: a use, but no hit.
     #[inline(always)]
     pub fn written(&mut self, pool: &Pool, entry: (u64, &dyn Fn() -> u64), rank: Rank, tick: u64) -> Rank {
-        self.used(pool, entry, rank, tick, Deed::Written)
+        self.used(pool, entry, rank, MissCost::UNKNOWN, tick, Deed::Written)
     }
 
     #[inline(always)]
@@ -178,6 +192,7 @@ impl Evictor {
         pool: &Pool,
         (hash, cost): (u64, &dyn Fn() -> u64),
         rank: Rank,
+        miss_cost: MissCost,
         tick: u64,
         deed: Deed,
     ) -> Rank {
@@ -188,7 +203,7 @@ impl Evictor {
         }
         if pool.sample().has(hash) {
             let cost = cost();
-            pool.sample().see(Seen { hash, deed, cost, expire_at_ms: None, rank: now });
+            pool.sample().see(Seen { hash, deed, cost, expire_at_ms: None, miss_cost, rank: now });
         }
         now
     }
@@ -243,7 +258,7 @@ impl Evictor {
     /// The key with this hash was deleted or expired.
     pub fn remove(&mut self, pool: &Pool, hash: u64, rank: Rank, cost: u64) {
         if pool.sample().has(hash) {
-            pool.sample().see(Seen { hash, deed: Deed::Left, cost, expire_at_ms: None, rank });
+            pool.sample().see(Seen { rank, ..Seen::new(hash, Deed::Left, cost, None) });
         }
         if let Order::Worth { look: Some(look), .. } = &mut self.order {
             look.hints.forget(hash);

@@ -8,7 +8,8 @@
 //! ```
 //! This is LHD (Beckmann, Chen, Cidon: "LHD: improving cache hit rate by maximizing hit density", NSDI 2018) with classes by
 //! the mean interval and the number of accesses, a built-in initial table, ghost entries that restore a returning key's
-//! history, and a reaction to workload shifts (`shift.rs`).
+//! history, and a reaction to workload shifts (`shift.rs`). A model may also weigh each entry by the cost of missing it
+//! (`weighting.rs`).
 
 mod counts;
 mod ghosts;
@@ -21,13 +22,15 @@ mod shift;
 mod split;
 mod start;
 mod sweep;
+mod weighting;
 mod worth;
 
 use predis_types::lock;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
+use crate::miss_cost::MissCost;
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
 use crate::rank::Rank;
@@ -41,6 +44,7 @@ pub(crate) use past::uses;
 use shift::Change;
 use split::{ARMS, CONTROL, Split, TRIAL};
 pub(crate) use sweep::{Look, Places, Sweep};
+use weighting::TypicalCost;
 use worth::Worth;
 
 /// Of the candidates for eviction: those that were looked at.
@@ -64,6 +68,8 @@ const STALE_DISCOUNT: f32 = 0.001;
 #[derive(Debug)]
 struct Arm {
     worth: Worth,
+    /// A copy of the learner's setting, for readers that take no lock.
+    cost_exponent_percent: AtomicU8,
     learner: Mutex<Learner>,
 }
 
@@ -72,7 +78,7 @@ impl Arm {
     fn new() -> Arm {
         let worth = Worth::default();
         worth.learn(&counts::Counts::default());
-        Arm { worth, learner: Mutex::default() }
+        Arm { worth, cost_exponent_percent: AtomicU8::new(0), learner: Mutex::default() }
     }
 
     fn learner(&self) -> MutexGuard<'_, Learner> {
@@ -83,6 +89,7 @@ impl Arm {
     fn change(&self, now: u64, entries: u64, change: impl FnOnce(&mut Learner)) {
         let mut learner = self.learner();
         change(&mut learner);
+        self.cost_exponent_percent.store(learner.cost_exponent_percent(), Relaxed);
         learner.update_table(&self.worth, now, entries);
     }
 }
@@ -104,6 +111,9 @@ pub(crate) struct Learning {
     split: Split,
     /// Whether recency alone decides for now.
     is_suspended: AtomicBool,
+    /// Whether the models' cost exponents have no effect for now.
+    ignores_costs: AtomicBool,
+    typical_cost: TypicalCost,
     sweep: Mutex<Sweep>,
 }
 
@@ -117,6 +127,8 @@ impl Default for Learning {
             arms: Default::default(),
             split: Split::default(),
             is_suspended: AtomicBool::new(false),
+            ignores_costs: AtomicBool::new(false),
+            typical_cost: TypicalCost::default(),
             sweep: Mutex::default(),
         }
     }
@@ -148,8 +160,13 @@ impl Learning {
         // Entries keep the class of a trial that has ended until their next use.
         let tried = if self.split.is_on() { TRIAL } else { CONTROL };
         let now = self.now();
+        let arms = [CONTROL, tried].map(|arm| self.arm(arm));
+        let cost_exponents = arms.map(|arm| arm.cost_exponent_percent.load(Relaxed));
+        let weighs_costs = cost_exponents != [0; ARMS] && !self.ignores_costs.load(Relaxed);
         Now {
-            tables: [CONTROL, tried].map(|arm| &self.arm(arm).worth),
+            tables: arms.map(|arm| &arm.worth),
+            cost_exponents,
+            typical_cost: weighs_costs.then(|| self.typical_cost.get()),
             now,
             max_fresh_age: now.saturating_sub(self.shifted_at.load(Relaxed)),
             is_suspended: self.is_suspended(),
@@ -162,6 +179,14 @@ impl Learning {
 
     pub(crate) fn is_suspended(&self) -> bool {
         self.is_suspended.load(Relaxed)
+    }
+
+    pub(crate) fn ignore_costs(&self, ignores_costs: bool) {
+        self.ignores_costs.store(ignores_costs, Relaxed);
+    }
+
+    pub(crate) fn note_miss_cost(&self, cost: MissCost) {
+        self.typical_cost.add(cost);
     }
 
     pub(crate) fn split(&self) -> Option<(u16, u64)> {
@@ -199,7 +224,8 @@ impl Learning {
         let is_due = self.is_due();
         for (number, arm) in self.arms_in_use().enumerate() {
             let mut learner = arm.learner();
-            let accesses = seen.iter().filter(|seen| !matches!(seen.deed, Deed::Left | Deed::Missed));
+            let accesses =
+                seen.iter().filter(|seen| matches!(seen.deed, Deed::Hit | Deed::Written | Deed::Entered));
             let change = accesses.filter_map(|seen| learner.note(seen, now, entries, is_full)).last();
             if is_due || change.is_some() {
                 let pause = learner.learn(&arm.worth, now, entries, is_full);
@@ -224,13 +250,18 @@ impl Learning {
         fork.clock.store(self.now(), Relaxed);
         fork.due.store(0, Relaxed);
         fork.shifted_at.store(self.shifted_at.load(Relaxed), Relaxed);
-        *fork.learner() = self.learner().clone();
+        fork.ignore_costs(self.ignores_costs.load(Relaxed));
+        fork.typical_cost.copy_from(&self.typical_cost);
+        let learner = self.learner().clone();
+        fork.arm(CONTROL).cost_exponent_percent.store(learner.cost_exponent_percent(), Relaxed);
+        *fork.learner() = learner;
         fork
     }
 
     /// Knows nothing from now on, and counts every key for good.
     pub(crate) fn study(&self) {
         *self.learner() = Learner::thorough();
+        self.arm(CONTROL).cost_exponent_percent.store(0, Relaxed);
     }
 
     /// Begins anew with a model, in a cache of so many entries.
@@ -285,6 +316,9 @@ impl Learning {
 /// The order at a time: by what entries are worth for their room; of equals, who was not used for longest.
 pub(crate) struct Now<'a> {
     tables: [&'a Worth; ARMS],
+    cost_exponents: [u8; ARMS],
+    /// `None` while miss costs play no part.
+    typical_cost: Option<MissCost>,
     now: u64,
     /// An entry that has been idle for longer is from before the last workload shift.
     max_fresh_age: u64,
@@ -301,8 +335,11 @@ impl Now<'_> {
 
 impl Places for Now<'_> {
     #[inline(always)]
-    fn place(&self, rank: Rank, cost: u64) -> u64 {
-        let worth = if self.is_suspended { 0.0 } else { self.worth(rank) / cost.max(1) as f32 };
+    fn place(&self, rank: Rank, cost: u64, miss_cost: impl FnOnce() -> MissCost) -> u64 {
+        let mut worth = if self.is_suspended { 0.0 } else { self.worth(rank) / cost.max(1) as f32 };
+        if let Some(typical) = self.typical_cost {
+            worth *= weighting::factor(miss_cost(), typical, self.cost_exponents[rank.class().min(TRIAL)]);
+        }
         let age = Past::of(rank).age(self.now);
         let worth = if age > self.max_fresh_age { worth * STALE_DISCOUNT } else { worth };
         let idle = age.min(u64::from(u32::MAX)) as u32;

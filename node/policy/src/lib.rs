@@ -18,7 +18,9 @@
 //!
 //! The policy `learned` finds who is next in another way ([`Pool::learn`]): what an entry is worth changes with time.
 //!
-//! This crate does not know keys, values, storage, tenants or clocks.
+//! A pool's [`CostMeter`] measures what misses cost, and `learned` can weigh keys by that.
+//!
+//! This crate does not know values, storage, tenants or clocks.
 
 mod ages;
 mod arc;
@@ -32,6 +34,7 @@ mod lfu;
 mod lineup;
 mod lirs;
 mod lru;
+mod miss_cost;
 mod noeviction;
 mod numbered;
 mod policy;
@@ -51,6 +54,7 @@ mod wtinylfu;
 pub use evictor::{Entries, Eviction, Evictor, Shown};
 pub use kind::{PolicyKind, UnknownPolicy};
 pub use learned::{Hint, Lesson, Model, Settings, Unheeded};
+pub use miss_cost::{CostMeter, MissCost, OriginTime, PatternTime};
 pub use policy::{CLASSES, History, Key};
 pub use pool::{Pool, Usage};
 pub use rank::Rank;

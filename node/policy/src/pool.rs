@@ -16,6 +16,7 @@ use crate::ages::Ages;
 use crate::evictor::Evictor;
 use crate::kind::PolicyKind;
 use crate::learned::{self, Learning};
+use crate::miss_cost::CostMeter;
 use crate::policy::CLASSES;
 use crate::seen::{Sample, Seen};
 use crate::window::GhostWindow;
@@ -63,6 +64,8 @@ pub struct Pool {
     learning: Option<Arc<Learning>>,
     /// Whether its entries are copies for other primaries, whose traffic teaches nothing here.
     is_of_copies: bool,
+    /// It outlives the pool, because a pool that replaces this one takes it over.
+    meter: Arc<CostMeter>,
     /// What is done with a share of the keys.
     sample: Sample,
     /// So many of the highest hashes are in it for shadows.
@@ -92,7 +95,8 @@ impl Pool {
     /// The same in the place of another, whose entries come over bit by bit.
     #[must_use]
     pub fn replacing(self, before: Weak<Pool>) -> Pool {
-        Pool { before, ..self }
+        let meter = before.upgrade().map_or_else(|| self.meter.clone(), |before| before.meter.clone());
+        Pool { before, meter, ..self }
     }
 
     fn with(kind: PolicyKind, partitions: usize, budget: u64, learning: Option<Arc<Learning>>) -> Pool {
@@ -115,6 +119,7 @@ impl Pool {
             tails: std::array::from_fn(|class| {
                 Tails::new(if kind == PolicyKind::Learned && class > 0 { 0 } else { partitions })
             }),
+            meter: Arc::default(),
             sample: Sample::default(),
             shadowed: AtomicU64::new(0),
             spare: Mutex::default(),
@@ -126,6 +131,12 @@ impl Pool {
     /// The kind of policy whose partitions share this pool.
     pub fn kind(&self) -> PolicyKind {
         self.kind
+    }
+
+    /// Returns the meter of the tenant's misses. That of a pool of replicas never sees one, so it measures nothing.
+    #[inline]
+    pub fn meter(&self) -> &CostMeter {
+        &self.meter
     }
 
     /// Whether a rank says the same in both: then entries move from one to the other at once, however many they are.

@@ -10,6 +10,7 @@ use predis_types::lock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, TryLockError};
 
+use crate::miss_cost::MissCost;
 use crate::rank::Rank;
 
 /// So much is kept until somebody looks.
@@ -31,6 +32,8 @@ pub enum Deed {
     Entered,
     /// It was deleted, or expired.
     Left,
+    /// The application stated the cost of its misses. That is not an access.
+    CostStated,
 }
 
 /// One sight of a key.
@@ -44,6 +47,8 @@ pub struct Seen {
     pub cost: u64,
     /// When it expires, as known when it came in.
     pub expire_at_ms: Option<u64>,
+    /// The cost of missing it, for a hit, an insertion or a statement of the cost.
+    pub miss_cost: MissCost,
     /// How it stands by the policy in force, afterwards.
     pub(crate) rank: Rank,
 }
@@ -51,7 +56,13 @@ pub struct Seen {
 impl Seen {
     /// A sight that comes from elsewhere than a cache.
     pub fn new(hash: u64, deed: Deed, cost: u64, expire_at_ms: Option<u64>) -> Seen {
-        Seen { hash, deed, cost, expire_at_ms, rank: Rank::default() }
+        Seen { hash, deed, cost, expire_at_ms, miss_cost: MissCost::UNKNOWN, rank: Rank::default() }
+    }
+
+    /// Returns the same access with a miss cost.
+    #[must_use]
+    pub fn with_miss_cost(self, miss_cost: MissCost) -> Seen {
+        Seen { miss_cost, ..self }
     }
 }
 
@@ -121,7 +132,7 @@ mod tests {
     use super::*;
 
     fn sight(hash: u64) -> Seen {
-        Seen { hash, deed: Deed::Hit, cost: 1, expire_at_ms: None, rank: Rank::default() }
+        Seen::new(hash, Deed::Hit, 1, None)
     }
 
     #[test]

@@ -64,6 +64,9 @@ impl Server {
             }
             (Topic::Invalidate, _) => context.tracking.on_remote_change(tenant, &message.args),
 
+            // The cost of misses.
+            (Topic::MissedTogether, Some(hashes)) => self.receive_shared_misses(tenant, hashes),
+
             // Replication.
             (Topic::Acknowledged, _) => reply.counts = self.report_holders(Goal::Replicated, &message.args),
             (Topic::SentinelClient, Some(ip)) => self.remember_sentinel_client(ip),

@@ -188,6 +188,11 @@ impl ClusterBus {
         self.enqueue(message, Recipients::All, None);
     }
 
+    /// Queues a message for the other members in this node's region, without waiting.
+    pub(crate) fn broadcast_in_region(&self, message: &Note) {
+        self.enqueue(message, Recipients::Within(Scope::Region), None);
+    }
+
     /// Sends a message to all other members, and returns the replies of those in `scope`. Members that fail to reply are
     /// omitted.
     pub(crate) async fn broadcast_and_wait(&self, message: &Note, scope: Scope) -> Vec<NoteAnswer> {

@@ -145,7 +145,7 @@ impl Shard {
             };
             let resident = Resident { address, key_bytes: key.len(), value_bytes };
             store.keyspace.set_resident(&store.cx, store.key(key), resident, expire_at_ms);
-            store.effects.record(&Effect::Set { key, value: Value::String(&[][..]), expire_at_ms }, None);
+            store.record(&Effect::Set { key, value: Value::String(&[][..]), expire_at_ms }, None);
             true
         })
     }

@@ -11,7 +11,7 @@ pub(crate) use tiered::Tiered;
 use std::mem::take;
 
 use bytes::Bytes;
-use predis_policy::{Entries, Rank, Shown};
+use predis_policy::{Entries, MissCost, Rank, Shown};
 
 use crate::arena::{Arena, Place};
 use crate::cost::{self, Cost, INLINE_BYTES};
@@ -123,7 +123,7 @@ impl Data {
         match self.cost {
             Cost::Object => 1,
             Cost::Memory if !record.is_apart() && !self.declared_sizes => {
-                cost::of_record(record.size_bytes())
+                cost::of_record(record.charged_bytes())
             }
             _ => self.cost_of_any(self.entry_of(record)),
         }
@@ -184,6 +184,7 @@ impl Data {
         content: Content<'_>,
         expire_at_ms: Option<u64>,
         form: Form,
+        miss_cost: MissCost,
     ) -> Place {
         // Declared here so that the encoded reference outlives the match.
         let (slot, location);
@@ -198,7 +199,7 @@ impl Data {
                 (&location[..], true)
             }
         };
-        self.arena.add(&Parts { rank, key, payload, is_apart, form, expire_at_ms })
+        self.arena.add(&Parts { rank, key, payload, is_apart, form, expire_at_ms, miss_cost })
     }
 
     /// Returns the string at `at`, or an empty string, with `patch` written at `offset`. An out-of-line string is taken
@@ -357,6 +358,11 @@ impl Shown for EntryView<'_> {
     fn cost(&self) -> u64 {
         self.0.cost_of(self.1)
     }
+
+    #[inline]
+    fn miss_cost(&self) -> MissCost {
+        self.0.arena.record(self.1).miss_cost()
+    }
 }
 
 impl Entries for Data {
@@ -400,7 +406,8 @@ mod tests {
         let mut data = Data::new(hasher, (Cost::Object, false));
         for number in 0..5_000u32 {
             let key = number.to_le_bytes();
-            let at = data.add(Rank::default(), &key, Content::Inline(b"v"), None, Form::STRING);
+            let at =
+                data.add(Rank::default(), &key, Content::Inline(b"v"), None, Form::STRING, MissCost::UNKNOWN);
             data.add_to_index(hasher.hash(&key), at);
         }
         for number in 0..5_000u32 {

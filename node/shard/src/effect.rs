@@ -5,6 +5,7 @@
 //! storage of effects are handled in other crates.
 
 use bytes::Bytes;
+use predis_policy::MissCost;
 
 use crate::types::Kind;
 use crate::value::Value;
@@ -128,6 +129,9 @@ pub trait Journal {
     /// copying.
     fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>);
 
+    /// Records that a key has a new miss cost. That is not an effect: it only guides eviction, and a replica may ignore it.
+    fn record_miss_cost(&mut self, _key: &[u8], _cost: MissCost) {}
+
     /// Reports that a command visited this many fields, where a large field counts as several. This measures work that
     /// is not bounded by the size of the request.
     fn record_work(&mut self, _fields: usize) {}
@@ -149,7 +153,11 @@ impl Journal for Effects {
 /// A list of effects in the order in which they were applied. The effects of one call on a shard form one atomic
 /// change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Effects(Vec<Effect>);
+pub struct Effects {
+    effects: Vec<Effect>,
+    /// The miss costs of the keys, if the effects are a page of a shard.
+    miss_costs: Vec<(Bytes, MissCost)>,
+}
 
 impl Effects {
     /// Creates an empty list.
@@ -159,27 +167,44 @@ impl Effects {
 
     /// Appends an effect.
     pub fn push(&mut self, effect: Effect) {
-        self.0.push(effect);
+        self.effects.push(effect);
+    }
+
+    /// Appends the effects and the miss costs of `other`.
+    pub fn append(&mut self, mut other: Effects) {
+        self.effects.append(&mut other.effects);
+        self.miss_costs.append(&mut other.miss_costs);
+    }
+
+    /// Adds the miss costs of keys that the effects set.
+    pub fn add_miss_costs(&mut self, costs: Vec<(Bytes, MissCost)>) {
+        self.miss_costs.extend(costs);
+    }
+
+    /// Returns the keys that have a miss cost, with that cost.
+    pub fn miss_costs(&self) -> &[(Bytes, MissCost)] {
+        &self.miss_costs
     }
 
     /// Returns the number of effects.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.effects.len()
     }
 
     /// Returns true if there are no effects.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.effects.is_empty()
     }
 
     /// Returns all effects. `&effects.as_slice()[mark..]` holds the effects added since `mark = effects.len()`.
     pub fn as_slice(&self) -> &[Effect] {
-        &self.0
+        &self.effects
     }
 
     /// Removes all effects and keeps the allocation for the next command.
     pub fn clear(&mut self) {
-        self.0.clear();
+        self.effects.clear();
+        self.miss_costs.clear();
     }
 }
 
@@ -188,6 +213,6 @@ impl IntoIterator for Effects {
     type IntoIter = std::vec::IntoIter<Effect>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.0.into_iter()
+        self.effects.into_iter()
     }
 }

@@ -3,7 +3,7 @@
 //! An entry borrows the record and reads it in place. Finding entries is the job of the index.
 
 use bytes::Bytes;
-use predis_policy::Rank;
+use predis_policy::{MissCost, Rank};
 use predis_types::planted::{self, Bug};
 
 use crate::collection::{Fields, Leaf, Table};
@@ -155,6 +155,12 @@ impl<'a> Entry<'a> {
     /// Returns the rank that the eviction policy assigned to the entry.
     pub(crate) fn rank(&self) -> Rank {
         self.record.rank()
+    }
+
+    /// Returns the measured or stated cost of missing the key.
+    #[inline]
+    pub(crate) fn miss_cost(&self) -> MissCost {
+        self.record.miss_cost()
     }
 
     /// Returns the size of the record in bytes.

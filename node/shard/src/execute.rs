@@ -79,7 +79,7 @@ fn fetch_from_device(
         Setnx | Setex | Psetex | Mset | Msetnx | Msetex => false,
         Strlen | Del | Unlink | Exists | Type | Touch => false,
         Expire | Pexpire | Expireat | Pexpireat | Ttl | Pttl | Expiretime | Pexpiretime | Persist => false,
-        ObjectRefcount | ObjectIdletime | ObjectFreq | MemoryUsage | PredisHint => false,
+        ObjectRefcount | ObjectIdletime | ObjectFreq | MemoryUsage | PredisCost | PredisHint => false,
         // Collections are always stored on the host.
         _ => Kind::of(command.group).is_none(),
     };

@@ -17,7 +17,9 @@ mod sweep;
 pub use sweep::Met;
 
 use bytes::Bytes;
-use predis_policy::{Entries as _, Eviction, Evictor, Hint, History, Key, PolicyKind, Pool, Rank, Unheeded};
+use predis_policy::{
+    Entries as _, Eviction, Evictor, Hint, History, Key, MissCost, PolicyKind, Pool, Rank, Unheeded,
+};
 
 use crate::arena::Place;
 use crate::context::Context;
@@ -48,6 +50,8 @@ pub(crate) struct Keyspace {
     used: u64,
     /// Whether the fixed overhead is charged to the pool, as it is while the keyspace has keys.
     is_charged: bool,
+    /// The miss cost of the key that was created last, until the store takes it for the journal.
+    pub(crate) measured: MissCost,
     expiring: Expiring,
     /// The state for WATCH, allocated when a key is first watched.
     watched: Option<Box<Watched>>,
@@ -92,6 +96,7 @@ impl Keyspace {
             evictor: Evictor::new(kind),
             used: 0,
             is_charged: false,
+            measured: MissCost::UNKNOWN,
             expiring: Expiring::default(),
             watched: None,
             due_fields: None,
@@ -231,8 +236,16 @@ impl Keyspace {
 
     /// Reports a read of the entry to the eviction policy, and stores the entry's new rank.
     #[inline(always)]
-    pub(crate) fn hit(&mut self, cx: &Context<'_>, hash: u64, at: Place, old_rank: Rank) {
-        let new_rank = self.evictor.hit(cx.pool, (hash, &|| self.data.cost_of(at)), old_rank, cx.tick);
+    pub(crate) fn hit(
+        &mut self,
+        cx: &Context<'_>,
+        hash: u64,
+        at: Place,
+        old_rank: Rank,
+        miss_cost: MissCost,
+    ) {
+        let new_rank =
+            self.evictor.hit(cx.pool, (hash, &|| self.data.cost_of(at)), old_rank, miss_cost, cx.tick);
         if new_rank != old_rank {
             self.data.set_rank(at, new_rank);
         }

@@ -78,6 +78,7 @@ pub use keyspace::Met;
 pub use load::{OutOfMemory, RdbConverter};
 pub use machine::{prefetch, prefetch_address};
 pub use page::{Page, PageEntry, Unread};
+pub use predis_policy::MissCost;
 pub use prefetch_directory::{PendingRecord, PrefetchDirectory, SharedDirectory};
 pub use rdb_contents::{ExpiredKeys, RdbContents};
 pub use reclaim::Reclaimer;

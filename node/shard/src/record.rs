@@ -1,12 +1,12 @@
 //! How one key lies in memory: a run of bytes, read in place.
 //!
 //! ```text
-//!   flags 1 | rank 8 | key length | value length | [expiry 8] | key | value | up to 3 bytes of room
+//!   flags 1 | rank 8 | key length | value length | [expiry 8] | key | value | [miss cost 1] | up to 3 bytes of room
 //! ```
 //! Lengths are variable: one byte below 128. A value that is too long to be moved around lies elsewhere, and its number
 //! stands here instead, or its place on the device. Knows neither where records are nor what a rank means.
 
-use predis_policy::Rank;
+use predis_policy::{MissCost, Rank};
 
 use crate::tier::Resident;
 use crate::types::Kind;
@@ -24,11 +24,11 @@ const DEAD: u8 = 1;
 const EXPIRES: u8 = 2;
 /// The value lies elsewhere.
 const APART: u8 = 4;
-/// The value was changed in place since it was set.
-const CHANGED: u8 = 8;
-/// From this bit on the flags have the number of the value's type.
-const KIND_SHIFT: u32 = 4;
-const FORM: u8 = CHANGED | u8::MAX << KIND_SHIFT;
+/// The value is followed by the cost of a miss.
+const HAS_MISS_COST: u8 = 8;
+/// From this bit on, the flags hold the form: 0 and 1 for strings, and the number of a collection's type plus 1.
+const FORM_SHIFT: u32 = 4;
+const FORM: u8 = u8::MAX << FORM_SHIFT;
 
 /// What a record's value is, as its flags have it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,20 +37,20 @@ pub(crate) struct Form(u8);
 impl Form {
     pub(crate) const STRING: Form = Form(0);
     /// A string that was changed in place since it was set.
-    pub(crate) const CHANGED: Form = Form(CHANGED);
+    pub(crate) const CHANGED: Form = Form(1 << FORM_SHIFT);
 
     pub(crate) fn of(kind: Kind) -> Form {
-        Form((kind.number() as u8) << KIND_SHIFT)
+        Form((kind.number() as u8 + 1) << FORM_SHIFT)
     }
 
     #[inline]
     pub(crate) fn is_string(self) -> bool {
-        self.0 >> KIND_SHIFT == 0
+        self.0 <= Form::CHANGED.0
     }
 
     /// The type of a collection.
     pub(crate) fn kind(self) -> Option<Kind> {
-        Kind::numbered((self.0 >> KIND_SHIFT).into())
+        Kind::numbered((self.0 >> FORM_SHIFT).saturating_sub(1).into())
     }
 }
 
@@ -68,17 +68,21 @@ pub(crate) struct Parts<'a> {
     pub(crate) form: Form,
     /// In milliseconds since the Unix epoch.
     pub(crate) expire_at_ms: Option<u64>,
+    pub(crate) miss_cost: MissCost,
 }
 
 fn length_bytes(length: usize) -> usize {
     (64 - (length as u64 | 1).leading_zeros() as usize).div_ceil(7)
 }
 
-/// What a record with a key and a payload of these lengths takes, in bytes.
+/// Returns the size of a record without a miss cost, given the lengths of its key and its payload.
 pub(crate) fn size_bytes(key: usize, payload: usize, expires: bool) -> usize {
+    unpadded_bytes(key, payload, expires).next_multiple_of(UNIT_BYTES)
+}
+
+fn unpadded_bytes(key: usize, payload: usize, expires: bool) -> usize {
     let expiry = if expires { EXPIRY_BYTES } else { 0 };
-    let size = HEAD_BYTES + length_bytes(key) + length_bytes(payload) + expiry + key + payload;
-    size.next_multiple_of(UNIT_BYTES)
+    HEAD_BYTES + length_bytes(key) + length_bytes(payload) + expiry + key + payload
 }
 
 /// Puts something at the front of `out`, which then begins behind it.
@@ -113,13 +117,17 @@ fn put_length(mut length: usize, mut out: &mut [u8]) -> &mut [u8] {
 impl Parts<'_> {
     /// What it takes, in bytes.
     pub(crate) fn size_bytes(&self) -> usize {
-        size_bytes(self.key.len(), self.payload.len(), self.expire_at_ms.is_some())
+        let size_bytes = unpadded_bytes(self.key.len(), self.payload.len(), self.expire_at_ms.is_some());
+        (size_bytes + usize::from(self.miss_cost.is_known())).next_multiple_of(UNIT_BYTES)
     }
 
     /// Writes the record; `out` has its size.
     pub(crate) fn write(&self, out: &mut [u8]) {
         let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-        let flags = flag(self.expire_at_ms.is_some(), EXPIRES) | flag(self.is_apart, APART) | self.form.0;
+        let flags = flag(self.expire_at_ms.is_some(), EXPIRES)
+            | flag(self.is_apart, APART)
+            | flag(self.miss_cost.is_known(), HAS_MISS_COST)
+            | self.form.0;
         let out = put(&[flags], out);
         let out = put(&self.rank.bits().to_le_bytes(), out);
         let out = put_length(self.key.len(), out);
@@ -128,7 +136,8 @@ impl Parts<'_> {
             out = put(&at.to_le_bytes(), out);
         }
         let out = put(self.key, out);
-        put(self.payload, out).fill(0);
+        // The padding repeats the miss cost, which is 0 if the record has none.
+        put(self.payload, out).fill(self.miss_cost.level());
     }
 }
 
@@ -215,8 +224,26 @@ impl<'a> Record<'a> {
         Some(at).filter(|at| *at != NEVER)
     }
 
+    fn payload_end(self) -> usize {
+        self.key_at() + self.key + self.payload
+    }
+
+    #[inline]
+    pub(crate) fn miss_cost(self) -> MissCost {
+        if self.has(HAS_MISS_COST) {
+            MissCost::from_level(self.bytes[self.payload_end()])
+        } else {
+            MissCost::UNKNOWN
+        }
+    }
+
     pub(crate) fn size_bytes(self) -> usize {
-        (self.key_at() + self.key + self.payload).next_multiple_of(UNIT_BYTES)
+        (self.payload_end() + usize::from(self.has(HAS_MISS_COST))).next_multiple_of(UNIT_BYTES)
+    }
+
+    /// Returns the size without the miss cost. Budgets charge this, so a key takes the same of them on every node.
+    pub(crate) fn charged_bytes(self) -> usize {
+        self.payload_end().next_multiple_of(UNIT_BYTES)
     }
 
     /// As it was written.
@@ -229,6 +256,7 @@ impl<'a> Record<'a> {
             form: self.form(),
             // With the room for one where there is none now: it counts in what the entry costs.
             expire_at_ms: self.has(EXPIRES).then(|| word(&self.bytes[self.body..])),
+            miss_cost: self.miss_cost(),
         }
     }
 }
@@ -246,6 +274,18 @@ pub(crate) fn kill(bytes: &mut [u8]) {
 /// Changes a record's rank.
 pub(crate) fn set_rank(bytes: &mut [u8], rank: Rank) {
     bytes[1..HEAD_BYTES].copy_from_slice(&rank.bits().to_le_bytes());
+}
+
+/// Sets a record's miss cost if it fits. Returns false if the record has to grow for it.
+pub(crate) fn set_miss_cost(bytes: &mut [u8], cost: MissCost) -> bool {
+    let record = Record::new(bytes);
+    let at = record.payload_end();
+    let fits = at < record.size_bytes();
+    if fits {
+        bytes[0] |= HAS_MISS_COST;
+        bytes[at] = cost.level();
+    }
+    fits
 }
 
 /// Whether there is room for an expiry.
@@ -299,10 +339,11 @@ mod tests {
             key in prop::collection::vec(any::<u8>(), 0..300),
             payload in prop::collection::vec(any::<u8>(), 0..300),
             (is_apart, form, rank) in any::<(bool, u8, u64)>(),
+            miss_cost in prop_oneof![Just(0), any::<u8>()].prop_map(MissCost::from_level),
             expire_at_ms in prop::option::of(0..u64::MAX),
         ) {
             let (rank, form) = (Rank::from_bits(rank), Form(form & FORM));
-            let parts = Parts { rank, key: &key, payload: &payload, is_apart, form, expire_at_ms };
+            let parts = Parts { rank, key: &key, payload: &payload, is_apart, form, expire_at_ms, miss_cost };
             let mut bytes = vec![7; parts.size_bytes()];
             parts.write(&mut bytes);
             bytes.extend_from_slice(b"the next one");
@@ -322,6 +363,11 @@ mod tests {
                 prop_assert_eq!((record.payload(), record.expire_at_ms()), (&other[..], Some(6)));
                 prop_assert!(record.form() == Form::STRING && record.key() == key && set_expiry(bytes, Some(5)));
             }
+            prop_assert_eq!(Record::new(bytes).miss_cost(), miss_cost);
+            let stated = MissCost::from_micros(500);
+            let expected = if set_miss_cost(bytes, stated) { stated } else { MissCost::UNKNOWN };
+            prop_assert_eq!(Record::new(bytes).miss_cost(), expected);
+            prop_assert_eq!(Record::new(bytes).size_bytes(), parts.size_bytes());
             set_rank(bytes, Rank::default());
             kill(bytes);
             let record = Record::new(bytes);

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use predis_policy::{Eviction, Pool};
+use predis_policy::{Eviction, MissCost, Pool};
 use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::{PartitionId, TenantId};
 
@@ -283,6 +283,17 @@ impl Shard {
             let counters = store.keyspace.counters;
             store.keyspace.apply(&store.cx, hash, effect, owned);
             store.keyspace.counters = counters;
+            store.keyspace.measured = MissCost::UNKNOWN;
+        });
+    }
+
+    /// Gives a key the miss cost that it has on the primary, or in a trace. Does nothing if the key does not exist.
+    pub fn set_miss_cost(&mut self, cx: &Context<'_>, key: &[u8], cost: MissCost) {
+        let hash = self.hasher.hash(key);
+        self.with_store(cx, &mut Effects::new(), |store| {
+            if let Some(at) = store.keyspace.locate(hash, key) {
+                store.keyspace.set_miss_cost(&store.cx, hash, at, cost);
+            }
         });
     }
 

@@ -15,6 +15,8 @@ pub struct Counters {
     pub expired: u64,
     /// Keys removed because their memory was needed.
     pub evicted: u64,
+    /// The sum of the known miss costs of the keys that reads have found, in microseconds.
+    pub saved_us: u64,
 }
 
 impl std::ops::AddAssign for Counters {
@@ -24,6 +26,7 @@ impl std::ops::AddAssign for Counters {
         self.misses += more.misses;
         self.expired += more.expired;
         self.evicted += more.evicted;
+        self.saved_us = self.saved_us.saturating_add(more.saved_us);
     }
 }
 

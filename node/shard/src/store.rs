@@ -4,6 +4,7 @@
 //! effects with the same function.
 
 use bytes::Bytes;
+use predis_policy::MissCost;
 
 use crate::arena::Place;
 use crate::context::Context;
@@ -91,6 +92,9 @@ impl Store<'_> {
     pub(crate) fn peek(&mut self, key: Key<'_>) -> Option<Place> {
         let found = self.lookup(key);
         self.keyspace.counters.count_read(found.is_some());
+        if found.is_none() {
+            self.cx.pool.time_miss(key.hash, self.cx.tick);
+        }
         found
     }
 
@@ -109,13 +113,17 @@ impl Store<'_> {
         match self.keyspace.seek(key.hash, key.bytes) {
             Some((at, entry)) if !entry.is_expired(self.cx.now_ms) => {
                 let (rank, is_resident) = (entry.rank(), entry.resident().is_some());
+                let miss_cost = entry.miss_cost();
                 let result = visit(Some((at, entry)));
                 if is_resident {
                     self.keyspace.counters.device_hits += 1;
                 }
                 self.keyspace.counters.count_read(true);
+                if miss_cost.is_known() {
+                    self.keyspace.counters.saved_us += miss_cost.micros();
+                }
                 if self.touches {
-                    self.keyspace.hit(&self.cx, key.hash, at, rank);
+                    self.keyspace.hit(&self.cx, key.hash, at, rank, miss_cost);
                 }
                 return result;
             }
@@ -125,6 +133,7 @@ impl Store<'_> {
         }
         self.keyspace.counters.count_read(false);
         self.cx.pool.miss(key.hash);
+        self.cx.pool.time_miss(key.hash, self.cx.tick);
         visit(None)
     }
 
@@ -172,6 +181,29 @@ impl Store<'_> {
     /// `owned` holds the value if the value has its own allocation.
     pub(crate) fn commit(&mut self, hash: u64, effect: Effect<&[u8]>, owned: Option<&Bytes>) {
         self.keyspace.apply(&self.cx, hash, &effect, owned);
-        self.effects.record(&effect, owned);
+        self.record(&effect, owned);
+    }
+
+    /// Records an effect that has been applied, and the miss cost of the key if the effect has created it after a miss.
+    #[inline]
+    pub(crate) fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
+        self.effects.record(effect, owned);
+        if self.keyspace.measured.is_known() {
+            let cost = std::mem::take(&mut self.keyspace.measured);
+            effect.key().into_iter().for_each(|key| self.effects.record_miss_cost(key, cost));
+        }
+    }
+
+    /// Replaces the miss cost of an existing key.
+    pub(crate) fn set_miss_cost(&mut self, key: Key<'_>, at: Place, cost: MissCost) {
+        self.keyspace.set_miss_cost(&self.cx, key.hash, at, cost);
+        self.effects.record_miss_cost(key.bytes, cost);
+    }
+
+    /// Tells the meter that one command reads or writes `keys`, so that those that have missed share their time.
+    pub(crate) fn note_batch(&self, keys: &[Key<'_>]) {
+        if keys.len() > 1 {
+            self.cx.pool.meter().note_batch(keys.iter().map(|key| key.hash), self.cx.tick);
+        }
     }
 }

@@ -126,6 +126,7 @@ command_table! {
     ObjectIdletime => returning(object::idletime),
     ObjectFreq => returning(object::freq),
     MemoryUsage => returning(object::memory_usage),
+    PredisCost => returning(object::miss_cost),
     PredisHint => returning(object::hint),
 
     // Hashes

@@ -65,7 +65,8 @@ fn the_encoding_matches_the_generated_code() {
     change.put(&mut bytes);
     assert_eq!(bytes.len(), change.size_bytes());
     let effects_of = |kinds: Vec<Kind>| kinds.into_iter().map(|kind| wire::Effect { kind: Some(kind) });
-    let generated = wire::Change { tenant: 3, at_ms: 9, effects: effects_of(kinds).collect() };
+    let generated =
+        wire::Change { tenant: 3, at_ms: 9, effects: effects_of(kinds).collect(), ..Default::default() };
     assert_eq!(bytes, generated.encode_to_vec());
     let change = read(&bytes, 0).unwrap();
     assert_eq!((change.tenant, change.at_ms, &change.effects[..]), (TenantId(3), 9, &effects[..]));
@@ -74,7 +75,12 @@ fn the_encoding_matches_the_generated_code() {
 
 #[test]
 fn unknown_effects_are_rejected_and_unknown_fields_are_skipped() {
-    let unknown = wire::Change { tenant: 1, at_ms: 1, effects: vec![wire::Effect { kind: None }] };
+    let unknown = wire::Change {
+        tenant: 1,
+        at_ms: 1,
+        effects: vec![wire::Effect { kind: None }],
+        ..Default::default()
+    };
     assert_eq!(read(&unknown.encode_to_vec(), 0), Err(ChangeError::Unknown));
     // No release defines fields 12 (here a varint) and 13 (here bytes).
     let bytes = [&[12 << 3, 7, 13 << 3 | 2, 14][..], b"of no interest"].concat();

@@ -168,6 +168,7 @@ commands! {
     Rename = "rename",
     Renamenx = "renamenx",
     Copy = "copy",
+    PredisCost = "predis.cost",
     PredisHint = "predis.hint",
     Expire = "expire",
     Pexpire = "pexpire",

@@ -259,6 +259,9 @@ pub struct Tenant {
     /// evict keys to regain its replicas or to be upgraded. Always false below metadata version 8.
     #[prost(bool, tag = "11")]
     pub full_cache: bool,
+    /// What learned eviction optimizes: `origin-time` or `hits`. Older releases leave it empty.
+    #[prost(string, tag = "12")]
+    pub objective: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchRequest {}
@@ -462,6 +465,9 @@ pub struct CreateTenantRequest {
     pub max_ops_per_second: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "7")]
     pub max_connections: ::core::option::Option<u64>,
+    /// `origin-time` or `hits`. Empty means `origin-time`.
+    #[prost(string, tag = "8")]
+    pub objective: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateTenantReply {
@@ -483,6 +489,8 @@ pub struct UpdateTenantRequest {
     pub max_ops_per_second: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "6")]
     pub max_connections: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "7")]
+    pub objective: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateTenantReply {}
@@ -1021,9 +1029,13 @@ pub struct Judgement {
     /// a restart or with an older release.
     #[prost(message, optional, tag = "9")]
     pub probation: ::core::option::Option<ProbationScore>,
+    /// What the node compares caches by: `origin_time` if miss costs differ between keys and the tenant wants that, and
+    /// otherwise `hits`. Empty if the node's release does not measure miss costs.
+    #[prost(string, tag = "10")]
+    pub objective: ::prost::alloc::string::String,
 }
 /// The hits of two shadow caches on the same reads since a promotion: one with the promoted model, one without it.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProbationScore {
     /// The id of the promoted model.
     #[prost(string, tag = "1")]
@@ -1036,6 +1048,16 @@ pub struct ProbationScore {
     /// The hits with the model that it replaced.
     #[prost(uint64, tag = "4")]
     pub previous_hits: u64,
+    /// The sums of the miss costs of `reads`, `hits` and `previous_hits`, in microseconds.
+    #[prost(uint64, tag = "5")]
+    pub cost_us: u64,
+    #[prost(uint64, tag = "6")]
+    pub saved_us: u64,
+    #[prost(uint64, tag = "7")]
+    pub previous_saved_us: u64,
+    /// The root mean square of the miss costs of `reads`, in microseconds.
+    #[prost(double, tag = "8")]
+    pub rms_cost_us: f64,
 }
 /// The result of one shadow cache.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1054,6 +1076,11 @@ pub struct ShadowScore {
     /// The same difference as `gain`, for recent traffic only.
     #[prost(double, tag = "5")]
     pub recent_gain: f64,
+    /// The sums of the miss costs of `requests` and of `hits`, in microseconds.
+    #[prost(uint64, tag = "6")]
+    pub cost_us: u64,
+    #[prost(uint64, tag = "7")]
+    pub saved_us: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LessonRequest {
@@ -1107,8 +1134,11 @@ pub struct TrafficSampleReply {
     /// Absent if only the summary was requested, or if the sample is empty.
     #[prost(message, optional, tag = "7")]
     pub traffic: ::core::option::Option<SampledTraffic>,
+    /// True if the node compares caches by origin time, and the cluster accepts models with a cost exponent.
+    #[prost(bool, tag = "8")]
+    pub weighs_costs: bool,
 }
-/// Accesses to the sampled keys, oldest first. Each of the five lists has one element for each access.
+/// Accesses to the sampled keys, oldest first. Each list has one element for each access.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SampledTraffic {
     /// The part of the tenant's memory budget that corresponds to the sampled keys.
@@ -1135,6 +1165,10 @@ pub struct SampledTraffic {
     /// The time to live of an inserted key. 0 if it has none, or one of more than 65535 seconds.
     #[prost(uint32, repeated, tag = "8")]
     pub ttls_s: ::prost::alloc::vec::Vec<u32>,
+    /// The miss cost of the key, as one byte: 0 if it is unknown, and otherwise (8 + byte % 8) \<\< (byte / 8) microseconds.
+    /// Older releases leave the whole field empty.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub miss_costs: ::prost::bytes::Bytes,
 }
 /// How a node combines a model's table with its own training statistics.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1148,6 +1182,9 @@ pub struct ModelSettings {
     /// True if the table alone decides.
     #[prost(bool, tag = "3")]
     pub is_frozen: bool,
+    /// The power, in percent, to which a key's miss cost is raised before it multiplies the key's expected hits.
+    #[prost(uint32, tag = "4")]
+    pub cost_exponent_percent: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddModelRequest {
@@ -1251,6 +1288,9 @@ pub struct ListExperimentsReply {
     /// When that lease expires, in milliseconds since the Unix epoch. Each renewal changes it. Older releases leave it 0.
     #[prost(uint64, tag = "3")]
     pub trainer_until_ms: u64,
+    /// The latest search for a model of each tenant.
+    #[prost(message, repeated, tag = "4")]
+    pub searches: ::prost::alloc::vec::Vec<SearchReport>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportExperimentsRequest {
@@ -1260,12 +1300,46 @@ pub struct ReportExperimentsRequest {
     /// The token of the current trainer lease.
     #[prost(uint64, tag = "2")]
     pub token: u64,
+    /// The searches to store. Each replaces the previous one of its tenant.
+    #[prost(message, repeated, tag = "3")]
+    pub searches: ::prost::alloc::vec::Vec<SearchReport>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportExperimentsReply {
     /// All reports that the node now holds.
     #[prost(message, repeated, tag = "1")]
     pub held: ::prost::alloc::vec::Vec<ReportVersion>,
+}
+/// The result of the trainer's search for a model.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchReport {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+    /// The id of the model that was submitted. Empty if no better model was found.
+    #[prost(string, tag = "3")]
+    pub model_id: ::prost::alloc::string::String,
+    /// How the best trained candidate compared with the control, or why nothing could be compared, as text.
+    #[prost(string, tag = "4")]
+    pub summary: ::prost::alloc::string::String,
+    /// What was compared, best first.
+    #[prost(message, repeated, tag = "5")]
+    pub rows: ::prost::alloc::vec::Vec<SearchRow>,
+}
+/// The result of a candidate, of the control or of a conventional policy in a replay of sampled traffic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchRow {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(double, tag = "2")]
+    pub hit_ratio: f64,
+    /// The mean origin time of a read, in milliseconds. Absent if the search compared hit ratios.
+    #[prost(double, optional, tag = "3")]
+    pub origin_ms: ::core::option::Option<f64>,
+    /// True for the best trained candidate.
+    #[prost(bool, tag = "4")]
+    pub is_winner: bool,
 }
 /// Identifies one state of a report.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1318,9 +1392,12 @@ pub struct ExperimentReport {
     /// How the model has done since its promotion. Absent unless a trainer has watched its probation.
     #[prost(message, optional, tag = "14")]
     pub probation: ::core::option::Option<ProbationReport>,
+    /// How much more origin time than the control the model saved in `trial_blocks`, in microseconds.
+    #[prost(sint64, tag = "15")]
+    pub trial_extra_saved_us: i64,
 }
 /// The comparison of a promoted model (the treatment) with the model that it replaced (the control).
-#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProbationReport {
     /// When the probation ends, or when it ended.
     #[prost(uint64, tag = "1")]
@@ -1337,6 +1414,9 @@ pub struct ProbationReport {
     /// The smallest loss that leads to a rollback, as a difference of hit ratios from 0 to 1.
     #[prost(double, tag = "5")]
     pub min_loss: f64,
+    /// The totals at several times, oldest first. The last point is `total`.
+    #[prost(message, repeated, tag = "6")]
+    pub history: ::prost::alloc::vec::Vec<ExperimentPoint>,
 }
 /// What the trainer requires for a decision.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
@@ -1360,7 +1440,8 @@ pub struct ExperimentCriteria {
     #[prost(uint64, tag = "6")]
     pub max_duration_ms: u64,
 }
-/// The figures of an experiment at one time. All counts are totals since the test began.
+/// The figures of an experiment at one time. All counts are totals since the test began. If `cost_us` is not 0, the
+/// experiment compares origin time: in the blocks won and lost and in the lift, each read then counts as its miss cost.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
 pub struct ExperimentPoint {
     #[prost(uint64, tag = "1")]
@@ -1387,6 +1468,13 @@ pub struct ExperimentPoint {
     /// The share of blocks won minus the share of blocks lost. Absent before `min_blocks` blocks.
     #[prost(message, optional, tag = "9")]
     pub win_margin: ::core::option::Option<ConfidenceInterval>,
+    /// The sums of the miss costs of `reads`, `control_hits` and `treatment_hits`, in microseconds.
+    #[prost(uint64, tag = "10")]
+    pub cost_us: u64,
+    #[prost(uint64, tag = "11")]
+    pub control_saved_us: u64,
+    #[prost(uint64, tag = "12")]
+    pub treatment_saved_us: u64,
 }
 /// An estimate and its bounds.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]

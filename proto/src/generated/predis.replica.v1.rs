@@ -227,6 +227,18 @@ pub struct Change {
     pub at_ms: u64,
     #[prost(message, repeated, tag = "3")]
     pub effects: ::prost::alloc::vec::Vec<Effect>,
+    /// The keys that have a new miss cost once the effects have been applied. They only guide eviction.
+    #[prost(message, repeated, tag = "4")]
+    pub miss_costs: ::prost::alloc::vec::Vec<MissCost>,
+}
+/// The time that an application needs to compute a key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MissCost {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// From 1 to 255. The time in microseconds is (8 + level % 8) \<\< (level / 8).
+    #[prost(uint32, tag = "2")]
+    pub level: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Effect {
@@ -537,6 +549,9 @@ pub enum Topic {
     Gap = 22,
     /// Reports that a client has asked SENTINEL for the replicas. The argument is its IP address.
     SentinelClient = 23,
+    /// Reports that one MGET at a proxy has missed several keys, which therefore share the time until they are written. The
+    /// argument has the hash of each key, as 8 bytes in little-endian order.
+    MissedTogether = 24,
 }
 impl Topic {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -569,6 +584,7 @@ impl Topic {
             Self::Compact => "TOPIC_COMPACT",
             Self::Gap => "TOPIC_GAP",
             Self::SentinelClient => "TOPIC_SENTINEL_CLIENT",
+            Self::MissedTogether => "TOPIC_MISSED_TOGETHER",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -598,6 +614,7 @@ impl Topic {
             "TOPIC_COMPACT" => Some(Self::Compact),
             "TOPIC_GAP" => Some(Self::Gap),
             "TOPIC_SENTINEL_CLIENT" => Some(Self::SentinelClient),
+            "TOPIC_MISSED_TOGETHER" => Some(Self::MissedTogether),
             _ => None,
         }
     }

@@ -26,6 +26,29 @@ string_enum! {
     }
 }
 
+string_enum! {
+    /// What learned eviction optimizes for a tenant.
+    TenantObjective: "objective" {
+        /// The time that misses cost the application. Where all cost the same, that is the same as hits.
+        OriginTime = "origin-time",
+        /// The hit ratio, whatever misses cost.
+        Hits = "hits",
+    }
+}
+
+impl TenantObjective {
+    /// The objective of a tenant that has not chosen one.
+    pub const DEFAULT: TenantObjective = TenantObjective::OriginTime;
+
+    fn or_default() -> TenantObjective {
+        TenantObjective::DEFAULT
+    }
+
+    pub(crate) fn is_default(&self) -> bool {
+        *self == TenantObjective::DEFAULT
+    }
+}
+
 /// A tenant's mutable settings. An update replaces all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -40,13 +63,23 @@ pub struct TenantSettings {
     pub max_ops_per_second: Option<u64>,
     /// The maximum number of connections to each node. With `None`, only the node's own limit applies.
     pub max_connections: Option<u64>,
+    /// What learned eviction optimizes. Any but the default needs [`crate::MISS_COST_VERSION`].
+    #[serde(default = "TenantObjective::or_default", skip_serializing_if = "TenantObjective::is_default")]
+    pub objective: TenantObjective,
 }
 
 impl TenantSettings {
     /// Returns settings without a memory budget or quotas.
     pub fn unlimited(ack: Ack, policy: &str) -> TenantSettings {
         let policy = policy.to_owned();
-        TenantSettings { ack, policy, memory_bytes: None, max_ops_per_second: None, max_connections: None }
+        TenantSettings {
+            ack,
+            policy,
+            memory_bytes: None,
+            max_ops_per_second: None,
+            max_connections: None,
+            objective: TenantObjective::DEFAULT,
+        }
     }
 }
 

@@ -24,7 +24,7 @@ mod v7;
 
 pub(crate) use chain::{read, write};
 
-use crate::{Action, ClusterState, MetaCommand, VersionTooOld};
+use crate::{Action, ClusterState, MetaCommand, NewTenant, VersionTooOld};
 use chain::{Downgrade, Unsupported, Versioned};
 use v7::V7;
 
@@ -48,6 +48,9 @@ pub const DISK_HEALTH_VERSION: u32 = 8;
 
 /// The first version that records [`Action::SetFullCache`].
 pub const FULL_CACHE_VERSION: u32 = 8;
+
+/// The first version that records [`crate::TenantSettings::objective`], and whose members can read a model with a cost exponent.
+pub const MISS_COST_VERSION: u32 = 8;
 
 /// The first version that records [`crate::Model::source`].
 pub const MODEL_SOURCE_VERSION: u32 = 8;
@@ -95,6 +98,9 @@ impl Downgrade for ClusterState {
         if self.tenants.values().any(|tenant| tenant.full_cache) {
             return Err(Unsupported("that a tenant is a full cache"));
         }
+        if self.tenants.values().any(|tenant| !tenant.settings.objective.is_default()) {
+            return Err(Unsupported("a tenant's objective"));
+        }
         if self.models.values().any(|model| !model.source.is_empty()) {
             return Err(Unsupported("the source of a model"));
         }
@@ -125,6 +131,12 @@ impl Downgrade for MetaCommand {
             Action::SetFullCache { .. } => Err(Unsupported("that a tenant is a full cache")),
             Action::AddModel { source, .. } if !source.is_empty() => {
                 Err(Unsupported("the source of a model"))
+            }
+            Action::CreateTenant { tenant: NewTenant { settings, .. } }
+            | Action::UpdateTenant { settings, .. }
+                if !settings.objective.is_default() =>
+            {
+                Err(Unsupported("a tenant's objective"))
             }
             _ => Ok(V7(self.clone())),
         }

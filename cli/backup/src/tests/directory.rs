@@ -24,6 +24,7 @@ pub(super) fn tenant(id: u32, name: &str, placement: &str) -> Tenant {
         memory_bytes: Some(5),
         max_ops_per_second: None,
         max_connections: None,
+        objective: None,
         libraries: Vec::new(),
     }
 }

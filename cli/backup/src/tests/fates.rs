@@ -80,7 +80,7 @@ fn carry_out(model: &mut Model, changes: &[(u32, Vec<Kind>)], log: &mut Vec<Chan
             apply(model, *tenant, kind);
             effects.push(Effect { kind: Some(kind.clone()) });
         }
-        log.push(Change { tenant: *tenant, at_ms: 0, effects });
+        log.push(Change { tenant: *tenant, at_ms: 0, effects, ..Change::default() });
     }
 }
 
@@ -126,7 +126,12 @@ fn a_write_far_out_takes_no_memory_and_does_nothing() {
     let mut fates = Fates::default();
     let write = |offset| Kind::Write(Write { key: "k".into(), offset, bytes: "x".into() });
     for offset in [u64::MAX, 512 << 20] {
-        fates.add(Change { tenant: 0, at_ms: 0, effects: vec![Effect { kind: Some(write(offset)) }] });
+        fates.add(Change {
+            tenant: 0,
+            at_ms: 0,
+            effects: vec![Effect { kind: Some(write(offset)) }],
+            ..Change::default()
+        });
     }
     assert_eq!(fates.rest().count(), 0);
 }

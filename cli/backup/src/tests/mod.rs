@@ -12,7 +12,7 @@ use prost::Message;
 /// A change or a page, encoded as members encode them.
 fn change(tenant: u32, kinds: Vec<Kind>) -> Bytes {
     let effects = kinds.into_iter().map(|kind| Effect { kind: Some(kind) }).collect();
-    Change { tenant, at_ms: 1, effects }.encode_to_vec().into()
+    Change { tenant, at_ms: 1, effects, ..Change::default() }.encode_to_vec().into()
 }
 
 fn set(key: &str, value: &str, expire_at_ms: Option<u64>) -> Kind {

@@ -252,6 +252,7 @@ fn tenants(status: &StatusReply) -> BTreeMap<u32, Tenant> {
         memory_bytes: of.memory_bytes,
         max_ops_per_second: of.max_ops_per_second,
         max_connections: of.max_connections,
+        objective: Some(of.objective.clone()).filter(|objective| objective == "hits"),
         libraries: Vec::new(),
     };
     status.tenants.iter().map(|of| (of.id, tenant(of))).collect()

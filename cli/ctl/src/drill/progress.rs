@@ -42,7 +42,7 @@ impl Observation {
     }
 
     pub(super) fn losing_streak(&self) -> Option<Figures> {
-        self.evidence.as_ref()?.probation?.losing_streak
+        self.evidence.as_ref()?.probation.as_ref()?.losing_streak
     }
 
     /// Returns true if the trainer has found the model significantly behind the one that it replaced.
@@ -65,7 +65,8 @@ impl Observation {
             return "the trainer has not reported on the model yet".to_owned();
         };
         if self.model.status() == ModelStatus::Production {
-            let figures = self.losing_streak().or(evidence.probation.map(|probation| probation.total));
+            let figures =
+                self.losing_streak().or(evidence.probation.as_ref().map(|probation| probation.total));
             return format!(
                 "on probation: {}",
                 figures.as_ref().map_or("no figures yet".to_owned(), comparison)

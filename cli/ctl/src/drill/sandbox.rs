@@ -1,6 +1,6 @@
 //! The tenant and the user that a drill creates, so that it touches no other keys.
 
-use super::{call, traffic::VALUE_BYTES};
+use super::call;
 use crate::{
     session::Session,
     time::{from_now_ms, now_ms, utc},
@@ -8,7 +8,7 @@ use crate::{
 use anyhow::anyhow;
 use predis_cli_common::{failure::Failure, token};
 use predis_client::{AdminChannel, Client, Command, Config};
-use predis_learn::drill::CACHE_ENTRIES;
+use predis_learn::drill::{BUDGET_BYTES, PLACEMENT, is_drill_tenant};
 use predis_proto::admin::{
     CreateTenantRequest, CreateUserRequest, ListModelsRequest, ListTenantsRequest, ListUsersRequest,
     ModelStatus, NewToken, RefuseModelRequest, RemoveTenantRequest, RemoveUserRequest, RollBackModelRequest,
@@ -17,15 +17,6 @@ use predis_proto::admin::{
 };
 use predis_types::Secret;
 use std::time::{Duration, Instant};
-
-/// The memory that an entry takes in addition to its value, roughly.
-const ENTRY_OVERHEAD_BYTES: u64 = 60;
-
-/// The tenant's budget on each node. Together with the placement, it identifies the tenant of an earlier drill.
-const BUDGET_BYTES: u64 = CACHE_ENTRIES * (VALUE_BYTES as u64 + ENTRY_OVERHEAD_BYTES);
-
-/// All keys are in one partition, so the cache has the same size on any number of nodes.
-const PLACEMENT: &str = "colocated";
 
 const TOKEN_ID: &str = "drill";
 
@@ -195,10 +186,7 @@ fn check_replaceable(tenant: &Tenant, users: &[User], now_ms: u64) -> Result<(),
     let name = &tenant.name;
     let is_drill_user =
         |user: &User| user.name == *name && user.tokens.iter().all(|token| token.id == TOKEN_ID);
-    if tenant.placement != PLACEMENT
-        || tenant.memory_bytes != Some(BUDGET_BYTES)
-        || !users.iter().all(is_drill_user)
-    {
+    if !is_drill_tenant(tenant) || !users.iter().all(is_drill_user) {
         return Err(Failure::usage(anyhow!(
             "tenant {name} exists and was not created by a drill: choose another name with --tenant"
         )));

@@ -6,7 +6,7 @@ use crate::{
     table,
     time::utc,
 };
-use predis_learn::evidence::{Arm, Evidence, Figures, Interval, Probation, is_under_test};
+use predis_learn::evidence::{Arm, Evidence, Figures, Interval, Probation, Search, is_under_test};
 use predis_model::document::short;
 use predis_proto::admin::{ListExperimentsReply, Model};
 use serde_json::{Value, json};
@@ -70,20 +70,25 @@ fn bounds(interval: Option<Interval>) -> String {
     })
 }
 
+/// Formats what an arm is judged by: the origin time of a read if the experiment compares that, and otherwise the hit ratio.
+fn score(arm: Arm) -> String {
+    arm.origin_ms.map_or_else(|| percent(arm.hit_ratio), |ms| format!("{ms:.3} ms"))
+}
+
 const FIGURE_COLUMNS: [&str; 5] = ["READS", "CONTROL", "TREATMENT", "LIFT", "INTERVAL"];
 
 fn figure_cells(figures: &Figures) -> [String; 5] {
     [
         figures.reads.to_string(),
-        percent(figures.control.hit_ratio),
-        percent(figures.treatment.hit_ratio),
+        score(figures.control),
+        score(figures.treatment),
         points(figures.lift),
         bounds(figures.lift_interval),
     ]
 }
 
-/// Formats one row for each experiment, followed by the reasons.
-pub(super) fn list(experiments: &[Experiment]) -> Answer {
+/// Formats one row for each experiment, followed by the reasons, and by the latest searches that have found no better model.
+pub(super) fn list(experiments: &[Experiment], searches: &[Search]) -> Answer {
     let head = [&["ID", "TENANT", "STATUS", "KEYS", "SINCE"][..], &FIGURE_COLUMNS, &["VERDICT"]].concat();
     let row = |Experiment { model, evidence }: &Experiment| {
         let mut cells = vec![
@@ -107,7 +112,11 @@ pub(super) fn list(experiments: &[Experiment]) -> Answer {
     for experiment in experiments {
         text += &format!("\n{}: {}", short(&experiment.model.id), experiment.summary());
     }
-    Answer::new(text, json!({ "models": experiments.iter().map(Experiment::json).collect::<Vec<_>>() }))
+    for Search { tenant, at_ms, summary, .. } in searches.iter().filter(|search| search.model.is_none()) {
+        text += &format!("\ntenant {tenant}: no better model found at {}: {summary}", utc(*at_ms));
+    }
+    let models: Vec<Value> = experiments.iter().map(Experiment::json).collect();
+    Answer::new(text, json!({ "models": models, "searches": searches }))
 }
 
 /// Formats everything that is known about one experiment.
@@ -168,29 +177,41 @@ fn verdict(evidence: &Evidence) -> String {
 
 fn arms(latest: &Figures) -> String {
     let row = |name: &str, arm: Arm, blocks_won: u64| {
-        vec![
+        let mut cells = vec![
             name.to_owned(),
             latest.reads.to_string(),
             arm.hits.to_string(),
             percent(arm.hit_ratio),
             blocks_won.to_string(),
-        ]
+        ];
+        cells.extend(arm.origin_ms.map(|_| score(arm)));
+        cells
     };
     let rows = [
         row("control", latest.control, latest.blocks_lost),
         row("treatment", latest.treatment, latest.blocks_won),
     ];
-    table::render(&["ARM", "READS", "HITS", "HIT RATIO", "BLOCKS WON"], &rows)
+    let head = ["ARM", "READS", "HITS", "HIT RATIO", "BLOCKS WON", "ORIGIN TIME A READ"];
+    table::render(&head[..rows[0].len()], &rows)
 }
 
 /// Formats each figure that the decision depends on beside what a promotion requires of it.
 fn tests(evidence: &Evidence) -> String {
     let Evidence { latest, criteria, .. } = evidence;
     let none = || "-".to_owned();
+    let (lift, lead, lead_value) = if latest.control.origin_ms.is_some() {
+        (
+            "lift, weighted by cost",
+            "extra time saved in those",
+            format!("{:.1} ms", evidence.trial_extra_saved_ms),
+        )
+    } else {
+        ("lift", "extra hits in those", evidence.trial_extra_hits.to_string())
+    };
     let rows = [
         ("blocks", latest.blocks.to_string(), none(), format!("at least {}", criteria.min_blocks)),
         (
-            "lift",
+            lift,
             points(latest.lift),
             bounds(latest.lift_interval),
             format!("at least {}, and this interval or the next above 0", points(Some(criteria.min_gain))),
@@ -202,7 +223,7 @@ fn tests(evidence: &Evidence) -> String {
             none(),
             format!("at least {}", criteria.min_trial_blocks),
         ),
-        ("extra hits in those", evidence.trial_extra_hits.to_string(), none(), "at least 0".to_owned()),
+        (lead, lead_value, none(), "at least 0".to_owned()),
     ];
     let rows = rows.map(|(name, value, interval, required)| vec![name.to_owned(), value, interval, required]);
     let interval = format!("{:.1}% INTERVAL", 100.0 * criteria.confidence);
@@ -249,7 +270,7 @@ mod tests {
 
     #[test]
     fn the_list_adds_the_evidence_to_the_fields_of_a_model() {
-        let answer = list(&[Experiment::new(model("trial"), Some(&reply(true)))]);
+        let answer = list(&[Experiment::new(model("trial"), Some(&reply(true)))], &[]);
         assert!(
             answer.text.contains("37000  50.00%   51.20%     +1.20 pp  +0.31 to +2.09 pp  better"),
             "{}",
@@ -291,6 +312,7 @@ mod tests {
             total: Some(ExperimentPoint { lift: None, ..streak }),
             losing_streak: Some(streak),
             min_loss: 0.005,
+            history: Vec::new(),
         });
         let text = |status| show(&Experiment::new(model(status), Some(&reply))).text;
         assert!(text("production").contains("probation: runs until 1970-01-01T00:15:00Z"));
@@ -303,6 +325,23 @@ mod tests {
             ),
             "{text}"
         );
+    }
+
+    #[test]
+    fn origin_times_replace_hit_ratios_and_a_fruitless_search_is_listed() {
+        let mut reply = reply(true);
+        for point in &mut reply.reports[0].history {
+            point.cost_us = 10_000 * point.reads;
+            point.control_saved_us = 6_000 * point.reads;
+            point.treatment_saved_us = 7_000 * point.reads;
+        }
+        let experiment = Experiment::new(model("trial"), Some(&reply));
+        assert!(show(&experiment).text.contains("lift, weighted by cost"));
+        let search =
+            Search { tenant: "blog".into(), at_ms: 0, model: None, summary: "why".into(), rows: Vec::new() };
+        let text = list(&[experiment], &[search]).text;
+        assert!(text.contains("37000  4.000 ms  3.000 ms"), "{text}");
+        assert!(text.ends_with("tenant blog: no better model found at 1970-01-01T00:00:00Z: why"), "{text}");
     }
 
     #[test]

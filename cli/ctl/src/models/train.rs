@@ -5,6 +5,7 @@ use crate::{answer::Answer, members, session::Session, table, time::now_ms};
 use predis_cli_common::failure::Failure;
 use predis_learn::{NoReplay, Trained, train_now};
 use predis_model::{
+    comparison::Objective,
     document::{Draft, short, sign},
     search::{Kind, Ranking, Row},
 };
@@ -44,18 +45,28 @@ fn render(ranking: &Ranking) -> String {
     let cells = |row: &Row| {
         let note = match row.kind {
             Kind::Control => "what the nodes do now",
-            Kind::S3fifo => "only as a fallback policy",
-            _ if row.is_winner => "submitted",
+            Kind::BuiltIn => "not trained",
+            Kind::Lru | Kind::Lfu | Kind::S3fifo => "only as a fallback policy",
+            _ if row.is_winner && ranking.is_better => "submitted",
+            _ if row.is_winner => "submitted, but not better than the control",
             _ => "",
         };
-        let hit_ratio = format!("{:.2}%", 100.0 * row.hit_ratio);
-        vec![row.name.clone(), hit_ratio, format!("{:+.2} pp", 100.0 * row.gain), note.to_owned()]
+        let mut cells = vec![
+            row.name.clone(),
+            format!("{:.2}%", 100.0 * row.hit_ratio),
+            format!("{:+.2} pp", 100.0 * row.gain),
+        ];
+        cells.extend(row.origin_ms.map(|ms| format!("{ms:.3} ms")));
+        cells.extend(ranking.origin_time_change(row).map(|change| format!("{:+.1}%", 100.0 * change)));
+        cells.push(note.to_owned());
+        cells
     };
-    let Ranking { nodes, reads, rows } = ranking;
-    let table = table::render(
-        &["CANDIDATE", "HIT RATIO", "GAIN", "NOTE"],
-        &rows.iter().map(cells).collect::<Vec<_>>(),
-    );
+    let Ranking { nodes, reads, rows, objective, .. } = ranking;
+    let head: &[&str] = match objective {
+        Objective::Hits => &["CANDIDATE", "HIT RATIO", "GAIN", "NOTE"],
+        Objective::OriginTime => &["CANDIDATE", "HIT RATIO", "GAIN", "ORIGIN TIME A READ", "CHANGE", "NOTE"],
+    };
+    let table = table::render(head, &rows.iter().map(cells).collect::<Vec<_>>());
     format!("{table}\n\nreplayed {reads} reads from {nodes} node{}", if *nodes == 1 { "" } else { "s" })
 }
 
@@ -70,21 +81,25 @@ mod tests {
             kind,
             hit_ratio,
             gain: hit_ratio - 0.5,
+            origin_ms: None,
             is_winner: kind == Kind::FreshCounts,
         };
         let rows = vec![
             row("fresh counts", Kind::FreshCounts, 0.5125),
             row("control", Kind::Control, 0.5),
-            row("lru (frozen)", Kind::Lru, 0.45),
+            row("lru", Kind::Lru, 0.45),
         ];
         let expected = [
             "CANDIDATE     HIT RATIO  GAIN      NOTE",
             "fresh counts  51.25%     +1.25 pp  submitted",
             "control       50.00%     +0.00 pp  what the nodes do now",
-            "lru (frozen)  45.00%     -5.00 pp",
+            "lru           45.00%     -5.00 pp  only as a fallback policy",
             "",
             "replayed 8000 reads from 3 nodes",
         ];
-        assert_eq!(render(&Ranking { nodes: 3, reads: 8_000, rows }), expected.join("\n"));
+        assert_eq!(
+            render(&Ranking { nodes: 3, reads: 8_000, rows, objective: Objective::Hits, is_better: true }),
+            expected.join("\n")
+        );
     }
 }

@@ -111,7 +111,7 @@ fn make_backup(directory: &Path) {
     let one = PartitionCount::new(1).unwrap();
     let create = predis_backup::Create::begin(directory, CLUSTER, one, 1).unwrap();
     let set = Kind::Set(Set { key: "key".into(), ..Set::default() });
-    let page = Change { tenant: 3, at_ms: 1, effects: vec![Effect { kind: Some(set) }] };
+    let page = Change { tenant: 3, at_ms: 1, effects: vec![Effect { kind: Some(set) }], ..Change::default() };
     let mut file = create.partition(0).unwrap();
     file.page(&page.encode_to_vec().into()).unwrap();
     let tenant = predis_backup::Tenant {
@@ -123,6 +123,7 @@ fn make_backup(directory: &Path) {
         memory_bytes: None,
         max_ops_per_second: None,
         max_connections: None,
+        objective: None,
         libraries: vec!["#!lua name=one".into()],
     };
     create.finish(vec![file.finish(1, 1).unwrap()], vec![tenant], BTreeMap::new(), Vec::new(), 1).unwrap();

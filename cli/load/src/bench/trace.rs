@@ -142,7 +142,10 @@ impl<'a> Client<'a> {
                     self.connections.insert(addr, connection);
                     for (index, reply) in indexes.into_iter().zip(received) {
                         match reply {
-                            Reply::Error(message) if is_passing(&message) => {
+                            // Both GET and a SET of the same value may be executed twice.
+                            Reply::Error(message)
+                                if is_passing(&message) || message.starts_with("AMBIGUOUS ") =>
+                            {
                                 problem = Some(message.into_owned())
                             }
                             reply => replies[index] = Some(reply),
@@ -369,7 +372,12 @@ mod tests {
 
     #[test]
     fn only_the_first_request_to_a_key_may_store_it() {
-        let request = |key: &'static str, size_bytes| Request { time_ms: 0, key: key.into(), size_bytes };
+        let request = |key: &'static str, size_bytes| Request {
+            time_ms: 0,
+            key: key.into(),
+            size_bytes,
+            cost_us: None,
+        };
         let requests = [request("a", 5), request("b", 7), request("a", 5)];
         let set = |key: &'static str, value_bytes| Command::Set { key: key.into(), value_bytes };
         let expected = Window {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use predis_model::comparison::{Contest, Verdict};
+use predis_model::comparison::{Contest, Objective, Reads, Verdict};
 use predis_model::sample::Summary;
 use predis_model::search::{EarlierModel, Kind, Readiness, Recording, Search, Wait, Window};
 use predis_model::shadows::{Shadows, Who};
@@ -37,6 +37,9 @@ pub(super) enum TestResult {
     Open,
     Promoted,
     Rejected,
+    /// The candidate was not better in the search, so it was not tested.
+    #[serde(rename = "not_better")]
+    NotBetter,
 }
 
 impl TestResult {
@@ -45,6 +48,7 @@ impl TestResult {
             TestResult::Open => "open",
             TestResult::Promoted => "promoted",
             TestResult::Rejected => "rejected",
+            TestResult::NotBetter => "not better",
         }
     }
 }
@@ -59,28 +63,31 @@ pub(super) struct Retraining {
     pub(super) kind: Kind,
     /// The winner's hit ratio minus the control's in the search.
     pub(super) replay_gain: f64,
-    /// The same difference in the shadow caches afterwards, once there are enough blocks.
+    /// The same difference in the shadow caches afterwards, weighted by the objective, once there are enough blocks.
     pub(super) lift: Option<f64>,
     pub(super) result: TestResult,
+    pub(super) objective: Objective,
 }
 
 /// The totals of the candidate's and the control's shadow caches on all nodes.
 #[derive(Clone, Copy, Default)]
 struct Totals {
-    reads: u64,
-    control_hits: u64,
-    candidate_hits: u64,
+    reads: Reads,
+    control_hits: Reads,
+    candidate_hits: Reads,
 }
 
 /// The part of a test in which the model manages real keys.
 #[derive(Default)]
 struct Trial {
     blocks: u64,
-    extra_hits: i64,
+    /// By how much the model has been ahead in them, under the objective.
+    lead: i64,
 }
 
 struct Test {
     model: Arc<Model>,
+    objective: Objective,
     contest: Contest,
     /// The totals at the end of the previous block.
     counted: Totals,
@@ -143,15 +150,19 @@ impl Trainer {
             })
         };
         let recordings = windows.into_iter().filter_map(recording).collect();
-        let search = Search { recordings, earlier: self.earlier.clone(), accepts_settings: true };
+        let weighs_costs = shadows(nodes).any(|node| node.objective() == Objective::OriginTime);
+        let objective = if weighs_costs { Objective::OriginTime } else { Objective::Hits };
+        let search = Search {
+            recordings,
+            earlier: self.earlier.clone(),
+            accepts_settings: true,
+            objective,
+            min_gain: MIN_GAIN,
+        };
         let Some(outcome) = search.run() else { return };
 
-        let model = Arc::new(outcome.model);
-        if !model.settings().is_frozen {
-            let id = format!("of {}", self.requests);
-            self.earlier.insert(0, EarlierModel { id, model: model.clone(), intervals: outcome.intervals });
-            self.earlier.truncate(MAX_EARLIER_MODELS);
-        }
+        self.wait = None;
+        self.not_before_requests = self.requests + PAUSE_REQUESTS;
         let winner = outcome.ranking.winner();
         self.retrainings.push(Retraining {
             after_requests: self.requests,
@@ -159,16 +170,28 @@ impl Trainer {
             kind: winner.kind,
             replay_gain: winner.gain,
             lift: None,
-            result: TestResult::Open,
+            result: if outcome.ranking.is_better { TestResult::Open } else { TestResult::NotBetter },
+            objective,
         });
+        if !outcome.ranking.is_better {
+            return;
+        }
+
+        let model = Arc::new(outcome.model);
+        let id = format!("of {}", self.requests);
+        self.earlier.insert(0, EarlierModel { id, model: model.clone(), intervals: outcome.intervals });
+        self.earlier.truncate(MAX_EARLIER_MODELS);
         nodes
             .iter_mut()
             .filter_map(Cache::shadows_mut)
             .for_each(|shadows| shadows.set_candidate(Some(&model)));
-        self.test =
-            Some(Test { model, contest: Contest::new(ALPHA), counted: Totals::default(), trial: None });
-        self.wait = None;
-        self.not_before_requests = self.requests + PAUSE_REQUESTS;
+        self.test = Some(Test {
+            model,
+            objective,
+            contest: Contest::new(ALPHA),
+            counted: Totals::default(),
+            trial: None,
+        });
     }
 }
 
@@ -182,7 +205,7 @@ impl Test {
                 self.trial = Some(Trial::default());
                 TestResult::Open
             }
-            (Verdict::Better, Some(trial)) if trial.blocks >= MIN_TRIAL_BLOCKS && trial.extra_hits >= 0 => {
+            (Verdict::Better, Some(trial)) if trial.blocks >= MIN_TRIAL_BLOCKS && trial.lead >= 0 => {
                 TestResult::Promoted
             }
             (Verdict::Worse | Verdict::Alike, _) => TestResult::Rejected,
@@ -192,26 +215,26 @@ impl Test {
     }
 
     fn add_block(&mut self, nodes: &[Cache]) {
-        let mut totals = Totals::default();
-        for score in shadows(nodes).flat_map(Shadows::scores) {
-            if score.who == Who::Control {
-                totals.control_hits += score.hits;
-            } else if score.who == Who::Candidate {
-                totals.reads += score.requests;
-                totals.candidate_hits += score.hits;
-            }
-        }
-        let reads = totals.reads - self.counted.reads;
-        if reads < MIN_BLOCK_READS {
+        let scores = |who| shadows(nodes).flat_map(Shadows::scores).filter(move |score| score.who == who);
+        let hits = |who| scores(who).map(|score| Reads { count: score.hits, cost_us: score.saved_us }).sum();
+        let totals = Totals {
+            reads: scores(Who::Candidate)
+                .map(|score| Reads { count: score.requests, cost_us: score.cost_us })
+                .sum(),
+            control_hits: hits(Who::Control),
+            candidate_hits: hits(Who::Candidate),
+        };
+        if totals.reads.count - self.counted.reads.count < MIN_BLOCK_READS {
             return;
         }
-        let control_hits = totals.control_hits - self.counted.control_hits;
-        let candidate_hits = totals.candidate_hits - self.counted.candidate_hits;
-        self.counted = totals;
-        self.contest.add(reads, control_hits, candidate_hits);
+        let before = std::mem::replace(&mut self.counted, totals);
+        let increase = |now: Reads, before: Reads| now.weight(self.objective) - before.weight(self.objective);
+        let control_hits = increase(totals.control_hits, before.control_hits);
+        let candidate_hits = increase(totals.candidate_hits, before.candidate_hits);
+        self.contest.add(increase(totals.reads, before.reads), control_hits, candidate_hits);
         if let Some(trial) = &mut self.trial {
             trial.blocks += 1;
-            trial.extra_hits += candidate_hits as i64 - control_hits as i64;
+            trial.lead += candidate_hits as i64 - control_hits as i64;
         }
     }
 

@@ -124,7 +124,7 @@ impl LruCurve {
         };
         let cost = match seen.deed {
             Deed::Left => None,
-            Deed::Missed => entry.map(|entry| entry.cost),
+            Deed::Missed | Deed::CostStated => entry.map(|entry| entry.cost),
             Deed::Hit | Deed::Written | Deed::Entered => Some(seen.cost),
         };
         if let Some(cost) = cost.filter(|cost| *cost <= self.caches[SAME_SIZE].budget) {

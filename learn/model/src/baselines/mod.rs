@@ -73,6 +73,26 @@ pub struct Hits {
     pub lru: [f64; SIZES],
     /// The hits of Redis's `allkeys-lfu` with the same memory as the real cache.
     pub redis_lfu: f64,
+    /// The origin time that the hits of each cache with the real cache's memory have saved.
+    pub saved: SavedTime,
+}
+
+/// The sums of the miss costs of the hits, in seconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct SavedTime {
+    /// By the real cache.
+    pub actual_s: f64,
+    /// By LRU.
+    pub lru_s: f64,
+    /// By Redis's `allkeys-lfu`.
+    pub redis_lfu_s: f64,
+}
+
+impl SavedTime {
+    /// Lists the times, each with the label that it has as a metric.
+    pub fn rows(&self) -> [(&'static str, f64); 3] {
+        [("actual", self.actual_s), ("lru", self.lru_s), ("redis-lfu", self.redis_lfu_s)]
+    }
 }
 
 /// One figure of [`Hits`], with the labels that it has as a metric.
@@ -110,10 +130,14 @@ impl Hits {
         self.actual += weigh(read.actual);
         self.redis_lfu += weigh(read.redis_lfu);
         self.lru.iter_mut().zip(read.lru).for_each(|(hits, is_hit)| *hits += weigh(is_hit));
+        self.saved.actual_s += weigh(read.actual) * read.cost_s;
+        self.saved.lru_s += weigh(read.lru[SAME_SIZE]) * read.cost_s;
+        self.saved.redis_lfu_s += weigh(read.redis_lfu) * read.cost_s;
     }
 
     fn halve(&mut self) {
-        let totals = [&mut self.reads, &mut self.actual, &mut self.redis_lfu];
+        let SavedTime { actual_s, lru_s, redis_lfu_s } = &mut self.saved;
+        let totals = [&mut self.reads, &mut self.actual, &mut self.redis_lfu, actual_s, lru_s, redis_lfu_s];
         totals.into_iter().chain(&mut self.lru).for_each(|total| *total /= 2.0);
     }
 }
@@ -123,6 +147,7 @@ struct Outcome {
     actual: bool,
     lru: [bool; SIZES],
     redis_lfu: bool,
+    cost_s: f64,
 }
 
 /// The memory that LRU would need for the real cache's hit ratio, as a multiple of the real cache's memory.
@@ -246,7 +271,7 @@ impl Baselines {
         if self.is_warming_up {
             self.is_warming_up = self.lru.turnovers() < WARM_UP_TURNOVERS;
         } else if matches!(seen.deed, Deed::Hit | Deed::Missed) {
-            self.count(&Outcome { actual, lru, redis_lfu });
+            self.count(&Outcome { actual, lru, redis_lfu, cost_s: seen.miss_cost.micros() as f64 / 1e6 });
         }
         if self.lru.len() > MAX_ENTRIES || self.lfu.len() > MAX_ENTRIES {
             self.lru.forget_expired();

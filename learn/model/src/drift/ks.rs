@@ -28,13 +28,30 @@ pub fn distance(one: &[f64], other: &[f64]) -> Option<f64> {
     (fits(one) && fits(other)).then(|| furthest(one, other) as f64 / (one.len() * other.len()) as f64)
 }
 
+/// Like [`distance`], but a value counts as equal to any other within a factor of `tolerance`. It is 0 for an empty sample.
+pub(super) fn distance_beyond(tolerance: f64, one: &[f64], other: &[f64]) -> f64 {
+    if one.is_empty() || other.is_empty() {
+        return 0.0;
+    }
+    let [one, other] = [one, other].map(sorted);
+    let share_up_to = |samples: &[f64], limit: f64| {
+        samples.partition_point(|sample| *sample <= limit) as f64 / samples.len() as f64
+    };
+    let excess = |lower: &[f64], higher: &[f64]| {
+        let at = |value: &f64| share_up_to(lower, *value) - share_up_to(higher, value * tolerance);
+        lower.iter().map(at).fold(0.0, f64::max)
+    };
+    excess(&one, &other).max(excess(&other, &one))
+}
+
+fn sorted(samples: &[f64]) -> Vec<f64> {
+    let mut samples = samples.to_vec();
+    samples.sort_unstable_by(f64::total_cmp);
+    samples
+}
+
 /// The largest distance between the distributions, times the numbers of both samples.
 fn furthest(one: &[f64], other: &[f64]) -> u64 {
-    let sorted = |samples: &[f64]| {
-        let mut samples = samples.to_vec();
-        samples.sort_unstable_by(f64::total_cmp);
-        samples
-    };
     let (one, other) = (sorted(one), sorted(other));
     let (mut below, mut others, mut furthest) = (0, 0, 0);
     while below < one.len() && others < other.len() {

@@ -81,3 +81,14 @@ fn hits_that_fall_for_good_are_a_drift_and_a_model_that_improves_is_none() {
         assert_eq!((0..10_500).filter(|_| drift.see(&read())).count(), expected);
     }
 }
+
+#[test]
+fn longer_keys_are_no_change_in_sizes_but_larger_values_are() {
+    for (size, expected) in [(1_160, 0.0), (2_300, 1.0)] {
+        let mut drift = Drift::new(Thresholds::default());
+        let read = |size| Read { age: None, size, prediction: None, hit: false };
+        (0..5 * WINDOW).for_each(|_| _ = drift.see(&read(1_150)));
+        (0..WINDOW).for_each(|_| _ = drift.see(&read(size)));
+        assert_eq!(drift.scores().sizes, expected);
+    }
+}

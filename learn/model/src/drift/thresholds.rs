@@ -13,6 +13,8 @@ pub struct Thresholds {
     pub predictions: f64,
     /// By how much the hit ratio is lower.
     pub loss: f64,
+    /// By how many octaves miss costs have changed. This test needs no other to agree.
+    pub costs: f64,
     /// How many tests must agree.
     pub votes: usize,
 }
@@ -22,13 +24,13 @@ impl Thresholds {
     pub const DEFAULT: &str = "distance=0.15,stability=0.25,predictions=1,loss=0.05,votes=2";
 
     /// What can be written.
-    pub const RULE: &str = "comma-separated NAME=NUMBER pairs, each above 0: distance and loss up to 1, stability and \
-                            predictions up to 100, votes a whole number up to 5";
+    pub const RULE: &str = "comma-separated NAME=NUMBER pairs, each above 0: distance and loss up to 1, stability, \
+                            predictions and costs up to 100, votes a whole number up to 5";
 }
 
 impl Default for Thresholds {
     fn default() -> Thresholds {
-        Thresholds { distance: 0.15, stability: 0.25, predictions: 1.0, loss: 0.05, votes: 2 }
+        Thresholds { distance: 0.15, stability: 0.25, predictions: 1.0, loss: 0.05, costs: 0.5, votes: 2 }
     }
 }
 
@@ -47,6 +49,7 @@ impl FromStr for Thresholds {
                 "distance" => read.distance = up_to(1.0)?,
                 "stability" => read.stability = up_to(100.0)?,
                 "predictions" => read.predictions = up_to(100.0)?,
+                "costs" => read.costs = up_to(100.0)?,
                 "loss" => read.loss = up_to(1.0)?,
                 "votes" if number.fract() == 0.0 => read.votes = up_to(5.0)? as usize,
                 _ => return Err(Self::RULE),

@@ -3,6 +3,7 @@
 use predis_policy::Settings;
 use serde::Serialize;
 
+use crate::comparison::Objective;
 use crate::document::short;
 
 /// What a row of a ranking stands for.
@@ -15,15 +16,15 @@ pub enum Kind {
     FreshCounts,
     /// The nodes' own statistics, merged.
     CurrentCounts,
-    /// The model that a new cache starts from.
+    /// The model that a new cache starts from. It was not trained on the tenant's traffic, so it is never submitted.
     BuiltIn,
     /// A model that the tenant has had before.
     Earlier,
-    /// LRU, as a frozen table.
+    /// LRU. A policy cannot be submitted, but a node falls back to it by itself if it is better.
     Lru,
-    /// LFU, as a frozen table.
+    /// LFU.
     Lfu,
-    /// S3-FIFO. It cannot be submitted, but a node falls back to it by itself if it is better.
+    /// S3-FIFO.
     S3fifo,
 }
 
@@ -40,8 +41,10 @@ impl Kind {
             Kind::Lfu => "lfu".to_owned(),
             Kind::S3fifo => "s3fifo".to_owned(),
         };
-        let Settings { weight, fade_percent, is_frozen } = settings;
+        let Settings { weight, fade_percent, is_frozen, cost_exponent_percent } = settings;
         let changes = [
+            (cost_exponent_percent > 0)
+                .then(|| format!("cost exponent {}", f64::from(cost_exponent_percent) / 100.0)),
             (weight != Settings::DEFAULT.weight).then(|| format!("weight {weight}")),
             (fade_percent != Settings::DEFAULT.fade_percent).then(|| format!("fade {fade_percent}%")),
             is_frozen.then(|| "frozen".to_owned()),
@@ -62,7 +65,10 @@ pub struct Row {
     pub hit_ratio: f64,
     /// Its hit ratio minus that of the control.
     pub gain: f64,
-    /// Whether this is the candidate to submit.
+    /// The mean origin time of a read in milliseconds, if the search compared that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin_ms: Option<f64>,
+    /// Whether this is the best trained candidate.
     pub is_winner: bool,
 }
 
@@ -73,19 +79,37 @@ pub struct Ranking {
     pub nodes: usize,
     /// The number of reads on which every row was scored.
     pub reads: u64,
-    /// The rows, highest hit ratio first.
+    /// The rows, best first.
     pub rows: Vec<Row>,
+    /// What the rows were compared by.
+    pub objective: Objective,
+    /// Whether the winner leads the control by the minimum gain.
+    pub is_better: bool,
 }
 
 impl Ranking {
-    /// Returns the row of the candidate to submit.
+    /// Returns the row of the best trained candidate.
     pub fn winner(&self) -> &Row {
         self.rows.iter().find(|row| row.is_winner).expect("a search marks one row as the winner")
     }
 
+    /// Returns a row's origin time relative to that of the control, such as -0.2 for a fifth less.
+    pub fn origin_time_change(&self, row: &Row) -> Option<f64> {
+        let control_ms = self.rows.iter().find(|row| row.kind == Kind::Control)?.origin_ms?;
+        Some(if control_ms > 0.0 { row.origin_ms? / control_ms - 1.0 } else { 0.0 })
+    }
+
+    /// Says how a row compares with the control.
+    pub fn difference(&self, row: &Row) -> String {
+        match self.origin_time_change(row) {
+            Some(change) => format!("{:+.1}% origin time", 100.0 * change),
+            None => format!("{:+.2} points", 100.0 * row.gain),
+        }
+    }
+
     /// Says which candidate won and how it compared with the control.
     pub fn summary(&self) -> String {
-        let Row { name, gain, .. } = self.winner();
-        format!("{name}, {:+.2} points in a replay of {} reads", 100.0 * gain, self.reads)
+        let winner = self.winner();
+        format!("{}, {} in a replay of {} reads", winner.name, self.difference(winner), self.reads)
     }
 }

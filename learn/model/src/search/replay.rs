@@ -5,6 +5,7 @@ use std::sync::Arc;
 use predis_policy::{Deed, Model, PolicyKind, Seen};
 
 use super::Recording;
+use crate::comparison::Reads;
 use crate::miniature::Miniature;
 use crate::sample::Access;
 
@@ -29,9 +30,11 @@ pub(super) struct Replay<'a> {
     /// The first accesses after the split. They are not scored, because the cache still holds what the control chose.
     settling: &'a [Access],
     scored: &'a [Access],
-    /// The number of reads in `scored`.
-    pub(super) reads: u64,
-    pub(super) control_hits: u64,
+    /// The mean known miss cost of the scored reads, which stands in for those that are unknown.
+    typical_cost_us: u64,
+    /// The reads in `scored`.
+    pub(super) reads: Reads,
+    pub(super) control_hits: Reads,
     /// The counts of all keys in the window. A node itself counts only one key in ten.
     pub(super) fresh: Stages,
     /// What the control has learned.
@@ -42,17 +45,33 @@ fn is_read(access: &Access) -> bool {
     matches!(access.deed, Deed::Hit | Deed::Missed)
 }
 
-/// Sends accesses to a cache, and returns the number of reads that hit.
-fn play(cache: &mut Miniature, accesses: &[Access]) -> u64 {
-    let mut hits = 0;
+/// Sends an access to a cache, and returns true if it is a read that hits.
+fn send(cache: &mut Miniature, access: &Access) -> bool {
+    let now_ms = u64::from(access.at_s) * 1_000;
+    let expire_at_ms = (access.ttl_s > 0).then(|| now_ms + u64::from(access.ttl_s) * 1_000);
+    let seen = Seen::new(access.hash, access.deed, access.cost.into(), expire_at_ms)
+        .with_miss_cost(access.miss_cost);
+    cache.see(access.hash, &seen, now_ms).is_some() && is_read(access)
+}
+
+fn play(cache: &mut Miniature, accesses: &[Access]) {
     for access in accesses {
-        let now_ms = u64::from(access.at_s) * 1_000;
-        let expire_at_ms = (access.ttl_s > 0).then(|| now_ms + u64::from(access.ttl_s) * 1_000);
-        let seen = Seen::new(access.hash, access.deed, access.cost.into(), expire_at_ms);
-        let is_found = cache.see(access.hash, &seen, now_ms).is_some();
-        hits += u64::from(is_found && is_read(access));
+        send(cache, access);
     }
-    hits
+}
+
+/// Adds up reads. One whose cost is unknown counts as `typical_cost_us`.
+fn total<'a>(reads: impl Iterator<Item = &'a Access>, typical_cost_us: u64) -> Reads {
+    let mut total = Reads::default();
+    reads.for_each(|read| {
+        total.add(if read.miss_cost.is_known() { read.miss_cost.micros() } else { typical_cost_us })
+    });
+    total
+}
+
+/// Sends accesses to a cache, and returns the reads that hit.
+fn score(cache: &mut Miniature, accesses: &[Access], typical_cost_us: u64) -> Reads {
+    total(accesses.iter().filter(|access| send(cache, access)), typical_cost_us)
 }
 
 /// Returns what `cache` has counted, without the model that it started from.
@@ -64,7 +83,9 @@ fn counted(cache: &Miniature) -> Option<Statistics> {
 /// Returns all that `cache` has learned, unless its model is frozen.
 fn learned(cache: &Miniature) -> Option<Statistics> {
     let model = cache.pool().snapshot().filter(|model| !model.settings().is_frozen)?;
-    Some(Statistics { intervals: model.settings().weight.into(), model })
+    // A cache that has counted nothing would return the table that it started from.
+    let intervals = counted(cache)?.intervals;
+    Some(Statistics { intervals, model })
 }
 
 impl Replay<'_> {
@@ -91,13 +112,17 @@ impl Replay<'_> {
         // A copy forgets the keys that were evicted, so the control must be a copy too.
         let mut control = cache.fork();
         play(&mut control, settling);
-        let control_hits = play(&mut control, scored);
+        let reads = || scored.iter().filter(|access| is_read(access));
+        let known = total(reads().filter(|read| read.miss_cost.is_known()), 0);
+        let typical_cost_us = known.cost_us / known.count.max(1);
+        let control_hits = score(&mut control, scored, typical_cost_us);
 
         Replay {
             earlier,
             settling,
             scored,
-            reads: scored.iter().filter(|access| is_read(access)).count() as u64,
+            typical_cost_us,
+            reads: total(reads(), typical_cost_us),
             control_hits,
             fresh: Stages { at_split: fresh_at_split, at_end: counted(&counter) },
             current: Stages { at_split: learned(&cache), at_end: learned(&control) },
@@ -106,18 +131,18 @@ impl Replay<'_> {
     }
 
     /// Returns the hits in the scored part if `model` takes over at the split.
-    pub(super) fn hits_with(&self, model: &Arc<Model>) -> u64 {
+    pub(super) fn hits_with(&self, model: &Arc<Model>) -> Reads {
         let mut cache = self.cache.fork();
         cache.pool().begin_with(model.clone(), false);
         play(&mut cache, self.settling);
-        play(&mut cache, self.scored)
+        score(&mut cache, self.scored, self.typical_cost_us)
     }
 
     /// Returns the hits in the scored part of a conventional policy that has seen the whole sample.
-    pub(super) fn hits_of_policy(&self, policy: PolicyKind) -> u64 {
+    pub(super) fn hits_of_policy(&self, policy: PolicyKind) -> Reads {
         let mut cache = Miniature::new(policy, self.cache.pool().budget());
         play(&mut cache, self.earlier);
         play(&mut cache, self.settling);
-        play(&mut cache, self.scored)
+        score(&mut cache, self.scored, self.typical_cost_us)
     }
 }

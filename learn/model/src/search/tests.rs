@@ -1,6 +1,6 @@
 //! Searches on generated workloads whose best candidate is known.
 
-use predis_policy::Deed;
+use predis_policy::{Deed, MissCost};
 use predis_types::{Rng, SplitMix64, mix64};
 
 use super::*;
@@ -10,13 +10,26 @@ const ENTRIES: u64 = 1_000;
 
 /// A recording of reads in which the real cache had every key, so that a replayed cache stores each key that it misses.
 fn recording(keys: impl Iterator<Item = u64>, snapshot: Option<Model>) -> Recording {
-    let access = |key| Access { hash: mix64(key), deed: Deed::Hit, cost: 1, at_s: 0, ttl_s: 0 };
+    let access = |key| Access {
+        hash: mix64(key),
+        deed: Deed::Hit,
+        cost: 1,
+        miss_cost: MissCost::UNKNOWN,
+        at_s: 0,
+        ttl_s: 0,
+    };
     let accesses: Vec<Access> = keys.map(access).collect();
     Recording { window: accesses.len() as u64, sample: Sample { budget: ENTRIES, snapshot, accesses } }
 }
 
 fn search(recording: Recording) -> Search {
-    Search { recordings: vec![recording], earlier: Vec::new(), accepts_settings: true }
+    Search {
+        recordings: vec![recording],
+        earlier: Vec::new(),
+        accepts_settings: true,
+        objective: Objective::OriginTime,
+        min_gain: 0.001,
+    }
 }
 
 /// Keys that are each read twice, 1500 reads apart. The cache can hold them only if it drops each after its second read.
@@ -45,7 +58,8 @@ fn fresh_counts_beat_a_control_that_does_not_suit_the_workload() {
         "the winner is trained on the scored part too: {}",
         outcome.intervals
     );
-    assert!(outcome.ranking.summary().starts_with("fresh counts"));
+    assert!(outcome.ranking.is_better && outcome.ranking.summary().starts_with("fresh counts"));
+    assert_eq!(outcome.ranking.objective, Objective::Hits, "no cost is known");
 }
 
 #[test]
@@ -72,7 +86,7 @@ fn an_earlier_model_wins_when_its_workload_returns() {
 fn the_frozen_tables_score_like_the_policies_that_they_are_named_after() {
     let recording = recording(skewed(60_000), None);
     let replay = Replay::prepare(&recording);
-    let ratio = |hits: u64| hits as f64 / replay.reads as f64;
+    let ratio = |hits: Reads| hits.count as f64 / replay.reads.count as f64;
     let lru = ratio(replay.hits_of_policy(PolicyKind::Lru));
     let lfu = ratio(replay.hits_of_policy(PolicyKind::Lfu));
     assert!(lfu > lru + 0.04, "the workload tells the two apart: {lfu} {lru}");
@@ -90,31 +104,55 @@ fn a_cache_overrules_a_light_table_but_not_a_heavy_or_frozen_one() {
     let replay = Replay::prepare(&recording);
     let hit_ratio = |weight, is_frozen| {
         let model = Model::lru().with_settings(Settings { weight, is_frozen, ..Settings::DEFAULT });
-        replay.hits_with(&Arc::new(model)) as f64 / replay.reads as f64
+        replay.hits_with(&Arc::new(model)).count as f64 / replay.reads.count as f64
     };
     let [light, heavy, frozen] = [hit_ratio(5, false), hit_ratio(100_000_000, false), hit_ratio(5_000, true)];
     assert!(light > 0.3 && heavy < 0.05 && frozen < 0.05, "{light} {heavy} {frozen}");
 }
 
 #[test]
-fn other_settings_and_frozen_tables_must_lead_by_their_margins() {
-    let candidate = |model: Model, hits| Candidate {
-        kind: Kind::BuiltIn,
+fn other_settings_must_lead_by_their_margin_and_an_untrained_table_never_wins() {
+    let reads = |count| Reads { count, cost_us: 0 };
+    let candidate = |settings, intervals, hits| Candidate {
+        kind: Kind::FreshCounts,
         earlier_id: None,
-        table: Statistics { model, intervals: 0 },
-        hits,
+        table: Statistics { model: Model::start().with_settings(settings), intervals },
+        hits: reads(hits),
     };
-    let best_of = |other_hits, frozen_hits| {
-        let default = Model::start().as_ref().clone();
-        let other = default.with_settings(OTHER_SETTINGS[0]);
-        best(
-            &[candidate(default, 5_000), candidate(other, other_hits), candidate(Model::lru(), frozen_hits)],
-            10_000,
-        )
+    let scorer = Scorer { replays: &[], reads: reads(10_000), objective: Objective::Hits };
+    let best_of = |other_hits| {
+        scorer.best(&[
+            candidate(Settings::DEFAULT, 900, 5_000),
+            candidate(OTHER_SETTINGS[0], 900, other_hits),
+            candidate(Settings::DEFAULT, 0, 9_000),
+        ])
     };
-    assert_eq!(best_of(5_010, 5_030), Some(0));
-    assert_eq!(best_of(5_011, 5_030), Some(1));
-    assert_eq!(best_of(5_011, 5_032), Some(2));
+    assert_eq!([5_009, 5_011].map(best_of), [Some(0), Some(1)]);
+}
+
+#[test]
+fn an_exponent_is_found_if_costs_differ_and_the_tenant_wants_it() {
+    let mut recording = recording(skewed(40_000), None);
+    for access in &mut recording.sample.accesses {
+        access.miss_cost = MissCost::from_micros(if access.hash % 20 == 0 { 2_000_000 } else { 5_000 });
+    }
+    let by_time = search(recording);
+    let outcome = by_time.run().unwrap();
+    let winner = outcome.ranking.winner();
+    assert!(outcome.model.settings().cost_exponent_percent >= 50 && outcome.intervals > 0);
+    assert!(outcome.ranking.is_better && winner.gain < 0.0, "{:#?}", outcome.ranking);
+    assert!(outcome.ranking.origin_time_change(winner) < Some(-0.3), "{:#?}", outcome.ranking);
+    assert!(outcome.ranking.summary().contains("% origin time in a replay"));
+
+    let by_hits = Search { objective: Objective::Hits, ..by_time }.run().unwrap();
+    assert_eq!(by_hits.model.settings().cost_exponent_percent, 0);
+}
+
+#[test]
+fn no_candidate_is_better_than_a_control_that_misses_nothing() {
+    let mut rng = SplitMix64::new(5);
+    let outcome = search(recording((0..40_000).map(|_| rng.below(ENTRIES / 2)), None)).run().unwrap();
+    assert!(!outcome.ranking.is_better, "{:#?}", outcome.ranking);
 }
 
 #[test]
@@ -123,26 +161,27 @@ fn a_cluster_with_older_members_gets_only_the_default_settings() {
     let outcome = Search { accepts_settings: false, ..all.clone() }.run().unwrap();
     assert_eq!(outcome.model.settings(), Settings::DEFAULT);
     assert!(outcome.ranking.rows.iter().all(|row| !row.name.contains('(')), "{:#?}", outcome.ranking);
-    assert_eq!(all.run().unwrap().ranking.rows.len(), outcome.ranking.rows.len() + OTHER_SETTINGS.len() + 2);
+    assert_eq!(all.run().unwrap().ranking.rows.len(), outcome.ranking.rows.len() + OTHER_SETTINGS.len());
 }
 
 #[test]
-fn the_same_samples_give_the_same_result_and_a_candidate_is_always_chosen() {
+fn the_same_samples_give_the_same_result_and_a_trained_winner() {
     let search = search(recording(skewed(20_000), None));
     let [first, second] = [(); 2].map(|()| search.run().unwrap());
     assert_eq!((&first.ranking, first.model.to_bytes()), (&second.ranking, second.model.to_bytes()));
     assert!(first.ranking.rows.is_sorted_by(|a, b| a.hit_ratio >= b.hit_ratio));
-    assert!(![Kind::Control, Kind::S3fifo].contains(&first.ranking.winner().kind));
+    assert!([Kind::FreshCounts, Kind::CurrentCounts].contains(&first.ranking.winner().kind));
     assert_eq!(row(&first, Kind::Control).gain, 0.0);
 }
 
 #[test]
 fn an_expired_key_is_no_hit() {
-    let access = |deed, at_s| Access { hash: 1, deed, cost: 1, at_s, ttl_s: 5 };
+    let access = |deed, at_s| Access { hash: 1, deed, cost: 1, miss_cost: MissCost::UNKNOWN, at_s, ttl_s: 5 };
     let hits = |read_at_s| {
         let accesses = vec![access(Deed::Entered, 0), access(Deed::Missed, read_at_s)];
         Replay::prepare(&Recording { sample: Sample { budget: 10, snapshot: None, accesses }, window: 2 })
             .control_hits
+            .count
     };
     assert_eq!((hits(4), hits(5)), (1, 0));
 }

@@ -1,21 +1,24 @@
 //! The shadow cache of a replaced model, which keeps running for a while after a promotion.
 //!
-//! The promoted model's shadow cache sees the same reads, so the trainer can tell whether the promotion costs hits.
+//! The promoted model's shadow cache sees the same reads, so the trainer can tell whether the promotion does harm.
 
+use crate::comparison::Reads;
 use crate::miniature::Miniature;
 
 /// How long a node simulates the replaced model. It is longer than the trainer's probation, which begins a little later.
 pub const PROBATION_SHADOW_MS: u64 = 20 * 60_000;
 
 /// The results of the promoted and the replaced model on the same reads, since the promotion.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ProbationScore {
     /// The sampled reads.
-    pub reads: u64,
+    pub reads: Reads,
     /// The hits with the promoted model.
-    pub hits: u64,
+    pub hits: Reads,
     /// The hits with the model that it replaced.
-    pub previous_hits: u64,
+    pub previous_hits: Reads,
+    /// The sum of the squares of the reads' miss costs, in microseconds. It bounds what chance can do to a difference.
+    pub squared_costs: f64,
 }
 
 pub(super) struct Probation {
@@ -35,9 +38,14 @@ impl Probation {
         now_ms >= self.ends_at_ms
     }
 
-    pub(super) fn count_read(&mut self, is_hit: bool, is_previous_hit: bool) {
-        self.score.reads += 1;
-        self.score.hits += u64::from(is_hit);
-        self.score.previous_hits += u64::from(is_previous_hit);
+    pub(super) fn count_read(&mut self, is_hit: bool, is_previous_hit: bool, cost_us: u64) {
+        self.score.reads.add(cost_us);
+        self.score.squared_costs += (cost_us as f64).powi(2);
+        if is_hit {
+            self.score.hits.add(cost_us);
+        }
+        if is_previous_hit {
+            self.score.previous_hits.add(cost_us);
+        }
     }
 }

@@ -5,6 +5,7 @@
 
 use predis_policy::PolicyKind;
 
+use crate::comparison::Reads;
 use crate::miniature::Miniature;
 
 /// The factor by which the recent score decays after each block.
@@ -19,6 +20,10 @@ pub struct Score {
     pub requests: u64,
     /// The sampled reads that hit.
     pub hits: u64,
+    /// The sum of the miss costs of the sampled reads.
+    pub cost_us: u64,
+    /// The part of that sum that belongs to the hits.
+    pub saved_us: u64,
     /// How many more hits than the real cache it would have had, scaled to all keys.
     pub more_hits: f64,
     /// The misses of the real cache that would have hit, scaled to all keys. Unlike `more_hits`, it is never reset.
@@ -57,9 +62,9 @@ pub(super) struct Runner {
     pub(super) cache: Miniature,
     /// The number of reads that remain of the warm-up, during which none counts.
     warm_up_reads: u64,
-    requests: u64,
-    hits: u64,
-    block_hits: u64,
+    reads: Reads,
+    hits: Reads,
+    block_hits: Reads,
     pub(super) more_hits: f64,
     gained_hits: f64,
     lost_hits: f64,
@@ -74,9 +79,9 @@ impl Runner {
             who,
             cache,
             warm_up_reads,
-            requests: 0,
-            hits: 0,
-            block_hits: 0,
+            reads: Reads::default(),
+            hits: Reads::default(),
+            block_hits: Reads::default(),
             more_hits: 0.0,
             gained_hits: 0.0,
             lost_hits: 0.0,
@@ -86,15 +91,17 @@ impl Runner {
     }
 
     /// Counts a read. `share` is the sampling rate.
-    pub(super) fn count(&mut self, hit: bool, real_hit: bool, share: f64) {
+    pub(super) fn count(&mut self, hit: bool, real_hit: bool, cost_us: u64, share: f64) {
         if self.warm_up_reads > 0 {
             self.warm_up_reads -= 1;
             return;
         }
         let more = f64::from(i8::from(hit) - i8::from(real_hit));
-        self.requests += 1;
-        self.hits += u64::from(hit);
-        self.block_hits += u64::from(hit);
+        self.reads.add(cost_us);
+        if hit {
+            self.hits.add(cost_us);
+            self.block_hits.add(cost_us);
+        }
         self.more_hits += more / share;
         self.gained_hits += more.max(0.0) / share;
         self.lost_hits -= more.min(0.0) / share;
@@ -103,18 +110,20 @@ impl Runner {
     }
 
     /// Ends a block, and returns its hits.
-    pub(super) fn end_block(&mut self) -> u64 {
+    pub(super) fn end_block(&mut self) -> Reads {
         self.recent_reads *= RECENT_DECAY;
         self.recent_extra_hits *= RECENT_DECAY;
         std::mem::take(&mut self.block_hits)
     }
 
     pub(super) fn score(&self) -> Score {
-        let &Runner { who, requests, hits, more_hits, gained_hits, lost_hits, .. } = self;
+        let &Runner { who, reads, hits, more_hits, gained_hits, lost_hits, .. } = self;
         Score {
             who,
-            requests,
-            hits,
+            requests: reads.count,
+            hits: hits.count,
+            cost_us: reads.cost_us,
+            saved_us: hits.cost_us,
             more_hits,
             gained_hits,
             lost_hits,

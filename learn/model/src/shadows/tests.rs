@@ -9,12 +9,20 @@ struct Rig {
     shadows: Shadows,
     allowance: usize,
     hits: u64,
+    /// Returns the miss cost of the key with a hash.
+    cost_of: fn(u64) -> MissCost,
 }
 
 impl Rig {
     fn new(policy: PolicyKind, budget: u64) -> Rig {
         let cache = Miniature::new(policy, budget);
-        Rig { shadows: Shadows::new(policy, cache.pool()), cache, allowance: 1_000, hits: 0 }
+        Rig {
+            shadows: Shadows::new(policy, cache.pool()),
+            cache,
+            allowance: 1_000,
+            hits: 0,
+            cost_of: |_| MissCost::UNKNOWN,
+        }
     }
 
     /// Reads keys, and stores those that are missed.
@@ -24,7 +32,8 @@ impl Rig {
             let hit = self.cache.see(hash, &Seen::new(hash, Deed::Hit, 1, None), 0).is_some();
             self.hits += u64::from(hit);
             let deeds = if hit { &[Deed::Hit][..] } else { &[Deed::Missed, Deed::Entered] };
-            seen.extend(deeds.iter().map(|deed| Seen::new(hash, *deed, 1, None)));
+            let cost = |deed| if deed == Deed::Missed { MissCost::UNKNOWN } else { (self.cost_of)(hash) };
+            seen.extend(deeds.iter().map(|deed| Seen::new(hash, *deed, 1, None).with_miss_cost(cost(*deed))));
         }
         for seen in seen.chunks(100) {
             let count = self.shadows.see(seen, self.allowance, 0);
@@ -118,9 +127,9 @@ fn the_replaced_model_is_simulated_until_the_probation_ends() {
     let before = rig.score(Who::Policy(PolicyKind::Learned));
     rig.ask(skewed(10_000, 5_000));
     let score = rig.shadows.probation_score().unwrap();
-    assert_eq!(score.reads, 10_000);
-    assert_eq!(score.hits, rig.score(Who::Policy(PolicyKind::Learned)).hits - before.hits);
-    assert!(score.previous_hits > score.hits + 500, "{score:?}");
+    assert_eq!(score.reads.count, 10_000);
+    assert_eq!(score.hits.count, rig.score(Who::Policy(PolicyKind::Learned)).hits - before.hits);
+    assert!(score.previous_hits.count > score.hits.count + 500, "{score:?}");
 
     rig.shadows.set_share(0.25);
     let previous = &rig.shadows.probation.as_ref().unwrap().previous;
@@ -151,4 +160,34 @@ fn what_was_flushed_is_no_hit_in_a_shadow() {
     rig.shadows.follow(rig.cache.pool(), 1_000, 0);
     rig.ask(0..500);
     assert_eq!(rig.score(Who::Policy(PolicyKind::Lru)).more_hits, 0.0);
+}
+
+#[test]
+fn a_model_that_weighs_costs_saves_time_unless_costs_are_equal_or_unwanted() {
+    let unequal: fn(u64) -> MissCost =
+        |hash| MissCost::from_micros(if hash % 10 == 0 { 200_000 } else { 2_000 });
+    let equal: fn(u64) -> MissCost = |_| MissCost::from_micros(2_000);
+    for (cost_of, wanted, expected) in [
+        (unequal, Objective::OriginTime, Objective::OriginTime),
+        (equal, Objective::OriginTime, Objective::Hits),
+        (unequal, Objective::Hits, Objective::Hits),
+    ] {
+        let mut rig = Rig { cost_of, ..Rig::new(PolicyKind::Learned, 1_000) };
+        rig.shadows.set_objective(wanted);
+        rig.ask(skewed(20_000, 8_000));
+        assert_eq!(rig.shadows.objective(), expected);
+        assert_eq!(rig.shadows.drift().1, u64::from(expected == Objective::OriginTime));
+
+        let settings = predis_policy::Settings { cost_exponent_percent: 100, ..Default::default() };
+        rig.shadows.set_candidate(Some(&Arc::new(Model::start().with_settings(settings))));
+        rig.shadows.follow(&Pool::new(PolicyKind::Learned, 1, 1_000), 1_000, 0);
+        rig.ask(skewed(40_000, 8_000).skip(20_000));
+        rig.ask(skewed(80_000, 8_000).skip(40_000));
+        let [control, candidate] = [Who::Control, Who::Candidate].map(|who| rig.score(who));
+        let spent = |score: Score| (score.cost_us - score.saved_us) as f64;
+        let ratio = spent(candidate) / spent(control);
+        let is_as_expected =
+            if expected == Objective::Hits { (0.95..1.05).contains(&ratio) } else { ratio < 0.7 };
+        assert!(is_as_expected, "{ratio} for {expected:?}");
+    }
 }

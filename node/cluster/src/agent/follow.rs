@@ -4,7 +4,8 @@ use crate::NodeState;
 use crate::redundancy;
 use predis_engine::Assignment;
 use predis_leader::regions;
-use predis_meta::{Ack, ClusterState, PartitionState};
+use predis_meta::{Ack, ClusterState, PartitionState, TenantObjective};
+use predis_model::comparison::Objective;
 use predis_policy::PolicyKind;
 use predis_raft::Published;
 use predis_replica::{Members, Ownership};
@@ -75,6 +76,11 @@ fn apply_since(node: &NodeState, published: &Published, previous: Option<&Publis
         node.engine.memory.configure_tenant(tenant.id, policy, tenant.settings.memory_bytes, quorum);
         let models = node.model_cache.of_tenant(&published.state, tenant.id);
         node.engine.memory.set_models(tenant.id, models);
+        let objective = match tenant.settings.objective {
+            TenantObjective::OriginTime => Objective::OriginTime,
+            TenantObjective::Hits => Objective::Hits,
+        };
+        node.engine.memory.set_objective(tenant.id, objective);
     }
     node.channels.apply_notification_settings(&published.state);
     node.model_cache.prune(&published.state);

@@ -9,8 +9,8 @@
 use super::{Memory, models::Models, table::TenantTable};
 use predis_model::{
     baselines::BaselineReport,
+    comparison::Objective,
     drift::{Scores, Thresholds},
-    sample::Recorder,
     shadows::{ProbationScore, Score, Shadows},
 };
 use predis_policy::{Lesson, PolicyKind};
@@ -84,6 +84,8 @@ pub struct ShadowReport {
     pub dropped: u64,
     /// The hits that LRU at several sizes, and Redis's LFU, would have had.
     pub baselines: BaselineReport,
+    /// What the shadow caches are compared by.
+    pub objective: Objective,
 }
 
 /// The models and the policy that are in effect for a tenant whose configured policy is `learned`.
@@ -126,6 +128,7 @@ impl Memory {
             let Some(tenant_shadows) = shadows.get_mut(&id) else {
                 // Without shadow caches, the pool need not sample, and nothing could ever end a fallback, so it ends now.
                 pool.ask_to_see(0.0);
+                pool.ignore_costs(tenant.objective == Objective::Hits);
                 pool.learn();
                 if tenant.fallback.is_some() {
                     fallback_changes.push((id, None));
@@ -138,6 +141,7 @@ impl Memory {
             let caches = &mut tenant_shadows.caches;
             let (_, drifts_before) = caches.drift();
             caches.set_thresholds(thresholds);
+            caches.set_objective(tenant.objective);
             caches.follow(pool, requests_per_tenant, now_ms);
             let (scores, drifts) = caches.drift();
             if drifts != drifts_before {
@@ -174,6 +178,12 @@ impl Memory {
     pub fn set_models(&self, tenant: TenantId, models: Models) {
         let _update_guard = self.tenants.lock_for_update();
         self.tenants.set_models(tenant, models);
+    }
+
+    /// Sets what the `learned` policy optimizes for a tenant.
+    pub fn set_objective(&self, tenant: TenantId, objective: Objective) {
+        let _update_guard = self.tenants.lock_for_update();
+        self.tenants.set_objective(tenant, objective);
     }
 
     /// Suspends or resumes the models of all tenants. While they are suspended, the `learned` policy evicts in LRU order.
@@ -213,9 +223,9 @@ impl Memory {
         }
     }
 
-    /// Calls `read` with the sample of a tenant's recent traffic. Returns `None` if the tenant has no shadow caches.
-    pub fn read_traffic_sample<T>(&self, tenant: TenantId, read: impl FnOnce(&Recorder) -> T) -> Option<T> {
-        lock(&self.shadows).get(&tenant).map(|shadows| read(shadows.caches.sample()))
+    /// Calls `read` with a tenant's shadow caches. Returns `None` if the tenant has none.
+    pub fn read_shadows<T>(&self, tenant: TenantId, read: impl FnOnce(&Shadows) -> T) -> Option<T> {
+        lock(&self.shadows).get(&tenant).map(|shadows| read(&shadows.caches))
     }
 
     /// Returns the results of a tenant's shadow caches, or `None` if the tenant has none.
@@ -251,6 +261,7 @@ impl Memory {
             entries: caches.entries(),
             dropped,
             baselines: caches.baselines(),
+            objective: caches.objective(),
         })
     }
 

@@ -5,6 +5,7 @@
 
 use super::Memory;
 use crate::partitions::LocalReplica;
+use predis_policy::OriginTime;
 use predis_shard::{Counters, DatabaseStats, Stats};
 use predis_types::{Database, PartitionId, TenantId, lock};
 
@@ -26,6 +27,18 @@ impl Memory {
     /// replaced.
     pub fn policy_resets(&self, tenant: TenantId) -> u64 {
         self.tenants.load().pool(tenant).map_or(0, |pool| pool.resets())
+    }
+
+    /// Returns the time that a tenant's misses on this node have cost, or `None` if the tenant does not exist.
+    pub fn origin_time(&self, tenant: TenantId) -> Option<OriginTime> {
+        self.tenants.load().pool(tenant).map(|pool| pool.meter().origin_time())
+    }
+
+    /// Records that one command has missed the keys with these hashes, some of which may belong to other nodes.
+    pub fn note_missed_together(&self, tenant: TenantId, hashes: &[u64]) {
+        if let Some(pool) = self.tenants.load().pool(tenant) {
+            hashes.iter().for_each(|hash| pool.meter().note_batch_member(*hash, hashes.len()));
+        }
     }
 
     /// Collects a tenant's counts from all local replicas, and returns the other statistics of its primaries.

@@ -1,6 +1,7 @@
 //! A snapshot of this node's tenants, and the rule that divides the node's memory between them.
 
 use super::{budget_split::BudgetSplit, models::Models};
+use predis_model::comparison::Objective;
 use predis_policy::{PolicyKind, Pool};
 use predis_types::TenantId;
 use std::{
@@ -29,6 +30,8 @@ pub(super) struct Tenant {
     pub(super) fallback: Option<PolicyKind>,
     /// The models that the `learned` policy uses.
     pub(super) models: Arc<Models>,
+    /// What the `learned` policy optimizes.
+    pub(super) objective: Objective,
     /// The pool for the tenant's keys in partitions of which this node is the primary.
     pub(super) primary_pool: Arc<Pool>,
     /// The pool for the tenant's keys in all other partitions. Only their primaries decide to evict those keys.

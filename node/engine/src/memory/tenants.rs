@@ -9,6 +9,7 @@ use super::{
     table::{FULL_PERMILLE, PartitionCounts, Tenant, TenantTable},
 };
 use arc_swap::{ArcSwap, Guard};
+use predis_model::comparison::Objective;
 use predis_policy::{PolicyKind, Pool};
 use predis_types::{TenantId, lock};
 use std::sync::{
@@ -158,6 +159,7 @@ impl TenantRegistry {
             policy,
             fallback: same_policy.and_then(|tenant| tenant.fallback),
             models: previous.map(|tenant| tenant.models.clone()).unwrap_or_default(),
+            objective: previous.map_or(Objective::OriginTime, |tenant| tenant.objective),
             primary_pool: primary,
             replica_pool: replica,
             quorum,
@@ -221,6 +223,15 @@ impl TenantRegistry {
         tenant.models.transition_to(&models, &tenant.primary_pool);
         tenant.models = Arc::new(models);
         self.publish(table);
+    }
+
+    /// Sets a tenant's objective. The call is cheap if it is unchanged.
+    pub(super) fn set_objective(&self, id: TenantId, objective: Objective) {
+        if self.load().tenants.get(&id).is_some_and(|tenant| tenant.objective != objective) {
+            let mut table = TenantTable::clone(&self.load());
+            table.tenants.entry(id).and_modify(|tenant| tenant.objective = objective);
+            self.publish(table);
+        }
     }
 
     /// Removes a tenant and recomputes the budgets of the others. Returns true if the tenant existed.

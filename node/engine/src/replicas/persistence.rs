@@ -92,6 +92,7 @@ impl Replicas {
         if let Some(pool) = Memory::pool_of(replica, &table, change.tenant) {
             let (shard, cx) = replica.shard_and_context(change.tenant, pool, now, 0);
             change.effects.iter().for_each(|effect| shard.apply(&cx, effect, None));
+            change.miss_costs.iter().for_each(|(key, cost)| shard.set_miss_cost(&cx, key, *cost));
         }
         Ok(())
     }

@@ -227,6 +227,7 @@ impl Replicas {
                 shard.apply(&cx, effect, shared_value.as_ref());
             }
         }
+        change.miss_costs.iter().for_each(|(key, cost)| shard.set_miss_cost(&cx, key, *cost));
         if shard.has_exports() {
             shard.end_change(change.tenant);
         }

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use predis_changes::ChangeEncoder;
-use predis_shard::{DeleteReason, Effect, Effects, Event, Journal};
+use predis_shard::{DeleteReason, Effect, Effects, Event, Journal, MissCost};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -167,7 +167,7 @@ impl EffectBuffer {
         self.recorded.as_ref().map_or(&[], |recorded| &recorded.as_slice()[index..])
     }
 
-    /// Returns true if the operation has had no effects.
+    /// Returns true if the operation has nothing to deliver: no effect, and no miss cost for a replica.
     pub(crate) fn is_empty(&self) -> bool {
         self.is_empty
     }
@@ -193,6 +193,13 @@ impl EffectBuffer {
 impl Journal for EffectBuffer {
     fn record_work(&mut self, fields: usize) {
         self.elements_visited += fields;
+    }
+
+    fn record_miss_cost(&mut self, key: &[u8], cost: MissCost) {
+        if let Some(draft) = &mut self.draft {
+            self.is_empty = false;
+            draft.add_miss_cost(key, cost);
+        }
     }
 
     fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {

@@ -108,7 +108,7 @@ impl GrowingPage<'_> {
                 break;
             }
             size_bytes += page_size_bytes(&effects) as u64;
-            effects.into_iter().for_each(|effect| self.effects.push(effect));
+            self.effects.append(effects);
             *self.next = next;
             *self.unread = unread;
         }

@@ -230,7 +230,9 @@ impl Replication {
         }
         primary.queues.iter().for_each(|queue| queue.mark(id));
 
-        if let (Some(sink), Some(recorded)) = (&self.sink, &effects.recorded) {
+        if let (Some(sink), Some(recorded)) = (&self.sink, &effects.recorded)
+            && !recorded.is_empty()
+        {
             sink.effects(id, primary.stream.epoch(), tenant, recorded, effects.writer);
             if sink.wants_notifications(tenant) {
                 sink.events(tenant, &predis_shard::events(None, effects.recorded_from(effects.notified)));

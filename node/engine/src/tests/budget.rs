@@ -222,7 +222,12 @@ fn a_tail_without_a_shard_behind_it_does_not_stop_eviction() {
         let pool = tenants.pool(TENANT).unwrap();
         let elsewhere = predis_policy::Pool::new(PolicyKind::Lru, 4, u64::MAX);
         let mut evictor = predis_policy::Evictor::new(PolicyKind::Lru);
-        evictor.insert(&elsewhere, predis_policy::Key { hash: 0, cost: 1, expire_at_ms: None }, 0);
+        evictor.insert(
+            &elsewhere,
+            predis_policy::Key { hash: 0, cost: 1, expire_at_ms: None },
+            Default::default(),
+            0,
+        );
         pool.publish(1, &mut evictor);
         assert_eq!(pool.victim(), Some((1, 0)), "the oldest of all");
     }

@@ -45,7 +45,7 @@ fn a_promotion_starts_a_probation_and_a_rollback_ends_it() {
         memory.learn(Default::default());
         (0..100).for_each(|key| drop(rig.call(&format!("GET k{key}"))));
         memory.learn(Default::default());
-        memory.shadow_report(TENANT).unwrap().probation.map(|(id, score)| (id, score.reads))
+        memory.shadow_report(TENANT).unwrap().probation.map(|(id, score)| (id, score.reads.count))
     };
     assert_eq!(probation_with(named("a"), named("b")), None, "this node has not seen the promotion of a");
     assert_eq!(probation_with(named("b"), None), Some(("b".to_owned(), 100)));

@@ -44,6 +44,8 @@ fn shadow_results(tenant: &str, report: ShadowReport) -> Judgement {
         hits: score.hits,
         gain: ratio - report.hit_ratio,
         recent_gain: score.recent_gain,
+        cost_us: score.cost_us,
+        saved_us: score.saved_us,
     });
     Judgement {
         tenant: tenant.to_owned(),
@@ -56,10 +58,15 @@ fn shadow_results(tenant: &str, report: ShadowReport) -> Judgement {
         entries: report.entries as u64,
         probation: report.probation.map(|(model_id, score)| ProbationScore {
             model_id,
-            reads: score.reads,
-            hits: score.hits,
-            previous_hits: score.previous_hits,
+            reads: score.reads.count,
+            hits: score.hits.count,
+            previous_hits: score.previous_hits.count,
+            cost_us: score.reads.cost_us,
+            saved_us: score.hits.cost_us,
+            previous_saved_us: score.previous_hits.cost_us,
+            rms_cost_us: (score.squared_costs / score.reads.count.max(1) as f64).sqrt(),
         }),
+        objective: report.objective.name().to_owned(),
     }
 }
 

@@ -1,8 +1,8 @@
-//! The reports of `predis trainer` on A/B tests of eviction models. Every node holds them in memory, so that any can return them.
+//! The reports of `predis trainer` on its searches and A/B tests. Every node holds them in memory, so that any can return them.
 //!
 //! The trainer sends a node whatever it lacks, so a node that restarts has them again within seconds (ADR 47).
 
-use predis_proto::admin::{ExperimentReport, ReportVersion};
+use predis_proto::admin::{ExperimentReport, ReportVersion, SearchReport};
 use prost::Message;
 use std::collections::BTreeMap;
 use tonic::Status;
@@ -10,9 +10,22 @@ use tonic::Status;
 /// The maximum size of an encoded report. The reports on all models of a cluster then fit into one gRPC message.
 const MAX_REPORT_BYTES: usize = 15 * 1024;
 
-/// The latest report on each model, by the model's id.
 #[derive(Default)]
-pub(super) struct Reports(BTreeMap<String, ExperimentReport>);
+pub(super) struct Reports {
+    /// The latest report on each model, by the model's id.
+    experiments: BTreeMap<String, ExperimentReport>,
+    /// The latest search of each tenant, by the tenant's name.
+    searches: BTreeMap<String, SearchReport>,
+}
+
+fn ensure_small(field: &str, reports: &[impl Message]) -> Result<(), Status> {
+    match reports.iter().map(Message::encoded_len).find(|size| *size > MAX_REPORT_BYTES) {
+        Some(size) => Err(Status::invalid_argument(format!(
+            "{field}: each must be at most {MAX_REPORT_BYTES} bytes, got {size}"
+        ))),
+        None => Ok(()),
+    }
+}
 
 impl Reports {
     /// Stores the reports on models that exist. If one report is too large, none is stored.
@@ -21,19 +34,32 @@ impl Reports {
         reports: Vec<ExperimentReport>,
         model_exists: impl Fn(&str) -> bool,
     ) -> Result<(), Status> {
-        if let Some(size) = reports.iter().map(Message::encoded_len).find(|size| *size > MAX_REPORT_BYTES) {
-            return Err(Status::invalid_argument(format!(
-                "reports: each must be at most {MAX_REPORT_BYTES} bytes, got {size}"
-            )));
-        }
-        self.0.extend(reports.into_iter().map(|report| (report.model_id.clone(), report)));
+        ensure_small("reports", &reports)?;
+        self.experiments.extend(reports.into_iter().map(|report| (report.model_id.clone(), report)));
         self.retain(model_exists);
         Ok(())
     }
 
+    /// Stores the searches of tenants that exist. If one is too large, none is stored.
+    pub(super) fn store_searches(
+        &mut self,
+        searches: Vec<SearchReport>,
+        tenant_exists: impl Fn(&str) -> bool,
+    ) -> Result<(), Status> {
+        ensure_small("searches", &searches)?;
+        self.searches.extend(searches.into_iter().map(|search| (search.tenant.clone(), search)));
+        self.searches.retain(|tenant, _| tenant_exists(tenant));
+        Ok(())
+    }
+
+    /// Returns the latest search of each tenant that exists.
+    pub(super) fn searches(&self, tenant_exists: impl Fn(&str) -> bool) -> Vec<SearchReport> {
+        self.searches.values().filter(|search| tenant_exists(&search.tenant)).cloned().collect()
+    }
+
     /// Drops the reports on models that are no longer in the cluster metadata.
     pub(super) fn retain(&mut self, model_exists: impl Fn(&str) -> bool) {
-        self.0.retain(|id, _| model_exists(id));
+        self.experiments.retain(|id, _| model_exists(id));
     }
 
     pub(super) fn versions(&self) -> Vec<ReportVersion> {
@@ -41,7 +67,7 @@ impl Reports {
             model_id: report.model_id.clone(),
             updated_at_ms: report.updated_at_ms,
         };
-        self.0.values().map(version).collect()
+        self.experiments.values().map(version).collect()
     }
 
     /// Returns the A/B test reports that are new or changed, compared with the versions in `known`.
@@ -50,7 +76,7 @@ impl Reports {
             known.iter().map(|version| (version.model_id.as_str(), version.updated_at_ms)).collect();
         let has_changed =
             |report: &&ExperimentReport| known.get(report.model_id.as_str()) != Some(&report.updated_at_ms);
-        self.0.values().filter(has_changed).cloned().collect()
+        self.experiments.values().filter(has_changed).cloned().collect()
     }
 }
 

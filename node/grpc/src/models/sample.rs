@@ -3,8 +3,12 @@
 use super::MODEL_SETTINGS_VERSION;
 use crate::tenants;
 use predis_cluster::Running;
-use predis_meta::ClusterState;
-use predis_model::sample::{Recorder, Sample, deed_number};
+use predis_meta::{ClusterState, MISS_COST_VERSION};
+use predis_model::{
+    comparison::Objective,
+    sample::{Sample, deed_number},
+    shadows::Shadows,
+};
 use predis_policy::Model;
 use predis_proto::admin::{ModelSettings, SampledTraffic, TrafficSampleReply, TrafficSampleRequest};
 use predis_settings::{ANY_SIGNER, MODEL_SIGNERS};
@@ -17,11 +21,12 @@ pub(super) fn reply(
 ) -> Result<TrafficSampleReply, Status> {
     let tenant = tenants::find(state, &request.tenant)?.id;
     // This closure runs under the lock of the simulated (shadow) caches, so it only copies the sample. Encoding comes later.
-    let copy = |recorder: &Recorder| {
-        (recorder.summary(), if request.summary_only { None } else { recorder.to_sample() })
+    let copy = |shadows: &Shadows| {
+        let sample = if request.summary_only { None } else { shadows.sample().to_sample() };
+        (shadows.sample().summary(), sample, shadows.objective())
     };
-    let (summary, sample) =
-        running.serving.engine.memory.read_traffic_sample(tenant, copy).unwrap_or_default();
+    let (summary, sample, objective) =
+        running.serving.engine.memory.read_shadows(tenant, copy).unwrap_or_default();
     let signers = MODEL_SIGNERS.stored(state).filter(|signers| *signers != ANY_SIGNER);
     Ok(TrafficSampleReply {
         accesses: summary.accesses,
@@ -34,6 +39,7 @@ pub(super) fn reply(
             .flat_map(|list| list.split(','))
             .map(|key| key.trim().to_owned())
             .collect(),
+        weighs_costs: objective == Objective::OriginTime && state.metadata_version() >= MISS_COST_VERSION,
         traffic: sample.as_ref().map(encode),
     })
 }
@@ -47,11 +53,13 @@ fn encode(sample: &Sample) -> SampledTraffic {
             weight: settings.weight,
             fade_percent: settings.fade_percent.into(),
             is_frozen: settings.is_frozen,
+            cost_exponent_percent: settings.cost_exponent_percent.into(),
         }),
         key_hashes: accesses().map(|access| access.hash).collect(),
         kinds: accesses().map(|access| deed_number(access.deed)).collect(),
         sizes_bytes: accesses().map(|access| access.cost).collect(),
         times_s: accesses().map(|access| access.at_s).collect(),
         ttls_s: accesses().map(|access| access.ttl_s.into()).collect(),
+        miss_costs: accesses().map(|access| access.miss_cost.level()).collect(),
     }
 }

@@ -96,6 +96,7 @@ pub(super) struct Learner {
     is_fixed: bool,
     /// The share of the counts that is left after an epoch.
     retention: f32,
+    cost_exponent_percent: u8,
 }
 
 impl Default for Learner {
@@ -111,6 +112,7 @@ impl Default for Learner {
             max_watched: MAX_WATCHED,
             is_fixed: false,
             retention: Settings::DEFAULT.retention(),
+            cost_exponent_percent: 0,
         }
     }
 }
@@ -145,6 +147,7 @@ impl Learner {
             max_hash: self.max_hash,
             is_fixed: is_fixed || settings.is_frozen,
             retention: settings.retention(),
+            cost_exponent_percent: settings.cost_exponent_percent,
             ..Learner::default()
         };
     }
@@ -155,6 +158,11 @@ impl Learner {
             self.before_shift.iter_mut().for_each(|before| before.model = model.clone());
             self.current.model = model;
         }
+    }
+
+    /// Returns the [`Settings::cost_exponent_percent`] of the model that it began with.
+    pub(super) fn cost_exponent_percent(&self) -> u8 {
+        self.cost_exponent_percent
     }
 
     /// Returns the highest hash that is watched.
@@ -310,6 +318,7 @@ impl Learner {
             weight: (all.weight() as u32).clamp(*Settings::WEIGHTS.start(), *Settings::WEIGHTS.end()),
             fade_percent: fade_percent.max(*Settings::FADE_PERCENTS.start()),
             is_frozen: false,
+            cost_exponent_percent: self.cost_exponent_percent,
         };
         Some(Model::of([(&all, entries, 1.0)].into_iter())?.with_settings(settings))
     }

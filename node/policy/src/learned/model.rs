@@ -29,11 +29,15 @@ pub struct Settings {
     pub fade_percent: u8,
     /// Whether the table alone decides. The cache then never adapts, not even after a change in the workload.
     pub is_frozen: bool,
+    /// The power, in percent, to which a key's miss cost is raised before it multiplies the key's expected hits. With 0 the model
+    /// maximizes hits, and with 100 it minimizes origin time. It is within [`Settings::COST_EXPONENT_PERCENTS`].
+    pub cost_exponent_percent: u8,
 }
 
 impl Settings {
     /// The settings of a model that names none.
-    pub const DEFAULT: Settings = Settings { weight: 5_000, fade_percent: 5, is_frozen: false };
+    pub const DEFAULT: Settings =
+        Settings { weight: 5_000, fade_percent: 5, is_frozen: false, cost_exponent_percent: 0 };
 
     /// The valid weights.
     pub const WEIGHTS: RangeInclusive<u32> = 1..=100_000_000;
@@ -41,9 +45,14 @@ impl Settings {
     /// The valid values of [`Settings::fade_percent`].
     pub const FADE_PERCENTS: RangeInclusive<u8> = 1..=90;
 
+    /// The valid values of [`Settings::cost_exponent_percent`].
+    pub const COST_EXPONENT_PERCENTS: RangeInclusive<u8> = 0..=200;
+
     /// Returns true if all values are within their ranges.
     pub fn is_valid(self) -> bool {
-        Settings::WEIGHTS.contains(&self.weight) && Settings::FADE_PERCENTS.contains(&self.fade_percent)
+        Settings::WEIGHTS.contains(&self.weight)
+            && Settings::FADE_PERCENTS.contains(&self.fade_percent)
+            && Settings::COST_EXPONENT_PERCENTS.contains(&self.cost_exponent_percent)
     }
 
     /// Returns the fraction of the statistics that is left after an epoch.

@@ -27,6 +27,7 @@ mod tests {
     use crate::evictor::{Entries, Eviction, Evictor, Shown};
     use crate::kind::PolicyKind;
     use crate::learned::model::ENTRIES;
+    use crate::miss_cost::MissCost;
     use crate::policy::Key;
     use crate::pool::Pool;
     use crate::rank::Rank;
@@ -101,7 +102,7 @@ mod tests {
         for key in trace {
             let hash = mix64(*key);
             let rank = if let Some(rank) = table.0.get(&hash) {
-                evictor.hit(&pool, (hash, &|| 1), *rank, 0)
+                evictor.hit(&pool, (hash, &|| 1), *rank, MissCost::UNKNOWN, 0)
             } else {
                 while pool.over_with(1) {
                     let (_, class) = pool.victim().expect("a full cache has a victim");
@@ -110,7 +111,7 @@ mod tests {
                     }
                     pool.publish(0, &mut evictor);
                 }
-                evictor.insert(&pool, Key { hash, cost: 1, expire_at_ms: None }, 0)
+                evictor.insert(&pool, Key { hash, cost: 1, expire_at_ms: None }, MissCost::UNKNOWN, 0)
             };
             table.0.insert(hash, rank);
             pool.publish(0, &mut evictor);

@@ -12,6 +12,7 @@ use std::ops::Range;
 use super::hints::{Hint, Hints};
 use super::split::ARMS;
 use crate::evictor::{Entries, Shown};
+use crate::miss_cost::MissCost;
 use crate::rank::Rank;
 
 /// So many are looked at for each that goes.
@@ -29,25 +30,21 @@ pub(crate) struct Candidate {
     pub(crate) rank: Rank,
     pub(crate) hash: u64,
     pub(crate) cost: u64,
+    pub(crate) miss_cost: MissCost,
     pub(crate) hint: Option<Hint>,
 }
 
 impl Candidate {
     #[inline(always)]
     fn place(&self, places: &impl Places) -> u64 {
-        place(places, self.hint, self.rank, self.cost)
+        self.hint.map_or_else(|| places.place(self.rank, self.cost, || self.miss_cost), Hint::place)
     }
-}
-
-/// Where an entry stands: by its hint, if it has one.
-#[inline(always)]
-fn place(places: &impl Places, hint: Option<Hint>, rank: Rank, cost: u64) -> u64 {
-    hint.map_or_else(|| places.place(rank, cost), Hint::place)
 }
 
 /// A place in the order of who goes first; the lowest does.
 pub(crate) trait Places {
-    fn place(&self, rank: Rank, cost: u64) -> u64;
+    /// `miss_cost` is called only if it counts, because reading it may cause a cache miss.
+    fn place(&self, rank: Rank, cost: u64, miss_cost: impl FnOnce() -> MissCost) -> u64;
 }
 
 /// How many of so many that were looked at are remembered.
@@ -81,7 +78,8 @@ impl Look {
         let mut looked: [Vec<_>; ARMS] = [Vec::with_capacity(some.size_hint().0), Vec::new()];
         for (rank, shown) in some {
             let hint = self.hints.of(|| shown.hash(), rank);
-            let place = place(places, hint, rank, shown.cost());
+            let place =
+                hint.map_or_else(|| places.place(rank, shown.cost(), || shown.miss_cost()), Hint::place);
             looked[rank.class().min(ARMS - 1)].push((place, (rank, shown)));
         }
         self.from = next.unwrap_or_default();
@@ -91,7 +89,8 @@ impl Look {
             shorten(&mut looked, wanted(self.seen));
             lowest.extend(looked.into_iter().map(|(place, (rank, shown))| {
                 let hash = shown.hash();
-                (place, Candidate { rank, hash, cost: shown.cost(), hint: self.hints.of(|| hash, rank) })
+                let hint = self.hints.of(|| hash, rank);
+                (place, Candidate { rank, hash, cost: shown.cost(), miss_cost: shown.miss_cost(), hint })
             }));
             shorten(lowest, wanted(self.seen));
         }

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::Pool;
 use crate::learned::{Learning, Lesson, Model};
+use crate::miss_cost::MissCost;
 use crate::rank::Rank;
 use crate::seen::{Deed, Sample, Seen};
 
@@ -32,6 +33,37 @@ impl Pool {
     /// Whether its entries are copies for other primaries.
     pub(crate) fn is_of_copies(&self) -> bool {
         self.is_of_copies
+    }
+
+    /// Starts measuring the cost of a miss. A replica's misses are not measured, because the write goes to the primary.
+    #[inline]
+    pub fn time_miss(&self, hash: u64, now_us: u64) {
+        if !self.is_of_copies {
+            self.meter.note_miss(hash, now_us);
+        }
+    }
+
+    /// Counts the miss cost of a new key towards the typical cost.
+    #[inline]
+    pub(crate) fn note_miss_cost(&self, cost: MissCost) {
+        if cost.is_known()
+            && let Some(learning) = &self.learning
+        {
+            learning.note_miss_cost(cost);
+        }
+    }
+
+    /// Records that an existing key has been given a miss cost.
+    pub fn note_stated_cost(&self, hash: u64, cost: MissCost) {
+        self.note_miss_cost(cost);
+        if self.sample.has(hash) && !self.is_of_copies {
+            self.sample.see(Seen::new(hash, Deed::CostStated, 0, None).with_miss_cost(cost));
+        }
+    }
+
+    /// Makes models evict as if all misses cost the same, or lets them weigh keys by their costs again.
+    pub fn ignore_costs(&self, ignores_costs: bool) {
+        self.learning.iter().for_each(|learning| learning.ignore_costs(ignores_costs));
     }
 
     /// The key with this hash was asked for, and is not there.

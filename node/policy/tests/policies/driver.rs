@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use predis_policy::{Entries, Eviction, Evictor, Key, PolicyKind, Pool, Rank, Shown};
+use predis_policy::{Entries, Eviction, Evictor, Key, MissCost, PolicyKind, Pool, Rank, Shown};
 use predis_types::mix64;
 
 /// How many entries a walk shows at a time: few, so that much happens in between.
@@ -67,9 +67,11 @@ impl Partition {
         let rank = match self.table.0.get(&hash) {
             Some(held) => {
                 let cost = held.cost;
-                self.evictor.hit(pool, (hash, &|| cost), held.rank, tick)
+                self.evictor.hit(pool, (hash, &|| cost), held.rank, MissCost::UNKNOWN, tick)
             }
-            None => self.evictor.insert(pool, Key { hash, cost, expire_at_ms: None }, tick),
+            None => {
+                self.evictor.insert(pool, Key { hash, cost, expire_at_ms: None }, MissCost::UNKNOWN, tick)
+            }
         };
         self.table.0.entry(hash).or_insert(Held { key, rank, cost }).rank = rank;
     }

@@ -181,6 +181,9 @@ pub(crate) async fn forward(connection: &mut Connection, command: OwnedCommand) 
         Ok(upstream) => Outcome::Forwarded(with_trace(connection.trace, upstream.call(&command.args)).await),
         Err(error) => Outcome::Rejected(error),
     };
+    if let Outcome::Forwarded(reply) = &outcome {
+        connection.server.report_shared_misses(connection.session.tenant(), &command, reply);
+    }
     reply_all(connection, vec![Finished { command, outcome, partition: None, nanos: None }]).await
 }
 

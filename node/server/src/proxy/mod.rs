@@ -12,6 +12,7 @@ mod disconnect;
 mod failover;
 mod forward;
 mod local_reads;
+mod shared_misses;
 mod upstream;
 
 pub(crate) use disconnect::disconnect_on_failover_error;

@@ -9,6 +9,7 @@ use crate::record::Form;
 
 fn add(arena: &mut Arena, key: u32, payload_bytes: usize, expire_at_ms: Option<u64>) -> Place {
     arena.add(&Parts {
+        miss_cost: Default::default(),
         rank: Rank::default(),
         key: &key.to_le_bytes(),
         payload: &vec![key as u8; payload_bytes],

@@ -131,7 +131,7 @@ impl Store<'_> {
             return 0;
         }
         let (grown, is_empty) = self.keyspace.apply_edit(&self.cx, key, kind, fields);
-        self.effects.record(&Effect::Edit { key: key.bytes, kind, fields }, None);
+        self.record(&Effect::Edit { key: key.bytes, kind, fields }, None);
         self.effects.record_work(grown.min(0).unsigned_abs() as usize);
         if is_empty {
             self.delete(key);

@@ -1,6 +1,6 @@
 //! A large collection. It grows and shrinks in small steps. Does not know whose it is.
 
-use predis_policy::Rank;
+use predis_policy::{MissCost, Rank};
 use predis_types::packed::Field;
 
 use super::leaf::Leaf;
@@ -107,7 +107,7 @@ fn put_hashed(data: &mut Data, scores: Option<&mut Tree>, (name, value): Field<'
     }
     let old_bytes = old.map(<[u8]>::len);
     let add = |data: &mut Data, value| {
-        data.add(Rank::default(), name, Content::string(value, None), None, Form::STRING)
+        data.add(Rank::default(), name, Content::string(value, None), None, Form::STRING, MissCost::UNKNOWN)
     };
     match (found, value) {
         (Some(at), Some(value)) => {

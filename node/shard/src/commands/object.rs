@@ -1,8 +1,8 @@
-//! OBJECT ENCODING, REFCOUNT, IDLETIME, FREQ; MEMORY USAGE; PREDIS.HINT.
+//! OBJECT ENCODING, REFCOUNT, IDLETIME, FREQ; MEMORY USAGE; PREDIS.HINT and PREDIS.COST.
 //!
 //! Looking at a key this way is not a use of it.
 
-use predis_policy::{Hint, Unheeded};
+use predis_policy::{Hint, MissCost, Unheeded};
 use predis_resp::{Reply, parse_integer};
 
 use super::integer;
@@ -22,6 +22,9 @@ pub(crate) const TICKS_PER_SECOND: u64 = 1_000_000;
 /// For how many seconds a hint holds when nothing is said, and at most.
 const HINT_SECONDS: i64 = 300;
 const MAX_HINT_SECONDS: i64 = 86_400;
+
+/// The highest miss cost that an application may state: one hour.
+const MAX_COST_MS: f64 = 3_600_000.0;
 
 /// What Redis would call the representation of this entry's value.
 fn encoding_of(entry: &Entry<'_>) -> &'static str {
@@ -78,13 +81,38 @@ pub(crate) fn memory_usage(store: &mut Store<'_>, request: &Request<'_>) -> Resu
     Ok(Reply::Integer(i64::try_from(bytes).unwrap_or(i64::MAX)))
 }
 
-/// `PREDIS.HINT key KEEP|DROP|SOON [seconds]`: answers what was made of it.
+/// `PREDIS.COST key`: replies with the key's miss cost in milliseconds, or with nil if it has none.
+pub(crate) fn miss_cost(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let cost = store.lookup(request.key()).map(|at| store.entry(at).miss_cost());
+    let known = cost.filter(|cost| cost.is_known());
+    Ok(known.map_or(Reply::Null, |cost| Reply::Double(cost.micros() as f64 / 1e3)))
+}
+
+/// `PREDIS.HINT key COST milliseconds`
+fn state_cost(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let [milliseconds] = request.args[3..] else { return Err(CommandError::Syntax) };
+    let milliseconds = str::from_utf8(milliseconds).ok().and_then(|text| text.parse::<f64>().ok());
+    let Some(milliseconds) = milliseconds.filter(|number| (0.0..=MAX_COST_MS).contains(number)) else {
+        return Ok(Reply::error(format!(
+            "ERR the cost must be a number of milliseconds from 0 to {MAX_COST_MS}"
+        )));
+    };
+    let key = request.key();
+    let Some(at) = store.lookup(key) else { return Ok(Reply::text("missing")) };
+    store.set_miss_cost(key, at, MissCost::from_micros((milliseconds * 1e3) as u64));
+    Ok(Reply::text("stored"))
+}
+
+/// `PREDIS.HINT key KEEP|DROP|SOON [seconds]`, or with a cost. The reply says what became of the hint.
 pub(crate) fn hint(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    if request.args[2].eq_ignore_ascii_case(b"COST") {
+        return state_cost(store, request);
+    }
     let known =
         [("keep", Hint::Keep, "kept"), ("soon", Hint::Soon, "expected"), ("drop", Hint::Drop, "demoted")];
     let named = known.into_iter().find(|(name, ..)| name.as_bytes().eq_ignore_ascii_case(request.args[2]));
     let Some((_, hint, heeded)) = named else {
-        return Ok(Reply::error("ERR the hint must be KEEP, DROP or SOON"));
+        return Ok(Reply::error("ERR the hint must be KEEP, DROP, SOON or COST"));
     };
     let seconds = match request.args[3..] {
         [] => HINT_SECONDS,

@@ -38,10 +38,15 @@ pub(crate) fn mget(
     responder: &mut impl Responder,
 ) -> Result<(), CommandError> {
     responder.begin_array(request.args.len() - 1);
-    for key in store.prefetch(request.args[1..].iter().copied()) {
+    let keys = store.prefetch(request.args[1..].iter().copied());
+    let misses_before = store.keyspace.counters.misses;
+    for &key in &keys {
         store.read_with(key, |found| {
             responder.send_entry(found.map(|(_, entry)| entry).filter(|entry| entry.form().is_string()))
         });
+    }
+    if store.keyspace.counters.misses > misses_before + 1 {
+        store.note_batch(&keys);
     }
     Ok(())
 }

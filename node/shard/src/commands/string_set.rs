@@ -200,6 +200,7 @@ fn mset_keys<'a>(
 
 /// Sets each key to the argument that follows the key in the request.
 fn store_all(store: &mut Store<'_>, request: &Request<'_>, keys: Vec<Key<'_>>) {
+    store.note_batch(&keys);
     for (key, value_index) in keys.into_iter().zip((2..).step_by(2)) {
         set_or_expire(store, key, request.value(value_index), None);
     }
@@ -238,6 +239,7 @@ pub(crate) fn msetex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     if (options.nx || options.xx) && keys.iter().any(|key| options.forbids(store.lookup(*key))) {
         return Ok(Reply::Integer(0));
     }
+    store.note_batch(&keys);
     for (key, key_index) in keys.into_iter().zip(request.command.keys_of(request.args)) {
         let value = request.value(key_index + 1);
         if options.keep_ttl {

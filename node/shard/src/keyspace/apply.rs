@@ -4,7 +4,7 @@
 
 use super::{Found, Keyspace};
 use bytes::Bytes;
-use predis_policy::{Entries as _, Key, Rank};
+use predis_policy::{Entries as _, Key, MissCost, Rank};
 use predis_types::limits::MAX_BULK_BYTES;
 use predis_types::packed::Unpack;
 
@@ -191,6 +191,8 @@ impl Keyspace {
         self.recount(cx, self.data.arena.rank(at), before, at);
         let found = self.data.find(to.hash, to.bytes).inspect(|at| self.touch(cx, to.hash, *at));
         self.put(cx, (to.hash, to.bytes), found, (table, Form::of(kind)), expire_at_ms);
+        // A renaming is replicated as a fixed sequence of effects, which carries no miss cost.
+        self.measured = MissCost::UNKNOWN;
         self.changed(cx, to.hash, to.bytes);
     }
 
@@ -293,15 +295,27 @@ impl Keyspace {
         expire_at_ms: Option<u64>,
         form: Form,
     ) {
-        let at = self.data.add(Rank::default(), key, content, expire_at_ms, form);
+        let miss_cost = cx.pool.meter().note_creation(hash, key, cx.tick);
+        self.measured = miss_cost;
+        let at = self.data.add(Rank::default(), key, content, expire_at_ms, form, miss_cost);
         self.data.add_to_index(hash, at);
         self.databases.count(key, 1);
         let cost = self.data.cost_of(at);
         self.used += cost;
         self.expiring.change(None, expire_at_ms);
         self.databases.change_expiry(|| key, None, expire_at_ms);
-        let rank = self.evictor.insert(cx.pool, Key { hash, cost, expire_at_ms }, cx.tick);
+        let rank = self.evictor.insert(cx.pool, Key { hash, cost, expire_at_ms }, miss_cost, cx.tick);
         self.data.set_rank(at, rank);
+    }
+
+    /// Replaces the miss cost of an entry. Its record may move.
+    pub(crate) fn set_miss_cost(&mut self, cx: &Context<'_>, hash: u64, at: Place, miss_cost: MissCost) {
+        if !record::set_miss_cost(self.data.arena.bytes_mut(at), miss_cost) {
+            let moved_to = self.data.arena.add_changed(at, |parts| parts.miss_cost = miss_cost);
+            self.relocate(hash, at, moved_to);
+            self.data.arena.kill(at);
+        }
+        cx.pool.note_stated_cost(hash, miss_cost);
     }
 
     /// Puts another value into an entry that cost so much `before`: over the old one where it fits exactly.
@@ -316,18 +330,16 @@ impl Keyspace {
     ) {
         let entry = self.data.entry(at);
         let (rank, old_expiry, size_bytes) = (entry.rank(), entry.expire_at_ms(), entry.record_bytes());
+        let miss_cost = entry.miss_cost();
         let was_apart = self.data.arena.record(at).is_apart();
+        let inline = |payload| Parts { rank, key, payload, is_apart: false, form, expire_at_ms, miss_cost };
         let now_at = match content {
-            Content::Inline(payload)
-                if !was_apart
-                    && record::size_bytes(key.len(), payload.len(), expire_at_ms.is_some()) == size_bytes =>
-            {
-                let parts = Parts { rank, key, payload, is_apart: false, form, expire_at_ms };
-                self.data.arena.write_over(at, &parts);
+            Content::Inline(payload) if !was_apart && inline(payload).size_bytes() == size_bytes => {
+                self.data.arena.write_over(at, &inline(payload));
                 at
             }
             content => {
-                let now_at = self.data.add(rank, key, content, expire_at_ms, form);
+                let now_at = self.data.add(rank, key, content, expire_at_ms, form, miss_cost);
                 self.relocate(hash, at, now_at);
                 self.data.free_record(at);
                 now_at

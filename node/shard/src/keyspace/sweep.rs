@@ -83,11 +83,13 @@ impl Keyspace {
             if let Some(resident) = resident.filter(|_| compacts)
                 && let Some(address) = tier.relocate(resident)
             {
-                let Parts { rank, is_apart, form, expire_at_ms, .. } = self.data.arena.record(at).parts();
+                let Parts { rank, is_apart, form, expire_at_ms, miss_cost, .. } =
+                    self.data.arena.record(at).parts();
                 let payload = &Resident { address, ..resident }.payload();
-                self.data
-                    .arena
-                    .write_over(at, &Parts { rank, key: &key, payload, is_apart, form, expire_at_ms });
+                self.data.arena.write_over(
+                    at,
+                    &Parts { rank, key: &key, payload, is_apart, form, expire_at_ms, miss_cost },
+                );
             }
             let is_listed = resident.is_some_and(|resident| tier.is_listed(resident));
             met.push(Met { key, value_bytes, warmth, is_resident: resident.is_some(), is_listed });

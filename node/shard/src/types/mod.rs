@@ -28,8 +28,8 @@ pub(crate) use stream::{pin_ids, retry_after_ms, visited_entries};
 const TYPES: &[Type] =
     &[hash::TYPE, set::TYPE, list::TYPE, sorted_set::TYPE, stream::TYPE, field_expiry::TYPE];
 
-// A record has four bits for the number.
-const _: () = assert!(TYPES.len() < 16);
+// A record has four bits for its form, and strings take two of the values.
+const _: () = assert!(TYPES.len() <= 14);
 
 /// One type.
 struct Type {

@@ -271,6 +271,23 @@ catalog! {
     }
 
     "Learned eviction" {
+        ORIGIN_SPENT_SECONDS_TOTAL = Counter("predis_origin_spent_seconds_total", "seconds", ["tenant"])
+            "Time between misses and the writes that followed them, which applications spent at their origin.";
+        ORIGIN_SAVED_SECONDS_TOTAL = Counter("predis_origin_saved_seconds_total", "seconds", ["tenant"])
+            "Sum of the miss costs of the keys that reads have found. A key whose cost is unknown adds nothing.";
+        MEASURED_MISSES_TOTAL = Counter("predis_measured_misses_total", "reads", ["tenant"])
+            "Misses whose cost was measured, because their keys were written within 30 seconds.";
+        PATTERN_ORIGIN_SECONDS_TOTAL = Counter("predis_pattern_origin_seconds_total", "seconds", ["tenant", "pattern"])
+            "Origin time spent on the misses of a key pattern, for the ten patterns with the most. A pattern that \
+             drops out of the 64 that are tracked starts again at 0.";
+        PATTERN_MISSES_TOTAL = Counter("predis_pattern_misses_total", "reads", ["tenant", "pattern"])
+            "Measured misses of the same key patterns.";
+        OPTIMIZES_ORIGIN_TIME = Gauge("predis_optimizes_origin_time", "0 or 1", ["tenant"])
+            "Whether models and policies are compared by origin time, because miss costs differ between keys.";
+        SHADOW_BASELINE_SAVED_SECONDS_TOTAL =
+            Counter("predis_shadow_baseline_saved_seconds_total", "seconds", ["tenant", "policy"])
+            "Origin time that a simulated cache (lru or redis-lfu) would have saved with the tenant's memory. \
+             Compare it only with the policy actual, which counts the real hits on the same sample.";
         SHADOW_HIT_RATIO = Gauge("predis_shadow_hit_ratio", "ratio", ["tenant", "policy"])
             "Hit ratio that the tenant would have had under this policy, as estimated by a shadow cache.";
         SHADOW_GAIN_RATIO = Gauge("predis_shadow_gain_ratio", "ratio", ["tenant", "policy"])
@@ -307,7 +324,7 @@ catalog! {
              moved to other keys.";
         DRIFT_SCORE = Gauge("predis_drift_score", "none", ["tenant", "test"])
             "How far the traffic has moved from its baseline, by drift test: ages, sizes, stability, \
-             predictions or loss.";
+             predictions, loss or costs.";
         DRIFT_DETECTED_SCORE = Gauge("predis_drift_detected_score", "none", ["tenant", "test"])
             "The drift scores at the moment when drift was last detected. Absent before the first drift.";
         DRIFTS_TOTAL = Counter("predis_drifts_total", "events", ["tenant"])

@@ -4,7 +4,7 @@ use super::{ContinuedCounters, catalog, page::Page};
 use predis_cluster::Running;
 use predis_engine::ShadowReport;
 use predis_meta::ClusterState;
-use predis_model::{document::short, drift::Scores, shadows::Score};
+use predis_model::{comparison::Objective, document::short, drift::Scores, shadows::Score};
 
 /// Writes the metrics of the tenants that have eviction models or shadow caches, which simulate other eviction policies.
 pub(super) fn write(page: &mut Page, running: &Running, continued: &mut ContinuedCounters) {
@@ -26,6 +26,8 @@ pub(super) fn write(page: &mut Page, running: &Running, continued: &mut Continue
         reports.iter().map(|(name, report)| ([("tenant", *name)], value(report))).collect()
     };
     page.family(&catalog::POLICY_STANDS_IN, &by_tenant(|report| u64::from(report.fallback.is_some())));
+    let weighs_costs = by_tenant(|report| u64::from(report.objective == Objective::OriginTime));
+    page.family(&catalog::OPTIMIZES_ORIGIN_TIME, &weighs_costs);
     page.family(&catalog::SHADOW_ENTRIES, &by_tenant(|report| report.entries as u64));
     let lru_memory = reports
         .iter()
@@ -38,6 +40,7 @@ fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut C
     let mut dropped = Vec::new();
     let mut requests = Vec::new();
     let mut baselines = Vec::new();
+    let mut saved = Vec::new();
     let mut hits = Vec::new();
     let mut extra_hits = Vec::new();
     for (tenant, report) in reports {
@@ -66,6 +69,11 @@ fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut C
             let total = continued.next(metric, tenant, &[row.policy, row.memory], row.hits);
             baselines.push(([label, ("policy", row.policy), ("memory", row.memory)], total));
         }
+        for (policy, seconds) in report.baselines.hits.saved.rows() {
+            let total =
+                continued.next(&catalog::SHADOW_BASELINE_SAVED_SECONDS_TOTAL, tenant, &[policy], seconds);
+            saved.push(([label, ("policy", policy)], total));
+        }
     }
     page.family(&catalog::DRIFTS_TOTAL, &drifts);
     page.family(&catalog::SHADOW_DROPPED_TOTAL, &dropped);
@@ -73,6 +81,7 @@ fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut C
     page.family(&catalog::SHADOW_HITS_TOTAL, &hits);
     page.family(&catalog::SHADOW_EXTRA_HITS, &extra_hits);
     page.family(&catalog::SHADOW_BASELINE_HITS_TOTAL, &baselines);
+    page.family(&catalog::SHADOW_BASELINE_SAVED_SECONDS_TOTAL, &saved);
 }
 
 fn resets(page: &mut Page, running: &Running, state: &ClusterState, continued: &mut ContinuedCounters) {
@@ -144,6 +153,7 @@ fn drift(page: &mut Page, reports: &[(&str, ShadowReport)]) {
                 ("stability", scores.stability),
                 ("predictions", scores.predictions),
                 ("loss", scores.loss),
+                ("costs", scores.costs),
             ];
             tests.map(|(test, score)| ([("tenant", tenant), ("test", test)], score))
         });

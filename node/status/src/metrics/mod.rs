@@ -8,6 +8,7 @@ mod continued;
 mod device;
 mod learning;
 mod models;
+mod origin;
 mod page;
 #[cfg(test)]
 mod tests;
@@ -47,6 +48,7 @@ pub fn render(status: &Status) -> String {
         keys(&mut page, &running);
         learning::write(&mut page, &running, &mut lock(&status.continued_counters));
         models::write(&mut page, &running);
+        origin::write(&mut page, &running);
         device::write(&mut page, &running.serving, &running.server);
         buffers(&mut page, &running);
         clients(&mut page, &running);
@@ -241,6 +243,8 @@ fn keys(page: &mut Page, running: &Running) {
     page.family(&catalog::KEYSPACE_MISSES_TOTAL, &by_tenant(|stats| stats.counters.misses));
     page.family(&catalog::EXPIRED_KEYS_TOTAL, &by_tenant(|stats| stats.counters.expired));
     page.family(&catalog::EVICTED_KEYS_TOTAL, &by_tenant(|stats| stats.counters.evicted));
+    let saved = stats.iter().map(|stats| stats.counters.saved_us as f64 / 1e6);
+    page.family(&catalog::ORIGIN_SAVED_SECONDS_TOTAL, &Vec::from_iter(labels.iter().copied().zip(saved)));
     let connections: Vec<u64> = tenants
         .iter()
         .map(|(id, _)| serving.access.tenant(*id).map_or(0, |gate| gate.connections()))

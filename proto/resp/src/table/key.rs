@@ -55,7 +55,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .summary("Waits until a given number of replicas have acknowledged the connection's writes")
         .complexity("O(N), where N is the number of partitions that the connection wrote to")
         .flags(&[Flag::Noscript])
-        .categories(&[Category::Connection])
+        .categories(&[Category::Blocking, Category::Connection])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"]),
     CommandSpec::new(CommandId::Keys, 2, Group::Generic, "1.0.0")
         .syntax("pattern")
@@ -97,9 +97,16 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .key(2, &[KeyFlag::Ow, KeyFlag::Update])
         .retry(Retry::Ambiguous),
+    CommandSpec::new(CommandId::PredisCost, 2, Group::Generic, "0.2.0")
+        .syntax("key")
+        .summary("Returns the time in milliseconds that a miss of a key costs the application")
+        .complexity("O(1)")
+        .flags(&[Flag::Readonly, Flag::Fast])
+        .categories(&[Category::Keyspace])
+        .key(1, &[KeyFlag::Ro]),
     CommandSpec::new(CommandId::PredisHint, -3, Group::Generic, "0.1.0")
-        .syntax("key <KEEP | SOON | DROP> [seconds:integer]")
-        .summary("Advises the learned eviction policy to keep a key, to expect an access soon, or to evict it first")
+        .syntax("key <KEEP [seconds:integer] | SOON [seconds:integer] | DROP [seconds:integer] | COST milliseconds:double>")
+        .summary("Advises the learned eviction policy to keep a key or to evict it first, or states the cost of missing it")
         .complexity("O(log N), where N is the number of hints of the key's partition")
         .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Keyspace])

@@ -99,6 +99,22 @@ fn failing_disks_and_full_caches_wait_for_version_8() {
 }
 
 #[test]
+fn a_tenants_objective_waits_for_version_8() {
+    let mut state = decode_state(&read("v8/state.json")).unwrap();
+    let tenant = state.tenants().values().next().unwrap();
+    let objective = predis_meta::TenantObjective::Hits;
+    let settings = predis_meta::TenantSettings { objective, ..tenant.settings.clone() };
+    let action = Action::UpdateTenant { tenant: tenant.id, settings, expect: None };
+    let command = MetaCommand { at_ms: 1, actor: "cli".into(), action };
+    state.apply(state.applied_index() + 1, &command).unwrap();
+    for level in 4..8 {
+        assert_eq!(command.encode_at(level).unwrap_err().what, "a tenant's objective");
+        assert_eq!(state.encode_at(level).unwrap_err().what, "a tenant's objective");
+    }
+    assert_eq!(decode_state(&state.encode_at(8).unwrap()).unwrap().digest(), state.digest());
+}
+
+#[test]
 fn the_source_of_a_model_waits_for_version_8_and_outlives_the_document() {
     let id = "cd".repeat(32);
     let command = |action| MetaCommand { at_ms: 1, actor: "cli".into(), action };

@@ -93,6 +93,7 @@ pub(super) async fn create_missing(
             placement: tenant.placement.clone(),
             policy: tenant.policy.clone(),
             ack: tenant.ack.clone(),
+            objective: tenant.objective.clone().unwrap_or_default(),
             memory_bytes: tenant.memory_bytes.filter(|_| is_same_cluster),
             max_ops_per_second: tenant.max_ops_per_second,
             max_connections: tenant.max_connections,

@@ -2,8 +2,8 @@
 
 use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, ClusterState, Expect, InSyncChange, MetaCommand, Mode, NewMember,
-    NewTenant, NewToken, NewUser, PlacementChange, PlacementKind, TenantPlacement, TenantSettings, UserRole,
-    VERSION,
+    NewTenant, NewToken, NewUser, PlacementChange, PlacementKind, TenantObjective, TenantPlacement,
+    TenantSettings, UserRole, VERSION,
 };
 use predis_types::{ClusterId, Epoch, Incarnation, NodeId, PartitionCount, PartitionId, Replica, TenantId};
 use std::collections::BTreeMap;
@@ -43,6 +43,7 @@ pub fn tenant(id: u32, name: &str) -> NewTenant {
         memory_bytes: Some(1 << 20),
         max_ops_per_second: Some(5000),
         max_connections: Some(100),
+        objective: TenantObjective::OriginTime,
     };
     NewTenant { id: TenantId(id), name: name.into(), placement: TenantPlacement::Colocated, settings }
 }

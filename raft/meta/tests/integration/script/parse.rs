@@ -90,6 +90,7 @@ fn settings(words: &[&str]) -> TenantSettings {
         memory_bytes: option(words, "memory").map(number),
         max_ops_per_second: option(words, "ops").map(number),
         max_connections: option(words, "connections").map(number),
+        objective: number(option(words, "objective").unwrap_or("origin-time")),
     }
 }
 
