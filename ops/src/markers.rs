@@ -10,6 +10,8 @@ pub(crate) struct Marker {
     pub(crate) at: UnixSeconds,
     /// The end of a span. For one that has not ended, it is the present.
     pub(crate) until: Option<UnixSeconds>,
+    /// What the chart's legend calls events like this.
+    pub(crate) kind: &'static str,
     pub(crate) text: String,
     pub(crate) tone: Tone,
     /// The path of the console's page that has the details.

@@ -23,6 +23,8 @@ pub(crate) enum Scope {
     TenantAndPolicy,
     /// The subject is `TENANT/TEST`.
     TenantAndTest,
+    /// The subject is `TENANT/PATTERN`.
+    TenantAndPattern,
 }
 
 /// Who receives a metric. Vendors charge by the series, so detailed metrics are not exported.
@@ -69,6 +71,8 @@ metrics! {
     // The cluster
     /// Nodes that are up.
     NodesUp = "nodes_up", Cluster, Exported;
+    /// Members of the cluster that are down.
+    NodesDown = "nodes_down", Cluster, ConsoleOnly;
     /// Commands per second. A forwarded command counts once.
     Calls = "calls", Cluster, Exported;
     /// Error replies per second, without MOVED.
@@ -187,6 +191,8 @@ metrics! {
     // Learning and savings
     /// The hit ratio that a tenant would have had under a policy.
     TenantShadowHitRatio = "tenant_shadow_hit_ratio", TenantAndPolicy, ConsoleOnly;
+    /// A tenant's hit ratio minus the one that Redis's `allkeys-lfu` would have had.
+    TenantGainOverRedisLfu = "tenant_gain_over_redis_lfu", Tenant, ConsoleOnly;
     /// How far a tenant's traffic has moved from its baseline, by one test.
     DriftScore = "drift_score", TenantAndTest, ConsoleOnly;
     /// Hits per second that LRU would have missed with a multiple of the memory. It is negative if LRU would have hit more.
@@ -197,6 +203,28 @@ metrics! {
     HitsBeyondLfu = "hits_beyond_lfu", Cluster, Exported;
     /// The memory that LRU would need for the same hit ratio, including replicas.
     LruEquivalentBytes = "lru_equivalent_bytes", Cluster, Exported;
+    /// The part of `hits` that belongs to rollback drills, whose traffic is generated.
+    DrillHits = "drill_hits", Cluster, ConsoleOnly;
+    /// The part of `misses` that belongs to them.
+    DrillMisses = "drill_misses", Cluster, ConsoleOnly;
+    /// Their hits per second that LRU would have missed, which `hits_beyond_lru` leaves out.
+    DrillHitsBeyondLru = "drill_hits_beyond_lru", Cluster, ConsoleOnly;
+
+    // Origin time
+    /// Misses per second whose cost was measured.
+    MeasuredMisses = "measured_misses", Cluster, Exported;
+    /// Seconds per second that applications spent at their origin because of those misses.
+    OriginSpent = "origin_spent_s", Cluster, Exported;
+    /// Seconds of origin time per second that hits saved.
+    OriginSaved = "origin_saved_s", Cluster, Exported;
+    /// Seconds of origin time per second that LRU would not have saved.
+    OriginSavedBeyondLru = "origin_saved_beyond_lru_s", Cluster, Exported;
+    /// Seconds of origin time per second that Redis's `allkeys-lfu` would not have saved.
+    OriginSavedBeyondLfu = "origin_saved_beyond_lfu_s", Cluster, Exported;
+    /// The part of `origin_spent_s` that the misses of a key pattern caused.
+    PatternOriginSpent = "pattern_origin_spent_s", TenantAndPattern, ConsoleOnly;
+    /// The measured misses per second of a key pattern.
+    PatternMisses = "pattern_misses", TenantAndPattern, ConsoleOnly;
 
     // The `ops` process
     /// Open incidents.

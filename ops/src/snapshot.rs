@@ -2,6 +2,7 @@
 
 use crate::{latency::CommandHistograms, series::UnixSeconds};
 use predis_client::{AddressMap, AdminChannel, Metrics, Sample, Tls};
+use predis_learn::drill::is_drill_tenant;
 use predis_proto::admin::{
     self, cluster_client::ClusterClient, models_client::ModelsClient, rollouts_client::RolloutsClient,
 };
@@ -22,6 +23,8 @@ const SLOW_STATUS_S: f64 = 0.03;
 /// How to reach a cluster's admin API.
 #[derive(Default)]
 pub struct Cluster {
+    /// The name that the console shows for it, instead of the beginning of its id.
+    pub name: Option<String>,
     /// The gRPC address of one of its nodes.
     pub addr: String,
     /// The TLS settings, if the cluster uses TLS.
@@ -87,6 +90,11 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
+    /// Returns true if the tenant belongs to a rollback drill, so that its traffic is generated.
+    pub(crate) fn is_drill_tenant(&self, name: &str) -> bool {
+        self.status.tenants.iter().any(|tenant| tenant.name == name && is_drill_tenant(tenant))
+    }
+
     /// Queries a node. This works without a Raft majority; the parts that need one are then copied from `previous`.
     pub(crate) async fn take(
         channel: &AdminChannel,

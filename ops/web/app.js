@@ -12,6 +12,8 @@ import { loginForm } from "./pages/login.js";
 /** @import { Session } from "./lib/page.js" */
 /** @import { Summary } from "./pages/cluster.js" */
 
+const SHORT_CLUSTER_ID_LENGTH = 8;
+
 /**
  * @typedef {object} Section
  * @property {string} title
@@ -92,6 +94,20 @@ function sidebar(page, current) {
 }
 
 /**
+ * Names the cluster, so that nobody takes one console for another.
+ * @param {Page} page
+ */
+function clusterName(page) {
+  return page.live(
+    () => /** @type {Promise<Summary>} */ (page.get("/api/summary")),
+    ({ cluster: id, cluster_name: name }) => {
+      const shown = name ?? id.slice(0, SHORT_CLUSTER_ID_LENGTH);
+      return shown !== "" && h("span", { class: "cluster", title: id }, `Cluster ${shown}`);
+    },
+  );
+}
+
+/**
  * Returns the warnings that apply to every page.
  * @param {Page} page
  */
@@ -165,7 +181,7 @@ async function show({ keepsPosition }) {
   const main = h(
     "main",
     { id: "main", tabindex: -1, "aria-busy": "true" },
-    h("header", null, h("h1", null, title), section.hasRange && rangePicker(page.query, navigate)),
+    h("header", null, h("div", null, clusterName(page), h("h1", null, title)), section.hasRange && rangePicker(page.query, navigate)),
     offline,
     warnings(page),
     render(page),

@@ -140,6 +140,7 @@ def test_prices_are_entered_by_keyboard_validated_and_kept(lab, browser):
     submit(browser.locator("#price-redis_month"), "15")
     browser.get_by_text("Saved the prices.").wait_for()
     prices = {name: value for name, (_, value) in TYPED.items()}
+    prices["origin_hour"] = None
     assert saved_prices(ops) == prices
     assert ops.api.json("/api/savings")["currency"] == "USD"
     assert any("setup: 77 to 1000.5" in entry["subject"] for entry in ops.api.json("/api/audit")["entries"])
@@ -154,7 +155,8 @@ def test_the_figures_follow_from_the_prices_on_screen_in_print_and_as_csv(priced
     per_day = -rows["origin_reads"]["difference"] * MILLION_SECONDS_PER_DAY * 0.4 + 15 / 30.4 - 24 * 0.02
     assert figure(browser, "Net savings per year") == pytest.approx(365 * per_day, rel=0.1)
     assert figure(browser, "Payback") == pytest.approx(1000.5 / per_day, rel=0.1)
-    assert browser.locator(".plot .stroke").count() == 4
+    for title in ("Savings over time", "Way to payback", "Origin time of a read"):
+        assert browser.get_by_role("region", name=title).locator(".plot .stroke").count() == 2
     check_appearance(browser, "savings-priced")
     assert len(re.findall(rb"/Type /Page\b", browser.pdf())) == 1
     table = {line["Figure"]: line for line in download_csv(browser)}
@@ -162,6 +164,7 @@ def test_the_figures_follow_from_the_prices_on_screen_in_print_and_as_csv(priced
 
     submit(browser.locator("#price-node_hour"), "100")
     browser.locator('[data-stat="Payback"]').get_by_text("Never").wait_for()
+    assert figure(browser, "Net loss per year") < 0
     browser.get_by_label("Compare with").select_option("none")
     browser.get_by_role("columnheader", name="No cache").wait_for()
     browser.wait_for_url(lambda url: "baseline=none" in url)

@@ -59,6 +59,9 @@ struct ConsoleArgs {
     /// Address of the console. Beyond loopback it needs TLS and a login; if the cluster has no users, it is read-only.
     #[arg(long, value_name = "HOST:PORT", default_value_t = format!("127.0.0.1:{DEFAULT_PORT}"))]
     listen: String,
+    /// The name of the cluster in the console's header. By default, it is the beginning of the cluster's ID.
+    #[arg(long, value_name = "NAME", env = "PREDIS_CLUSTER_NAME")]
+    cluster_name: Option<String>,
     /// Allow the console to be opened at this host name, besides localhost and IP addresses. Repeat the flag, or
     /// separate names with commas. The console then counts as reachable beyond loopback.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
@@ -151,7 +154,9 @@ pub(crate) fn run(args: &OpsArgs) -> Result<(), Failure> {
     crate::allocator::purge_promptly();
     let options = args.console.options()?;
     let poll_interval = args.every.max(MIN_POLL_INTERVAL);
-    let ops = Ops::open(args.cluster.watched()?, config(args.config.as_deref())?, &args.state, poll_interval)
+    let mut cluster = args.cluster.watched()?;
+    cluster.name = args.console.cluster_name.clone().filter(|name| !name.is_empty());
+    let ops = Ops::open(cluster, config(args.config.as_deref())?, &args.state, poll_interval)
         .map_err(Failure::usage)?;
     predis_cli_common::runtime::block_on(async {
         let mut signals = Signals::install()?;

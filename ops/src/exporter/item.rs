@@ -51,7 +51,9 @@ impl DataPoint {
             Scope::Policy => "policy",
             Scope::Tier => "tier",
             Scope::Direction => "direction",
-            Scope::TenantAndPolicy | Scope::TenantAndTest | Scope::Multiple => "subject",
+            Scope::TenantAndPolicy | Scope::TenantAndTest | Scope::TenantAndPattern | Scope::Multiple => {
+                "subject"
+            }
         };
         with_tags(common, [(name, self.series.subject.as_str())])
     }

@@ -201,7 +201,7 @@ impl Cause {
             Cause::MemoryFull => Description {
                 title: "Memory full",
                 meaning: "A tenant has reached its memory limit, and evicts keys or rejects writes far more often \
-                    than usual. Its data has grown, its traffic has moved to other keys, or its limit was lowered.",
+                    than usual. Its data has grown, or its limit was lowered.",
                 advice: "Raise the tenant's budget with `predis ctl tenants update`, or add nodes if the nodes \
                     themselves are full. The Keys page shows the biggest keys.",
                 charts: &[Metric::TenantEvictions, Metric::HitRatio],

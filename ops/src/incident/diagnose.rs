@@ -3,6 +3,7 @@
 use super::{
     cause::{Cause, Diagnosis},
     planned::are_partitions_moving,
+    symptoms::Symptoms,
     window::Window,
 };
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
 };
 use predis_client::Metrics;
 use predis_proto::admin::{Model, ModelStatus, RolloutPhase};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// A model is suspected for this long after its promotion.
 pub(super) const NEW_MODEL_S: f64 = 600.0;
@@ -19,15 +20,24 @@ pub(super) const NEW_MODEL_S: f64 = 600.0;
 /// Evictions or expirations explain missing keys if their rates in the last polls add up to this.
 const MIN_REMOVALS: f64 = 50.0;
 
-/// The rates that tell causes apart, for one poll or summed over several.
-#[derive(Clone, Copy, Debug, Default)]
+/// A tenant that usually evicts at least this many keys per second is a cache that is always full.
+const FULL_CACHE_EVICTIONS: f64 = 1.0;
+
+/// A tenant has lost memory if it uses less than this share of what it used a few polls ago.
+const SHRUNK_SHARE: f64 = 0.95;
+
+/// The figures of one poll that tell causes apart.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Rates {
     errors: f64,
     cluster_errors: f64,
     flushes: f64,
     evictions: f64,
     expirations: f64,
+    misses: f64,
     hits_beyond_lru: f64,
+    /// The memory of each tenant's keys.
+    tenant_bytes: BTreeMap<String, f64>,
 }
 
 /// The rates of the last polls.
@@ -44,12 +54,22 @@ impl RecentRates {
             flushes: rate(Metric::Flushes),
             evictions: rate(Metric::Evictions),
             expirations: rate(Metric::Expirations),
-            hits_beyond_lru: rate(Metric::HitsBeyondLru),
+            misses: rate(Metric::Misses),
+            hits_beyond_lru: rate(Metric::HitsBeyondLru) + rate(Metric::DrillHitsBeyondLru),
+            tenant_bytes: signals
+                .of_metric(Metric::TenantMemoryBytes)
+                .map(|(tenant, bytes)| (tenant.to_owned(), bytes))
+                .collect(),
         });
     }
 
     fn sum(&self, rate: impl Fn(&Rates) -> f64) -> f64 {
         self.0.iter().map(rate).sum()
+    }
+
+    fn has_shrunk(&self, tenant: &str) -> bool {
+        let mut bytes = self.0.iter().filter_map(|rates| rates.tenant_bytes.get(tenant));
+        bytes.next().is_some_and(|latest| bytes.any(|earlier| *latest < SHRUNK_SHARE * earlier))
     }
 }
 
@@ -63,6 +83,7 @@ pub(super) struct Evidence<'a> {
     pub(super) outage: Option<Diagnosis>,
     /// A node that has been stopped cleanly, and is still within its grace period.
     pub(super) stopped_node: Option<&'a str>,
+    pub(super) symptoms: &'a Symptoms,
     pub(super) rates: &'a RecentRates,
     pub(super) snapshot: &'a Snapshot,
 }
@@ -78,6 +99,9 @@ impl Evidence<'_> {
             Metric::QuotaRefusals => Cause::Quota.of_cluster(),
             Metric::Connections => first(&[Self::outage], Cause::ConnectionFlood),
             Metric::AnswerMs => first(&[Self::rollout, Self::slow_node], Cause::SlowNode),
+            Metric::TenantEvictions if self.do_misses_explain_evictions(&self.series.subject) => {
+                first(&[Self::outage, Self::rollout, Self::burst, Self::model], Cause::NewKeys)
+            }
             Metric::TenantEvictions | Metric::OomErrors => {
                 first(&[Self::outage, Self::rollout, Self::memory_full], Cause::MemoryFull)
             }
@@ -126,6 +150,14 @@ impl Evidence<'_> {
         2.0 * self.rates.sum(|rates| rates.cluster_errors) > self.rates.sum(|rates| rates.errors)
     }
 
+    /// Returns true if a cache that was full all along, and has as much memory as before, evicts more because more reads miss.
+    fn do_misses_explain_evictions(&self, tenant: &str) -> bool {
+        let usual = self.symptoms.baseline(&Metric::TenantEvictions.of(tenant));
+        usual.is_some_and(|usual| usual >= FULL_CACHE_EVICTIONS)
+            && !self.rates.has_shrunk(tenant)
+            && 2.0 * self.rates.sum(|rates| rates.misses) > self.rates.sum(|rates| rates.evictions)
+    }
+
     fn outage(&self) -> Option<Diagnosis> {
         self.outage.clone()
     }
@@ -162,7 +194,8 @@ impl Evidence<'_> {
     }
 
     fn memory_full(&self) -> Option<Diagnosis> {
-        self.shown_by(Metric::TenantEvictions, Cause::MemoryFull).or_else(|| {
+        let evicting = self.shown_by(Metric::TenantEvictions, Cause::MemoryFull);
+        evicting.filter(|diagnosis| !self.do_misses_explain_evictions(&diagnosis.subject)).or_else(|| {
             self.shown_by(Metric::OomErrors, Cause::MemoryFull)?;
             Some(Cause::MemoryFull.of(fullest_tenant(self.snapshot)))
         })

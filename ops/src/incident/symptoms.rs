@@ -280,6 +280,11 @@ impl Symptoms {
         self.watched.insert(series.clone(), watched);
     }
 
+    /// Returns the usual value of a series, if that is known.
+    pub(super) fn baseline(&self, series: &SeriesId) -> Option<f64> {
+        self.watched.get(series)?.baseline()
+    }
+
     /// Returns the series that were bad in at least two polls of the window. With `includes_suspects`, series whose detectors
     /// are still in training count too.
     pub(super) fn anomalous(&self, includes_suspects: bool) -> Vec<&SeriesId> {

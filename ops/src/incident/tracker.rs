@@ -199,6 +199,7 @@ impl Incidents {
             anomalous: self.symptoms.anomalous(is_hit_ratio(onset.series.metric)),
             outage: outages.map(Incident::diagnosis).min(),
             stopped_node: stopped_node.map(|node| node.name.as_str()),
+            symptoms: &self.symptoms,
             rates: &self.rates,
             snapshot,
         };
@@ -341,6 +342,7 @@ impl Incidents {
                 source: Source::Incident,
                 at: incident.began,
                 until: Some(until),
+                kind: "Incident",
                 text: incident.title(),
                 tone: Tone::Bad,
                 link: Some(incident.id.path()),

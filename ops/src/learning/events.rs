@@ -251,6 +251,7 @@ impl Event {
             source: Source::Learning,
             at: self.at,
             until,
+            kind: if matches!(self.kind, Kind::Drift { .. }) { "Drift" } else { "Fallback" },
             text,
             tone: Tone::Warn,
             link: Some(format!("/learning?{query}")),

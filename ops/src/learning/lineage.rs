@@ -5,7 +5,7 @@ use crate::{
     series::UnixSeconds,
     store::{Store, Table},
 };
-use predis_learn::evidence::{Evidence, Figures, Origin, is_under_test};
+use predis_learn::evidence::{Evidence, Figures, Origin, Probation, is_under_test};
 use predis_model::document::short;
 use predis_proto::admin::{self, ExperimentReport, ModelStatus, ReportVersion};
 use serde::{Deserialize, Serialize};
@@ -104,12 +104,14 @@ impl Model {
 
     pub(super) fn marker(&self, change: &Change) -> Option<Marker> {
         let id = short(&self.id);
-        let (what, tone) = match change.stage {
-            Stage::Added => (format!("Model {id} became a candidate"), Tone::Info),
-            Stage::Trial => (format!("Experiment with model {id} began on real keys"), Tone::Info),
-            Stage::Promoted => (format!("Model {id} was promoted"), Tone::Good),
-            Stage::Rejected => (format!("Model {id} was rejected"), Tone::Info),
-            Stage::RolledBack => (format!("Model {id} was rolled back"), Tone::Bad),
+        let (kind, what, tone) = match change.stage {
+            Stage::Added => ("Candidate", format!("Model {id} became a candidate"), Tone::Info),
+            Stage::Trial => {
+                ("Experiment", format!("Experiment with model {id} began on real keys"), Tone::Info)
+            }
+            Stage::Promoted => ("Promotion", format!("Model {id} was promoted"), Tone::Good),
+            Stage::Rejected => ("Rejection", format!("Model {id} was rejected"), Tone::Info),
+            Stage::RolledBack => ("Rollback", format!("Model {id} was rolled back"), Tone::Bad),
             // These coincide with another model's promotion or rollback.
             Stage::Retired | Stage::Restored => return None,
         };
@@ -117,6 +119,7 @@ impl Model {
             source: Source::Learning,
             at: change.at_ms as f64 / 1000.0,
             until: None,
+            kind,
             text: if change.reason.is_empty() { what } else { format!("{what}: {}", change.reason) },
             tone,
             link: Some(format!("/learning/{id}")),
@@ -128,20 +131,46 @@ struct Experiment {
     evidence: Evidence,
     /// Since when the store has had an older state of the evidence, if it has.
     unsaved_since: Option<UnixSeconds>,
-    /// The number of values that its history takes in the store.
-    saved_parts: usize,
+    saved_parts: SavedParts,
+}
+
+/// The number of values that an experiment's histories take in the store.
+#[derive(Clone, Copy, Default)]
+struct SavedParts {
+    experiment: usize,
+    probation: usize,
+}
+
+/// Replaces the `saved` parts of a history, and returns the new number of parts.
+fn save_history(table: &Table<Vec<Figures>>, id: &str, history: &[Figures], saved: usize) -> usize {
+    let parts = history.chunks(POINTS_PER_VALUE);
+    let count = parts.len();
+    for (part, points) in parts.enumerate() {
+        table.put(history_key(id, part), &points.to_vec());
+    }
+    (count..saved).for_each(|part| table.remove(history_key(id, part)));
+    count
 }
 
 fn history_key(id: &str, part: usize) -> String {
     format!("{id}/{part:04}")
 }
 
+/// Returns a copy of `evidence` without the points of its charts.
+pub(super) fn without_histories(evidence: &Evidence) -> Evidence {
+    let probation =
+        evidence.probation.clone().map(|probation| Probation { history: Vec::new(), ..probation });
+    Evidence { history: Vec::new(), probation, ..evidence.clone() }
+}
+
 pub(super) struct Lineage {
     model_table: Table<Model>,
-    /// The evidence without its history.
+    /// The evidence without its histories.
     evidence_table: Table<Evidence>,
     /// The histories in parts, under `ID/PART`.
     history_table: Table<Vec<Figures>>,
+    /// The histories of probations, in the same form.
+    probation_table: Table<Vec<Figures>>,
     models: BTreeMap<String, Model>,
     experiments: BTreeMap<String, Experiment>,
     /// The ids of the models that the cluster has now.
@@ -156,12 +185,25 @@ impl Lineage {
         let history_table = store.table::<Vec<Figures>>("learning_history");
         let saved = evidence_table.load().into_iter();
         let mut experiments: BTreeMap<String, Experiment> = saved
-            .map(|(id, evidence)| (id, Experiment { evidence, unsaved_since: None, saved_parts: 0 }))
+            .map(|(id, evidence)| {
+                (id, Experiment { evidence, unsaved_since: None, saved_parts: SavedParts::default() })
+            })
             .collect();
         for (key, part) in history_table.load() {
             if let Some(experiment) = key.split_once('/').and_then(|(id, _)| experiments.get_mut(id)) {
                 experiment.evidence.history.extend(part);
-                experiment.saved_parts += 1;
+                experiment.saved_parts.experiment += 1;
+            }
+        }
+        let probation_table = store.table::<Vec<Figures>>("learning_probation_history");
+        for (key, part) in probation_table.load() {
+            if let Some(experiment) = key.split_once('/').and_then(|(id, _)| experiments.get_mut(id)) {
+                experiment
+                    .evidence
+                    .probation
+                    .iter_mut()
+                    .for_each(|probation| probation.history.extend(&part));
+                experiment.saved_parts.probation += 1;
             }
         }
         Lineage {
@@ -169,6 +211,7 @@ impl Lineage {
             model_table,
             evidence_table,
             history_table,
+            probation_table,
             experiments,
             listed: BTreeSet::new(),
             listed_at: 0.0,
@@ -245,7 +288,8 @@ impl Lineage {
     fn remove_experiment(&mut self, id: &str) {
         if let Some(experiment) = self.experiments.remove(id) {
             self.evidence_table.remove(id);
-            (0..experiment.saved_parts).for_each(|part| self.history_table.remove(history_key(id, part)));
+            save_history(&self.history_table, id, &[], experiment.saved_parts.experiment);
+            save_history(&self.probation_table, id, &[], experiment.saved_parts.probation);
         }
     }
 
@@ -268,7 +312,7 @@ impl Lineage {
             }
             let evidence = Evidence::from(report);
             let unsaved_since = known.and_then(|known| known.unsaved_since).or(Some(now));
-            let saved_parts = known.map_or(0, |known| known.saved_parts);
+            let saved_parts = known.map(|known| known.saved_parts).unwrap_or_default();
             model.origin = model.origin.or_else(|| Origin::of_report(report));
             model.complete_with(&evidence);
             self.experiments.insert(model.id.clone(), Experiment { evidence, unsaved_since, saved_parts });
@@ -284,20 +328,17 @@ impl Lineage {
                 || experiment
                     .evidence
                     .probation
+                    .as_ref()
                     .is_some_and(|probation| probation.is_running && probation.total.blocks > 0);
             if experiment.unsaved_since.is_none_or(|since| is_running && now - since < SAVE_RUNNING_S) {
                 continue;
             }
-            let parts = experiment.evidence.history.chunks(POINTS_PER_VALUE);
-            let part_count = parts.len();
-            for (part, points) in parts.enumerate() {
-                self.history_table.put(history_key(id, part), &points.to_vec());
-            }
-            (part_count..experiment.saved_parts)
-                .for_each(|part| self.history_table.remove(history_key(id, part)));
-            self.evidence_table.put(id, &Evidence { history: Vec::new(), ..experiment.evidence.clone() });
-            experiment.unsaved_since = None;
-            experiment.saved_parts = part_count;
+            let Experiment { evidence, unsaved_since, saved_parts: saved } = experiment;
+            let probation = evidence.probation.as_ref().map_or(&[][..], |probation| &probation.history);
+            saved.experiment = save_history(&self.history_table, id, &evidence.history, saved.experiment);
+            saved.probation = save_history(&self.probation_table, id, probation, saved.probation);
+            self.evidence_table.put(id, &without_histories(evidence));
+            *unsaved_since = None;
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::readings::{self, DriftScores, NodeReading, TenantReading, keep_highest};
 use crate::{
+    measure::REDIS_LFU,
     series::{Metric, Signals},
     snapshot::Snapshot,
 };
@@ -14,7 +15,7 @@ const MAX_TENANTS: usize = 16;
 /// as they do, so the difference between their means is the true gain.
 pub(super) const ACTUAL: &str = "actual";
 
-/// Adds `TenantShadowHitRatio` and `DriftScore` for the tenants that have shadow caches.
+/// Adds `TenantShadowHitRatio`, `TenantGainOverRedisLfu` and `DriftScore` for the tenants that have shadow caches.
 pub(crate) fn measure(before: &Snapshot, now: &Snapshot, signals: &mut Signals) {
     let earlier = readings::read(before);
     let readings = readings::read(now);
@@ -37,6 +38,13 @@ pub(crate) fn measure(before: &Snapshot, now: &Snapshot, signals: &mut Signals) 
             if let Some(lookups) = Lookups::between(previous, node) {
                 total.add(lookups);
             }
+        }
+        if let Some((actual, lfu)) = total.hits.get(ACTUAL).zip(total.hits.get(REDIS_LFU)) {
+            signals.set_weighted(
+                Metric::TenantGainOverRedisLfu.of(tenant),
+                (actual - lfu) / total.count,
+                total.count,
+            );
         }
         for (policy, hits) in total.hits {
             let id = Metric::TenantShadowHitRatio.of(format!("{tenant}/{policy}"));
@@ -68,6 +76,13 @@ impl<'r> Lookups<'r> {
             let earlier =
                 before.shadows.get(policy).filter(|earlier| earlier.sampled_reads < shadow.sampled_reads)?;
             lookups.hits.insert(policy, hits + shadow.extra_hits? - earlier.extra_hits?);
+        }
+        // This simulation warms up for longer than the shadow caches, and counts nothing until then.
+        let baseline_hits = now.baseline_hits - before.baseline_hits;
+        if let Some((earlier, later)) =
+            before.redis_lfu_hits.zip(now.redis_lfu_hits).filter(|_| baseline_hits > 0.0)
+        {
+            lookups.hits.insert(REDIS_LFU, hits + later - earlier - baseline_hits);
         }
         Some(lookups)
     }

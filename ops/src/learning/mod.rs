@@ -3,7 +3,7 @@
 //! ```text
 //!   metrics of each node --> readings --> measure: series
 //!                               '-------> events: drift and fallbacks --.
-//!   models, the trainer's reports ------> lineage ----------------------+--> markers, views --> routes
+//!   models, the trainer's reports ------> lineage, searches ------------+--> markers, views --> routes
 //!                                                                       '--> feed: events for the exporters
 //! ```
 //! The cluster keeps only a model's present status, and forgets its origin when it is rejected. Events and lineage are
@@ -15,6 +15,7 @@ mod lineage;
 mod measure;
 mod readings;
 mod routes;
+mod searches;
 #[cfg(test)]
 mod tests;
 mod views;
@@ -39,6 +40,7 @@ use predis_proto::admin::{
     config_client::ConfigClient, models_client::ModelsClient,
 };
 use predis_types::lock;
+use searches::Searches;
 use serde::Serialize;
 use std::sync::Mutex;
 use tonic::Code;
@@ -59,6 +61,7 @@ enum Trainer {
 struct State {
     events: Events,
     lineage: Lineage,
+    searches: Searches,
     feed: Feed,
     trainer: Trainer,
     /// `None` until the setting has been read.
@@ -73,6 +76,7 @@ impl Learning {
         Learning(Mutex::new(State {
             events: Events::open(store),
             lineage: Lineage::open(store),
+            searches: Searches::open(store),
             feed: Feed::open(store),
             trainer: Trainer::Unknown,
             thresholds: None,
@@ -97,6 +101,7 @@ impl Learning {
             Ok(reply) => {
                 state.trainer = if reply.has_trainer { Trainer::Active } else { Trainer::Absent };
                 state.lineage.add_reports(&reply.reports, snapshot.at);
+                state.searches.add(reply.searches);
             }
             Err(error) if error.code() == Code::Unimplemented => state.trainer = Trainer::Unknown,
             Err(error) => tracing::debug!("cannot fetch the reports on experiments: {}", error.message()),
@@ -165,8 +170,8 @@ impl State {
             }
             Some(marker)
         };
-        let mut markers: Vec<Marker> =
-            self.events.markers(now).chain(self.lineage.markers()).filter_map(select).collect();
+        let all = self.events.markers(now).chain(self.lineage.markers()).chain(self.searches.markers());
+        let mut markers: Vec<Marker> = all.filter_map(select).collect();
         markers.sort_by(|first, second| first.at.total_cmp(&second.at));
         markers
     }

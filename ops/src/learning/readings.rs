@@ -1,6 +1,9 @@
 //! The learning metrics of a snapshot, by tenant and node.
 
-use crate::{measure::EXPERIMENT_ARMS, snapshot::Snapshot};
+use crate::{
+    measure::{EXPERIMENT_ARMS, REDIS_LFU},
+    snapshot::Snapshot,
+};
 use predis_client::Sample;
 use predis_model::drift::Thresholds;
 use serde::{Deserialize, Serialize};
@@ -15,11 +18,18 @@ pub(super) enum DriftTest {
     Stability,
     Predictions,
     Loss,
+    Costs,
 }
 
 impl DriftTest {
-    pub(super) const ALL: [DriftTest; 5] =
-        [DriftTest::Ages, DriftTest::Sizes, DriftTest::Stability, DriftTest::Predictions, DriftTest::Loss];
+    pub(super) const ALL: [DriftTest; 6] = [
+        DriftTest::Ages,
+        DriftTest::Sizes,
+        DriftTest::Stability,
+        DriftTest::Predictions,
+        DriftTest::Loss,
+        DriftTest::Costs,
+    ];
 
     /// Returns the name in metrics and series.
     pub(super) fn name(self) -> &'static str {
@@ -29,6 +39,7 @@ impl DriftTest {
             DriftTest::Stability => "stability",
             DriftTest::Predictions => "predictions",
             DriftTest::Loss => "loss",
+            DriftTest::Costs => "costs",
         }
     }
 
@@ -40,6 +51,7 @@ impl DriftTest {
             DriftTest::Stability => "the mix of hot and cold keys changed",
             DriftTest::Predictions => "the policy's predictions moved",
             DriftTest::Loss => "the hit ratio fell",
+            DriftTest::Costs => "miss costs changed",
         }
     }
 
@@ -49,6 +61,7 @@ impl DriftTest {
             DriftTest::Stability => thresholds.stability,
             DriftTest::Predictions => thresholds.predictions,
             DriftTest::Loss => thresholds.loss,
+            DriftTest::Costs => thresholds.costs,
         }
     }
 }
@@ -79,6 +92,11 @@ pub(super) struct NodeReading {
     pub(super) evictions: f64,
     /// The shadow caches by policy. Empty if the node has none for the tenant.
     pub(super) shadows: BTreeMap<String, Shadow>,
+    /// The hits of the real cache and of Redis's LFU, in the simulation that the Savings page uses too.
+    pub(super) baseline_hits: f64,
+    pub(super) redis_lfu_hits: Option<f64>,
+    /// True if models and policies are compared by origin time.
+    pub(super) optimizes_origin_time: bool,
     /// The number of times that drift was detected. `None` without shadow caches.
     pub(super) drifts: Option<f64>,
     /// Empty until the first window has been scored.
@@ -133,6 +151,12 @@ impl NodeReading {
             "predis_evicted_keys_total" => self.evictions = value,
             "predis_shadow_requests_total" => self.shadows.entry(policy()).or_default().sampled_reads = value,
             "predis_shadow_extra_hits" => self.shadows.entry(policy()).or_default().extra_hits = Some(value),
+            "predis_shadow_baseline_hits_total" => match sample.label("policy") {
+                "actual" => self.baseline_hits = value,
+                REDIS_LFU => self.redis_lfu_hits = Some(value),
+                _ => {}
+            },
+            "predis_optimizes_origin_time" => self.optimizes_origin_time = value > 0.0,
             "predis_drifts_total" => self.drifts = Some(value),
             "predis_drift_score" => self.scores.extend(score()),
             "predis_drift_detected_score" => self.detected_scores.extend(score()),

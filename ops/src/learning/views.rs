@@ -2,16 +2,17 @@
 
 use super::{
     State, Trainer,
-    lineage::Model,
+    lineage::{Model, without_histories},
     measure::ACTUAL,
     readings::{DriftScores, DriftTest, TenantReading, keep_highest},
 };
 use crate::{
     markers::Marker,
+    measure::REDIS_LFU,
     series::{Metric, TimeRange, UnixSeconds},
     store::History,
 };
-use predis_learn::evidence::{Evidence, is_under_test};
+use predis_learn::evidence::{Evidence, Search, is_under_test};
 use predis_proto::admin::{ModelStatus, Tenant};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,6 +72,8 @@ pub(super) struct TenantSummary {
     /// The configured policy.
     policy: String,
     readiness: Readiness,
+    /// True if a node compares models and policies by origin time, so that a lower hit ratio can be a gain.
+    optimizes_origin_time: bool,
     pub(super) has_shadows: bool,
     /// The nodes on which another policy evicts instead of `learned`, by that policy.
     fallbacks: BTreeMap<String, Vec<String>>,
@@ -107,6 +110,8 @@ pub(super) struct TenantDetail {
     events: Vec<Marker>,
     /// Newest first.
     models: Vec<ModelView>,
+    /// The trainer's latest search for a model.
+    search: Option<Search>,
 }
 
 #[derive(Debug, Serialize)]
@@ -122,7 +127,7 @@ struct DriftTestView {
 pub(super) struct ModelView {
     #[serde(flatten)]
     model: Model,
-    /// In a list, its `history` is empty.
+    /// In a list, its histories are empty.
     evidence: Option<Evidence>,
 }
 
@@ -145,11 +150,8 @@ impl State {
     }
 
     fn model_summary(&self, model: &Model) -> ModelView {
-        let mut view = self.model_view(model);
-        if let Some(evidence) = &mut view.evidence {
-            evidence.history = Vec::new();
-        }
-        view
+        let view = self.model_view(model);
+        ModelView { evidence: view.evidence.as_ref().map(without_histories), ..view }
     }
 
     pub(super) fn model_detail(&self, model: &Model) -> ModelDetail {
@@ -197,12 +199,15 @@ impl State {
                 fallbacks.entry(policy.to_owned()).or_default().push(node.name.clone());
             }
         }
-        let policies: BTreeSet<&String> = nodes.values().flat_map(|node| node.shadows.keys()).collect();
-        let shadow = |policy: &String| ShadowView { policy: policy.clone(), hit_ratio: None, gain: None };
+        let mut policies: BTreeSet<&str> =
+            nodes.values().flat_map(|node| node.shadows.keys()).map(String::as_str).collect();
+        policies.extend(nodes.values().filter_map(|node| node.redis_lfu_hits).map(|_| REDIS_LFU));
+        let shadow = |policy: &str| ShadowView { policy: policy.to_owned(), hit_ratio: None, gain: None };
         TenantSummary {
             name: tenant.name.clone(),
             policy: tenant.policy.clone(),
             readiness: Readiness::of(tenant, nodes),
+            optimizes_origin_time: nodes.values().any(|node| node.optimizes_origin_time),
             has_shadows: !policies.is_empty(),
             fallbacks,
             production: production
@@ -241,6 +246,7 @@ impl State {
             drift_tests: DriftTest::ALL.map(drift_test).into(),
             drift_votes: self.thresholds.map(|thresholds| thresholds.votes),
             events,
+            search: self.searches.latest(&tenant.name).cloned(),
             models: models
                 .iter()
                 .filter(|model| model.tenant == tenant.name)
@@ -262,6 +268,11 @@ impl TenantSummary {
         for shadow in &mut self.shadows {
             let Some(mean) = history.mean(&series(&shadow.policy), range).await else { continue };
             shadow.hit_ratio = Some(mean.value);
+            if shadow.policy == REDIS_LFU {
+                let gain = history.mean(&Metric::TenantGainOverRedisLfu.of(&self.name), range).await;
+                shadow.gain = gain.map(|gain| gain.value);
+                continue;
+            }
             // A policy that had a shadow cache for only part of the range saw other traffic.
             let is_comparable = (actual.weight - mean.weight).abs() <= MAX_WEIGHT_DIFFERENCE * actual.weight;
             shadow.gain = is_comparable.then_some(actual.value - mean.value);

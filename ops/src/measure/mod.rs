@@ -3,11 +3,12 @@
 mod commands;
 pub(crate) mod interval;
 mod nodes;
+mod origin;
 mod reads;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use reads::EXPERIMENT_ARMS;
+pub(crate) use reads::{EXPERIMENT_ARMS, REDIS_LFU};
 
 use crate::{
     series::{Metric, SeriesId, Signals},
@@ -38,6 +39,7 @@ pub(crate) fn signals(before: &Snapshot, now: &Snapshot) -> Signals {
     if interval.is_complete {
         commands::measure(&interval, &mut signals);
         reads::measure(now, &interval, &mut signals);
+        origin::measure(now, &interval, &mut signals);
         measure_rates(now, &interval, &mut signals);
     }
     signals

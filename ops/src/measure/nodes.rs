@@ -18,7 +18,9 @@ const GAUGES: [(Metric, &str); 6] = [
 ];
 
 pub(super) fn measure(now: &Snapshot, interval: &ClusterInterval<'_>, signals: &mut Signals) {
-    signals.set(Metric::NodesUp.id(), now.status.up_nodes().count() as f64);
+    let up = now.status.up_nodes().count();
+    signals.set(Metric::NodesUp.id(), up as f64);
+    signals.set(Metric::NodesDown.id(), (now.status.nodes.len() - up) as f64);
     for node in now.status.up_nodes() {
         let gauge = |name| now.node_sum(node.id, name);
         // A node that does not reply counts as slow. Without a majority it may be dead instead, because nobody can mark it down.

@@ -16,6 +16,9 @@ const MAX_TENANTS: usize = 32;
 /// These shadow caches are the arms of one tenant's experiment, so they mean nothing for the whole cluster.
 pub(crate) const EXPERIMENT_ARMS: [&str; 2] = ["control", "candidate"];
 
+/// The name of the simulation of Redis's `allkeys-lfu`. The shadow policy `lfu` is Predis's own, and behaves differently.
+pub(crate) const REDIS_LFU: &str = "redis-lfu";
+
 const HITS: &str = "predis_keyspace_hits_total";
 const MISSES: &str = "predis_keyspace_misses_total";
 
@@ -34,6 +37,10 @@ pub(super) fn measure(now: &Snapshot, interval: &ClusterInterval<'_>, signals: &
     let reads = hits.total() + misses.total();
     signals.set(Metric::Hits.id(), hits.total());
     signals.set(Metric::Misses.id(), misses.total());
+    for (metric, rates) in [(Metric::DrillHits, &hits), (Metric::DrillMisses, &misses)] {
+        let of_drills = rates.0.iter().filter(|(tenant, _)| now.is_drill_tenant(tenant));
+        signals.set(metric.id(), of_drills.map(|(_, rate)| *rate).reduce(|sum, rate| sum + rate));
+    }
     signals.set(Metric::Evictions.id(), evictions.total());
     signals.set(Metric::Expirations.id(), expirations.total());
     set_ratio(signals, Metric::HitRatio.id(), hits.total(), reads);

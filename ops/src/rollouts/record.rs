@@ -192,10 +192,11 @@ impl Record {
     /// Returns a marker for the whole rollout, and one for its outcome.
     pub(super) fn markers(&self, now: UnixSeconds) -> Vec<Marker> {
         let Record { number, terms: Terms { from, to, .. }, reason, .. } = self;
-        let marker = |at, until, tone, text| Marker {
+        let marker = |at, until, tone: Tone, text| Marker {
             source: Source::Rollout,
             at,
             until,
+            kind: if tone == Tone::Info { "Rollout" } else { "End of a rollout" },
             text,
             tone,
             link: Some(format!("/rollouts/{number}")),

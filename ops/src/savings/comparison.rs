@@ -9,6 +9,7 @@ use predis_model::baselines::{Equivalent, MEMORY_MULTIPLES, lru_equivalent};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+const HOUR_S: f64 = 3_600.0;
 pub(super) const DAY_S: f64 = 86_400.0;
 const MONTH_DAYS: f64 = 30.4;
 
@@ -66,6 +67,9 @@ pub(super) struct Comparison {
     pub(super) baseline: Side,
     kind: Baseline,
     setup: Figure,
+    /// Whether the latencies rest on measured origin time, and not on the entered latency.
+    pub(super) is_origin_time_measured: bool,
+    has_price_per_hour: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -105,37 +109,69 @@ pub(super) enum Payback {
     },
 }
 
+/// Returns what `reads` per second cost, which keep the origin busy for `seconds` per second. Either price is enough.
+fn origin_cost_per_day(prices: &Prices, reads: Figure, seconds: Figure) -> Figure {
+    let reads_per_day = reads * DAY_S / 1e6;
+    match prices.get(Field::OriginHour) {
+        None => reads_per_day * Figure::price(prices, Field::OriginMillion),
+        Some(per_hour) => {
+            reads_per_day * prices.get(Field::OriginMillion).unwrap_or(0.0)
+                + seconds * DAY_S / HOUR_S * per_hour
+        }
+    }
+}
+
+/// Returns what all members cost. One that is down reports no memory, so it counts with the mean of the others.
+fn cluster_cost_per_day(usage: &Usage, prices: &Prices) -> Figure {
+    let members = usage.nodes.map(|up| up + usage.nodes_down);
+    let scale = usage.nodes.filter(|up| *up > 0.0).zip(members).map_or(1.0, |(up, members)| members / up);
+    let process_bytes = usage.memory_bytes.map(|bytes| scale * (bytes + usage.overhead_bytes.unwrap_or(0.0)));
+    Figure::of(Input::Nodes, members) * 24.0 * Figure::price(prices, Field::NodeHour)
+        + Figure::of(Input::Memory, process_bytes) / 1e9 * Figure::price(prices, Field::GigabyteMonth)
+            / MONTH_DAYS
+}
+
 impl Comparison {
     pub(super) fn new(usage: &Usage, prices: &Prices, kind: Baseline) -> Comparison {
         let price = |field| Figure::price(prices, field);
         let hits = Figure::of(Input::Reads, usage.hits);
         let reads = hits.clone() + Figure::of(Input::Reads, usage.misses);
-        let side = |hits: Figure, lookup_ms: Figure, cache_cost_per_day: Figure| {
-            let hit_ratio =
-                hits.clone() / Figure::of(Input::Reads, reads.value().filter(|reads| *reads > 0.0));
-            let origin_reads = reads.clone() - hits.clone();
-            Side {
-                latency_ms: lookup_ms + (Figure::from(1.0) - hit_ratio.clone()) * price(Field::OriginMs),
-                origin_cost_per_day: origin_reads.clone() * DAY_S / 1e6 * price(Field::OriginMillion),
-                hits,
-                hit_ratio,
-                origin_reads,
-                cache_cost_per_day,
-            }
-        };
+        let origin = usage.representative_origin();
+        let has_price_per_hour = prices.get(Field::OriginHour).is_some();
+        let side =
+            |hits: Figure, measured_s: Option<Figure>, lookup_ms: Figure, cache_cost_per_day: Figure| {
+                let busy_reads = Figure::of(Input::Reads, reads.value().filter(|reads| *reads > 0.0));
+                let origin_reads = reads.clone() - hits.clone();
+                let origin_s =
+                    measured_s.unwrap_or_else(|| origin_reads.clone() * price(Field::OriginMs) / 1e3);
+                Side {
+                    latency_ms: lookup_ms + origin_s.clone() * 1e3 / busy_reads.clone(),
+                    origin_cost_per_day: origin_cost_per_day(prices, origin_reads.clone(), origin_s),
+                    hit_ratio: hits.clone() / busy_reads,
+                    hits,
+                    origin_reads,
+                    cache_cost_per_day,
+                }
+            };
         let lookup_ms = price(Field::NetworkMs) + Figure::of(Input::Latency, usage.latency_us) / 1e3;
-        let process_bytes = usage.memory_bytes.map(|bytes| bytes + usage.overhead_bytes.unwrap_or(0.0));
-        let cluster_cost = Figure::of(Input::Nodes, usage.nodes) * 24.0 * price(Field::NodeHour)
-            + Figure::of(Input::Memory, process_bytes) / 1e9 * price(Field::GigabyteMonth) / MONTH_DAYS;
+        let baseline_s = origin.map(|origin| Figure::of(Input::BaselineHits, origin.baseline_spent_s()));
         let baseline = if kind == Baseline::NoCache {
-            side(0.0.into(), 0.0.into(), 0.0.into())
+            side(0.0.into(), baseline_s, 0.0.into(), 0.0.into())
         } else {
             let estimate = hits.clone() - Figure::of(Input::BaselineHits, usage.hits_beyond_baseline);
             // The estimate comes from a sample, so it can exceed what is possible.
             let hits = estimate.combine(reads.clone(), |hits, reads| hits.min(reads).max(0.0));
-            side(hits, lookup_ms.clone(), price(Field::RedisMonth) / MONTH_DAYS)
+            side(hits, baseline_s, lookup_ms.clone(), price(Field::RedisMonth) / MONTH_DAYS)
         };
-        Comparison { predis: side(hits, lookup_ms, cluster_cost), baseline, kind, setup: price(Field::Setup) }
+        let spent_s = origin.map(|origin| origin.spent_s.into());
+        Comparison {
+            predis: side(hits, spent_s, lookup_ms, cluster_cost_per_day(usage, prices)),
+            baseline,
+            kind,
+            setup: price(Field::Setup),
+            is_origin_time_measured: origin.is_some(),
+            has_price_per_hour,
+        }
     }
 
     /// Returns by how much the origin costs less per day than with the baseline.
@@ -180,6 +216,12 @@ impl Comparison {
         };
         let for_redis = |text| if self.kind == Baseline::NoCache { "" } else { text };
         let days = if period == Period::Day { "1 day".to_owned() } else { format!("{} days", period.days()) };
+        let origin_time = if self.is_origin_time_measured {
+            "measured origin time ÷ reads"
+        } else {
+            "(1 − hit ratio) × origin latency"
+        };
+        let per_hour = if self.has_price_per_hour { " + hours of origin time × cost per hour" } else { "" };
         vec![
             row(
                 "hit_ratio",
@@ -195,14 +237,14 @@ impl Comparison {
                 "read_latency",
                 "Mean read latency",
                 Unit::Milliseconds,
-                "round trip + command time + (1 − hit ratio) × origin latency".to_owned(),
+                format!("round trip + command time + {origin_time}"),
                 &|side| side.latency_ms.clone(),
             ),
             row(
                 "origin_cost",
                 "Origin cost",
                 Unit::Money,
-                format!("origin reads in {days} × cost per million ÷ 1,000,000"),
+                format!("origin reads in {days} × cost per million ÷ 1,000,000{per_hour}"),
                 &|side| side.origin_cost_per_day.clone(),
             ),
             row(
@@ -306,6 +348,7 @@ impl LruMemory {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::savings::usage::OriginUsage;
 
     /// 10,000 reads per second, of which Predis hits 9,000 and Redis 8,500, on three nodes with 20 GB.
     pub(in crate::savings) const USAGE: Usage = Usage {
@@ -313,9 +356,19 @@ pub(super) mod tests {
         misses: Some(1_000.0),
         hits_beyond_baseline: Some(500.0),
         nodes: Some(3.0),
+        nodes_down: 0.0,
         memory_bytes: Some(20e9),
         overhead_bytes: None,
         latency_us: Some(100.0),
+        origin: None,
+    };
+
+    /// The misses take 4 ms on average, and Redis's would take 5 s more per second.
+    pub(in crate::savings) const ORIGIN: OriginUsage = OriginUsage {
+        spent_s: 4.0,
+        saved_s: 96.0,
+        saved_beyond_baseline_s: Some(5.0),
+        measured_misses: 1_000.0,
     };
 
     pub(in crate::savings) fn prices() -> Prices {
@@ -381,6 +434,40 @@ pub(super) mod tests {
         ];
         assert_rows(&comparison.rows(Period::Year), expected);
         assert_close(payback_days(&comparison), 1_900.0 / 157.4);
+    }
+
+    #[test]
+    fn measured_origin_time_replaces_the_entered_latency_if_it_covers_most_misses() {
+        for (measured_misses, expected) in [(1_000.0, [0.9, 1.4]), (400.0, [1.5, 2.0])] {
+            let usage = Usage { origin: Some(OriginUsage { measured_misses, ..ORIGIN }), ..USAGE };
+            let comparison = Comparison::new(&usage, &prices(), Baseline::Lru);
+            assert_close(comparison.predis.latency_ms.value(), expected[0]);
+            assert_close(comparison.baseline.latency_ms.value(), expected[1]);
+        }
+    }
+
+    #[test]
+    fn fewer_hits_can_save_money_at_a_price_per_hour() {
+        let usage = Usage { hits_beyond_baseline: Some(-500.0), origin: Some(ORIGIN), ..USAGE };
+        let mut prices = prices();
+        let savings =
+            |prices: &Prices| Comparison::new(&usage, prices, Baseline::Lru).origin_savings_per_day().value();
+        assert_close(savings(&prices), -10.8);
+        // Five seconds a second are 120 hours a day.
+        prices.values.insert(Field::OriginHour, 0.5);
+        assert_close(savings(&prices), 60.0 - 10.8);
+        prices.values.remove(&Field::OriginMillion);
+        assert_close(savings(&prices), 60.0);
+    }
+
+    #[test]
+    fn a_node_that_is_down_costs_as_much_as_before() {
+        let usage =
+            Usage { nodes: Some(2.0), nodes_down: 1.0, memory_bytes: Some(20e9 * 2.0 / 3.0), ..USAGE };
+        assert_close(
+            Comparison::new(&usage, &prices(), Baseline::Lru).predis.cache_cost_per_day.value(),
+            37.0,
+        );
     }
 
     #[test]

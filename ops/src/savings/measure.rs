@@ -2,14 +2,15 @@
 //!
 //! A node simulates each tenant by itself, so the hits are added up over nodes and tenants. A tenant that is not full has
 //! the same hits under every policy. One that is full but not simulated also counts as no difference, so that Predis is
-//! never credited with hits that nobody measured.
+//! never credited with hits that nobody measured. The tenants of rollback drills are left out, because their traffic is generated.
 
 use crate::{
+    measure::REDIS_LFU,
     series::{Metric, Signals},
     snapshot::Snapshot,
 };
 use predis_client::Metrics;
-use predis_model::baselines::{MEMORY_MULTIPLES, SAME_SIZE, SIZES};
+use predis_model::baselines::{MEMORY_MULTIPLES, SAME_SIZE, SIZES, SavedTime};
 use std::collections::BTreeMap;
 
 /// A tenant that uses this share of its limit is full, even if it has evicted nothing since the last poll.
@@ -31,6 +32,8 @@ struct Tenant {
     actual_hits: Option<f64>,
     lru_hits: [f64; SIZES],
     lfu_hits: f64,
+    /// The origin time that the real cache and the baselines have saved on the sampled keys.
+    saved: SavedTime,
     recent_lru_memory: Option<f64>,
     /// By how much LRU's recent hit ratio is higher. It stands in for the counters on nodes of the previous release.
     recent_lru_gain: Option<f64>,
@@ -48,12 +51,15 @@ fn tenants_of(node: &Metrics) -> BTreeMap<&str, Tenant> {
             ("predis_memory_limit_bytes", _) => tenant.limit_bytes = Some(value),
             ("predis_replica_memory_used_bytes", _) => tenant.replica_bytes = value,
             ("predis_shadow_baseline_hits_total", "actual") => tenant.actual_hits = Some(value),
-            ("predis_shadow_baseline_hits_total", "redis-lfu") => tenant.lfu_hits = value,
+            ("predis_shadow_baseline_hits_total", REDIS_LFU) => tenant.lfu_hits = value,
             ("predis_shadow_baseline_hits_total", "lru") => {
                 let size =
                     MEMORY_MULTIPLES.iter().position(|multiple| multiple.label == sample.label("memory"));
                 size.into_iter().for_each(|size| tenant.lru_hits[size] = value);
             }
+            ("predis_shadow_baseline_saved_seconds_total", "actual") => tenant.saved.actual_s = value,
+            ("predis_shadow_baseline_saved_seconds_total", "lru") => tenant.saved.lru_s = value,
+            ("predis_shadow_baseline_saved_seconds_total", REDIS_LFU) => tenant.saved.redis_lfu_s = value,
             ("predis_shadow_lru_memory_ratio", _) => tenant.recent_lru_memory = Some(value),
             ("predis_shadow_gain_ratio", "lru") => tenant.recent_lru_gain = Some(value),
             _ => {}
@@ -67,6 +73,9 @@ fn tenants_of(node: &Metrics) -> BTreeMap<&str, Tenant> {
 struct Lead {
     lru: [f64; SIZES],
     lfu: f64,
+    /// The origin time by which they were ahead of LRU and of LFU, in seconds.
+    lru_s: f64,
+    lfu_s: f64,
     /// The memory of the tenants that `lru` and `lfu` describe, including replicas.
     scaled_bytes: f64,
     /// The lead over LRU on nodes of the previous release, if any of them has a full tenant.
@@ -96,6 +105,9 @@ impl Lead {
             *lead += hits - (now.lru_hits[size] - before.lru_hits[size]);
         }
         self.lfu += hits - (now.lfu_hits - before.lfu_hits);
+        let saved_s = now.saved.actual_s - before.saved.actual_s;
+        self.lru_s += saved_s - (now.saved.lru_s - before.saved.lru_s);
+        self.lfu_s += saved_s - (now.saved.redis_lfu_s - before.saved.redis_lfu_s);
         self.scaled_bytes += bytes;
         self.has_simulated_tenant = true;
         let is_in_range = |factor: &f64| {
@@ -118,31 +130,43 @@ pub(crate) fn measure(before: &Snapshot, now: &Snapshot, signals: &mut Signals) 
         total(|tenant| tenant.replica_bytes) / total(|tenant| tenant.used_bytes).max(1.0)
     };
     let mut lead = Lead { extra_bytes: Some(0.0), ..Lead::default() };
+    let mut drill_lead = Lead::default();
     for (id, tenants) in &nodes {
         let earlier = before.metrics.get(id).map(tenants_of).unwrap_or_default();
         for (name, tenant) in tenants {
             let Some(earlier) = earlier.get(name) else { continue };
             let is_at_limit = tenant.limit_bytes.is_some_and(|limit| tenant.used_bytes > FULL_SHARE * limit);
             if is_at_limit || tenant.evictions > earlier.evictions {
+                let lead = if now.is_drill_tenant(name) { &mut drill_lead } else { &mut lead };
                 lead.add(earlier, tenant, tenant.used_bytes * (1.0 + replicas_per_byte(name)));
             }
         }
     }
+    let seconds = signals.interval_s();
+    let drill_hits_beyond_lru = drill_lead.has_simulated_tenant.then(|| drill_lead.lru[SAME_SIZE] / seconds);
+    signals.set(Metric::DrillHitsBeyondLru.id(), drill_hits_beyond_lru);
     if lead.has_full_tenant && !lead.has_simulated_tenant {
         return;
     }
 
-    let seconds = signals.interval_s();
     signals
         .set(Metric::HitsBeyondLru.id(), (lead.lru[SAME_SIZE] + lead.old_nodes_lru.unwrap_or(0.0)) / seconds);
     if lead.old_nodes_lru.is_some() {
         return;
     }
     signals.set(Metric::HitsBeyondLfu.id(), lead.lfu / seconds);
+    if lead.has_simulated_tenant {
+        set_redis_lfu_hit_ratio(signals, cluster_hits - (lead.lfu + drill_lead.lfu) / seconds);
+    }
+    if signals.get(&Metric::OriginSpent.id()).is_some() {
+        signals.set(Metric::OriginSavedBeyondLru.id(), lead.lru_s / seconds);
+        signals.set(Metric::OriginSavedBeyondLfu.id(), lead.lfu_s / seconds);
+    }
     for (multiple, hits) in MEMORY_MULTIPLES.iter().zip(lead.lru) {
         signals.set(Metric::HitsBeyondScaledLru.of(multiple.label), hits / seconds);
     }
-    signals.set(Metric::HitsBeyondScaledLru.of(NO_MEMORY), cluster_hits);
+    let drill_hits = signals.get(&Metric::DrillHits.id()).unwrap_or(0.0);
+    signals.set(Metric::HitsBeyondScaledLru.of(NO_MEMORY), cluster_hits - drill_hits);
     // It is absent while no tenant is full, so that its mean is the memory of a full cache.
     signals.set(Metric::ScaledMemoryBytes.id(), (lead.scaled_bytes > 0.0).then_some(lead.scaled_bytes));
     let memory_bytes = signals.get(&Metric::MemoryBytes.id());
@@ -152,9 +176,22 @@ pub(crate) fn measure(before: &Snapshot, now: &Snapshot, signals: &mut Signals) 
     );
 }
 
+/// Adds the hit ratio that Redis's LFU would have had with `hits` per second, for the same polls as the real one.
+fn set_redis_lfu_hit_ratio(signals: &mut Signals, hits: f64) {
+    if signals.get(&Metric::HitRatio.id()).is_none() {
+        return;
+    }
+    let reads: f64 =
+        [Metric::Hits, Metric::Misses].iter().filter_map(|metric| signals.get(&metric.id())).sum();
+    let ratio = (hits / reads).clamp(0.0, 1.0);
+    signals.set_weighted(Metric::ShadowHitRatio.of(REDIS_LFU), ratio, reads * signals.interval_s());
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use predis_learn::drill;
+    use predis_proto::admin::{self, StatusReply};
 
     /// Returns the metrics of a tenant with 1,000 reads per poll, a limit of 1,000 bytes, and as many bytes in replicas.
     fn tenant(name: &str, used_bytes: u32, poll: u32) -> String {
@@ -178,17 +215,31 @@ mod tests {
         };
         let lru = MEMORY_MULTIPLES.map(|multiple| line("lru", multiple.label, 100.0 * multiple.factor));
         let gauge = format!("predis_shadow_lru_memory_ratio{{tenant=\"{name}\"}} {recent_lru_memory}\n");
-        lru.concat() + &line("actual", "1", 150.0) + &line("redis-lfu", "1", 130.0) + &gauge
+        let saved = [("actual", 9), ("lru", 4), ("redis-lfu", 7)].map(|(policy, seconds)| {
+            let labels = format!("tenant=\"{name}\",policy=\"{policy}\"");
+            format!("predis_shadow_baseline_saved_seconds_total{{{labels}}} {}\n", seconds * poll)
+        });
+        lru.concat() + &line("actual", "1", 150.0) + &line("redis-lfu", "1", 130.0) + &gauge + &saved.concat()
     }
 
     /// Measures two polls that are 10 s apart. `pages` returns each node's metrics at a poll.
     fn signals<const NODES: usize>(pages: impl Fn(u32) -> [String; NODES]) -> Signals {
+        let drill = admin::Tenant {
+            name: "drill".to_owned(),
+            placement: drill::PLACEMENT.to_owned(),
+            memory_bytes: Some(drill::BUDGET_BYTES),
+            ..admin::Tenant::default()
+        };
         let [before, now] = [1, 2].map(|poll| Snapshot {
+            status: StatusReply { tenants: vec![drill.clone()], ..StatusReply::default() },
             metrics: (0..).zip(pages(poll).map(|page| Metrics::parse(&page))).collect(),
             ..Snapshot::default()
         });
         let mut signals = Signals::new(10.0);
         signals.set(Metric::Hits.id(), 80.0);
+        signals.set(Metric::Misses.id(), 20.0);
+        signals.set(Metric::HitRatio.id(), 0.8);
+        signals.set(Metric::OriginSpent.id(), 1.0);
         signals.set(Metric::MemoryBytes.id(), 5_000.0);
         measure(&before, &now, &mut signals);
         signals
@@ -208,6 +259,25 @@ mod tests {
         });
         assert_eq!(summary(&signals), [Some(10.0), Some(4.0), Some(4_000.0), Some(7_000.0)]);
         assert_eq!(signals.get(&Metric::HitsBeyondScaledLru.of("2")), Some(-10.0));
+    }
+
+    #[test]
+    fn the_lead_in_origin_time_and_the_hit_ratio_of_redis_come_from_the_same_simulation() {
+        let signals = signals(|poll| [tenant("shop", 1_000, poll) + &simulation("shop", 1.5, poll)]);
+        let ids = [
+            Metric::OriginSavedBeyondLru.id(),
+            Metric::OriginSavedBeyondLfu.id(),
+            Metric::ShadowHitRatio.of(REDIS_LFU),
+        ];
+        assert_eq!(ids.map(|id| signals.get(&id)), [Some(0.5), Some(0.2), Some(0.78)]);
+    }
+
+    #[test]
+    fn a_drill_saves_nothing() {
+        let signals = signals(|poll| [tenant("drill", 1_000, poll) + &simulation("drill", 1.5, poll)]);
+        assert_eq!(summary(&signals), [Some(0.0), Some(0.0), None, Some(5_000.0)]);
+        assert_eq!(signals.get(&Metric::OriginSavedBeyondLru.id()), Some(0.0));
+        assert_eq!(signals.get(&Metric::DrillHitsBeyondLru.id()), Some(5.0));
     }
 
     #[test]

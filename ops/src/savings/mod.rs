@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `measure.rs` | derives the baselines' series from the nodes' metrics |
 //! | `usage.rs` | averages the stored series over a time range |
+//! | `origin.rs` | totals the measured origin time, in all and by key pattern |
 //! | `prices.rs`, `amount.rs` | hold the user's prices, and read them as people type them |
 //! | `figure.rs`, `comparison.rs`, `timeline.rs` | compute the figures and the charts; pure |
 //! | `routes.rs`, `report.rs` | serve them as JSON and CSV |
@@ -13,6 +14,7 @@ mod amount;
 mod comparison;
 mod figure;
 mod measure;
+mod origin;
 mod prices;
 mod report;
 mod roi;

@@ -16,10 +16,11 @@ pub(super) enum Field {
     Setup,
     OriginMs,
     NetworkMs,
+    OriginHour,
 }
 
 impl Field {
-    pub(super) const ALL: [Field; 7] = [
+    pub(super) const ALL: [Field; 8] = [
         Field::OriginMillion,
         Field::NodeHour,
         Field::GigabyteMonth,
@@ -27,6 +28,7 @@ impl Field {
         Field::Setup,
         Field::OriginMs,
         Field::NetworkMs,
+        Field::OriginHour,
     ];
 
     pub(super) fn name(self) -> &'static str {
@@ -38,6 +40,7 @@ impl Field {
             Field::Setup => "setup",
             Field::OriginMs => "origin_ms",
             Field::NetworkMs => "network_ms",
+            Field::OriginHour => "origin_hour",
         }
     }
 
@@ -50,6 +53,7 @@ impl Field {
             Field::Setup => "One-time migration cost",
             Field::OriginMs => "Origin read latency, ms",
             Field::NetworkMs => "Round-trip time to the cache, ms",
+            Field::OriginHour => "Cost per hour of origin time",
         }
     }
 
@@ -60,8 +64,11 @@ impl Field {
             Field::GigabyteMonth => "Enter 0 if the node's price includes its memory.",
             Field::RedisMonth => "For a Redis with the same memory for keys, including replicas.",
             Field::Setup => "What the savings must pay back.",
-            Field::OriginMs => "The mean time of one read.",
+            Field::OriginMs => "The mean time of one read. Used only if origin time is not measured.",
             Field::NetworkMs => "From the application.",
+            Field::OriginHour => {
+                "Such as the price of a database core. It adds to the cost per read, or replaces it."
+            }
         }
     }
 

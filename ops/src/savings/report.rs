@@ -3,10 +3,14 @@
 use super::{
     comparison::{Bound, Comparison, LruMemory, Payback, Period, Row, Unit},
     figure::{Figure, Input},
+    origin::{OriginTime, Pattern},
     prices::{Baseline, Field, Prices},
     usage::{LruCurve, Means},
 };
-use crate::web::csv::{self, Cell};
+use crate::{
+    series::TimeRange,
+    web::csv::{self, Cell},
+};
 use serde::Serialize;
 
 /// A field of the form, with its saved value.
@@ -38,6 +42,45 @@ const FORMULAS: Formulas = Formulas {
     lru_memory: "the size at which simulated LRU has as many hits as Predis, comparing whole processes",
 };
 
+/// Where the inputs of the figures come from, by their labels.
+#[derive(Serialize)]
+struct Sources {
+    measured: Vec<&'static str>,
+    simulated: Vec<&'static str>,
+    entered: Vec<&'static str>,
+}
+
+impl Sources {
+    fn new(prices: &Prices, baseline: Baseline, is_origin_time_measured: bool) -> Sources {
+        let mut measured = vec!["reads", "hits", "nodes", "memory", "command time"];
+        let mut simulated = vec!["the hits of Redis"];
+        let mut entered = Vec::new();
+        if Field::ALL.iter().any(|field| field.is_money() && prices.get(*field).is_some()) {
+            entered.push("prices");
+        }
+        entered.extend(prices.get(Field::NetworkMs).map(|_| "round-trip time"));
+        if is_origin_time_measured {
+            measured.push("origin time");
+            simulated.push("the origin time of Redis");
+        } else {
+            entered.extend(prices.get(Field::OriginMs).map(|_| "origin latency"));
+        }
+        if baseline == Baseline::NoCache {
+            simulated.clear();
+        }
+        Sources { measured, simulated, entered }
+    }
+}
+
+/// What the store has on a time range.
+pub(super) struct Measurements {
+    pub(super) means: Means,
+    pub(super) curve: Option<LruCurve>,
+    pub(super) patterns: Vec<Pattern>,
+    /// The time from the first measurement to the last.
+    pub(super) period: Option<TimeRange>,
+}
+
 #[derive(Serialize)]
 pub(super) struct Report {
     baseline: Baseline,
@@ -49,6 +92,10 @@ pub(super) struct Report {
     measured_s: Option<f64>,
     /// The time for which it has measurements of the baseline.
     baseline_measured_s: Option<f64>,
+    /// The time from the first measurement to the last, whose rates are extrapolated.
+    measured_period: Option<TimeRange>,
+    sources: Sources,
+    origin_time: Option<OriginTime>,
     rows: Vec<Row>,
     /// Per period.
     net_savings: NetSavings,
@@ -60,8 +107,7 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn new(
-        means: &Means,
-        curve: Option<&LruCurve>,
+        Measurements { means, curve, patterns, period: measured_period }: Measurements,
         prices: &Prices,
         baseline: Baseline,
         period: Period,
@@ -78,10 +124,13 @@ impl Report {
             is_example: prices.is_example,
             measured_s: means.measured_s,
             baseline_measured_s: means.baseline_measured_s,
+            measured_period,
+            sources: Sources::new(prices, baseline, comparison.is_origin_time_measured),
+            origin_time: OriginTime::new(&means, patterns),
             rows: comparison.rows(period),
             net_savings: NetSavings { missing: net_savings.missing().collect(), value: net_savings },
             payback: comparison.payback(),
-            lru_memory: LruMemory::new(&means.usage, curve),
+            lru_memory: LruMemory::new(&means.usage, curve.as_ref()),
             formulas: FORMULAS,
             prices: Field::ALL.map(field).into(),
         }
@@ -153,8 +202,33 @@ impl Report {
             };
             add(field.label, if field.name.is_money() { money } else { "ms" }, field.value, "", note);
         }
+        if let Some(TimeRange { from, to }) = self.measured_period {
+            add("First measurement", "Unix time", Some(from.round()), "", "");
+            add("Last measurement", "Unix time", Some(to.round()), "", "");
+        }
+        rows.extend(self.origin_time.iter().flat_map(origin_rows));
         csv::document(rows)
     }
+}
+
+/// Returns the lines of the CSV on the measured origin time.
+fn origin_rows(origin: &OriginTime) -> Vec<Vec<Cell>> {
+    let row = |label: &str, predis: f64, baseline: Option<f64>, formula: &str| -> Vec<Cell> {
+        let numbers = [Some(predis), baseline, baseline.map(|baseline| predis - baseline)].map(Cell::from);
+        [label.into(), "seconds".into()]
+            .into_iter()
+            .chain(numbers)
+            .chain([formula.into(), "Measured".into()])
+            .collect()
+    };
+    let mut rows = vec![
+        row("Origin time spent", origin.spent_s, origin.baseline_spent_s, "time from each miss to its write"),
+        row("Origin time saved", origin.saved_s, None, "miss costs of the keys that were hit"),
+    ];
+    rows.extend(origin.patterns.iter().map(|Pattern { tenant, pattern, spent_s, .. }| {
+        row(&format!("Origin time of {pattern} in tenant {tenant}"), *spent_s, None, "")
+    }));
+    rows
 }
 
 fn missing_note<'a>(missing: impl IntoIterator<Item = &'a Input>) -> String {
@@ -165,14 +239,23 @@ fn missing_note<'a>(missing: impl IntoIterator<Item = &'a Input>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::savings::comparison::tests::{USAGE, prices};
+    use crate::savings::{
+        comparison::tests::{ORIGIN, USAGE, prices},
+        usage::Usage,
+    };
     use serde_json::json;
 
     fn report() -> Report {
         let mut prices = Prices { currency: Some("EUR".to_owned()), is_example: true, ..prices() };
         prices.values.remove(&Field::Setup);
-        let means = Means { usage: USAGE, measured_s: Some(60.0), baseline_measured_s: Some(30.0) };
-        Report::new(&means, None, &prices, Baseline::Lfu, Period::Day)
+        let means = Means {
+            usage: Usage { origin: Some(ORIGIN), ..USAGE },
+            measured_s: Some(60.0),
+            baseline_measured_s: Some(30.0),
+            origin_measured_s: Some(60.0),
+        };
+        let measurements = Measurements { means, curve: None, patterns: Vec::new(), period: None };
+        Report::new(measurements, &prices, Baseline::Lfu, Period::Day)
     }
 
     #[test]
@@ -182,6 +265,7 @@ mod tests {
             "\u{feff}\"Figure\",\"Unit\",\"Predis\",\"Redis with LFU\",\"Difference\",\"Formula\",\"Note\"",
             r#""Origin reads","per second",1000,1500,-500,"reads − hits","""#,
             r#""Payback","days",,,,"migration cost ÷ net savings per day","Missing: One-time migration cost""#,
+            r#""Origin time spent","seconds",240,540,-300,"time from each miss to its write","Measured""#,
             r#""Cost per node-hour","EUR",0.5,,,"","Example price: enter your own""#,
         ] {
             assert!(csv.split("\r\n").any(|found| found == line), "{line} is not in\n{csv}");
@@ -194,5 +278,13 @@ mod tests {
         let price = json!({"label": "One-time migration cost", "field": "setup"});
         assert_eq!(json["payback"], json!({"state": "unknown", "missing": [price]}));
         assert_eq!(json["lru_memory"]["missing"]["field"], json!(null));
+    }
+
+    #[test]
+    fn an_entered_latency_is_no_source_while_origin_time_is_measured() {
+        let json = json!(report());
+        assert_eq!(json["sources"]["entered"], json!(["prices", "round-trip time"]));
+        assert_eq!(json["sources"]["measured"][5], "origin time");
+        assert_eq!(json["origin_time"]["miss_ms"], 4.0);
     }
 }

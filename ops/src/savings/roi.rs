@@ -7,7 +7,7 @@ use super::{
     comparison::{Comparison, DAY_S, Period, Side},
     figure::Figure,
     prices::{Baseline, Field, Prices},
-    usage::Means,
+    usage::{Means, Usage},
 };
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -49,7 +49,9 @@ impl Roi {
     /// `means` must have been read for [`Baseline::Lru`].
     pub(super) fn new(means: &Means, gpu_utilization: Option<f64>, prices: &Prices) -> Roi {
         let price = |field| Figure::price(prices, field);
-        let Comparison { predis, baseline: lru, .. } = Comparison::new(&means.usage, prices, Baseline::Lru);
+        // The speedup is defined by the entered latency.
+        let usage = Usage { origin: None, ..means.usage };
+        let Comparison { predis, baseline: lru, .. } = Comparison::new(&usage, prices, Baseline::Lru);
         let figure = |name, label, value: &dyn Fn(&Side) -> Option<f64>| RoiFigure {
             name,
             label,
@@ -116,7 +118,12 @@ mod tests {
     use super::*;
     use crate::savings::comparison::tests::{USAGE, assert_close, prices};
 
-    const MEANS: Means = Means { usage: USAGE, measured_s: Some(60.0), baseline_measured_s: Some(60.0) };
+    const MEANS: Means = Means {
+        usage: USAGE,
+        measured_s: Some(60.0),
+        baseline_measured_s: Some(60.0),
+        origin_measured_s: None,
+    };
 
     #[test]
     fn the_figures_keep_their_names_and_meanings() {

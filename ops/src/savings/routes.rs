@@ -2,8 +2,9 @@
 
 use super::{
     comparison::{Comparison, DAY_S, Period},
+    origin,
     prices::{Baseline, Form, Prices, Problem},
-    report::Report,
+    report::{Measurements, Report},
     roi::{self, Roi},
     timeline::Timeline,
     usage,
@@ -88,9 +89,14 @@ fn choice<'a, T: Deserialize<'a>>(
 
 async fn report(console: &Console, selection: &Selection) -> Report {
     let history = console.ops.store.history();
-    let means = usage::means(history, selection.baseline, selection.range).await;
-    let curve = usage::lru_curve(history, selection.range).await;
-    Report::new(&means, curve.as_ref(), &selection.prices, selection.baseline, selection.period)
+    let Selection { prices, baseline, period, range } = selection;
+    let measurements = Measurements {
+        means: usage::means(history, *baseline, *range).await,
+        curve: usage::lru_curve(history, *range).await,
+        patterns: origin::patterns(history, *range).await,
+        period: usage::points(history, *baseline, *range).await.period(),
+    };
+    Report::new(measurements, prices, *baseline, *period)
 }
 
 async fn get_report(State(console): State<Console>, _: Viewer, selection: Selection) -> Json<Report> {

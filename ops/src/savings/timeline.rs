@@ -3,9 +3,9 @@
 use super::{
     comparison::{Comparison, DAY_S, Period},
     prices::{Baseline, Field, Prices},
-    usage::Points,
+    usage::{Points, Usage},
 };
-use crate::series::Point;
+use crate::series::{Point, UnixSeconds};
 use serde::Serialize;
 
 /// The projection ends this much later than the payback, so that the chart shows the crossing.
@@ -27,6 +27,10 @@ pub(super) struct Timeline {
     balance: Vec<Point>,
     /// How the balance continues at the mean net savings.
     projection: Vec<Point>,
+    /// The measured origin time of a read, in milliseconds.
+    origin_ms: Vec<Point>,
+    /// The same with the baseline.
+    baseline_origin_ms: Vec<Point>,
 }
 
 impl Timeline {
@@ -44,11 +48,20 @@ impl Timeline {
             let point = |per_day: f64| Point { at: *at, value: per_day * period.days() };
             timeline.origin_savings.extend(comparison.origin_savings_per_day().value().map(point));
             timeline.net_savings.extend(comparison.net_savings_per_day().value().map(point));
+            timeline.add_origin_time(*at, usage);
         }
         if let (Some(setup), Some(mean_per_day)) = (prices.get(Field::Setup), mean_per_day) {
             timeline.add_balance(setup, mean_per_day, period);
         }
         timeline
+    }
+
+    fn add_origin_time(&mut self, at: UnixSeconds, usage: &Usage) {
+        let reads = usage.hits.zip(usage.misses).map(|(hits, misses)| hits + misses);
+        let Some((origin, reads)) = usage.origin.zip(reads.filter(|reads| *reads > 0.0)) else { return };
+        let per_read = |seconds: f64| Point { at, value: 1e3 * seconds / reads };
+        self.origin_ms.push(per_read(origin.spent_s));
+        self.baseline_origin_ms.extend(origin.baseline_spent_s().map(per_read));
     }
 
     fn add_balance(&mut self, setup: f64, mean_per_day: f64, period: Period) {
@@ -76,10 +89,7 @@ impl Timeline {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::savings::{
-        comparison::tests::{USAGE, assert_close, prices},
-        usage::Usage,
-    };
+    use crate::savings::comparison::tests::{USAGE, assert_close, prices};
 
     /// Days 0, 1 and 4. Per day, the origin saves 10.80, 21.60 and 10.80, and the cache costs 7 more than Redis.
     fn timeline(prices: &Prices, mean_per_day: f64) -> Timeline {

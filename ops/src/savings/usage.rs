@@ -13,7 +13,10 @@ const MAX_POINTS: usize = 240;
 /// Two means whose weights differ by less than this share describe the same polls.
 const WEIGHT_TOLERANCE: f64 = 0.01;
 
-/// The cluster's rates and levels at one time, or their means. What was not measured is `None`.
+/// The measured origin time replaces the entered latency if at least this share of the misses were measured.
+const MIN_MEASURED_SHARE: f64 = 0.5;
+
+/// The cluster's rates and levels at one time, or their means, without the traffic of drills. What was not measured is `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Usage {
     /// Hits per second.
@@ -22,12 +25,46 @@ pub(super) struct Usage {
     pub(super) misses: Option<f64>,
     /// Hits per second that the baseline's Redis would have missed.
     pub(super) hits_beyond_baseline: Option<f64>,
+    /// The nodes that are up.
     pub(super) nodes: Option<f64>,
+    /// The members that are down, and cost money all the same.
+    pub(super) nodes_down: f64,
     /// The memory of keys, including replicas.
     pub(super) memory_bytes: Option<f64>,
     /// The memory of the processes beyond that. History from the previous release does not have it.
     pub(super) overhead_bytes: Option<f64>,
     pub(super) latency_us: Option<f64>,
+    /// Absent if the nodes are of an older release.
+    pub(super) origin: Option<OriginUsage>,
+}
+
+/// The time that misses cost, in seconds per second.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct OriginUsage {
+    pub(super) spent_s: f64,
+    /// The time that all hits have saved.
+    pub(super) saved_s: f64,
+    /// The part of that time that the baseline would not have saved.
+    pub(super) saved_beyond_baseline_s: Option<f64>,
+    /// The misses per second that `spent_s` is the time of.
+    pub(super) measured_misses: f64,
+}
+
+impl OriginUsage {
+    /// Returns the time that the baseline would have spent. It comes from a sample, so it is bounded by what is possible.
+    pub(super) fn baseline_spent_s(&self) -> Option<f64> {
+        Some((self.spent_s + self.saved_beyond_baseline_s?.min(self.saved_s)).max(0.0))
+    }
+}
+
+impl Usage {
+    /// Returns the origin time if it describes most misses. An application may never store what it has missed.
+    pub(super) fn representative_origin(&self) -> Option<OriginUsage> {
+        let misses = self.misses?;
+        self.origin.filter(|origin| {
+            origin.spent_s + origin.saved_s > 0.0 && origin.measured_misses >= MIN_MEASURED_SHARE * misses
+        })
+    }
 }
 
 /// The means over a time range.
@@ -37,6 +74,8 @@ pub(super) struct Means {
     pub(super) measured_s: Option<f64>,
     /// For how long the baseline's hits were.
     pub(super) baseline_measured_s: Option<f64>,
+    /// For how long origin time was.
+    pub(super) origin_measured_s: Option<f64>,
 }
 
 /// The mean measurements of the simulated LRU caches.
@@ -54,6 +93,14 @@ pub(super) struct Points {
     pub(super) usage: Vec<(UnixSeconds, Usage)>,
 }
 
+impl Points {
+    /// Returns the time from the first measurement to the last.
+    pub(super) fn period(&self) -> Option<TimeRange> {
+        let ((from, _), (to, _)) = self.usage.first().zip(self.usage.last())?;
+        Some(TimeRange { from: *from, to: *to })
+    }
+}
+
 /// Returns the series of the hits that a baseline would have missed.
 fn series_of(baseline: Baseline) -> SeriesId {
     match baseline {
@@ -61,6 +108,27 @@ fn series_of(baseline: Baseline) -> SeriesId {
         Baseline::Lru => Metric::HitsBeyondLru.id(),
         Baseline::Lfu => Metric::HitsBeyondLfu.id(),
     }
+}
+
+/// Returns the series of the origin time that a baseline would not have saved.
+fn origin_series_of(baseline: Baseline) -> SeriesId {
+    match baseline {
+        Baseline::NoCache => Metric::OriginSaved.id(),
+        Baseline::Lru => Metric::OriginSavedBeyondLru.id(),
+        Baseline::Lfu => Metric::OriginSavedBeyondLfu.id(),
+    }
+}
+
+/// Returns the mean of a series over the polls of `whole`, counting it as 0 in those that lack it.
+async fn spread_over(whole: &Mean, history: &History, metric: Metric, range: TimeRange) -> f64 {
+    let part = history.mean(&metric.id(), range).await;
+    part.map_or(0.0, |part| part.value * (part.weight / whole.weight).min(1.0))
+}
+
+/// Returns the mean of the rate `all`, without the part of it that belongs to drills.
+async fn without_drills(history: &History, all: Metric, drills: Metric, range: TimeRange) -> Option<Mean> {
+    let all = history.mean(&all.id(), range).await?;
+    Some(Mean { value: (all.value - spread_over(&all, history, drills, range).await).max(0.0), ..all })
 }
 
 pub(super) async fn mean(history: &History, id: SeriesId, range: TimeRange) -> Option<f64> {
@@ -80,29 +148,54 @@ fn extend(lead: &Mean, hits: &Mean, simulated_hits: Option<&Mean>) -> f64 {
 }
 
 pub(super) async fn means(history: &History, baseline: Baseline, range: TimeRange) -> Means {
-    let hits = history.mean(&Metric::Hits.id(), range).await;
-    let beyond = history.mean(&series_of(baseline), range).await;
+    let hits = without_drills(history, Metric::Hits, Metric::DrillHits, range).await;
+    let misses = without_drills(history, Metric::Misses, Metric::DrillMisses, range).await;
     let simulated_hits = history.mean(&Metric::HitsBeyondScaledLru.of(NO_MEMORY), range).await;
-    let lead =
-        beyond.as_ref().zip(hits.as_ref()).map(|(lead, hits)| extend(lead, hits, simulated_hits.as_ref()));
+    let extended = |lead: Option<&Mean>| {
+        let (lead, hits) = lead.zip(hits.as_ref())?;
+        Some(if baseline == Baseline::NoCache {
+            lead.value
+        } else {
+            extend(lead, hits, simulated_hits.as_ref())
+        })
+    };
+    let beyond = match baseline {
+        Baseline::NoCache => hits,
+        Baseline::Lru | Baseline::Lfu => history.mean(&series_of(baseline), range).await,
+    };
+    let nodes = history.mean(&Metric::NodesUp.id(), range).await;
+    let nodes_down = match &nodes {
+        Some(nodes) => spread_over(nodes, history, Metric::NodesDown, range).await,
+        None => 0.0,
+    };
+    let spent = history.mean(&Metric::OriginSpent.id(), range).await;
+    let origin = OriginUsage {
+        spent_s: spent.map_or(0.0, |spent| spent.value),
+        saved_s: mean(history, Metric::OriginSaved.id(), range).await.unwrap_or(0.0),
+        saved_beyond_baseline_s: extended(history.mean(&origin_series_of(baseline), range).await.as_ref()),
+        measured_misses: mean(history, Metric::MeasuredMisses.id(), range).await.unwrap_or(0.0),
+    };
     Means {
         usage: Usage {
-            hits: hits.as_ref().map(|mean| mean.value),
-            misses: mean(history, Metric::Misses.id(), range).await,
-            hits_beyond_baseline: lead,
-            nodes: mean(history, Metric::NodesUp.id(), range).await,
+            hits: hits.map(|mean| mean.value),
+            misses: misses.map(|mean| mean.value),
+            hits_beyond_baseline: extended(beyond.as_ref()),
+            nodes: nodes.map(|mean| mean.value),
+            nodes_down,
             memory_bytes: mean(history, Metric::MemoryBytes.id(), range).await,
             overhead_bytes: mean(history, Metric::MemoryOverheadBytes.id(), range).await,
             latency_us: mean(history, Metric::LatencyUs.id(), range).await,
+            origin: spent.map(|_| origin),
         },
         measured_s: hits.map(|mean| mean.weight),
         baseline_measured_s: beyond.map(|mean| mean.weight),
+        origin_measured_s: spent.map(|mean| mean.weight),
     }
 }
 
 pub(super) async fn lru_curve(history: &History, range: TimeRange) -> Option<LruCurve> {
     let scaled_bytes = mean(history, Metric::ScaledMemoryBytes.id(), range).await.unwrap_or(0.0);
-    let hits = history.mean(&Metric::Hits.id(), range).await?;
+    let hits = without_drills(history, Metric::Hits, Metric::DrillHits, range).await?;
     let simulated_hits = history.mean(&Metric::HitsBeyondScaledLru.of(NO_MEMORY), range).await;
     let mut lead = [0.0; SIZES];
     for (lead, multiple) in lead.iter_mut().zip(MEMORY_MULTIPLES) {
@@ -119,40 +212,49 @@ pub(super) async fn points(history: &History, baseline: Baseline, range: TimeRan
     let first_at = overview.series.first().and_then(|(_, points)| points.first()).map(|point| point.at);
     let from = first_at.map_or(range.from, |at| range.from.max(at - overview.step_s));
 
-    let beyond_id = series_of(baseline);
-    let ids = [
-        hits_id,
-        Metric::Misses.id(),
-        beyond_id,
-        Metric::NodesUp.id(),
-        Metric::MemoryBytes.id(),
-        Metric::MemoryOverheadBytes.id(),
-    ];
+    let levels = [Metric::NodesUp, Metric::NodesDown, Metric::MemoryBytes, Metric::MemoryOverheadBytes];
+    let rates = [Metric::Misses, Metric::DrillHits, Metric::DrillMisses];
+    let origin = [Metric::OriginSpent, Metric::OriginSaved, Metric::MeasuredMisses];
+    let mut ids = vec![hits_id.clone(), series_of(baseline), origin_series_of(baseline)];
+    ids.extend(levels.into_iter().chain(rates).chain(origin).map(Metric::id));
     let query = history.query(&ids, TimeRange { from, to: range.to }, MAX_POINTS).await;
-    let [hits, misses, beyond, nodes, memory, overhead] = ids.each_ref().map(|wanted| {
+    let points_of = |wanted: &SeriesId| {
         query.series.iter().find(|(id, _)| id == wanted).map_or(&[][..], |(_, points)| points.as_slice())
-    });
-    let usage = hits.iter().map(|point| {
-        let [misses, hits_beyond_baseline, nodes, memory_bytes, overhead_bytes] =
-            [misses, beyond, nodes, memory, overhead].map(|points| {
-                let nearest = points.partition_point(|other| other.at < point.at - query.step_s / 2.0);
-                points
-                    .get(nearest)
-                    .filter(|other| other.at <= point.at + query.step_s / 2.0)
-                    .map(|other| other.value)
-            });
-        let usage = Usage {
-            hits: Some(point.value),
-            misses,
-            hits_beyond_baseline,
-            nodes,
-            memory_bytes,
-            overhead_bytes,
-            latency_us: None,
+    };
+    let usage = points_of(&hits_id).iter().map(|point| {
+        let value = |id: SeriesId| {
+            let points = points_of(&id);
+            let nearest = points.partition_point(|other| other.at < point.at - query.step_s / 2.0);
+            points
+                .get(nearest)
+                .filter(|other| other.at <= point.at + query.step_s / 2.0)
+                .map(|other| other.value)
         };
-        (point.at, usage)
+        (point.at, usage_at(point.value, baseline, value))
     });
     Points { step_s: query.step_s, usage: usage.collect() }
+}
+
+/// Returns the usage at one point of a chart, given the cluster's hits and a function that returns the other series' values.
+fn usage_at(all_hits: f64, baseline: Baseline, value: impl Fn(SeriesId) -> Option<f64>) -> Usage {
+    let or_zero = |metric: Metric| value(metric.id()).unwrap_or(0.0);
+    let hits = Some((all_hits - or_zero(Metric::DrillHits)).max(0.0));
+    Usage {
+        hits,
+        misses: value(Metric::Misses.id()).map(|misses| (misses - or_zero(Metric::DrillMisses)).max(0.0)),
+        hits_beyond_baseline: if baseline == Baseline::NoCache { hits } else { value(series_of(baseline)) },
+        nodes: value(Metric::NodesUp.id()),
+        nodes_down: or_zero(Metric::NodesDown),
+        memory_bytes: value(Metric::MemoryBytes.id()),
+        overhead_bytes: value(Metric::MemoryOverheadBytes.id()),
+        latency_us: None,
+        origin: value(Metric::OriginSpent.id()).map(|spent_s| OriginUsage {
+            spent_s,
+            saved_s: or_zero(Metric::OriginSaved),
+            saved_beyond_baseline_s: value(origin_series_of(baseline)),
+            measured_misses: or_zero(Metric::MeasuredMisses),
+        }),
+    }
 }
 
 #[cfg(test)]
@@ -186,6 +288,28 @@ mod tests {
             assert_close(means.usage.hits_beyond_baseline, expected);
             assert_eq!((means.measured_s, means.baseline_measured_s), (Some(100.0), Some(10.0)));
         }
+    }
+
+    #[tokio::test]
+    async fn a_drill_is_left_out_and_a_node_that_is_down_is_counted() {
+        let store = Store::in_memory();
+        for poll in 1..=10 {
+            let is_late = poll > 5;
+            let mut signals = Signals::new(10.0);
+            signals.set(Metric::Hits.id(), if is_late { 500.0 } else { 100.0 });
+            signals.set(Metric::DrillHits.id(), is_late.then_some(400.0));
+            signals.set(Metric::NodesUp.id(), if is_late { 2.0 } else { 3.0 });
+            signals.set(Metric::NodesDown.id(), is_late.then_some(1.0));
+            store.history().record(START + 10.0 * f64::from(poll), &signals);
+        }
+        let points = points(store.history(), Baseline::NoCache, RANGE).await;
+        let mean = means(store.history(), Baseline::NoCache, RANGE).await.usage;
+        for usage in points.usage.iter().map(|(_, usage)| usage).chain([&mean]) {
+            assert_close(usage.hits, 100.0);
+            assert_close(usage.hits_beyond_baseline, 100.0);
+            assert_close(usage.nodes.map(|up| up + usage.nodes_down), 3.0);
+        }
+        assert_eq!(points.period(), Some(TimeRange { from: START + 10.0, to: START + 100.0 }));
     }
 
     #[tokio::test]

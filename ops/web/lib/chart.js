@@ -1,6 +1,6 @@
 // A card that charts stored series over the page's time range.
 
-import { colorOf, paletteColor } from "./colors.js";
+import { distinctColors, paletteColor } from "./colors.js";
 import { h } from "./dom.js";
 import { format } from "./format.js";
 import { Plot } from "./plot.js";
@@ -53,13 +53,14 @@ import { card } from "./widgets.js";
  */
 function linesOf(history, options) {
   const usedColors = new Set();
+  const colors = distinctColors(history.series.filter(({ selector }) => selector.endsWith("*")).map(({ subject }) => subject));
   return history.series.map(({ selector, subject, points }) => {
     const position = options.series.findIndex((choice) => choice.id === selector);
     const choice = options.series[position];
     const isWildcard = selector.endsWith("*");
     const label = choice.label ?? (isWildcard || (options.series.length > 1 && subject) ? subject : options.title);
-    const color = choice.color ?? (isWildcard ? colorOf(label) : paletteColor(position));
-    // Colours depend on names only, so two lines can have the same one.
+    const color = choice.color ?? (isWildcard ? colors.get(subject) : paletteColor(position));
+    // A chart can have more lines than the palette has colours.
     const isDashed = choice.isDashed ?? usedColors.has(color);
     usedColors.add(color);
     return { label, points, color, isDashed };

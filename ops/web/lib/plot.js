@@ -18,7 +18,7 @@ import { dateTime, format } from "./format.js";
 
 /**
  * Something that happened at a moment, or during a span of time.
- * @typedef {{ at: number, until?: number | null, text: string, tone: Tone, link?: string | null }} Marker
+ * @typedef {{ at: number, until?: number | null, kind: string, text: string, tone: Tone, link?: string | null }} Marker
  */
 
 /**
@@ -290,7 +290,15 @@ export class Plot {
       return h("button", { type: "button", "aria-pressed": String(isShown), onclick: toggle }, this.#swatch(line), line.label);
     };
     const needsLegend = lines.some((line) => line.label !== this.#options.title);
-    replaceContent(this.#legend, needsLegend && lines.map(entry));
+    replaceContent(this.#legend, [needsLegend && lines.map(entry), lines.length > 0 && this.#markerLegend()]);
+  }
+
+  /** Returns an entry for each colour of marker in the chart, which names the kinds of events that have it. */
+  #markerLegend() {
+    const markers = this.#data?.markers ?? [];
+    const kindsOf = (/** @type {Tone} */ tone) => new Set(markers.filter((marker) => marker.tone === tone).map((marker) => marker.kind));
+    const tones = new Set(markers.map((marker) => marker.tone));
+    return [...tones].map((tone) => h("span", null, h("i", { class: `flag ${tone}` }), [...kindsOf(tone)].join(", ")));
   }
 
   /** Returns the times at which the cursor can stop: those of the points and the markers. */

@@ -13,6 +13,7 @@ import { card, empty } from "../lib/widgets.js";
  * The reply of /api/summary.
  * @typedef {object} Summary
  * @property {string} cluster
+ * @property {string | null} cluster_name
  * @property {number | null} at
  * @property {"healthy" | "degraded" | "unavailable" | "unknown"} health
  * @property {{ tone: Tone, text: string, link: string | null }[]} findings

@@ -153,8 +153,8 @@ function timeline({ timeline: entries, omitted_events: omitted }) {
 function markersOf(incident) {
   const actions = incident.timeline.filter(({ kind }) => kind === "remediated");
   return [
-    { at: incident.began, until: incident.ended ?? incident.now, text: incident.title, tone: "bad" },
-    ...actions.map(({ at, text }) => /** @type {Marker} */ ({ at, text, tone: "info" })),
+    { at: incident.began, until: incident.ended ?? incident.now, kind: "Incident", text: incident.title, tone: "bad" },
+    ...actions.map(({ at, text }) => /** @type {Marker} */ ({ at, kind: "Remediation", text, tone: "info" })),
   ];
 }
 

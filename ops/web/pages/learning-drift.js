@@ -44,6 +44,12 @@ const TESTS = {
     unit: "points",
     color: paletteColor(4),
   },
+  costs: {
+    label: "Miss costs",
+    question: "Have some misses become more expensive than others? In powers of two. This test needs no other to agree.",
+    unit: "score",
+    color: paletteColor(5),
+  },
 };
 
 /**

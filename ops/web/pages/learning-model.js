@@ -5,13 +5,14 @@ import { h } from "../lib/dom.js";
 import { MISSING, exact, format, plural } from "../lib/format.js";
 import { Plot } from "../lib/plot.js";
 import { badge, card, grid, notice, properties, quantity, stats, table, time } from "../lib/widgets.js";
-import { bounds, exposure, isUnderTest, modelActions, modelLink, statusBadge, tenantUrl } from "./learning-shared.js";
+import { bounds, exposure, isUnderTest, modelActions, modelLink, outcome, relativeChange, statusBadge, tenantUrl } from "./learning-shared.js";
 
 /** @import { Content } from "../lib/dom.js" */
+/** @import { Unit } from "../lib/format.js" */
 /** @import { Page } from "../lib/page.js" */
-/** @import { Line, PlotOptions } from "../lib/plot.js" */
+/** @import { Line, Marker, PlotOptions } from "../lib/plot.js" */
 /** @import { Tone } from "../lib/widgets.js" */
-/** @import { Evidence, Figures, Model, Probation, Stage, Trainer } from "./learning-shared.js" */
+/** @import { Arm, Evidence, Figures, Model, Probation, Stage, Trainer } from "./learning-shared.js" */
 
 /**
  * The reply of /api/learning/models/ID.
@@ -30,15 +31,15 @@ const VERDICTS = {
   unknown: { label: "Unknown", tone: "muted" },
 };
 
-/** @type {Record<Stage, { label: string, tone: Tone }>} */
+/** @type {Record<Stage, { label: string, kind: string, tone: Tone }>} */
 const STAGES = {
-  added: { label: "Became a candidate, which runs in shadow caches", tone: "info" },
-  trial: { label: "Began to manage a share of the real keys", tone: "info" },
-  promoted: { label: "Promoted", tone: "good" },
-  rejected: { label: "Rejected", tone: "muted" },
-  retired: { label: "Retired", tone: "muted" },
-  restored: { label: "Returned to production", tone: "good" },
-  rolled_back: { label: "Rolled back", tone: "bad" },
+  added: { label: "Became a candidate, which runs in shadow caches", kind: "Candidate", tone: "info" },
+  trial: { label: "Began to manage a share of the real keys", kind: "Experiment", tone: "info" },
+  promoted: { label: "Promoted", kind: "Promotion", tone: "good" },
+  rejected: { label: "Rejected", kind: "Rejection", tone: "muted" },
+  retired: { label: "Retired", kind: "Retirement", tone: "muted" },
+  restored: { label: "Returned to production", kind: "Restoration", tone: "good" },
+  rolled_back: { label: "Rolled back", kind: "Rollback", tone: "bad" },
 };
 
 /** @param {Model["changes"][number]} change */
@@ -87,17 +88,86 @@ function whyNoEvidence(model) {
  */
 function headline(model, { latest, criteria, verdict, explanation, waiting_for: waitingFor }) {
   const interval = latest.lift_interval ? bounds(latest.lift_interval) : `after ${criteria.min_blocks} blocks`;
+  const change = latest.origin_time_change;
+  const isRolledBack = model.status === "rolled_back";
   const { label, tone } = VERDICTS[verdict];
+  const arm = (/** @type {Arm} */ { hit_ratio: hitRatio, origin_ms: originMs }, /** @type {string} */ how) =>
+    originMs === undefined
+      ? { value: quantity(hitRatio, "ratio"), detail: `hit ratio ${how}` }
+      : { value: quantity(originMs, "milliseconds"), detail: `origin time of a read ${how}` };
   return [
     stats(
-      { label: "Verdict", value: label, tone, detail: isUnderTest(model) ? "so far" : "when the experiment ended" },
+      isRolledBack
+        ? { label: "Verdict", value: "Rolled back", tone: "bad", detail: "after its promotion" }
+        : { label: "Verdict", value: label, tone, detail: isUnderTest(model) ? "so far" : "when the experiment ended" },
+      change !== undefined && { label: "Origin time", value: relativeChange(change), detail: "with the model" },
       { label: "Lift", value: quantity(latest.lift, "points"), detail: [`${format(criteria.confidence, "ratio")} interval: `, interval] },
-      { label: "Treatment", value: quantity(latest.treatment.hit_ratio, "ratio"), detail: "hit ratio with the model" },
-      { label: "Control", value: quantity(latest.control.hit_ratio, "ratio"), detail: "hit ratio without it" },
+      { label: "Treatment", ...arm(latest.treatment, "with the model") },
+      { label: "Control", ...arm(latest.control, "without it") },
       { label: "Samples", value: wholeNumber(latest.reads), detail: `reads for each arm, in ${plural(latest.blocks, "block")}` },
     ),
-    notice(tone === "muted" ? "info" : tone, explanation, waitingFor && ` The trainer is waiting for ${waitingFor}.`),
+    isRolledBack
+      ? notice("muted", `These figures are of its experiment, which ended before the promotion: ${explanation}`)
+      : notice(tone === "muted" ? "info" : tone, explanation, waitingFor && ` The trainer is waiting for ${waitingFor}.`),
   ];
+}
+
+/**
+ * Returns the markers of a model's changes from `fromMs` on.
+ * @param {Model["changes"]} changes
+ * @param {Stage[]} stages
+ * @param {number} fromMs
+ * @returns {Marker[]}
+ */
+function markersOf(changes, stages, fromMs) {
+  return changes
+    .filter((change) => change.at_ms >= fromMs && stages.includes(change.stage))
+    .map((change) => ({ ...STAGES[change.stage], at: change.at_ms / 1000, text: changeText(change) }));
+}
+
+/**
+ * Returns the hit ratio of an arm, or its origin time of a read, between each two points of a history of totals.
+ * @param {Figures[]} history
+ * @param {"treatment" | "control"} arm
+ * @param {"hit_ratio" | "origin_ms"} field
+ * @returns {number[][]}
+ */
+function intervalsOf(history, arm, field) {
+  const total = (/** @type {Figures | undefined} */ figures) => (figures ? (figures[arm][field] ?? 0) * figures.reads : 0);
+  return history.flatMap((figures, index) => {
+    const previous = history[index - 1];
+    const reads = figures.reads - (previous?.reads ?? 0);
+    return reads > 0 ? [[figures.at_ms / 1000, (total(figures) - total(previous)) / reads]] : [];
+  });
+}
+
+/**
+ * Charts both arms through the experiment and the probation, interval by interval, so that a collapse shows at once.
+ * @param {Page} page
+ * @param {() => Promise<ModelDetail>} loadModel
+ * @param {{ title: string, field: "hit_ratio" | "origin_ms", unit: Unit }} options
+ */
+function lifeChart(page, loadModel, { title, field, unit }) {
+  const plot = new Plot({ title, unit, height: 220, whenEmpty: "No block of reads has been compared yet." });
+  const element = card({ title, note: "With the model and without it, in the experiment and on probation." }, plot.element);
+  element.hidden = true;
+  const load = async () => {
+    const { evidence, changes } = await loadModel();
+    const histories = [evidence?.history ?? [], evidence?.probation?.history ?? []];
+    const measured = histories.map((history) => history.filter(({ control }) => typeof control[field] === "number"));
+    element.hidden = histories[1].length === 0 || measured.flat().length === 0;
+    if (!evidence || element.hidden) return;
+    const line = (/** @type {"treatment" | "control"} */ arm) => measured.flatMap((history) => intervalsOf(history, arm, field));
+    const lines = [
+      { label: "Treatment", color: TREATMENT_COLOR, points: line("treatment") },
+      { label: "Control", color: CONTROL_COLOR, points: line("control") },
+    ];
+    const markers = markersOf(changes, ["trial", "promoted", "rolled_back"], evidence.began_at_ms);
+    const from = evidence.began_at_ms / 1000;
+    plot.update({ from, to: Math.max(from + 1, ...lines[0].points.map(([at]) => at), ...markers.map(({ at }) => at)), lines, markers });
+  };
+  page.onRefresh(load, (message) => plot.showMessage(message));
+  return element;
 }
 
 /**
@@ -111,11 +181,7 @@ function experimentChart(page, loadModel, { note, linesOf, ...options }) {
   const load = async () => {
     const { evidence, changes } = await loadModel();
     if (!evidence) return;
-    const isDuring = (/** @type {Model["changes"][number]} */ change) =>
-      change.at_ms >= evidence.began_at_ms && ["trial", "promoted", "rejected"].includes(change.stage);
-    const markers = changes
-      .filter(isDuring)
-      .map((change) => ({ at: change.at_ms / 1000, text: changeText(change), tone: STAGES[change.stage].tone }));
+    const markers = markersOf(changes, ["trial", "promoted", "rejected"], evidence.began_at_ms);
     const from = evidence.began_at_ms / 1000;
     const to = Math.max(from + 1, evidence.latest.at_ms / 1000, ...markers.map((marker) => marker.at));
     plot.update({ from, to, lines: linesOf(evidence), markers });
@@ -174,7 +240,10 @@ function armLines({ history }) {
 }
 
 /** @param {Evidence} evidence */
-function requirements({ latest, criteria, trial_blocks: trialBlocks, trial_extra_hits: extraHits }) {
+function requirements({ latest, criteria, trial_blocks: trialBlocks, trial_extra_hits: extraHits, trial_extra_saved_ms: extraMs }) {
+  const hasCosts = latest.origin_time_change !== undefined;
+  const extra = hasCosts ? extraMs : extraHits;
+  const extraText = hasCosts ? `${format(extraMs, "milliseconds")} saved` : plural(extraHits, "hit");
   const intervals = [latest.lift_interval, latest.win_margin_interval];
   /** @type {{ name: string, rule: string, value: Content, isMet: boolean }[]} */
   const rows = [
@@ -207,9 +276,9 @@ function requirements({ latest, criteria, trial_blocks: trialBlocks, trial_extra
     },
     {
       name: "Still ahead",
-      rule: "No fewer hits than the control in those blocks",
-      value: trialBlocks > 0 ? `${extraHits > 0 ? "+" : ""}${plural(extraHits, "hit")}` : MISSING,
-      isMet: trialBlocks > 0 && extraHits >= 0,
+      rule: `No ${hasCosts ? "more origin time" : "fewer hits"} than the control in those blocks`,
+      value: trialBlocks > 0 ? `${extra > 0 ? "+" : ""}${extraText}` : MISSING,
+      isMet: trialBlocks > 0 && extra >= 0,
     },
   ];
   const note =
@@ -249,9 +318,9 @@ function probationCard({ is_running: isRunning, ends_at_ms: endsAtMs, total, los
         { title: "Reads", cell: ({ figures }) => wholeNumber(figures.reads), isNumber: true, isOptional: true },
         { title: "This model", cell: ({ figures }) => quantity(figures.treatment.hit_ratio, "ratio"), isNumber: true },
         { title: "Replaced model", cell: ({ figures }) => quantity(figures.control.hit_ratio, "ratio"), isNumber: true },
-        { title: "Lift", cell: ({ figures }) => quantity(figures.lift, "points"), isNumber: true },
+        { title: "Difference", cell: ({ figures }) => outcome(figures), isNumber: true },
         {
-          title: "Interval",
+          title: "Interval of the lift",
           cell: ({ figures }) => (figures.lift_interval ? bounds(figures.lift_interval) : MISSING),
           isNumber: true,
           isOptional: true,
@@ -317,7 +386,7 @@ export function renderModel(page) {
 
   const liftCard = experimentChart(page, loadModel, {
     title: "Lift over time",
-    note: "The trainer's first test: the treatment's hit ratio minus the control's.",
+    note: "The trainer's first test: the treatment's hit ratio minus the control's. If miss costs differ, each read counts as its cost.",
     unit: "points",
     height: 220,
     linesOf: liftLines,
@@ -337,7 +406,12 @@ export function renderModel(page) {
     linesOf: armLines,
   });
   armsCard.append(withEvidence(arms));
-  const experiment = grid(liftCard, winsCard, armsCard, withEvidence(requirements));
+  const lifeCards = [
+    lifeChart(page, loadModel, { title: "Origin time of a read", field: "origin_ms", unit: "milliseconds" }),
+    lifeChart(page, loadModel, { title: "Hit ratio", field: "hit_ratio", unit: "ratio" }),
+  ];
+  lifeCards.forEach((element) => element.classList.add("wide"));
+  const experiment = grid(...lifeCards, liftCard, winsCard, armsCard, withEvidence(requirements));
   experiment.hidden = true;
   const background = grid(page.live(loadModel, (model) => [timeline(model), origin(page, model)]));
   const show = (/** @type {ModelDetail | null} */ model) => {

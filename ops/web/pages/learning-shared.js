@@ -11,9 +11,9 @@ import { badge, quantity } from "../lib/widgets.js";
 /** @import { Tone } from "../lib/widgets.js" */
 
 /** @typedef {{ low: number, high: number }} Interval */
-/** @typedef {{ hits: number, hit_ratio: number | null }} Arm */
+/** @typedef {{ hits: number, hit_ratio: number | null, origin_ms?: number }} Arm */
 /** @typedef {"active" | "absent" | "unknown"} Trainer */
-/** @typedef {"ages" | "sizes" | "stability" | "predictions" | "loss"} DriftTestName */
+/** @typedef {"ages" | "sizes" | "stability" | "predictions" | "loss" | "costs"} DriftTestName */
 /** @typedef {"added" | "trial" | "promoted" | "rejected" | "retired" | "restored" | "rolled_back"} Stage */
 
 /**
@@ -26,6 +26,7 @@ import { badge, quantity } from "../lib/widgets.js";
  * @property {number} blocks_lost
  * @property {Arm} control
  * @property {Arm} treatment
+ * @property {number} [origin_time_change] Only if the experiment compares origin time.
  * @property {number | null} lift
  * @property {Interval | null} lift_interval
  * @property {number | null} win_margin
@@ -40,6 +41,7 @@ import { badge, quantity } from "../lib/widgets.js";
  * @property {Figures} total
  * @property {Figures | null} losing_streak
  * @property {number} min_loss
+ * @property {Figures[]} history
  */
 
 /**
@@ -55,6 +57,7 @@ import { badge, quantity } from "../lib/widgets.js";
  * @property {Figures} latest
  * @property {number} trial_blocks
  * @property {number} trial_extra_hits
+ * @property {number} trial_extra_saved_ms
  * @property {Figures[]} history
  * @property {Probation} [probation]
  */
@@ -78,6 +81,7 @@ import { badge, quantity } from "../lib/widgets.js";
  * @property {string} name
  * @property {string} policy
  * @property {"other_policy" | "no_shadows" | "no_reads" | "not_full" | "learning"} readiness
+ * @property {boolean} optimizes_origin_time
  * @property {boolean} has_shadows
  * @property {Record<string, string[]>} fallbacks
  * @property {Model | null} production
@@ -90,10 +94,13 @@ import { badge, quantity } from "../lib/widgets.js";
 
 /** @typedef {{ test: DriftTestName, score: number | null, threshold: number | null, score_at_last_drift: number | null }} DriftTest */
 
+/** @typedef {{ name: string, hit_ratio: number, origin_ms: number | null, is_winner: boolean }} SearchRow */
+/** @typedef {{ at_ms: number, model: string | null, summary: string, rows: SearchRow[] }} Search */
+
 /**
  * The reply of /api/learning/tenants/NAME.
  * @typedef {TenantSummary & { trainer: Trainer, drift_tests: DriftTest[], drift_votes: number | null, events: Marker[],
- *   models: Model[] }} TenantDetail
+ *   models: Model[], search: Search | null }} TenantDetail
  */
 
 /**
@@ -102,6 +109,12 @@ import { badge, quantity } from "../lib/widgets.js";
  */
 
 const SHORT_ID_LENGTH = 12;
+
+/** The policies that the charts show. The shadow `lfu` is not among them, because readers take it for Redis's LFU. */
+export const CHARTED_POLICIES = ["lru", "redis-lfu", "s3fifo", "learned"];
+
+/** @type {Record<string, string>} */
+const POLICY_LABELS = { "redis-lfu": "Redis's LFU", lfu: "lfu (Predis's own)" };
 
 /** @type {Record<Model["status"], { label: string, tone: Tone }>} */
 const STATUSES = {
@@ -113,6 +126,25 @@ const STATUSES = {
   rolled_back: { label: "Rolled back", tone: "bad" },
   unknown: { label: "Unknown", tone: "muted" },
 };
+
+/** @param {string} policy */
+export function policyLabel(policy) {
+  return POLICY_LABELS[policy] ?? policy;
+}
+
+/**
+ * Returns how the treatment has done: its change of origin time if the experiment compares that, or else its lift.
+ * @param {Figures} figures
+ * @returns {Content}
+ */
+export function outcome({ origin_time_change: change, lift }) {
+  return change === undefined ? [quantity(lift, "points"), " of hit ratio"] : [relativeChange(change), " origin time"];
+}
+
+/** @param {number} change */
+export function relativeChange(change) {
+  return h("data", { value: change }, change > 0 && "+", format(change, "ratio"));
+}
 
 /** @param {Model} model */
 export function statusBadge(model) {

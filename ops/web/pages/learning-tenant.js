@@ -8,6 +8,7 @@ import { Plot } from "../lib/plot.js";
 import { card, empty, grid, notice, numberColumn, quantity, stats, table, time } from "../lib/widgets.js";
 import { driftChart, driftTests } from "./learning-drift.js";
 import {
+  CHARTED_POLICIES,
   bounds,
   exposure,
   fallbackText,
@@ -16,6 +17,8 @@ import {
   modelActions,
   modelLink,
   obstacle,
+  outcome,
+  policyLabel,
   statusBadge,
   tenantUrl,
 } from "./learning-shared.js";
@@ -24,7 +27,7 @@ import {
 /** @import { Content } from "../lib/dom.js" */
 /** @import { Page } from "../lib/page.js" */
 /** @import { Marker } from "../lib/plot.js" */
-/** @import { Model, Overview, TenantDetail } from "./learning-shared.js" */
+/** @import { Model, Overview, SearchRow, TenantDetail } from "./learning-shared.js" */
 
 /** The name under which the real cache is recorded beside the shadow policies. */
 const ACTUAL = "actual";
@@ -52,6 +55,13 @@ function notices(tenant) {
         `A fallback policy evicts instead of learned: ${fallback}. A node returns to learned by itself, as soon as that is ahead ` +
           "again and the node has its lease.",
       ),
+    tenant.optimizes_origin_time &&
+      notice(
+        "info",
+        "Some misses cost much more than others, so models are compared by origin time, and a lower hit ratio can be a gain. ",
+        h("a", { href: "/savings" }, "Savings"),
+        " shows where the time goes.",
+      ),
     tenant.trainer === "absent" &&
       tenant.readiness === "learning" &&
       notice(
@@ -76,7 +86,7 @@ function headline(page, tenant) {
   const isLearned = tenant.policy === "learned";
   const promotion = (/** @type {Model} */ model) =>
     model.tenant === tenant.name ? ["since ", time(model.changed_at_ms / 1000)] : `shared by tenant ${model.tenant}`;
-  const lift = experiment?.evidence?.latest.lift ?? null;
+  const latest = experiment?.evidence?.latest;
   const noDrift = tenant.drifts > 0 ? { value: "Earlier", detail: "before the console started" } : { value: "None" };
   return stats(
     { label: "Hit ratio", value: quantity(tenant.hit_ratio, "ratio"), detail: "in this time range" },
@@ -95,7 +105,7 @@ function headline(page, tenant) {
     {
       label: "Experiment",
       value: experiment ? modelLink(page, experiment.id) : "None",
-      detail: experiment && [exposure(experiment), lift !== null && ["; lift ", quantity(lift, "points")]],
+      detail: experiment && [exposure(experiment), latest && latest.lift !== null && ["; ", outcome(latest)]],
     },
     { label: "Last drift", ...(driftAt === null ? noDrift : { value: timeOfDay(driftAt), detail: day(driftAt) }) },
   );
@@ -118,12 +128,12 @@ function hitRatioChart(page, loadTenant) {
   const remark = h("span", { class: "note" });
   const load = async () => {
     const tenant = await loadTenant();
-    const policies = [ACTUAL, ...new Set(["lru", "lfu", "s3fifo", ...tenant.shadows.map((shadow) => shadow.policy)])];
+    const policies = [ACTUAL, ...CHARTED_POLICIES];
     const idOf = (/** @type {string} */ policy) => `tenant_shadow_hit_ratio/${tenant.name}/${policy}`;
     /** @type {History} */
     const history = await page.get("/api/history", { ...page.range, series: policies.map(idOf) });
     const line = (/** @type {string} */ policy) => ({
-      label: policy === ACTUAL ? "Actual" : policy,
+      label: policy === ACTUAL ? "Actual" : policyLabel(policy),
       color: policy === ACTUAL ? paletteColor(0) : colorOf(policy),
       isDashed: policy !== ACTUAL,
       points: history.series.find((series) => series.id === idOf(policy))?.points ?? [],
@@ -149,7 +159,7 @@ function policies(tenant) {
       rows,
       whenEmpty: "No shadow cache has counted any reads in this time range.",
       columns: [
-        { title: "Policy", cell: (row) => row.policy, sortBy: (row) => row.policy },
+        { title: "Policy", cell: (row) => policyLabel(row.policy), sortBy: (row) => row.policy },
         numberColumn("Hit ratio", "ratio", (/** @type {(typeof rows)[number]} */ row) => row.hit_ratio),
         numberColumn("Actual is ahead by", "points", (/** @type {(typeof rows)[number]} */ row) => row.gain),
       ],
@@ -189,7 +199,8 @@ function whyNoModel(tenant) {
   if (tenant.readiness === "other_policy") return "Only the policy learned uses models.";
   if (tenant.trainer === "absent") return "No model yet. Models come from a trainer, and none is running.";
   if (tenant.readiness !== "learning") return "No model yet. The trainer needs a full cache with traffic.";
-  return "No model yet. The trainer builds one when the workload drifts, and otherwise on its schedule, by default once a day.";
+  if (tenant.search) return "No model yet, because the trainer has found none that is better than what the nodes do.";
+  return "No model yet. The trainer looks for one when the workload drifts, and otherwise on its schedule, by default once a day.";
 }
 
 /**
@@ -201,7 +212,7 @@ function lineage(page, tenant) {
     origin ? [`${exact(origin.intervals)} reuse intervals`, h("div", { class: "note" }, origin.source)] : MISSING;
   const validation = (/** @type {Model} */ { evidence }) =>
     evidence?.latest.reads
-      ? [quantity(evidence.latest.lift, "points"), h("div", { class: "note" }, bounds(evidence.latest.lift_interval))]
+      ? [outcome(evidence.latest), h("div", { class: "note" }, "lift ", bounds(evidence.latest.lift_interval))]
       : MISSING;
   const reason = (/** @type {Model} */ model) =>
     isUnderTest(model) && model.evidence?.waiting_for ? `Waiting for ${model.evidence.waiting_for}` : model.reason;
@@ -219,10 +230,36 @@ function lineage(page, tenant) {
         { title: "Model", cell: (model) => [modelLink(page, model.id), h("div", { class: "note" }, time(model.added_at_ms / 1000))] },
         { title: "Parent", cell: ({ origin }) => (origin?.parent ? modelLink(page, origin.parent) : MISSING), isOptional: true },
         { title: "Trained on", cell: trainingData, isOptional: true, wraps: true },
-        { title: "Lift and interval", cell: validation, isOptional: true },
+        { title: "Experiment", cell: validation, isOptional: true },
         { title: "Status", cell: status, wraps: true },
       ],
     }),
+  );
+}
+
+/**
+ * Shows what the trainer compared when it last looked for a model.
+ * @param {Page} page
+ * @param {TenantDetail} tenant
+ */
+function latestSearch(page, { search }) {
+  if (!search) return null;
+  const result = search.model ? ["Submitted model ", modelLink(page, search.model)] : "No better model found";
+  const hasCosts = search.rows.some((row) => row.origin_ms !== null);
+  return card(
+    { title: "Latest search for a model", aside: time(search.at_ms / 1000) },
+    h("p", null, h("strong", null, result), `: ${search.summary}.`),
+    search.rows.length > 0 &&
+      table({
+        label: "Latest search for a model",
+        rows: search.rows,
+        whenEmpty: MISSING,
+        columns: [
+          { title: "Compared", cell: (row) => (row.is_winner ? h("strong", null, row.name) : row.name), wraps: true },
+          hasCosts && numberColumn("Origin time of a read", "milliseconds", (/** @type {SearchRow} */ row) => row.origin_ms),
+          numberColumn("Hit ratio", "ratio", (/** @type {SearchRow} */ row) => row.hit_ratio),
+        ],
+      }),
   );
 }
 
@@ -250,7 +287,7 @@ export function renderTenant(page) {
     driftChart(page, loadTenant),
     live(driftTests),
   );
-  const models = h("div", { class: "learning-section" }, live((tenant) => lineage(page, tenant)));
+  const models = h("div", { class: "learning-section" }, live((tenant) => [lineage(page, tenant), latestSearch(page, tenant)]));
   const show = (/** @type {TenantDetail | null} */ tenant) => {
     comparison.hidden = !tenant || (!tenant.has_shadows && tenant.events.length === 0);
     models.hidden = !tenant;

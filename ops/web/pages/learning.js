@@ -4,7 +4,7 @@ import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
 import { card, empty, properties, quantity, time } from "../lib/widgets.js";
 import { renderModel } from "./learning-model.js";
-import { exposure, fallbackText, gainOverLru, modelLink, obstacle, tenantUrl } from "./learning-shared.js";
+import { exposure, fallbackText, gainOverLru, modelLink, obstacle, outcome, tenantUrl } from "./learning-shared.js";
 import { renderTenant } from "./learning-tenant.js";
 
 /** @import { Content } from "../lib/dom.js" */
@@ -34,8 +34,8 @@ function summary(page, { trainer, tenants }) {
     tenants.length > 1 && [" for ", h("a", { href: tenantUrl(page, name) }, name)];
   const experiment = (/** @type {TenantSummary} */ tenant) => {
     const model = tenant.experiment;
-    const lift = model?.evidence?.latest.lift ?? null;
-    return model && h("div", null, modelLink(page, model.id), ofTenant(tenant), " ", exposure(model), lift !== null && [", lift ", quantity(lift, "points")]);
+    const latest = model?.evidence?.latest;
+    return model && h("div", null, modelLink(page, model.id), ofTenant(tenant), " ", exposure(model), latest && latest.lift !== null && [", ", outcome(latest)]);
   };
   const testing = tenants.filter((tenant) => tenant.experiment);
   const drifted = tenants.reduce((latest, tenant) => ((tenant.last_drift_at ?? 0) > (latest.last_drift_at ?? 0) ? tenant : latest));
@@ -45,6 +45,7 @@ function summary(page, { trainer, tenants }) {
   return [
     properties({
       Policy: [main.policy, ofTenant(main), main.production && [", with model ", modelLink(page, main.production.id)]],
+      Optimizes: main.optimizes_origin_time && "Origin time, because miss costs differ",
       Fallback: fallback !== "" && h("span", { class: "warn" }, fallback),
       "Gain over LRU": gain === null ? "Not measured in this time range" : [quantity(gain, "points"), " of hit ratio"],
       "Last drift": drifted.last_drift_at === null ? noDrift : [time(drifted.last_drift_at), ofTenant(drifted)],

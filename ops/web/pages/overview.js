@@ -1,10 +1,12 @@
 // The Overview page: whether the cluster is healthy, why not, what it has learned, and what it saves.
 
 import { chart } from "../lib/chart.js";
+import { colorOf } from "../lib/colors.js";
 import { h } from "../lib/dom.js";
 import { format, plural } from "../lib/format.js";
 import { card, grid, properties, quantity, stats } from "../lib/widgets.js";
 import { latencyChart, loadSummary, onlyWithDevice, partitionMap, shareOfLimit } from "./cluster.js";
+import { CHARTED_POLICIES, policyLabel } from "./learning-shared.js";
 import { learningCard } from "./learning.js";
 import { savingsCard } from "./savings.js";
 
@@ -141,7 +143,15 @@ export function render(page) {
         title: "Hit ratio",
         note: "The dashed lines are what other eviction policies would have achieved on the same traffic.",
         unit: "ratio",
-        series: [{ id: "hit_ratio", label: "Actual" }, { id: "shadow_hit_ratio/*", isDashed: true }],
+        series: [
+          { id: "hit_ratio", label: "Actual" },
+          ...CHARTED_POLICIES.map((policy) => ({
+            id: `shadow_hit_ratio/${policy}`,
+            label: policyLabel(policy),
+            color: colorOf(policy),
+            isDashed: true,
+          })),
+        ],
         events: ["incident", "learning", "rollout"],
         fitsData: true,
         isWide: true,

@@ -186,7 +186,7 @@ function draw(plot, name, { evaluations, history, began, ended, now, from, to, r
   const markers = history.slice(1).map(({ at, text }) => ({
     at,
     text: `The rollout ${text}`,
-    tone: reason !== null && text.endsWith(reason) ? "bad" : "muted",
+    ...(reason !== null && text.endsWith(reason) ? { kind: "Failure", tone: "bad" } : { kind: "Step", tone: "muted" }),
   }));
   const end = Math.max(ended ?? now, evaluations.at(-1)?.at ?? 0, began + 1);
   plot.update({

@@ -3,15 +3,17 @@
 import { withQuery } from "../lib/api.js";
 import { paletteColor } from "../lib/colors.js";
 import { h } from "../lib/dom.js";
-import { MISSING, format, plural } from "../lib/format.js";
+import { MISSING, dateTime, format, plural } from "../lib/format.js";
 import { Plot } from "../lib/plot.js";
 import { card, empty, grid, meter, notice, properties, quantity, stats, table } from "../lib/widgets.js";
+import { originDifference, originSection } from "./savings-origin.js";
 import { fieldLink, pricesCard } from "./savings-prices.js";
 
 /** @import { Query } from "../lib/api.js" */
 /** @import { Content } from "../lib/dom.js" */
 /** @import { Page } from "../lib/page.js" */
 /** @import { Line } from "../lib/plot.js" */
+/** @import { OriginTime } from "./savings-origin.js" */
 
 /**
  * A price, which has a `field`, or a measurement.
@@ -50,6 +52,9 @@ import { fieldLink, pricesCard } from "./savings-prices.js";
  * @property {boolean} is_example
  * @property {number | null} measured_s
  * @property {number | null} baseline_measured_s
+ * @property {{ from: number, to: number } | null} measured_period
+ * @property {Record<"measured" | "simulated" | "entered", string[]>} sources
+ * @property {OriginTime | null} origin_time
  * @property {Row[]} rows
  * @property {{ value: number | null, missing: Input[] }} net_savings
  * @property {{ state: "after", days: number } | { state: "never" } | { state: "unknown", missing: Input[] }} payback
@@ -60,7 +65,8 @@ import { fieldLink, pricesCard } from "./savings-prices.js";
 
 /**
  * The reply of /api/savings/timeline.
- * @typedef {{ step_s: number } & Record<"origin_savings" | "net_savings" | "balance" | "projection", number[][]>} Timeline
+ * @typedef {{ step_s: number } & Record<"origin_savings" | "net_savings" | "balance" | "projection" | "origin_ms"
+ *   | "baseline_origin_ms", number[][]>} Timeline
  */
 
 /** @typedef {Exclude<Parameters<typeof stats>[number], false>} Stat */
@@ -129,10 +135,10 @@ function missingNote(missing) {
  * @returns {Stat}
  */
 function netSavingsStat({ net_savings: { value, missing }, currency, period, baseline_label: baseline }) {
-  const label = `Net savings per ${period}`;
+  const label = `Net ${value !== null && value < 0 ? "loss" : "savings"} per ${period}`;
   if (value === null) return { label, value: MISSING, detail: missingNote(missing) };
   const detail = `Baseline: ${baseline}${value < 0 ? ", which costs less" : ""}`;
-  return { label, value: h("data", { value }, money(value, currency)), detail, tone: value < 0 ? "bad" : "good" };
+  return { label, value: h("data", { value }, money(Math.abs(value), currency)), detail, tone: value < 0 ? "bad" : "good" };
 }
 
 /**
@@ -161,6 +167,18 @@ function lruMemoryStat({ lru_memory: memory }) {
     value: h("data", { value: memory.multiple }, bound, times(memory.multiple)),
     detail: `${bound}${format(memory.bytes, "bytes")} instead of ${format(memory.predis_bytes, "bytes")}`,
   };
+}
+
+/**
+ * Names the time whose rates are extrapolated.
+ * @param {Report} report
+ * @returns {string}
+ */
+function extrapolation({ measured_s: measuredS, baseline_measured_s: baselineS, measured_period: span, period }) {
+  if (!measuredS) return "";
+  const coverage = baselineS && baselineS < FULL_COVERAGE * measuredS ? ` (${format(baselineS, "seconds")} for Redis)` : "";
+  const when = span ? ` between ${dateTime(span.from)} and ${dateTime(span.to)}` : "";
+  return `A ${period} is extrapolated from the ${format(measuredS, "seconds")}${coverage} measured${when}, idle time included.`;
 }
 
 /**
@@ -213,11 +231,12 @@ function comparisonCard(report) {
     return h("strong", { class: isBetter ? "good" : "bad" }, content);
   };
   const name = (/** @type {Row} */ row) => [row.label, h("span", { class: "formula" }, `= ${row.formula}`), missingNote(row.missing)];
-  const { measured_s: measuredS, baseline_measured_s: baselineS } = report;
-  const coverage = measuredS && baselineS && baselineS < FULL_COVERAGE * measuredS ? ` (${format(baselineS, "seconds")} for Redis)` : "";
-  const basis = measuredS ? `Extrapolated from the mean rates of ${format(measuredS, "seconds")}${coverage}. ` : "";
+  const { measured, simulated, entered } = report.sources;
+  const sources = Object.entries({ Measured: measured, Simulated: simulated, [report.is_example ? "Examples" : "Entered"]: entered })
+    .filter(([, inputs]) => inputs.length > 0)
+    .map(([source, inputs]) => `${source}: ${inputs.join(", ")}.`);
   const element = card(
-    { title: "Comparison", note: `${basis}Every miss is assumed to cost one read from the origin.` },
+    { title: "Comparison", note: `${sources.join(" ")} Every miss counts as one read from the origin.` },
     table({
       label: "Comparison",
       rows: report.rows,
@@ -302,7 +321,7 @@ function charts(page, query) {
       { label: "Measured", points: timeline.balance, color: paletteColor(0) },
       { label: "Projected", points: timeline.projection, color: paletteColor(3), isDashed: true },
     ];
-    show(payback, paybackLines, { markers: paidAt === null ? [] : [{ at: paidAt, text: "Paid back", tone: "good" }] });
+    show(payback, paybackLines, { markers: paidAt === null ? [] : [{ at: paidAt, kind: "Paid back", text: "Paid back", tone: "good" }] });
   };
   page.onRefresh(load, (message) => [savings, payback].forEach((plot) => plot.showMessage(message)));
   return grid(
@@ -367,7 +386,13 @@ export function render(page) {
       h("label", { class: "field" }, "Traffic of", selects.window),
       h("div", { class: "buttons" }, download, h("button", { type: "button", onclick: () => print() }, "Print")),
     ),
-    page.live(load, (report) => [h("div", { class: "notices" }, notices(report)), headline(report), comparisonCard(report)]),
+    page.live(load, (report) => [
+      h("div", { class: "notices" }, notices(report)),
+      headline(report),
+      report.measured_s !== null && h("p", { class: "note" }, extrapolation(report)),
+    ]),
+    originSection(page, query),
+    page.live(load, comparisonCard),
     charts(page, query),
     grid(pricesCard(page, load), page.live(load, curveCard)),
   );
@@ -386,10 +411,15 @@ export function savingsCard(page) {
     const entries = shown.map(({ label, value, detail, tone }) => [label, value === MISSING ? detail : h("strong", { class: tone }, value)]);
     const link = fieldLink(report.net_savings.missing[0]?.field ?? "", "Enter your prices");
     return [
-      properties({ Baseline: report.baseline_label, "Hit ratio gained": quantity(hits?.difference, "points"), ...Object.fromEntries(entries) }),
+      properties({
+        Baseline: report.baseline_label,
+        "Origin time": originDifference(report.origin_time) ?? false,
+        "Hit ratio gained": quantity(hits?.difference, "points"),
+        ...Object.fromEntries(entries),
+      }),
       lacksPrices && h("p", { class: "note" }, link, " to see the savings in money."),
       report.is_example && h("p", { class: "note warn" }, "These are example prices."),
-      report.measured_s !== null && h("p", { class: "note" }, `From the mean rates of ${format(report.measured_s, "seconds")}.`),
+      report.measured_s !== null && h("p", { class: "note" }, extrapolation(report)),
     ];
   };
   return card(

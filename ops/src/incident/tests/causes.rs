@@ -139,6 +139,26 @@ fn rejected_writes_and_mass_evictions_name_the_fullest_tenant() {
 }
 
 #[test]
+fn a_new_workload_in_a_full_cache_is_no_lack_of_memory_unless_the_cache_has_shrunk() {
+    for (bytes, expected) in [(1000.0, Cause::NewKeys.of_cluster()), (600.0, Cause::MemoryFull.of("shop"))] {
+        let mut cluster = Cluster::new();
+        let set_misses = |cluster: &mut Cluster, misses| {
+            ["misses", "evictions", "tenant_evictions/shop"]
+                .iter()
+                .for_each(|series| cluster.set(series, misses));
+        };
+        set_misses(&mut cluster, 80.0);
+        cluster.set("tenant_memory_bytes/shop", 1000.0);
+        cluster.poll(70);
+        set_misses(&mut cluster, 480.0);
+        cluster.set("tenant_memory_bytes/shop", bytes);
+        cluster.set_hit_ratio(0.4);
+        cluster.poll(10);
+        assert_eq!(cluster.diagnoses(), [expected]);
+    }
+}
+
+#[test]
 fn a_model_is_blamed_only_if_it_is_new_and_worse_than_lru() {
     for (polls_since_promotion, hits_beyond_lru) in [(0, 100.0), (120, -100.0)] {
         let mut cluster = Cluster::trained();

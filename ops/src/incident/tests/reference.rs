@@ -90,7 +90,8 @@ fn trigger(cause: Cause) -> String {
         }
         Cause::Deletes => format!("{keys}, and few keys were evicted or expired."),
         Cause::MemoryFull => format!(
-            "{}, or {}. It is also the cause if `keys` is anomalous, and more keys were evicted than expired.",
+            "{}, or {}. It is also the cause if `keys` is anomalous, and more keys were evicted than expired. \
+             Evictions do not count if the tenant was full all along, has lost no memory, and misses explain them.",
             harmful(Metric::TenantEvictions),
             harmful(Metric::OomErrors)
         ),

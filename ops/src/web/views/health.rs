@@ -1,7 +1,7 @@
 //! Whether the cluster is healthy, and why not.
 
 use crate::{
-    incident::IncidentSummary,
+    incident::{Cause, IncidentSummary},
     markers::Tone,
     series::{Metric, UnixSeconds},
     snapshot::Snapshot,
@@ -9,7 +9,7 @@ use crate::{
     web::{Console, access::Viewer},
 };
 use axum::{Json, extract::State};
-use predis_proto::admin::{Mode, StatusReply, WaitReason};
+use predis_proto::admin::{Mode, Node, StatusReply, WaitReason};
 use predis_types::lock;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +37,8 @@ struct Finding {
 #[derive(Serialize)]
 pub(super) struct SummaryView {
     cluster: String,
+    /// The name that `predis ops` was given for the cluster.
+    cluster_name: Option<String>,
     /// When the cluster last replied.
     at: Option<UnixSeconds>,
     health: Health,
@@ -64,6 +66,7 @@ pub(super) async fn summary(State(console): State<Console>, _: Viewer) -> Json<S
         poll.signals.iter().filter(|(id, _)| id.subject.is_empty() || id.metric == Metric::ShadowHitRatio);
     Json(SummaryView {
         cluster: status.cluster.clone(),
+        cluster_name: console.ops.cluster.name.clone(),
         at: Some(poll.snapshot.at).filter(|at| *at > 0.0),
         health,
         findings,
@@ -71,7 +74,7 @@ pub(super) async fn summary(State(console): State<Console>, _: Viewer) -> Json<S
         poll_error: poll.error.clone(),
         storage_error: console.ops.store.error(),
         nodes: status.nodes.len(),
-        nodes_up: status.up_nodes().count(),
+        nodes_up: live_nodes(&poll.snapshot).count(),
         partitions: status.partition_count,
         partitions_served: status.partitions_served,
         replication_factor: status.copies,
@@ -83,14 +86,8 @@ pub(super) async fn summary(State(console): State<Console>, _: Viewer) -> Json<S
 /// Returns the cluster's health and the reasons for it, the most serious first.
 fn assess(poll: &Poll, incidents: &[IncidentSummary]) -> (Health, Vec<Finding>) {
     let status = &poll.snapshot.status;
-    let mut findings: Vec<Finding> = incidents
-        .iter()
-        .map(|incident| Finding {
-            tone: Tone::Bad,
-            text: incident.summary.clone(),
-            link: Some(format!("/incidents/{}", incident.id)),
-        })
-        .collect();
+    let mut findings: Vec<Finding> =
+        incidents.iter().map(|incident| incident_finding(poll, incident)).collect();
     if poll.error.is_some() || poll.snapshot.at == 0.0 {
         return (Health::Unknown, findings);
     }
@@ -123,6 +120,28 @@ fn assess(poll: &Poll, incidents: &[IncidentSummary]) -> (Health, Vec<Finding>) 
         Health::Healthy
     };
     (health, findings)
+}
+
+/// Returns the nodes that are up. Without a majority nobody can mark a node as down, so then they must also have replied.
+fn live_nodes(snapshot: &Snapshot) -> impl Iterator<Item = &Node> {
+    let has_lease = snapshot.has_lease();
+    snapshot.status.up_nodes().filter(move |node| has_lease || snapshot.metrics.contains_key(&node.id))
+}
+
+/// Describes an open incident. That of a node stays open for some polls after its return, when its summary is no longer true.
+fn incident_finding(poll: &Poll, incident: &IncidentSummary) -> Finding {
+    let has_returned = incident.cause == Cause::NodeDown
+        && poll.error.is_none()
+        && live_nodes(&poll.snapshot).any(|node| node.name == incident.subject);
+    let (tone, text) = if has_returned {
+        (
+            Tone::Warn,
+            format!("{} is up again. Its incident ends when the cluster has recovered.", incident.subject),
+        )
+    } else {
+        (Tone::Bad, incident.summary.clone())
+    };
+    Finding { tone, text, link: Some(format!("/incidents/{}", incident.id)) }
 }
 
 /// Says how to continue in another region when the home region is gone.
@@ -222,7 +241,7 @@ fn blocked_finding(snapshot: &Snapshot) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use predis_proto::admin::{Node, NodeMetrics, Partition, Wait};
+    use predis_proto::admin::{NodeMetrics, Partition, Wait};
 
     /// Assesses a healthy cluster of two nodes and one partition after `change` has been applied to it.
     fn assess_after(change: impl FnOnce(&mut Snapshot)) -> (Health, Vec<String>) {

@@ -1,0 +1,191 @@
+"""Nodes measure what a miss costs, keep that with the key, and report it."""
+
+import os
+import random
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+from django.core.cache.backends.redis import RedisCache
+
+from harness import fill, missing_keys, wait_until
+from harness.browser import check_appearance, figure, visit
+from harness.nodes import address
+from harness.ops import Ops
+from harness.tools import REPOSITORY
+from ops.clusters import add_model, models
+
+ORIGIN_MS = 80
+
+# A read and a write for each type.
+READ_THROUGH = [
+    (["GET"], ["SET", "value", "EX", 600]),
+    (["GET"], ["SETEX", 600, "value"]),
+    (["GETEX", "EX", 600], ["SET", "value", "NX"]),
+    (["HGETALL"], ["HSET", "field", "value"]),
+    (["HGET", "field"], ["HSET", "field", "value"]),
+    (["LRANGE", 0, -1], ["RPUSH", "a", "b"]),
+    (["SMEMBERS"], ["SADD", "a", "b"]),
+    (["ZRANGE", 0, -1], ["ZADD", 1, "a"]),
+    (["XRANGE", "-", "+"], ["XADD", "*", "field", "value"]),
+]
+
+
+def cost_ms(client, key):
+    reply = client.execute_command("PREDIS.COST", key)
+    return None if reply is None else float(reply)
+
+
+def spend(milliseconds):
+    """Stands in for a database, and returns how long that really took."""
+    began = time.perf_counter()
+    time.sleep(milliseconds / 1e3)
+    return 1e3 * (time.perf_counter() - began)
+
+
+def is_close(measured_ms, true_ms):
+    return measured_ms is not None and true_ms / 2 <= measured_ms <= 2 * true_ms
+
+
+@pytest.fixture(params=["standalone", "proxy"])
+def node(request):
+    """A node whose `client` is a plain one, in each mode."""
+    return request.getfixturevalue("standalone") if request.param == "standalone" else request.getfixturevalue("cluster")[0]
+
+
+def test_the_misses_of_every_type_are_measured(node):
+    for number, ((read, *read_args), (write, *write_args)) in enumerate(READ_THROUGH):
+        key = f"{read}-{number}"
+        assert not node.client.execute_command(read, key, *read_args)
+        true_ms = spend(ORIGIN_MS)
+        node.connect().execute_command(write, key, *write_args)
+        assert is_close(cost_ms(node.client, key), true_ms), (read, write)
+
+
+def test_a_write_without_a_miss_has_no_cost_and_keeps_an_earlier_one(node):
+    node.client.set("session", "value")
+    assert cost_ms(node.client, "session") is None
+    assert node.client.execute_command("PREDIS.HINT", "session", "COST", "250.5") == "stored"
+    node.client.set("session", "another value")
+    assert cost_ms(node.client, "session") == pytest.approx(250.5, rel=0.07)
+    assert node.client.execute_command("PREDIS.HINT", "absent", "COST", 1) == "missing"
+    for text in ("-1", "nan", "soon", "1e9"):
+        with pytest.raises(redis.ResponseError, match="number of milliseconds"):
+            node.client.execute_command("PREDIS.HINT", "session", "COST", text)
+
+
+def test_keys_that_are_missed_together_share_the_time(node):
+    keys = [f"row:{number}" for number in range(20)]
+    assert not any(node.client.mget(keys))
+    true_ms = spend(400)
+    node.client.mset(dict.fromkeys(keys, "value"))
+    assert all(is_close(cost_ms(node.client, key), true_ms / len(keys)) for key in keys)
+
+
+def test_polling_for_a_key_is_no_cost(standalone):
+    for _ in range(100):
+        standalone.client.get("result")
+        spend(10)
+    standalone.client.set("result", "done")
+    assert (cost_ms(standalone.client, "result") or 0) < 100
+
+
+def test_django_with_a_connection_pool_is_measured_within_a_factor_of_two(node):
+    cache = RedisCache(f"redis://{address(node.port)}", {"OPTIONS": {"max_connections": 16}})
+    chance = random.Random(1)
+    wanted_ms = {f"view:{number}": 4 * 2 ** chance.uniform(0, 6) for number in range(300)}
+    true_ms = {}
+
+    def request(key):
+        cache.get_or_set(key, lambda: true_ms.setdefault(key, spend(wanted_ms[key])))
+
+    # Each key is requested three times, sometimes at once.
+    requests = sorted(list(wanted_ms) * 3, key=lambda key: int(key[5:]) + chance.uniform(0, 30))
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(request, requests))
+    close = sum(is_close(cost_ms(node.client, cache.make_key(key)), ms) for key, ms in true_ms.items())
+    print(f"{close} of {len(true_ms)} costs are within a factor of two")
+    assert close >= 0.9 * len(wanted_ms)
+
+
+def test_costs_survive_a_failover_and_a_full_sync(lab, cluster):
+    keys = [f"key:{number}" for number in range(200)]
+    for number, key in enumerate(keys):
+        cluster[0].client.set(key, "value") if number % 2 else cluster[0].client.hset(key, "field", "value")
+        cluster[0].client.execute_command("PREDIS.HINT", key, "COST", number + 1)
+    expected = [cost_ms(cluster[0].client, key) for key in keys]
+    cluster.append(lab.node("server", join=cluster[0]).start())
+    cluster.wait_for_voters().wait_replicated()
+    cluster[1].kill()
+    assert wait_until(lambda: [cost_ms(cluster[0].client, key) for key in keys], "every key has a primary") == expected
+
+
+def test_a_tenant_can_optimize_hits(cluster):
+    def objective():
+        return next(tenant["objective"] for tenant in cluster.status()["tenants"] if tenant["name"] == "default")
+
+    assert objective() == "origin-time"
+    cluster[0].ctl("tenants", "update", "default", "--objective", "hits")
+    assert objective() == "hits"
+
+
+def test_an_old_replica_accepts_keys_with_costs_and_its_models_still_load(lab, predis, old_predis):
+    old = lab.node("server", binary=old_predis).start()
+    model = add_model(old, 1)
+    new = lab.node("server", join=old).start()
+    wait_until(lambda: new.ctl("cluster", "wait") is not None, "the cluster has settled")
+    assert missing_keys(new.client, 500) == 500
+    fill(new.client, 500)
+    with pytest.raises(ChildProcessError, match="upgrade"):
+        new.ctl("tenants", "update", "default", "--objective", "hits")
+
+    new.stop()
+    new.start()
+    wait_until(lambda: new.ctl("cluster", "wait") is not None, "the cluster has settled")
+    old.stop()
+    old.binary = predis
+    old.start()
+    assert wait_until(lambda: missing_keys(old.client, 500) == 0, "every key is served")
+    old.ctl("experiments", "start", model)
+    old.ctl("experiments", "promote", model)
+    assert models(old)[model]["status"] == "production"
+
+
+def test_the_console_and_the_metrics_show_where_the_time_goes(lab, browser):
+    node = lab.node("server").start()
+    ops = Ops(lab, node, "--cluster-name", "shop-prod").start()
+    ops.wait_polls(2)
+    true_s = 0
+    for number in range(120):
+        for key, milliseconds in ((f"report:{number}", 30), (f"user:{number}:name", 2)):
+            node.client.get(key)
+            true_s += spend(milliseconds) / 1e3
+            node.client.set(key, "value")
+            node.client.get(key)
+    ops.wait_polls(3)
+
+    assert node.samples("predis_measured_misses_total") == [240]
+    for metric in ("predis_origin_spent_seconds_total", "predis_origin_saved_seconds_total"):
+        assert 0.9 * true_s < sum(node.samples(metric)) < 2 * true_s
+    origin = ops.api.json("/api/savings")["origin_time"]
+    assert [pattern["pattern"] for pattern in origin["patterns"]] == ["report:*", "user:*:name"]
+    visit(browser, f"{ops.url}/savings")
+    assert figure(browser, "Origin time spent") == pytest.approx(sum(node.samples("predis_origin_spent_seconds_total")), rel=0.05)
+    for text in ("Cluster shop-prod", "report:*", "command time, origin time.", "is extrapolated from the"):
+        assert text in browser.inner_text("main")
+    check_appearance(browser, "savings-origin")
+
+
+def test_the_example_shop_names_the_cause_of_a_wrong_address(lab, cluster):
+    def shop(port, *flags):
+        command = [sys.executable, REPOSITORY / "examples/shop", "--addr", address(port), "--duration", "1", *flags]
+        environment = os.environ | {"PYTHONDONTWRITEBYTECODE": "1"}
+        return subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
+
+    assert "cannot use the cache" in shop(lab.port()).stderr
+    assert "pass --cluster" in shop(cluster[0].cluster_port).stderr
+    assert '"cache_errors": 0' in shop(cluster[0].cluster_port, "--cluster", "--json").stdout
+    assert cost_ms(cluster[0].client, "home:0") > 0
