@@ -1,8 +1,9 @@
-//! Checks the services around the nodes as a user would: the console, the trainer and Prometheus.
+//! Checks the services around the nodes as a user would: the console, the trainer, Prometheus and Grafana.
 //!
 //! Each function makes one attempt, and returns the line to print if the check passes. The services may run an earlier release.
 
 use crate::{error::Error, finish::CALL_TIMEOUT};
+use base64::{Engine, prelude::BASE64_STANDARD};
 use predis_client::{AdminChannel, exchange};
 use predis_proto::admin::{
     ListAuditRequest, ListExperimentsRequest, audit_client::AuditClient, models_client::ModelsClient,
@@ -184,6 +185,26 @@ fn count_targets(response: &Response, nodes: usize) -> Result<usize, String> {
     }
 }
 
+/// Checks that Grafana is healthy, and has loaded the dashboard.
+pub(crate) async fn check_grafana(addr: &str, password: &str) -> Result<String, Error> {
+    let failed = |problem: String| Error::Failed(format!("Grafana: {problem}"));
+    let unreachable = |error: io::Error| failed(format!("cannot reach {addr}: {error}"));
+    let health = request(addr, "GET /api/health", "", "").await.map_err(unreachable)?;
+    if health.status != 200 {
+        return Err(failed(format!("it is not healthy: {}", health.summary())));
+    }
+    let login = format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("admin:{password}")));
+    let dashboard = request(addr, "GET /api/dashboards/uid/predis", &login, "").await.map_err(unreachable)?;
+    match dashboard.status {
+        200 => Ok(format!("Grafana: the dashboard is at http://{addr}/d/predis")),
+        // An operator may have changed the password in Grafana, and retries would lock the account.
+        401 => Ok(format!(
+            "Grafana: it is up at http://{addr}; the dashboard was not checked, because the password in .env was rejected"
+        )),
+        _ => Err(failed(format!("it has not loaded the dashboard: {}", dashboard.summary()))),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -240,6 +261,22 @@ mod tests {
         assert!(!check(&[held(30), held(30), Lease::Free]).await);
         assert!(!check(&[Lease::Free]).await);
         assert!(check(&[held(0)]).await, "an older release cannot show a renewal");
+    }
+
+    #[tokio::test]
+    async fn grafana_must_be_healthy_and_have_the_dashboard() {
+        let reply = |status: u16| format!("HTTP/1.0 {status} Status\r\n\r\n{{}}");
+        for (statuses, is_ok, text) in [
+            (&[200, 200][..], true, "the dashboard is at"),
+            (&[200, 401], true, "the dashboard was not checked"),
+            (&[200, 404], false, "has not loaded the dashboard: HTTP 404"),
+            (&[503], false, "is not healthy: HTTP 503"),
+        ] {
+            let addr = serve(statuses.iter().copied().map(reply).collect()).await;
+            let result = check_grafana(&addr, "secret").await.map_err(|error| error.to_string());
+            assert_eq!(result.is_ok(), is_ok, "{result:?}");
+            assert!(format!("{result:?}").contains(text), "{result:?}");
+        }
     }
 
     #[test]

@@ -69,8 +69,9 @@ services:
     working_dir: /console
     env_file: console/console.env
     environment:
-      # An image of release 0.1 ignores this variable, but would reject the flag.
+      # An older image ignores these variables, but would reject the flags.
       PREDIS_ADDRESS_MAP: /addresses.txt
+      PREDIS_CLUSTER_NAME: "{{ name }}"
     ports: ["127.0.0.1:{{ ports.console }}:8889"]
     volumes:
       - ./certs/ca.crt:/ca.crt:ro

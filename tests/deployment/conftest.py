@@ -37,5 +37,5 @@ def full_cache(customer, traces):
     """Deploys, and replays the traces, which fill the cache and provide enough data to train a model."""
     customer.create()
     customer.export_variables()
-    customer.shell(customer.onboarding("Watch it learn")[0])
+    customer.shell(customer.onboarding("Watch it learn")[2])
     assert re.search("evicted_keys:[1-9]", customer.redis_cli("info stats"))

@@ -41,7 +41,7 @@ def call(*words, codes=(0,), **options):
 
 def assert_verified(output):
     """Checks that `predis deploy` has reported every service as working."""
-    for name in ["nodes", "token", "SET and GET", "metrics", "TLS", "console", "trainer", "Prometheus"]:
+    for name in ["nodes", "token", "SET and GET", "metrics", "TLS", "console", "trainer", "Prometheus", "Grafana"]:
         assert f"ok  {name}:" in output, f"deploy has not checked {name}: {output}"
 
 
@@ -62,9 +62,9 @@ class Customer:
         self.environment["XDG_CONFIG_HOME"] = str(self.folder / "config")
         self.environment["PATH"] = f"{programs}:{Path(sys.executable).parent}:{os.environ['PATH']}"
 
-    def create(self, image=FIRST_IMAGE, **options):
-        """Deploys the smallest cache that is allowed, so that the traces fill it."""
-        return self.deploy("--cache-memory", "24mb", "--image", image, "--port-offset", PORT_OFFSET, **options)
+    def create(self, image=FIRST_IMAGE, memory="24mb", **options):
+        """Deploys, by default the smallest cache that is allowed, so that the traces fill it."""
+        return self.deploy("--cache-memory", memory, "--image", image, "--port-offset", PORT_OFFSET, **options)
 
     def token(self, user):
         return (self.home / f"tokens/{user}.token").read_text().strip()

@@ -45,13 +45,14 @@ def pack(stack, tag, programs, instructions, files):
 
 
 def provide_monitoring_images(stack, compose_file):
-    """Tags local images in place of those that the engine lacks: the installed Prometheus, and a Grafana that only waits."""
+    """Tags local images in place of those that the engine lacks: the installed Prometheus, and a stand-in for Grafana."""
     prometheus, grafana = (re.findall(rf"image: ({owner}/\S+)", compose_file)[0] for owner in ("prom", "grafana"))
     if not has_image(prometheus):
         instructions = 'COPY --chown=65534 empty /\nUSER 65534\nWORKDIR /prometheus\nENTRYPOINT ["/usr/bin/prometheus"]'
         pack(stack, prometheus, ["prometheus"], instructions, {})
     if not has_image(grafana):
-        pack(stack, grafana, ["sleep"], 'STOPSIGNAL SIGKILL\nCMD ["/usr/bin/sleep", "infinity"]', {})
+        script = {"/grafana.pl": Path(__file__).with_name("grafana_stand_in.pl")}
+        pack(stack, grafana, ["perl"], 'STOPSIGNAL SIGKILL\nCMD ["/usr/bin/perl", "/grafana.pl"]', script)
 
 
 def copy_build_context(context):

@@ -18,24 +18,40 @@ from .customer import ALL_TARGETS_UP, CONSOLE, CONSOLE_PORT, NODES, Webhook, ass
 pytestmark = [pytest.mark.docker, pytest.mark.timeout(2400)]
 
 PRICES = {
-    "origin_million": "$0.25",
+    "origin_hour": "$0.40",
     "node_hour": "0.02",
     "gigabyte_month": "0",
     "redis_month": "44",
     "setup": "500",
-    "origin_ms": "12",
     "network_ms": "0.3",
 }
+SALE_AFTER_S = 60
 
 
 @dataclass
-class Replay:
-    """What the client has observed of the two traces."""
+class Interval:
+    """One line of the shop's output."""
+
+    is_sale_on: bool
+    requests: int
+    hit_ratio: float
+    response_ms: float
+    database_ms: float
+
+
+@dataclass
+class Run:
+    """What the shop has measured by its own clock."""
 
     began_at: float
-    switched_at: float
     ended_at: float
-    hit_ratio: float
+    intervals: list[Interval]
+
+    def total(self, field):
+        return sum(interval.requests * getattr(interval, field) for interval in self.intervals)
+
+    def mean(self, field):
+        return self.total(field) / sum(interval.requests for interval in self.intervals)
 
 
 def test_a_port_in_use_is_reported_before_anything_is_created(customer):
@@ -46,21 +62,21 @@ def test_a_port_in_use_is_reported_before_anything_is_created(customer):
 
 
 @pytest.mark.slow
-def test_the_five_demonstrations(lab, browser, customer, traces, subtests):
+def test_the_five_demonstrations(lab, browser, customer, subtests):
     """They are one test, because each shows what the earlier ones have left in the deployment."""
     show_deployment(customer, browser)
     webhook = Webhook(lab.cleanup, customer)
     configure_webhook(customer, webhook)
     customer.log_in(browser, "monitor")
-    replay = replay_traces(customer, browser)
+    run = run_shop(customer, browser)
     with subtests.test("savings"):
-        show_savings(customer, browser, replay)
+        show_savings(customer, browser, run)
     with subtests.test("retraining"):
-        show_retraining(customer, browser, webhook, replay)
+        show_retraining(customer, browser, webhook, run)
     with subtests.test("rollback"):
         show_rollback(customer, browser, webhook)
     show_monitoring(customer, browser, webhook)
-    check_dashboard_queries(customer, replay.began_at)
+    check_dashboard_queries(customer, run.began_at)
 
 
 def screenshot(page, name, height):
@@ -72,7 +88,7 @@ def screenshot(page, name, height):
 
 def show_deployment(customer, page):
     """One command deploys everything, and the customer can connect, operate and log in."""
-    assert_verified(customer.create())
+    assert_verified(customer.create(memory="128mb"))
     containers = customer.containers()
     assert set(containers) == {*NODES, "console", "trainer", "prometheus", "grafana"}
     root_cas = call("docker", "cp", f"{containers['console']['Id']}:/etc/ssl/certs/ca-certificates.crt", "-").stdout
@@ -87,6 +103,7 @@ def show_deployment(customer, page):
 
     customer.log_in(page, "monitor")
     visit(page, f"{CONSOLE}/nodes")
+    assert f"Cluster {customer.name}" in page.inner_text("main > header")
     for node in NODES:
         assert node in page.inner_text("main")
     customer.log_in(page, "admin")
@@ -113,75 +130,80 @@ def configure_webhook(customer, webhook):
     assert config.read_text() == edited
 
 
-def replay_traces(customer, page):
-    """Sends the traffic for the next two demonstrations, and watches it on the Overview page."""
+def run_shop(customer, page):
+    """Runs the application for the next two demonstrations, and watches it on the Overview page."""
     began_at = time.time()
     with ThreadPoolExecutor() as pool:
-        bench = pool.submit(customer.shell, customer.onboarding("Watch it learn")[0])
-        # By then the second trace is running.
-        wait([bench], timeout=150)
+        shop = pool.submit(customer.shell, customer.onboarding("Watch it learn")[0])
+        wait([shop], timeout=340)
         visit(page, f"{CONSOLE}/?from={began_at:.0f}&to={time.time():.0f}")
-        assert figure(page, "Commands") or bench.done()
+        assert figure(page, "Commands") or shop.done()
         screenshot(page, "overview", 900)
     finished_at = time.time()
     wait_until(lambda: customer.api("/api/summary")["at"] > finished_at, "the console has seen the last requests")
 
-    row_pattern = r"^\S+ +(?P<requests>\d+) +(?P<ratio>0\.\d{4}) +(?P<seconds>[\d.]+) "
-    rows = list(re.finditer(row_pattern, bench.result(), re.MULTILINE))
-    assert len(rows) == 2
-    hits = sum(int(row["requests"]) * float(row["ratio"]) for row in rows)
-    requests = sum(int(row["requests"]) for row in rows)
-    return Replay(began_at, switched_at=began_at + float(rows[0]["seconds"]), ended_at=time.time(), hit_ratio=hits / requests)
+    rows = re.findall(r"^ ?\d+:\d\d +(yes|no) +(\d+) +([\d.]+)% +([\d.]+) ms +([\d.]+) ms", shop.result(), re.MULTILINE)
+    intervals = [Interval(sale == "yes", int(n), float(hits) / 100, float(ms), float(db)) for sale, n, hits, ms, db in rows]
+    return Run(began_at, time.time(), intervals)
 
 
-def show_savings(customer, page, replay):
-    """The Savings page shows the hit ratio that the client has measured, and computes money from it."""
+def show_savings(customer, page, run):
+    """The Savings page agrees with the shop's own clock, and computes money from the measured time."""
     visit(page, f"{CONSOLE}/savings")
     for name, text in PRICES.items():
         page.fill(f"#price-{name}", text)
     page.keyboard.press("Enter")
     page.get_by_text("Saved the prices.").wait_for()
     visit(page, f"{CONSOLE}/savings")
+    screenshot(page, "savings", 1320)
     report = customer.api("/api/savings")
     assert not report["is_example"]
-    assert report["lru_memory"]["state"] == "measured"
+    assert "origin time" in report["sources"]["measured"]
 
+    origin = report["origin_time"]
     figures = {row["name"]: row for row in report["rows"]}
-    print(f"hit ratio: {replay.hit_ratio:.4f} at the client, {figures['hit_ratio']} on the page")
-    assert figures["hit_ratio"]["predis"] == pytest.approx(replay.hit_ratio, abs=0.01)
-    assert figures["hit_ratio"]["difference"] > 0
+    database_s, response_s = run.total("database_ms") / 1e3, run.total("response_ms") / 1e3
+    print(f"the shop: hit ratio {run.mean('hit_ratio'):.4f}, {database_s:.1f} s in the database, {response_s:.1f} s in all")
+    print(f"the page: {figures['hit_ratio']}, {origin}")
+    assert figures["hit_ratio"]["predis"] == pytest.approx(run.mean("hit_ratio"), abs=0.01)
+    # The time from a miss to its write is that of the database and one round trip.
+    assert 0.9 * database_s < origin["spent_s"] < response_s
+    assert origin["spent_s"] < origin["baseline_spent_s"]
+    costliest = max(origin["patterns"], key=lambda pattern: pattern["spent_s"] / pattern["misses"])
+    assert costliest["pattern"] == "sale:*"
     hours = 24 * 30.4
-    expected = -figures["origin_reads"]["difference"] * 3600 * hours / 1e6 * 0.25 + 44 - len(NODES) * hours * 0.02
-    assert figure(page, "Net savings per month") == pytest.approx(expected, rel=0.05)
-    screenshot(page, "savings", 775)
-    assert re.search(r"lru +0\.\d+ +-0\.", customer.shell("predis ctl models shadows")), "LRU is behind"
+    saved_share = (origin["baseline_spent_s"] - origin["spent_s"]) / report["measured_s"]
+    assert figure(page, "Net savings per month") == pytest.approx(
+        saved_share * hours * 0.4 + 44 - len(NODES) * hours * 0.02, rel=0.05
+    )
 
 
-def show_retraining(customer, page, webhook, replay):
-    """The switch between the traces is detected as drift, and the trainer builds a model because of it."""
-    visit(page, f"{CONSOLE}/learning?tenant=default&from={replay.began_at:.0f}&to={replay.ended_at:.0f}")
-    chart = page.get_by_role("region", name="Hit ratio beside the shadow policies")
-    for marker in ("Drift detected", "became a candidate"):
-        assert chart.locator(f'[data-event*="{marker}"]').count()
+def show_retraining(customer, page, webhook, run):
+    """The sale is detected as drift. The trainer finds a model that weighs costs, tests it and promotes it."""
+    visit(page, f"{CONSOLE}/learning?tenant=default&from={run.began_at:.0f}&to={run.ended_at:.0f}")
     screenshot(page, "drift", 880)
-
-    models = customer.api("/api/learning/tenants/default")["models"]
-    retrained = [model for model in models if "after a drift" in model["origin"]["source"]]
-    assert retrained, models
-    signer = json.loads((customer.home / "auth_tokens.json").read_text())["trainer"]["model_signer"]
-    listing = customer.shell("predis ctl models list")
-    for model in retrained:
-        assert model["origin"]["signer"] == signer
-        assert "in a replay of" in model["origin"]["source"]
-        assert model["id"][:12] in listing
     customer.shell("docker logs $(docker ps -q --filter name=acme-corp-predis.trainer)")
+    chart = page.get_by_role("region", name="Hit ratio beside the shadow policies")
+    for marker in ("miss costs changed", "became a candidate", "was promoted"):
+        assert chart.locator(f'[data-event*="{marker}"]').count(), marker
 
-    candidates_s = [webhook.wait_for(cause="model-candidate", model=one["id"])["at"] - replay.switched_at for one in retrained]
-    drifts_s = [drift["at"] - replay.switched_at for drift in webhook.matching(cause="drift")]
-    print(f"seconds after the switch: drift at {drifts_s}, candidates at {candidates_s}")
-    # The drift must be detected early in the second trace, however fast the machine replays that.
-    early_s = (replay.ended_at - replay.switched_at) / 4
-    assert any(0 <= drift_s < early_s and drift_s <= max(candidates_s) for drift_s in drifts_s)
+    model = customer.api("/api/learning/tenants/default")["production"]
+    signer = json.loads((customer.home / "auth_tokens.json").read_text())["trainer"]["model_signer"]
+    assert model["origin"]["signer"] == signer
+    assert "after a drift" in model["origin"]["source"] and model["origin"]["intervals"] > 0
+    assert model["evidence"]["latest"]["origin_time_change"] < 0
+    assert model["id"][:12] in customer.shell("predis ctl models list")
+    visit(page, f"{CONSOLE}/learning/{model['id'][:12]}")
+    screenshot(page, "model", 930)
+
+    drift_s = min(drift["at"] for drift in webhook.matching(cause="drift") if "miss costs" in drift["text"]) - run.began_at
+    steps = ("model-candidate", "experiment-started", "model-promoted")
+    steps_s = [webhook.wait_for(cause=cause, model=model["id"])["at"] - run.began_at for cause in steps]
+    print(f"seconds after the start: drift at {drift_s:.0f}, {dict(zip(steps, map(round, steps_s), strict=True))}")
+    assert SALE_AFTER_S < drift_s <= min(steps_s)
+    during_sale = [interval for interval in run.intervals if interval.is_sale_on]
+    assert during_sale[-1].database_ms < 0.8 * during_sale[1].database_ms
+    assert not webhook.matching(cause="memory-full")
 
 
 def show_rollback(customer, page, webhook):
@@ -196,7 +218,9 @@ def show_rollback(customer, page, webhook):
     visit(page, f"{CONSOLE}/learning/{model['id'][:12]}")
     assert "Rolled back" in page.inner_text(".model-status")
     assert model["reason"] and model["reason"] in page.inner_text("main")
-    screenshot(page, "rollback", 930)
+    assert "Better" not in page.inner_text('[data-stat="Verdict"]')
+    assert page.get_by_role("region", name="Hit ratio", exact=True).locator('[data-event*="Rolled back"]').count()
+    screenshot(page, "rollback", 1000)
     (actor,) = (entry["actor"] for entry in customer.ctl("audit")["changes"] if entry["action"] == "roll_back_model")
     assert "trainer" in actor
     assert [alert["alertname"] for alert in wait_until(customer.firing_alerts, "an alert fires")] == ["PredisModelRolledBack"]

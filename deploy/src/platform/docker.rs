@@ -201,6 +201,9 @@ impl Docker<'_> {
             let prometheus = format!("127.0.0.1:{}", ports.prometheus);
             let check_prometheus = async || services::check_prometheus(&prometheus, node_count).await;
             checks.push(self.await_service("prometheus", check_prometheus).await?);
+            let grafana = format!("127.0.0.1:{}", ports.grafana);
+            let check_grafana = async || services::check_grafana(&grafana, &secrets.grafana_password).await;
+            checks.push(self.await_service("grafana", check_grafana).await?);
         }
         Ok(checks)
     }

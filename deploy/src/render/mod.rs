@@ -36,6 +36,9 @@ const DEFAULT_OPS_TOML: &str = include_str!("../../../ops/ops.toml");
 type Texts = &'static [(&'static str, &'static str)];
 
 const ONBOARDING: Texts = embedded!("templates/": "ONBOARDING.md");
+const SHOP: Texts = embedded!(
+    "../examples/": "shop/__main__.py", "shop/database.py", "shop/pages.py", "shop/service.py", "shop/shoppers.py"
+);
 const PROMETHEUS: Texts = embedded!("templates/": "monitoring/prometheus.yml");
 const ALERTS_AND_DASHBOARD: Texts = &[
     ("monitoring/alerts.yml", include_str!("../../../ops/monitoring/alerts.yml")),
@@ -231,6 +234,7 @@ pub(crate) fn environment(escape: AutoEscape) -> Environment<'static> {
 pub fn render(spec: &Spec, secrets: &Secrets) -> Result<Vec<File>, Error> {
     let mut files = Files::new(spec, secrets)?;
     files.add_secrets();
+    files.add_texts(SHOP);
     if spec.monitoring == Monitoring::Prometheus {
         files.add_texts(ALERTS_AND_DASHBOARD);
     }
