@@ -87,7 +87,7 @@ def main() -> None:
         if args.workloads and not any(text in workload.description for text in args.workloads):
             continue
         report = replay(args.predis, args.traces, workload)
-        kinds = [retraining["kind"] for retraining in report["retrainings"]]
+        kinds = [retraining["kind"] for retraining in report["retrainings"] if retraining["result"] != "not_better"]
         winners = [retraining["kind"] for retraining in report["retrainings"] if retraining["result"] == "promoted"]
         submitted.update(kinds)
         promoted.update(winners)

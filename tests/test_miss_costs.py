@@ -25,6 +25,7 @@ READ_THROUGH = [
     (["GET"], ["SET", "value", "EX", 600]),
     (["GET"], ["SETEX", 600, "value"]),
     (["GETEX", "EX", 600], ["SET", "value", "NX"]),
+    (["GET"], ["GETSET", "value"]),
     (["HGETALL"], ["HSET", "field", "value"]),
     (["HGET", "field"], ["HSET", "field", "value"]),
     (["LRANGE", 0, -1], ["RPUSH", "a", "b"]),
@@ -71,6 +72,8 @@ def test_a_write_without_a_miss_has_no_cost_and_keeps_an_earlier_one(node):
     assert node.client.execute_command("PREDIS.HINT", "session", "COST", "250.5") == "stored"
     node.client.set("session", "another value")
     assert cost_ms(node.client, "session") == pytest.approx(250.5, rel=0.07)
+    node.client.rename("session", "{session}:old")
+    assert cost_ms(node.client, "{session}:old") == pytest.approx(250.5, rel=0.07)
     assert node.client.execute_command("PREDIS.HINT", "absent", "COST", 1) == "missing"
     for text in ("-1", "nan", "soon", "1e9"):
         with pytest.raises(redis.ResponseError, match="number of milliseconds"):
@@ -139,8 +142,9 @@ def test_an_old_replica_accepts_keys_with_costs_and_its_models_still_load(lab, p
     wait_until(lambda: new.ctl("cluster", "wait") is not None, "the cluster has settled")
     assert missing_keys(new.client, 500) == 500
     fill(new.client, 500)
-    with pytest.raises(ChildProcessError, match="upgrade"):
-        new.ctl("tenants", "update", "default", "--objective", "hits")
+    for member in (old, new):
+        refused = new.run("ctl", "--addr", address(member.grpc_port), "tenants", "update", "default", "--objective", "hits")
+        assert refused.returncode and "upgrade" in refused.stderr
 
     new.stop()
     new.start()

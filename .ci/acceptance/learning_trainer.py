@@ -14,7 +14,7 @@ PROMISED_S = 300
 def steps(process: lab.Process) -> int:
     """How often a trainer has made or refused a candidate."""
     text = process.log.read_text()
-    return text.count("trained a candidate") + text.count("was rejected")
+    return text.count("trained a candidate") + text.count("was rejected") + text.count("no better model found")
 
 
 def trainer(place: Place) -> None:

@@ -249,8 +249,12 @@ def bearers(checks, cluster, node):
             )
     audit = Audit(checks, cluster, node)
     for name in methods(pool):
-        with audit.has(f"{name} without a token", reason="auth", context="grpc"):
+        if name.endswith("WhoAmI"):
+            # The console's login page asks this, so it is no failed attempt.
             said = caller.refusal(name)
+        else:
+            with audit.has(f"{name} without a token", reason="auth", context="grpc"):
+                said = caller.refusal(name)
         checks.that(said and said[0] == UNAUTHENTICATED, f"{name} without a token: {said}")
     health = health_pb2_grpc.HealthStub(channel)
     checks.that(health.Check(health_pb2.HealthCheckRequest(), timeout=5).status == 1, "health needs a token")

@@ -45,10 +45,10 @@ WHERE products.category = ? AND other.product != line.product
 GROUP BY other.product ORDER BY sold DESC, other.product LIMIT 12
 """
 
-# This reads a tenth of all orders.
+# This reads a tenth of all orders. Without the plus sign, SQLite would read all of them in the order of the products.
 BEST_SELLERS = f"""
 SELECT product, sum(quantity) AS sold FROM order_lines WHERE order_id >= {ORDERS * 9 // 10}
-GROUP BY product ORDER BY sold DESC, product LIMIT 12
+GROUP BY +product ORDER BY sold DESC, product LIMIT 12
 """
 
 

@@ -112,6 +112,13 @@ pub struct Figures {
     pub win_margin_interval: Option<Interval>,
 }
 
+/// Returns the origin time of which the lift of a point is a share.
+pub(crate) fn origin_time_scale_us(point: &ExperimentPoint) -> u64 {
+    let reads = comparison::Reads { count: point.reads, cost_us: point.cost_us };
+    let control_hits = comparison::Reads { count: point.control_hits, cost_us: point.control_saved_us };
+    reads.scale(control_hits, comparison::Objective::OriginTime)
+}
+
 impl From<&ExperimentPoint> for Figures {
     fn from(point: &ExperimentPoint) -> Figures {
         let share = |part: f64, whole: u64| (whole > 0).then(|| part / whole as f64);
@@ -124,8 +131,11 @@ impl From<&ExperimentPoint> for Figures {
         };
         let extra_saved_us = point.treatment_saved_us as f64 - point.control_saved_us as f64;
         let extra_hits = point.treatment_hits as f64 - point.control_hits as f64;
-        let lift =
-            if has_costs { share(extra_saved_us, point.cost_us) } else { share(extra_hits, point.reads) };
+        let lift = if has_costs {
+            share(extra_saved_us, origin_time_scale_us(point))
+        } else {
+            share(extra_hits, point.reads)
+        };
         let extra_wins = point.blocks_won as f64 - point.blocks_lost as f64;
         Figures {
             at_ms: point.at_ms,

@@ -24,6 +24,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use predis_model::comparison::Objective;
 use predis_proto::admin::ModelStatus;
 
 use crate::evidence::is_under_test;
@@ -82,6 +83,8 @@ struct Tenant {
     drifts: BTreeMap<u64, u64>,
     /// Whether drift was detected since the last candidate was trained.
     has_changed: bool,
+    /// Whether the nodes compared caches by origin time at the last poll.
+    weighs_costs: bool,
     /// The latest time for the next candidate.
     due_ms: u64,
     /// The earliest time for the next candidate.
@@ -201,6 +204,12 @@ impl Tenant {
                 self.drifts.insert(node, judgement.drifts).is_some_and(|before| before < judgement.drifts);
         }
         self.has_changed |= has_drifted;
+        // Costs may have begun to differ before this trainer started, or while the tenant or an old node ruled them out.
+        if look.have_all_replied() {
+            let weighs_costs = look.objective(name) == Objective::OriginTime;
+            self.has_changed |= weighs_costs && !self.weighs_costs;
+            self.weighs_costs = weighs_costs;
+        }
         has_drifted
     }
 
@@ -214,7 +223,7 @@ impl Tenant {
                 // It was promoted since the last poll, whatever the difference between the cluster's clock and this one.
                 let promoted_at_ms = model.changed_at_ms.max(self.polled_at_ms).min(look.at_ms);
                 let ends_at_ms = promoted_at_ms.saturating_add(terms.probation_ms);
-                Probation::new(&model.id, ends_at_ms, look.nodes_in_fallback(name))
+                Probation::new(&model.id, ends_at_ms, look.objective(name), look.nodes_in_fallback(name))
             });
         }
         self.polled_at_ms = look.at_ms;

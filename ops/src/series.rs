@@ -211,6 +211,10 @@ metrics! {
     DrillHitsBeyondLru = "drill_hits_beyond_lru", Cluster, ConsoleOnly;
 
     // Origin time
+    /// Lookups per second, in the polls in which origin time was measured.
+    OriginLookups = "origin_lookups", Cluster, ConsoleOnly;
+    /// Hits per second on keys that have a miss cost.
+    MeasuredHits = "measured_hits", Cluster, Exported;
     /// Misses per second whose cost was measured.
     MeasuredMisses = "measured_misses", Cluster, Exported;
     /// Seconds per second that applications spent at their origin because of those misses.

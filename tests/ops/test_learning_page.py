@@ -96,7 +96,7 @@ def test_an_admin_decides_an_experiment_before_the_trainer(lab, cluster, ops, br
 
 def follow_to_promotion(page, node, load):
     """Shifts the traffic, and watches the pages until the trainer has promoted a model. Returns its id."""
-    wait_for_text(page, "The trainer builds one when the workload drifts")
+    wait_for_text(page, "The trainer looks for one when the workload drifts")
     wait_until(lambda: load.reads >= STEADY_READS, "the drift tests have a baseline", STEP_TIMEOUT_S)
     assert page.locator('[data-event^="Drift"]').count() == 0
 

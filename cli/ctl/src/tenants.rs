@@ -106,6 +106,20 @@ fn quota(text: &str) -> Result<u64, String> {
 pub(crate) async fn run(session: &Session, command: &TenantsCommand) -> Result<Answer, Failure> {
     let mut client = TenantsClient::new(session.channel.clone());
     let refused = |status| session.failure(&status);
+    let objective = match command {
+        TenantsCommand::Create(args) => Some(args.objective.as_str()),
+        TenantsCommand::Update(args) => args.objective.as_deref(),
+        TenantsCommand::List | TenantsCommand::Remove { .. } => None,
+    };
+    if objective == Some("hits") {
+        // A node of an older release would ignore the field, and report success.
+        let tenants = client.list(ListTenantsRequest {}).await.map_err(refused)?.into_inner().tenants;
+        if tenants.iter().any(|tenant| tenant.objective.is_empty()) {
+            return Err(Failure::failed(anyhow::anyhow!(
+                "--objective needs a newer release: upgrade all nodes first"
+            )));
+        }
+    }
     match command {
         TenantsCommand::List => {
             let tenants = client.list(ListTenantsRequest {}).await.map_err(refused)?.into_inner().tenants;

@@ -55,6 +55,19 @@ impl Reads {
             Objective::OriginTime => self.cost_us,
         }
     }
+
+    /// Returns the figure of which a gain on these reads is a share, given the hits of the control.
+    ///
+    /// For origin time, the reads count at most as so many of the control's misses. Their own costs can be far higher, if an
+    /// expensive key is so popular that every cache keeps it, and would make any gain look small.
+    pub fn scale(self, control_hits: Reads, objective: Objective) -> u64 {
+        let misses = self.count.saturating_sub(control_hits.count);
+        if objective == Objective::Hits || misses == 0 {
+            return self.weight(objective);
+        }
+        let miss_us = self.cost_us.saturating_sub(control_hits.cost_us) as f64 / misses as f64;
+        self.cost_us.min((miss_us * self.count as f64).ceil() as u64)
+    }
 }
 
 impl std::iter::Sum for Reads {
@@ -260,6 +273,15 @@ impl std::fmt::Display for Contest {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_expensive_key_that_always_hits_does_not_hide_a_gain() {
+        let reads = Reads { count: 1_000, cost_us: 900 * 2_000 + 100 * 5_000_000 };
+        let control_hits = Reads { count: 600, cost_us: reads.cost_us - 400 * 2_000 };
+        assert_eq!(reads.scale(control_hits, Objective::OriginTime), 1_000 * 2_000);
+        assert_eq!(reads.scale(control_hits, Objective::Hits), 1_000);
+        assert_eq!(reads.scale(reads, Objective::OriginTime), reads.cost_us);
+    }
     use predis_types::{Rng, SplitMix64};
 
     /// Requests a minute, a million a day, as each minute has them; and the share of them that the caches disagree on.

@@ -21,8 +21,8 @@ const MIN_KEYS: f64 = 100.0;
 const MIN_REPEATS: f64 = 100.0;
 
 /// The spreads, in octaves, from which costs start and cease to differ.
-const DIFFERENT_SPREAD: f64 = 0.75;
-const EQUAL_SPREAD: f64 = 0.5;
+const DIFFERENT_SPREAD: f64 = 0.6;
+const EQUAL_SPREAD: f64 = 0.4;
 
 /// The part of the repeated measurements that is left after a window.
 const REPEATS_RETAINED: f64 = 0.7;
@@ -166,8 +166,11 @@ impl SampledCosts {
         let do_differ = self.do_differ == Some(true);
         let assumed_noise = if do_differ { noise.min(usual_noise) } else { noise };
         let spread = (window.variance() - assumed_noise).max(0.0).sqrt();
-        let do_differ =
-            if do_differ { spread >= EQUAL_SPREAD } else { spread >= DIFFERENT_SPREAD.max(noise.sqrt()) };
+        let do_differ = if do_differ {
+            spread >= EQUAL_SPREAD
+        } else {
+            spread >= DIFFERENT_SPREAD.max((noise / 2.0).sqrt())
+        };
         self.do_differ = Some(do_differ);
         self.usual_noise = Some(usual_noise + (noise - usual_noise) * USUAL_NOISE_RATE);
 

@@ -47,7 +47,7 @@ impl Guard {
         for (&(kind, hits), comparisons) in hits.iter().zip(&mut self.comparisons) {
             let min_gain = if kind == PolicyKind::Learned { RETURN_MIN_GAIN } else { FALLBACK_MIN_GAIN };
             for comparison in comparisons.iter_mut() {
-                comparison.add(reads.weight(objective), own.weight(objective), hits.weight(objective));
+                comparison.add(reads.scale(own, objective), own.weight(objective), hits.weight(objective));
                 let gain = comparison.difference().map_or(0.0, |difference| difference.mean);
                 if comparison.verdict(min_gain) == Verdict::Better && best.is_none_or(|(_, most)| gain > most)
                 {

@@ -123,9 +123,14 @@ impl Scorer<'_> {
         self.score(candidate.kind, candidate.earlier_id.clone(), table)
     }
 
+    fn control_hits(&self) -> Reads {
+        self.replays.iter().map(|replay| replay.control_hits).sum()
+    }
+
     /// Returns the share of the reads that `hits` are, weighted by the objective.
     fn ratio(&self, hits: Reads) -> f64 {
-        hits.weight(self.objective) as f64 / self.reads.weight(self.objective).max(1) as f64
+        hits.weight(self.objective) as f64
+            / self.reads.scale(self.control_hits(), self.objective).max(1) as f64
     }
 
     /// Returns a candidate's weighted hit ratio, less the margin by which it must lead.
@@ -159,7 +164,8 @@ impl Search {
     /// Runs the search, which takes up to several seconds. Returns `None` if the samples have too few reads to train a model
     /// and to score it.
     pub fn run(&self) -> Option<Outcome> {
-        let replays: Vec<Replay<'_>> = self.recordings.iter().map(Replay::prepare).collect();
+        let replays: Vec<Replay<'_>> =
+            self.recordings.iter().map(|recording| Replay::prepare(recording, self.objective)).collect();
         let reads: Reads = replays.iter().map(|replay| replay.reads).sum();
         if reads.count < MIN_SCORED_READS {
             return None;
@@ -235,7 +241,7 @@ impl Search {
     /// Ranks the candidates together with the control and the conventional policies.
     fn rank(&self, candidates: &[Candidate], winner: usize, scorer: &Scorer<'_>) -> Ranking {
         let &Scorer { replays, reads, objective } = scorer;
-        let control_hits: Reads = replays.iter().map(|replay| replay.control_hits).sum();
+        let control_hits = scorer.control_hits();
         let row = |kind: Kind, earlier_id: Option<&str>, settings: Settings, hits: Reads| Row {
             name: kind.describe(earlier_id, settings),
             kind,

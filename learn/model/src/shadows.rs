@@ -381,10 +381,14 @@ impl Shadows {
             }
             return;
         }
+        let objective = self.objective();
         if self.costs.has_drifted(self.drift.thresholds().costs)
             && self.wanted_objective == Objective::OriginTime
         {
             self.note_drift();
+        } else if self.objective() != objective {
+            // The trainer searches when the objective changes, and must not replay the traffic from before that.
+            self.sample.mark_drift();
         }
         let weighted = access.with_miss_cost(access.miss_cost.or(self.costs.typical()));
         let cost_us = weighted.miss_cost.micros();

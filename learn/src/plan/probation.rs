@@ -12,6 +12,7 @@ use predis_proto::admin::{ExperimentPoint, Judgement, ProbationReport, Probation
 use super::experiment::{ALPHA, BLOCK_READS};
 use super::look::{Blocks, Look};
 use super::progress::{Block, History, MAX_PROBATION_POINTS, compare_origin_times, with_intervals};
+use crate::evidence::origin_time_scale_us;
 
 /// The smallest loss of hit ratio, weighted by the objective, that is worth a rollback, which discards what the nodes have learned.
 const MIN_LOSS: f64 = 0.005;
@@ -35,7 +36,10 @@ impl LosingStreak {
     fn loss(&self) -> (f64, f64) {
         let totals = &self.totals;
         if totals.cost_us > 0 {
-            (totals.control_saved_us as f64 - totals.treatment_saved_us as f64, totals.cost_us as f64)
+            (
+                totals.control_saved_us as f64 - totals.treatment_saved_us as f64,
+                origin_time_scale_us(totals) as f64,
+            )
         } else {
             (totals.control_hits as f64 - totals.treatment_hits as f64, totals.reads as f64)
         }
@@ -65,12 +69,17 @@ pub(super) struct Probation {
 }
 
 impl Probation {
-    pub(super) fn new(id: &str, ends_at_ms: u64, earlier_fallbacks: BTreeSet<u64>) -> Probation {
+    pub(super) fn new(
+        id: &str,
+        ends_at_ms: u64,
+        objective: Objective,
+        earlier_fallbacks: BTreeSet<u64>,
+    ) -> Probation {
         Probation {
             id: id.to_owned(),
             ends_at_ms,
             earlier_fallbacks,
-            objective: Objective::Hits,
+            objective,
             read_weight: 1.0,
             blocks: Blocks::default(),
             history: History::new(MAX_PROBATION_POINTS),
@@ -92,9 +101,12 @@ impl Probation {
         let objective = look.objective(tenant);
         if look.have_all_replied() && objective != self.objective {
             // Hits and times cannot be added up.
-            let restarted =
-                Probation::new(&self.id, self.ends_at_ms, std::mem::take(&mut self.earlier_fallbacks));
-            *self = Probation { objective, ..restarted };
+            *self = Probation::new(
+                &self.id,
+                self.ends_at_ms,
+                objective,
+                std::mem::take(&mut self.earlier_fallbacks),
+            );
         }
         let scores: Vec<(u64, &ProbationScore)> = look
             .judgements(tenant)
@@ -221,7 +233,7 @@ mod tests {
         correlation: f64,
         lift: impl Fn(u64) -> f64,
     ) -> Option<u64> {
-        let mut probation = Probation::new("ab", u64::MAX, BTreeSet::new());
+        let mut probation = Probation::new("ab", u64::MAX, Objective::Hits, BTreeSet::new());
         let mut noise = 0.0;
         (0..BLOCKS).find(|&block| {
             noise = correlation * noise + normal(rng);
@@ -282,7 +294,7 @@ mod tests {
     #[test]
     fn the_longest_reason_fits_into_the_cluster_metadata() {
         for objective in [Objective::Hits, Objective::OriginTime] {
-            let mut probation = Probation::new("ab", u64::MAX, BTreeSet::new());
+            let mut probation = Probation::new("ab", u64::MAX, Objective::Hits, BTreeSet::new());
             for block in 0..100_000 {
                 let counters = [10_000_000, 10_000_000, block % 2, 1 << 45, (1 << 45) - 100_000, block % 2];
                 probation.add(Block::new(0, objective, counters));

@@ -46,9 +46,8 @@ impl Block {
     }
 
     pub(super) fn add_to(self, contest: &mut Contest) {
-        let [reads, control, treatment] =
-            [self.reads, self.control, self.treatment].map(|reads| reads.weight(self.objective));
-        contest.add(reads, control, treatment);
+        let [control, treatment] = [self.control, self.treatment].map(|hits| hits.weight(self.objective));
+        contest.add(self.reads.scale(self.control, self.objective), control, treatment);
     }
 
     /// Returns `totals` with this block added, and without confidence intervals.
@@ -84,8 +83,11 @@ pub(super) fn compare_origin_times(totals: &ExperimentPoint) -> Option<String> {
 /// Returns `totals` with the confidence intervals of `contest`, which has seen the same blocks.
 pub(super) fn with_intervals(totals: ExperimentPoint, contest: &Contest) -> ExperimentPoint {
     // Both figures are differences of two ratios, whereas the approximate bounds can exceed that range.
-    let interval =
-        |Difference { mean, low, high }| ConfidenceInterval { mean, low: low.max(-1.0), high: high.min(1.0) };
+    let interval = |Difference { mean, low, high }| ConfidenceInterval {
+        mean,
+        low: low.max(mean.min(-1.0)),
+        high: high.min(1.0),
+    };
     ExperimentPoint {
         lift: contest.lift().map(interval),
         win_margin: contest.win_margin().map(interval),

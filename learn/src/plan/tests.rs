@@ -446,6 +446,8 @@ fn a_model_with_fewer_hits_is_promoted_if_it_saves_time_and_is_rolled_back_if_th
     world.has("production");
     world.node().judgements[0].probation =
         Some(ProbationScore { model_id: "ab".into(), ..Default::default() });
+    let words = pass_with_costs(&mut world, 1, 100_000);
+    assert!(words.contains("drift detected"), "costs that begin to differ are a change: {words}");
     assert_eq!(pass_with_costs(&mut world, 100, 100_000), "", "the lost hits are no reason");
     let words = pass_with_costs(&mut world, 200, -200_000);
     assert!(words.contains("rolled back: behind the model that it replaced: origin time"), "{words}");

@@ -95,6 +95,8 @@ impl Searches {
                 return Ok(Some(Finding(Err(NoReplay::OlderRelease))));
             };
             match wait.poll(&survey.summaries) {
+                // Miss costs can drift before the cache is full. The search then waits for that.
+                Readiness::NoSample if is_after_drift => return Ok(None),
                 Readiness::NoSample => return Ok(Some(Finding(Err(NoReplay::NoSample)))),
                 Readiness::Collecting => return Ok(None),
                 Readiness::Ready(windows) => {
@@ -112,6 +114,9 @@ impl Searches {
             *progress = Progress::Paused { until_ms: look.at_ms + RETRY_MS };
             let trained =
                 result?.map(|outcome| Trained::from_search(tenant, is_after_drift, &look.models, outcome));
+            if trained.is_none() && is_after_drift {
+                return Ok(None);
+            }
             *progress = Progress::Found {
                 finding: Box::new(Finding(trained.ok_or(NoReplay::TooLittleTraffic))),
                 expires_at_ms: look.at_ms + CANDIDATE_LIFETIME_MS,

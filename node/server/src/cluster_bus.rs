@@ -300,6 +300,10 @@ impl ClusterBus {
             if !is_recipient {
                 continue;
             }
+            // A report on misses only refines a measurement, so it must not add to a backlog, and its loss does not count.
+            if message.topic() == Topic::MissedTogether && queue.size_bytes > BACKPRESSURE_BYTES / 2 {
+                continue;
+            }
             if queue.size_bytes > MAX_QUEUE_BYTES {
                 self.count_dropped(queue.scope, 1);
                 if is_for_subscribers(message) {
@@ -397,7 +401,10 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
             queue.messages.into_iter().map(|queued| (queued.message, queued.reply_to)).unzip();
         let Some(addr) = meta.address(node).filter(|_| !messages.is_empty()) else { continue };
         let concerns_subscribers = messages.iter().any(is_for_subscribers);
-        let count = messages.iter().filter(|message| message.topic() != Topic::Gap).count();
+        let count = messages
+            .iter()
+            .filter(|message| !matches!(message.topic(), Topic::Gap | Topic::MissedTogether))
+            .count();
         let mut request = RelayRequest {
             cluster: context.topology.load().cluster.to_string(),
             notes: messages,

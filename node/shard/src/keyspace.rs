@@ -60,7 +60,7 @@ pub(crate) struct Keyspace {
     databases: databases::Databases,
     pub(crate) counters: Counters,
     /// Set if other threads prefetch the keys.
-    publisher: Option<Publisher>,
+    publisher: Option<Box<Publisher>>,
     /// The snapshots and the feed in Redis's formats. They must be told of every change before it is made.
     pub(crate) exports: Option<Box<Exports>>,
 }
@@ -85,7 +85,7 @@ impl Keyspace {
         kind: PolicyKind,
         tiered: Option<Box<Tiered>>,
         reclaimer: Option<Reclaimer>,
-        publisher: Option<Publisher>,
+        publisher: Option<Box<Publisher>>,
     ) -> Self {
         let mut data = Data::new(hasher, (cost, declared_sizes));
         data.tiered = tiered;

@@ -196,7 +196,7 @@ impl Shard {
             cx.pool.kind(),
             tiered,
             self.reclaimer,
-            publisher,
+            publisher.map(Box::new),
         ))
     }
 

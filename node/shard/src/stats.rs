@@ -15,7 +15,9 @@ pub struct Counters {
     pub expired: u64,
     /// Keys removed because their memory was needed.
     pub evicted: u64,
-    /// The sum of the known miss costs of the keys that reads have found, in microseconds.
+    /// The hits on keys that have a miss cost.
+    pub hits_with_cost: u64,
+    /// The sum of those costs, in microseconds.
     pub saved_us: u64,
 }
 
@@ -26,6 +28,7 @@ impl std::ops::AddAssign for Counters {
         self.misses += more.misses;
         self.expired += more.expired;
         self.evicted += more.evicted;
+        self.hits_with_cost += more.hits_with_cost;
         self.saved_us = self.saved_us.saturating_add(more.saved_us);
     }
 }

@@ -120,6 +120,7 @@ impl Store<'_> {
                 }
                 self.keyspace.counters.count_read(true);
                 if miss_cost.is_known() {
+                    self.keyspace.counters.hits_with_cost += 1;
                     self.keyspace.counters.saved_us += miss_cost.micros();
                 }
                 if self.touches {

@@ -36,6 +36,7 @@ pub(super) struct Rates {
     expirations: f64,
     misses: f64,
     hits_beyond_lru: f64,
+    saved_beyond_lru_s: f64,
     /// The memory of each tenant's keys.
     tenant_bytes: BTreeMap<String, f64>,
 }
@@ -56,6 +57,7 @@ impl RecentRates {
             expirations: rate(Metric::Expirations),
             misses: rate(Metric::Misses),
             hits_beyond_lru: rate(Metric::HitsBeyondLru) + rate(Metric::DrillHitsBeyondLru),
+            saved_beyond_lru_s: rate(Metric::OriginSavedBeyondLru),
             tenant_bytes: signals
                 .of_metric(Metric::TenantMemoryBytes)
                 .map(|(tenant, bytes)| (tenant.to_owned(), bytes))
@@ -225,7 +227,13 @@ impl Evidence<'_> {
                 && (self.series.subject.is_empty() || self.series.subject == model.tenant)
         };
         let model = self.snapshot.models.iter().find(is_suspect)?;
-        (self.rates.sum(|rates| rates.hits_beyond_lru) < 0.0).then(|| Cause::Model.of(&model.tenant))
+        // A model that weighs miss costs gives up hits on purpose.
+        let weighs_costs =
+            self.snapshot.labelled_sum("predis_optimizes_origin_time", "tenant", &model.tenant) > Some(0.0);
+        let lead = self
+            .rates
+            .sum(|rates| if weighs_costs { rates.saved_beyond_lru_s } else { rates.hits_beyond_lru });
+        (lead < 0.0).then(|| Cause::Model.of(&model.tenant))
     }
 }
 

@@ -12,11 +12,13 @@ const MAX_PATTERNS: usize = 20;
 
 const SPENT: &str = "predis_origin_spent_seconds_total";
 
-/// The series that are the sum of a counter's rate over all tenants but those of drills.
-const TOTALS: [(Metric, &str); 3] = [
-    (Metric::OriginSpent, SPENT),
-    (Metric::OriginSaved, "predis_origin_saved_seconds_total"),
-    (Metric::MeasuredMisses, "predis_measured_misses_total"),
+/// The series that are the sum of some counters' rates over all tenants but those of drills.
+const TOTALS: [(Metric, &[&str]); 5] = [
+    (Metric::OriginSpent, &[SPENT]),
+    (Metric::OriginSaved, &["predis_origin_saved_seconds_total"]),
+    (Metric::OriginLookups, &["predis_keyspace_hits_total", "predis_keyspace_misses_total"]),
+    (Metric::MeasuredHits, &["predis_measured_hits_total"]),
+    (Metric::MeasuredMisses, &["predis_measured_misses_total"]),
 ];
 
 pub(super) fn measure(now: &Snapshot, interval: &ClusterInterval<'_>, signals: &mut Signals) {
@@ -24,9 +26,9 @@ pub(super) fn measure(now: &Snapshot, interval: &ClusterInterval<'_>, signals: &
     if interval.nodes.iter().any(|node| node.before.sum(SPENT).is_none()) {
         return;
     }
-    for (metric, name) in TOTALS {
-        let rates = interval.rates(name, "tenant").0;
-        let real = rates.iter().filter(|(tenant, _)| !now.is_drill_tenant(tenant));
+    for (metric, names) in TOTALS {
+        let rates = names.iter().flat_map(|name| interval.rates(name, "tenant").0);
+        let real = rates.filter(|(tenant, _)| !now.is_drill_tenant(tenant));
         signals.set(metric.id(), real.map(|(_, rate)| rate).sum::<f64>());
     }
     let misses = pattern_rates(now, interval, "predis_pattern_misses_total");

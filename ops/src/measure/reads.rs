@@ -39,7 +39,7 @@ pub(super) fn measure(now: &Snapshot, interval: &ClusterInterval<'_>, signals: &
     signals.set(Metric::Misses.id(), misses.total());
     for (metric, rates) in [(Metric::DrillHits, &hits), (Metric::DrillMisses, &misses)] {
         let of_drills = rates.0.iter().filter(|(tenant, _)| now.is_drill_tenant(tenant));
-        signals.set(metric.id(), of_drills.map(|(_, rate)| *rate).reduce(|sum, rate| sum + rate));
+        signals.set(metric.id(), of_drills.map(|(_, rate)| rate).sum::<f64>());
     }
     signals.set(Metric::Evictions.id(), evictions.total());
     signals.set(Metric::Expirations.id(), expirations.total());

@@ -6,6 +6,7 @@ use crate::{
     store::{History, Mean},
 };
 use predis_model::baselines::{MEMORY_MULTIPLES, SIZES};
+use std::collections::BTreeMap;
 
 /// The maximum number of points in a chart.
 const MAX_POINTS: usize = 240;
@@ -15,6 +16,9 @@ const WEIGHT_TOLERANCE: f64 = 0.01;
 
 /// The measured origin time replaces the entered latency if at least this share of the misses were measured.
 const MIN_MEASURED_SHARE: f64 = 0.5;
+
+const ORIGIN_RATES: [Metric; 4] =
+    [Metric::OriginSpent, Metric::OriginSaved, Metric::MeasuredMisses, Metric::MeasuredHits];
 
 /// The cluster's rates and levels at one time, or their means, without the traffic of drills. What was not measured is `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -42,18 +46,39 @@ pub(super) struct Usage {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct OriginUsage {
     pub(super) spent_s: f64,
-    /// The time that all hits have saved.
+    /// The time that the hits on keys with a miss cost have saved.
     pub(super) saved_s: f64,
-    /// The part of that time that the baseline would not have saved.
+    /// The time that the baseline would not have saved.
     pub(super) saved_beyond_baseline_s: Option<f64>,
     /// The misses per second that `spent_s` is the time of.
     pub(super) measured_misses: f64,
 }
 
 impl OriginUsage {
-    /// Returns the time that the baseline would have spent. It comes from a sample, so it is bounded by what is possible.
+    /// Returns the usage, given the hits per second and a function that returns the rate of each series about origin time.
+    fn new(
+        baseline: Baseline,
+        hits: f64,
+        saved_beyond_redis_s: Option<f64>,
+        rate: impl Fn(Metric) -> f64,
+    ) -> OriginUsage {
+        let [spent_s, saved_s, measured_misses, measured_hits] = ORIGIN_RATES.map(rate);
+        // A key that was written without a miss has no cost. As in the simulations of Redis, it counts as a typical one.
+        let miss_s = if measured_misses > 0.0 { spent_s / measured_misses } else { 0.0 };
+        let all_saved_s = saved_s + (hits - measured_hits).max(0.0) * miss_s;
+        let saved_beyond_baseline_s = match baseline {
+            Baseline::NoCache => Some(all_saved_s),
+            // The estimate comes from a sample, so it can exceed what is possible.
+            Baseline::Lru | Baseline::Lfu => {
+                saved_beyond_redis_s.map(|seconds| seconds.min(all_saved_s).max(-spent_s))
+            }
+        };
+        OriginUsage { spent_s, saved_s, saved_beyond_baseline_s, measured_misses }
+    }
+
+    /// Returns the time that the baseline would have spent.
     pub(super) fn baseline_spent_s(&self) -> Option<f64> {
-        Some((self.spent_s + self.saved_beyond_baseline_s?.min(self.saved_s)).max(0.0))
+        Some(self.spent_s + self.saved_beyond_baseline_s?)
     }
 }
 
@@ -74,7 +99,7 @@ pub(super) struct Means {
     pub(super) measured_s: Option<f64>,
     /// For how long the baseline's hits were.
     pub(super) baseline_measured_s: Option<f64>,
-    /// For how long origin time was.
+    /// The time in which the rates of `usage.origin` add up to the origin time that was measured.
     pub(super) origin_measured_s: Option<f64>,
 }
 
@@ -168,13 +193,20 @@ pub(super) async fn means(history: &History, baseline: Baseline, range: TimeRang
         Some(nodes) => spread_over(nodes, history, Metric::NodesDown, range).await,
         None => 0.0,
     };
-    let spent = history.mean(&Metric::OriginSpent.id(), range).await;
-    let origin = OriginUsage {
-        spent_s: spent.map_or(0.0, |spent| spent.value),
-        saved_s: mean(history, Metric::OriginSaved.id(), range).await.unwrap_or(0.0),
-        saved_beyond_baseline_s: extended(history.mean(&origin_series_of(baseline), range).await.as_ref()),
-        measured_misses: mean(history, Metric::MeasuredMisses.id(), range).await.unwrap_or(0.0),
-    };
+    // After an upgrade, origin time covers only a part of the range. It is extended to the rest in proportion to the lookups.
+    let lookups = history.mean(&Metric::OriginLookups.id(), range).await;
+    let all_lookups = [hits, misses].iter().flatten().map(|mean| mean.value).sum::<f64>();
+    let scale = lookups
+        .filter(|mean| mean.value > 0.0 && all_lookups > 0.0)
+        .map_or(1.0, |mean| all_lookups / mean.value);
+    let mut rates = BTreeMap::new();
+    for metric in ORIGIN_RATES {
+        rates.insert(metric, scale * mean(history, metric.id(), range).await.unwrap_or(0.0));
+    }
+    let saved_beyond_s = extended(history.mean(&origin_series_of(baseline), range).await.as_ref());
+    let origin = OriginUsage::new(baseline, hits.map_or(0.0, |hits| hits.value), saved_beyond_s, |metric| {
+        rates[&metric]
+    });
     Means {
         usage: Usage {
             hits: hits.map(|mean| mean.value),
@@ -185,11 +217,11 @@ pub(super) async fn means(history: &History, baseline: Baseline, range: TimeRang
             memory_bytes: mean(history, Metric::MemoryBytes.id(), range).await,
             overhead_bytes: mean(history, Metric::MemoryOverheadBytes.id(), range).await,
             latency_us: mean(history, Metric::LatencyUs.id(), range).await,
-            origin: spent.map(|_| origin),
+            origin: lookups.map(|_| origin),
         },
         measured_s: hits.map(|mean| mean.weight),
         baseline_measured_s: beyond.map(|mean| mean.weight),
-        origin_measured_s: spent.map(|mean| mean.weight),
+        origin_measured_s: lookups.map(|mean| mean.weight / scale),
     }
 }
 
@@ -214,9 +246,8 @@ pub(super) async fn points(history: &History, baseline: Baseline, range: TimeRan
 
     let levels = [Metric::NodesUp, Metric::NodesDown, Metric::MemoryBytes, Metric::MemoryOverheadBytes];
     let rates = [Metric::Misses, Metric::DrillHits, Metric::DrillMisses];
-    let origin = [Metric::OriginSpent, Metric::OriginSaved, Metric::MeasuredMisses];
     let mut ids = vec![hits_id.clone(), series_of(baseline), origin_series_of(baseline)];
-    ids.extend(levels.into_iter().chain(rates).chain(origin).map(Metric::id));
+    ids.extend(levels.into_iter().chain(rates).chain(ORIGIN_RATES).map(Metric::id));
     let query = history.query(&ids, TimeRange { from, to: range.to }, MAX_POINTS).await;
     let points_of = |wanted: &SeriesId| {
         query.series.iter().find(|(id, _)| id == wanted).map_or(&[][..], |(_, points)| points.as_slice())
@@ -248,12 +279,9 @@ fn usage_at(all_hits: f64, baseline: Baseline, value: impl Fn(SeriesId) -> Optio
         memory_bytes: value(Metric::MemoryBytes.id()),
         overhead_bytes: value(Metric::MemoryOverheadBytes.id()),
         latency_us: None,
-        origin: value(Metric::OriginSpent.id()).map(|spent_s| OriginUsage {
-            spent_s,
-            saved_s: or_zero(Metric::OriginSaved),
-            saved_beyond_baseline_s: value(origin_series_of(baseline)),
-            measured_misses: or_zero(Metric::MeasuredMisses),
-        }),
+        origin: value(Metric::OriginSpent.id())
+            .and(hits)
+            .map(|hits| OriginUsage::new(baseline, hits, value(origin_series_of(baseline)), or_zero)),
     }
 }
 
@@ -310,6 +338,30 @@ mod tests {
             assert_close(usage.nodes.map(|up| up + usage.nodes_down), 3.0);
         }
         assert_eq!(points.period(), Some(TimeRange { from: START + 10.0, to: START + 100.0 }));
+    }
+
+    #[tokio::test]
+    async fn origin_time_is_extended_to_earlier_polls_and_to_hits_without_a_cost() {
+        let store = Store::in_memory();
+        for poll in 1..=10 {
+            let busy = if poll == 10 { 11.0 } else { 1.0 };
+            let mut signals = Signals::new(10.0);
+            signals.set(Metric::Hits.id(), 90.0 * busy);
+            signals.set(Metric::Misses.id(), 10.0 * busy);
+            // Only the last poll has origin time: each miss takes 10 ms, and no key that is hit has a cost.
+            for (metric, rate) in [
+                (Metric::OriginLookups, 1_100.0),
+                (Metric::MeasuredMisses, 110.0),
+                (Metric::OriginSpent, 1.1),
+            ] {
+                signals.set(metric.id(), (poll == 10).then_some(rate));
+            }
+            store.history().record(START + 10.0 * f64::from(poll), &signals);
+        }
+        let means = means(store.history(), Baseline::NoCache, RANGE).await;
+        let origin = means.usage.representative_origin().unwrap();
+        assert!((origin.baseline_spent_s().unwrap() - 200.0 * 0.01).abs() < 1e-4, "{origin:?}");
+        assert!((origin.spent_s * means.origin_measured_s.unwrap() - 11.0).abs() < 1e-4, "{origin:?}");
     }
 
     #[tokio::test]

@@ -18,6 +18,9 @@ use predis_proto::admin::{
 use predis_types::Secret;
 use std::time::{Duration, Instant};
 
+/// The metadata version from which a tenant has an objective.
+const OBJECTIVE_VERSION: u32 = 8;
+
 const TOKEN_ID: &str = "drill";
 
 /// How long the token outlives the drill's timeout, for the cleanup.
@@ -52,7 +55,10 @@ impl<'a> Sandbox<'a> {
             check_replaceable(existing, &sandbox.list_users().await?, now_ms())?;
             sandbox.remove().await?;
         }
+        // The drill has no origin, so the time between a miss and its write is only noise.
+        let has_objectives = session.status(false).await?.metadata_version >= OBJECTIVE_VERSION;
         let tenant = CreateTenantRequest {
+            objective: if has_objectives { "hits".to_owned() } else { String::new() },
             name: name.to_owned(),
             placement: PLACEMENT.to_owned(),
             policy: "learned".to_owned(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use predis_policy::{Deed, Model, PolicyKind, Seen};
 
 use super::Recording;
-use crate::comparison::Reads;
+use crate::comparison::{Objective, Reads};
 use crate::miniature::Miniature;
 use crate::sample::Access;
 
@@ -89,13 +89,15 @@ fn learned(cache: &Miniature) -> Option<Statistics> {
 }
 
 impl Replay<'_> {
-    pub(super) fn prepare(recording: &Recording) -> Replay<'_> {
+    pub(super) fn prepare(recording: &Recording, objective: Objective) -> Replay<'_> {
         let sample = &recording.sample;
         let window = recording.window.min(sample.accesses.len() as u64) as usize;
         let (earlier, later) = sample.accesses.split_at(sample.accesses.len() - window / 2);
         let (warm_up, training) = earlier.split_at(sample.accesses.len() - window);
 
         let mut cache = Miniature::new(PolicyKind::Learned, sample.budget);
+        // Nodes that compare hits ignore the exponent of their model, and so must the control.
+        cache.pool().ignore_costs(objective == Objective::Hits);
         if let Some(snapshot) = &sample.snapshot {
             cache.pool().begin_with(Arc::new(snapshot.clone()), false);
         }
@@ -113,7 +115,8 @@ impl Replay<'_> {
         let mut control = cache.fork();
         play(&mut control, settling);
         let reads = || scored.iter().filter(|access| is_read(access));
-        let known = total(reads().filter(|read| read.miss_cost.is_known()), 0);
+        // A read without a cost is the first of its key, so it is like the other misses and not like the popular keys.
+        let known = total(reads().filter(|read| read.deed == Deed::Missed && read.miss_cost.is_known()), 0);
         let typical_cost_us = known.cost_us / known.count.max(1);
         let control_hits = score(&mut control, scored, typical_cost_us);
 

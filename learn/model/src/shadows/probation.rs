@@ -17,8 +17,16 @@ pub struct ProbationScore {
     pub hits: Reads,
     /// The hits with the model that it replaced.
     pub previous_hits: Reads,
-    /// The sum of the squares of the reads' miss costs, in microseconds. It bounds what chance can do to a difference.
-    pub squared_costs: f64,
+    /// The reads that hit with only one of the two models, and the sum of the squares of their miss costs in microseconds.
+    differing_reads: u64,
+    squared_costs: f64,
+}
+
+impl ProbationScore {
+    /// Returns the root mean square of the costs on which the models differ. It bounds what chance can do to their difference.
+    pub fn rms_cost_us(&self) -> f64 {
+        (self.squared_costs / self.differing_reads.max(1) as f64).sqrt()
+    }
 }
 
 pub(super) struct Probation {
@@ -40,7 +48,10 @@ impl Probation {
 
     pub(super) fn count_read(&mut self, is_hit: bool, is_previous_hit: bool, cost_us: u64) {
         self.score.reads.add(cost_us);
-        self.score.squared_costs += (cost_us as f64).powi(2);
+        if is_hit != is_previous_hit {
+            self.score.differing_reads += 1;
+            self.score.squared_costs += (cost_us as f64).powi(2);
+        }
         if is_hit {
             self.score.hits.add(cost_us);
         }

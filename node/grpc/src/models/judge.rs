@@ -64,7 +64,7 @@ fn shadow_results(tenant: &str, report: ShadowReport) -> Judgement {
             cost_us: score.reads.cost_us,
             saved_us: score.hits.cost_us,
             previous_saved_us: score.previous_hits.cost_us,
-            rms_cost_us: (score.squared_costs / score.reads.count.max(1) as f64).sqrt(),
+            rms_cost_us: score.rms_cost_us(),
         }),
         objective: report.objective.name().to_owned(),
     }

@@ -121,7 +121,10 @@ impl CostMeter {
 
         // Repeated misses come from clients that all compute the key, or from one that polls it. The two look the same, so the
         // time since the first miss counts only as far as similar keys make it plausible.
-        let is_ambiguous = longest_us > 2 * shortest_us;
+        let is_ambiguous = wait.is_repeated && longest_us > 2 * shortest_us;
+        if is_ambiguous && wait.since_last_miss_us == 0 && usual_octaves.is_none() {
+            return MissCost::UNKNOWN;
+        }
         let spent_us =
             if is_ambiguous { pattern.highest_usual_us().clamp(shortest_us, longest_us) } else { longest_us };
         totals.misses += 1;

@@ -1,7 +1,7 @@
 //! A bounded, lock-free table of the misses whose keys have not been written yet.
 //!
 //! ```text
-//!   a slot:  | fingerprint 16 | time of the last miss 32 | time since the first miss 8 | keys that share the wait 8 |
+//!   a slot:  | fingerprint 16 | is repeated 1 | time of the last miss 31 | time since the first miss 8 | sharers 8 |
 //! ```
 //! Threads that race for a slot may lose a measurement, which does no harm.
 
@@ -20,8 +20,9 @@ const CHUNKS: usize = 16;
 const BUCKETS_PER_CHUNK: usize = 128;
 const WAYS: usize = 4;
 
-/// The resolution of the stored time, which wraps around after 19 hours.
+/// The resolution of the stored time, which wraps around after 9 hours.
 const TIME_UNIT_US: u64 = 16;
+const TIME_MASK: u32 = u32::MAX >> 1;
 
 const EMPTY: u64 = 0;
 
@@ -34,6 +35,7 @@ struct Slot {
     missed_at: u32,
     /// The time from the first miss to the last. It is unknown if there was only one.
     lead: MissCost,
+    is_repeated: bool,
     sharers: u8,
 }
 
@@ -41,7 +43,8 @@ impl Slot {
     fn unpack(bits: u64) -> Slot {
         Slot {
             fingerprint: (bits >> 48) as u16,
-            missed_at: (bits >> 16) as u32,
+            is_repeated: bits >> 47 & 1 == 1,
+            missed_at: (bits >> 16) as u32 & TIME_MASK,
             lead: MissCost::from_level((bits >> 8) as u8),
             sharers: bits as u8,
         }
@@ -49,6 +52,7 @@ impl Slot {
 
     fn pack(self) -> u64 {
         u64::from(self.fingerprint) << 48
+            | u64::from(self.is_repeated) << 47
             | u64::from(self.missed_at) << 16
             | u64::from(self.lead.level()) << 8
             | u64::from(self.sharers)
@@ -56,13 +60,13 @@ impl Slot {
 
     /// Returns the time since the last miss, unless that is too long ago.
     fn waited_us(self, now_us: u64) -> Option<u64> {
-        let waited_us = u64::from(time(now_us).wrapping_sub(self.missed_at)) * TIME_UNIT_US;
+        let waited_us = u64::from(time(now_us).wrapping_sub(self.missed_at) & TIME_MASK) * TIME_UNIT_US;
         (waited_us <= MAX_WAIT_US).then_some(waited_us)
     }
 }
 
 fn time(now_us: u64) -> u32 {
-    (now_us / TIME_UNIT_US) as u32
+    (now_us / TIME_UNIT_US) as u32 & TIME_MASK
 }
 
 /// Adds `extra_us` to a time. Less than one level is rounded up or down by `chance`, so that many short times still add up.
@@ -88,6 +92,8 @@ fn fingerprint(hash: u64) -> u16 {
 pub(super) struct Wait {
     pub(super) since_first_miss_us: u64,
     pub(super) since_last_miss_us: u64,
+    /// Whether the key was missed more than twice. A second miss is often the writer's own check, as in GETSET.
+    pub(super) is_repeated: bool,
     /// The number of keys that were computed together with this one, including itself.
     pub(super) sharers: u64,
 }
@@ -113,11 +119,13 @@ impl PendingMisses {
             fingerprint: fingerprint(hash),
             missed_at: time(now_us),
             lead: MissCost::UNKNOWN,
+            is_repeated: false,
             sharers: 1,
         };
         if let Some((cell, earlier)) = self.find(hash) {
             if let Some(waited_us) = earlier.waited_us(now_us) {
                 new.lead = extend(earlier.lead, waited_us, mix64(hash ^ now_us));
+                new.is_repeated = earlier.lead.is_known();
             }
             return cell.store(new.pack(), Relaxed);
         }
@@ -155,6 +163,7 @@ impl PendingMisses {
         Some(Wait {
             since_first_miss_us: since_last_miss_us + slot.lead.micros(),
             since_last_miss_us,
+            is_repeated: slot.is_repeated,
             sharers: slot.sharers.into(),
         })
     }

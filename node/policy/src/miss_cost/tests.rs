@@ -73,6 +73,14 @@ fn only_a_write_soon_after_a_miss_has_a_cost() {
 }
 
 #[test]
+fn a_write_that_reads_its_key_first_is_measured_from_the_earlier_miss() {
+    let mut rig = Rig::default();
+    rig.miss("a:1");
+    rig.now_us += 250 * MS;
+    assert_near(rig.fill("a:1", 0), 250 * MS);
+}
+
+#[test]
 fn polling_does_not_make_a_key_expensive() {
     let mut rig = Rig::default();
     for job in 0..30 {
@@ -112,6 +120,8 @@ fn a_key_that_is_missed_again_just_before_its_write_keeps_its_cost_in_a_pattern_
         rig.fill(&format!("view:{number}"), (4 * MS) << (number % 7));
     }
     for wait_ms in [4, 32, 256] {
+        rig.miss("view:100");
+        rig.now_us += MS / 10;
         rig.miss("view:100");
         rig.now_us += wait_ms * MS;
         assert_near(rig.fill("view:100", 0), wait_ms * MS);

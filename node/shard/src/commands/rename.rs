@@ -33,10 +33,14 @@ fn duplicate(store: &mut Store<'_>, at: Place, to: Key<'_>) -> Result<(), Comman
 /// The same, and deletes the entry's own key.
 fn relocate(store: &mut Store<'_>, at: Place, from: Key<'_>, to: Key<'_>) -> Result<(), CommandError> {
     ensure_copyable(store, at)?;
+    let miss_cost = store.entry(at).miss_cost();
     if !store.hand_on(from, to) {
         duplicate(store, at, to)?;
     }
     store.delete(from);
+    if let Some(moved) = miss_cost.is_known().then(|| store.lookup(to)).flatten() {
+        store.set_miss_cost(to, moved, miss_cost);
+    }
     Ok(())
 }
 

@@ -275,6 +275,8 @@ catalog! {
             "Time between misses and the writes that followed them, which applications spent at their origin.";
         ORIGIN_SAVED_SECONDS_TOTAL = Counter("predis_origin_saved_seconds_total", "seconds", ["tenant"])
             "Sum of the miss costs of the keys that reads have found. A key whose cost is unknown adds nothing.";
+        MEASURED_HITS_TOTAL = Counter("predis_measured_hits_total", "reads", ["tenant"])
+            "Hits on keys that have a miss cost.";
         MEASURED_MISSES_TOTAL = Counter("predis_measured_misses_total", "reads", ["tenant"])
             "Misses whose cost was measured, because their keys were written within 30 seconds.";
         PATTERN_ORIGIN_SECONDS_TOTAL = Counter("predis_pattern_origin_seconds_total", "seconds", ["tenant", "pattern"])

@@ -243,6 +243,7 @@ fn keys(page: &mut Page, running: &Running) {
     page.family(&catalog::KEYSPACE_MISSES_TOTAL, &by_tenant(|stats| stats.counters.misses));
     page.family(&catalog::EXPIRED_KEYS_TOTAL, &by_tenant(|stats| stats.counters.expired));
     page.family(&catalog::EVICTED_KEYS_TOTAL, &by_tenant(|stats| stats.counters.evicted));
+    page.family(&catalog::MEASURED_HITS_TOTAL, &by_tenant(|stats| stats.counters.hits_with_cost));
     let saved = stats.iter().map(|stats| stats.counters.saved_us as f64 / 1e6);
     page.family(&catalog::ORIGIN_SAVED_SECONDS_TOTAL, &Vec::from_iter(labels.iter().copied().zip(saved)));
     let connections: Vec<u64> = tenants

@@ -172,6 +172,18 @@ fn a_model_is_blamed_only_if_it_is_new_and_worse_than_lru() {
 }
 
 #[test]
+fn a_model_that_trades_hits_for_origin_time_is_blamed_only_if_it_loses_time() {
+    for (saved_s, expected) in [(0.5, Cause::NewKeys.of_cluster()), (-0.5, Cause::Model.of("shop"))] {
+        let mut cluster = Cluster::trained();
+        cluster.metrics = "predis_lease_valid 1\npredis_optimizes_origin_time{tenant=\"shop\"} 1";
+        inject(Cause::Model, &mut cluster);
+        cluster.set("origin_saved_beyond_lru_s", saved_s);
+        cluster.poll(4);
+        assert_eq!(cluster.diagnoses(), [expected]);
+    }
+}
+
+#[test]
 fn no_node_is_slow_if_all_are() {
     let mut cluster = Cluster::trained();
     (1..=3).for_each(|id| cluster.set(&format!("answer_ms/node-{id}"), 200.0));

@@ -104,7 +104,7 @@ fn trigger(cause: Cause) -> String {
         Cause::TenantBurst => format!("{}, and no key is hot.", harmful(Metric::TenantReads)),
         Cause::Model => format!(
             "A hit ratio is anomalous within {NEW_MODEL_S} s of a model's promotion, and LRU would have had more hits in \
-             the last {POLLS} polls."
+             the last {POLLS} polls. If the tenant optimizes origin time, LRU would have saved more of that."
         ),
         Cause::Move => "`latency_us` or the cluster's own errors are anomalous while partitions are not in place, and \
             no other cause explains it."
