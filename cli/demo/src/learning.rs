@@ -13,7 +13,9 @@ use predis_ctl::members::open_members;
 use predis_learn::{Step, Terms, Trainer};
 use predis_model::document::{Draft, key_of_seed, short, sign};
 use predis_policy::Model;
-use predis_proto::admin::{AddModelRequest, models_client::ModelsClient};
+use predis_proto::admin::{
+    AddModelRequest, UpdateTenantRequest, models_client::ModelsClient, tenants_client::TenantsClient,
+};
 use predis_types::{Clock, ManualClock};
 use serde::Serialize;
 use std::{
@@ -86,6 +88,17 @@ async fn add(addr: &str, document: String, journal: &Journal) -> Result<(), Fail
     Ok(())
 }
 
+/// Makes the cluster compare models by hits. Miss costs are measured in real time, so they differ between runs with one seed.
+async fn optimize_hits(addr: &str) -> Result<(), Failure> {
+    let channel = connect_admin(addr, None, None, LIMIT).await.map_err(Failure::failed)?;
+    let request = UpdateTenantRequest {
+        name: "default".to_owned(),
+        objective: Some("hits".to_owned()),
+        ..UpdateTenantRequest::default()
+    };
+    TenantsClient::new(channel).update(request).await.map(drop).map_err(Failure::failed)
+}
+
 /// Trains beside the load for as long as that lasts; adds a bad model early, if there is one.
 pub(crate) async fn beside(
     mut trainer: Trainer,
@@ -123,12 +136,13 @@ pub(crate) struct Driven {
 }
 
 impl Driven {
-    /// Begins.
-    pub(crate) fn new(
+    /// Creates the trainer, and stops the nodes from learning in the background.
+    pub(crate) async fn start(
         observer: Arc<dyn Observer>,
         journal: Arc<Journal>,
         seed: u64,
     ) -> Result<Driven, Failure> {
+        optimize_hits(&observer.admin_addr()).await?;
         let clock = Arc::new(ManualClock::new(0));
         let trainer = trainer(observer.as_ref(), seed, clock.clone())?.with_synchronous_searches();
         observer.drive_learning();

@@ -155,7 +155,7 @@ impl Demo<'_> {
             requests: self.survey.requests,
             shadows: self.shadows(),
             kill: Kill { index: self.args.victim(), after_requests: self.survey.requests / 2 },
-            learning: self.driven(&observer)?,
+            learning: runtime.block_on(self.driven(&observer))?,
             sabotage: self.sabotage()?,
             journal: &self.journal,
         };
@@ -186,9 +186,11 @@ impl Demo<'_> {
     }
 
     /// Returns the request-driven trainer of a headless run, if the policy is `learned`.
-    fn driven(&self, observer: &Arc<dyn Observer>) -> Result<Option<Driven>, Failure> {
-        let learns = self.args.policy == PolicyKind::Learned;
-        learns.then(|| Driven::new(observer.clone(), self.journal.clone(), self.args.seed)).transpose()
+    async fn driven(&self, observer: &Arc<dyn Observer>) -> Result<Option<Driven>, Failure> {
+        if self.args.policy != PolicyKind::Learned {
+            return Ok(None);
+        }
+        Driven::start(observer.clone(), self.journal.clone(), self.args.seed).await.map(Some)
     }
 
     /// Returns the deliberately bad model, if `--sabotage` was given.

@@ -24,6 +24,10 @@ const MIN_REPEATS: f64 = 100.0;
 const DIFFERENT_SPREAD: f64 = 0.6;
 const EQUAL_SPREAD: f64 = 0.4;
 
+/// The mean cost, in microseconds, below which costs do not start to differ. Such misses consist mostly of the round trip to the
+/// cache, which varies with the size of the value and says nothing about the origin.
+const MIN_MEAN_MICROS: f64 = 500.0;
+
 /// The part of the repeated measurements that is left after a window.
 const REPEATS_RETAINED: f64 = 0.7;
 
@@ -153,7 +157,8 @@ impl SampledCosts {
         }
         let window = std::mem::take(&mut self.window);
         self.window_number = self.window_number.wrapping_add(1);
-        self.typical = MissCost::from_micros((window.micros / window.keys) as u64);
+        let mean_micros = window.micros / window.keys;
+        self.typical = MissCost::from_micros(mean_micros as u64);
         if self.repeats < MIN_REPEATS {
             return false;
         }
@@ -169,7 +174,7 @@ impl SampledCosts {
         let do_differ = if do_differ {
             spread >= EQUAL_SPREAD
         } else {
-            spread >= DIFFERENT_SPREAD.max((noise / 2.0).sqrt())
+            mean_micros >= MIN_MEAN_MICROS && spread >= DIFFERENT_SPREAD.max((noise / 2.0).sqrt())
         };
         self.do_differ = Some(do_differ);
         self.usual_noise = Some(usual_noise + (noise - usual_noise) * USUAL_NOISE_RATE);
@@ -231,6 +236,14 @@ mod tests {
         let others_are_expensive = |key| if key % 5 == 1 { 2_000_000 } else { 40_000 };
         assert!(matches!(after(60_000, others_are_expensive), (1..=3, Some(true))));
         assert!(matches!(after(100_000, |_| 40_000), (1.., Some(false))));
+    }
+
+    #[test]
+    fn costs_of_the_size_of_a_round_trip_do_not_differ() {
+        let mut costs = SampledCosts::default();
+        let micros_of = |key| if key % 5 == 0 { 800 } else { 50 };
+        assert_eq!(drifts(&mut costs, &mut SplitMix64::new(1), 100_000, micros_of), 0);
+        assert_eq!(costs.do_differ(), Some(false));
     }
 
     #[test]

@@ -1055,7 +1055,7 @@ pub struct ProbationScore {
     pub saved_us: u64,
     #[prost(uint64, tag = "7")]
     pub previous_saved_us: u64,
-    /// The root mean square of the miss costs of `reads`, in microseconds.
+    /// The root mean square of the miss costs of the reads on which the two models differ, in microseconds.
     #[prost(double, tag = "8")]
     pub rms_cost_us: f64,
 }

@@ -1,3 +1,5 @@
+//! Tests of the measurement of miss costs: pending misses, the meter and key patterns.
+
 use predis_types::mix64;
 
 use super::patterns::write_pattern;
