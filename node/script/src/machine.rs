@@ -41,10 +41,17 @@ impl Machine {
     /// machine must have finished its previous job.
     pub fn start(&mut self, program: Program, keys: &[&[u8]], args: &[&[u8]], seed: u64) -> Step {
         let mut suspension = self.switch(Resumption::Start(Job::Run { program, seed }));
-        if let Some(Suspension::Arguments(slot)) = suspension {
-            suspension = self.switch(Resumption::Pushed(slot.fill(keys, args)));
+        loop {
+            suspension = match suspension {
+                Some(Suspension::Arguments(slot)) => {
+                    let suspension = self.switch(Resumption::Pushed(slot.fill(keys, args)));
+                    return self.step_of(suspension);
+                }
+                // A new interpreter may pause while it sets its sandbox up.
+                Some(Suspension::Step(Step::Pause)) => self.switch(Resumption::Input(Input::GoOn)),
+                suspension => return self.step_of(suspension),
+            };
         }
-        self.step_of(suspension)
     }
 
     /// Returns the command that the script has called, if its last step was [`Step::Call`] or [`Step::MayCall`]. Set the reply

@@ -171,3 +171,21 @@ fn compiling_leaves_nothing_behind_wherever_a_pause_falls() {
         assert_eq!(run(&mut machine, &text), number.to_string());
     }
 }
+
+#[test]
+fn a_new_interpreter_gets_its_arguments_wherever_a_pause_falls() {
+    let mut machine = Machine::new().unwrap();
+    for length in (0..1_100).step_by(7) {
+        // The kill makes the machine replace its interpreter, and the search shifts its next pause.
+        let mut step = start(
+            &mut machine,
+            &format!("('a'):rep({length}):find('[b]') redis.call('x')"),
+            &SharedJsonSettings::default(),
+        );
+        while step != Step::Call {
+            step = machine.resume(Input::GoOn);
+        }
+        machine.resume(Input::Kill("ERR killed"));
+        assert_eq!(run(&mut machine, "return ARGV[1]"), "v");
+    }
+}
