@@ -15,7 +15,7 @@ import tempfile
 import time
 
 from lab import Resp
-from model import GATHERED, OK, SLOT, Error, Operations, Within
+from model import ANY, OK, SLOT, Error, Operations, Within
 
 ESCAPES = {b"\\": b"\\\\", b'"': b'\\"', b"\n": b"\\n", b"\r": b"\\r", b"\t": b"\\t", b"\a": b"\\a", b"\b": b"\\b"}
 REDIRECTED = re.compile(rb"-> Redirected to slot \[\d+\] located at 127\.0\.0\.1:\d+")
@@ -91,7 +91,7 @@ def main():
     for port in range(args.base_port, args.base_port + (1 if args.plain else 3)):
         with Resp(port) as client:
             client.call("FLUSHALL")
-    reach, began = GATHERED if args.plain else SLOT, time.monotonic()
+    reach, began = ANY if args.plain else SLOT, time.monotonic()
     source = Operations(args.seed, slack_s=900, reach=reach)
     operations = [source.next() for _ in range(args.operations)]
     with tempfile.TemporaryFile() as script:

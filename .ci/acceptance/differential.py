@@ -1,6 +1,6 @@
 """The same random commands, right and wrong, to Redis 8 and to three Predis nodes under quorum.
 
-usage: differential.py PREDIS [FAMILY ...] --redis-server PATH [--seed 1] [--steps 2000] [--proxy] [--against PATH]
+usage: differential.py PREDIS [FAMILY ...] --redis-server PATH [--seed 1] [--steps 2000] [--proxy | --any-slots] [--against PATH]
 
 Each family runs in RESP2 and RESP3. Replies are compared with their types, but for free order, clocks and chance. A kind
 of difference is printed once, and the keys are made equal again. After each round the DUMP of every key is restored into
@@ -17,7 +17,7 @@ from typing import Any
 import lab
 import types_lab
 from differential_commands import KEYS, PATTERNS, STRING, Dice
-from types_lab import FAR, Client, Words, contrast, pairs
+from types_lab import FAR, Words, contrast, pairs
 
 ROUND = 250
 SPARE = "{t}spare"
@@ -39,6 +39,15 @@ KNOWN = {
     r"^EVAL.* -> -9223372036854775808 -> 9223372036854775807$": "Redis wraps a number beyond the highest integer",
     r"^SORT.* -> .*can't be converted.* -> ": "an empty string sorts as 0, as in Redis 7",
 }
+
+
+class Client(types_lab.Client):
+    """With --any-slots, it replaces the keys' hash tag by a plain prefix of the same length."""
+
+    prefix = b"{t}"
+
+    def send(self, data: bytes) -> None:
+        super().send(data.replace(b"{t}", self.prefix))
 
 
 class Typed(Client):
@@ -264,6 +273,8 @@ class Comparison:
     def fail_over(self, nodes: list[lab.Server]) -> None:
         """The replica has what the primary had."""
         before = {key: state(self.ours, key) for key in self.aside}
+        # Without quorum, a write may still be on its way to the replica.
+        self.ours.pipeline([*(["PERSIST", f"absent:{n}"] for n in range(200)), ["WAIT", 1, 0]])
         types_lab.primary(nodes, "t").kill()
         port = next(node.proxy for node in nodes if node.alive())
         lab.until("the replica serves", 30, lambda: types_lab.ask(port, "SET", SPARE, 1), 0.1)
@@ -283,9 +294,10 @@ def compare(args: argparse.Namespace, folder: pathlib.Path, checks: lab.Checks) 
             flags += [word for kind in ("hash", "set") for word in (f"--{kind}-max-listpack-entries", 2)]
             ours = stack.enter_context(types_lab.redis(args.against, args.base_port + 11, folder, *flags)).port
         else:
-            nodes = stack.enter_context(types_lab.cluster(args, folder, 3, types_lab.QUORUM))
+            founding = ("--partitions", "16") if args.any_slots else types_lab.QUORUM
+            nodes = stack.enter_context(types_lab.cluster(args, folder, 3, founding))
             owner = types_lab.primary(nodes, "t")
-            ours = next(node.proxy for node in nodes if node is not owner) if args.proxy else owner.resp
+            ours = next(node.proxy for node in nodes if node is not owner) if args.proxy or args.any_slots else owner.resp
         comparison = Comparison((theirs, ours), checks)
         for family in args.parts:
             before = comparison.kinds.total()
@@ -305,10 +317,13 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--steps", type=int, default=2000, help="for each family and protocol")
     parser.add_argument("--proxy", action="store_true", help="through the proxy endpoint of another node")
+    parser.add_argument("--any-slots", action="store_true", help="the same, without quorum and with keys in different slots")
     parser.add_argument(
         "--against", type=types_lab.existing, help="a Redis with other encodings in the place of Predis, to try this script"
     )
     args, checks = types_lab.arguments(parser), lab.Checks("differential")
+    if args.any_slots:
+        Client.prefix = b"<t>"
     if not args.redis_server or not re.match(r"Redis (7\.4|8\.)", types_lab.version(args.redis_server)):
         print("differential: skipped, it needs a --redis-server of version 7.4 or 8")
         return

@@ -3,8 +3,8 @@
 usage: mixed.py BASE_PORT OPERATIONS [--protocol 2|3] [--seed N] [--plain spread|colocated] [--token-file FILE]
 
 Three nodes from BASE_PORT on, as `predis up` starts them, and the cluster client; with --plain, BASE_PORT is one
-endpoint for the plain client, and keys are of any slots: on a spread tenant for what a proxy gathers, on a colocated
-one for everything. The token file has a user's name and token. The keys are flushed first. Some operations go alone
+endpoint for the plain client, and keys are of any slots.
+The token file has a user's name and token. The keys are flushed first. Some operations go alone
 and some in pipelines of twenty; at the end SCAN, DBSIZE and the values of all keys are compared too. Nothing is tried
 twice. Ends with status 1 at the first error or wrong value. The operations are the same on every run with the same
 seed.
@@ -16,7 +16,7 @@ import sys
 import time
 import warnings
 
-from model import ANY, GATHERED, OK, SLOT, Error, Operations
+from model import ANY, OK, SLOT, Error, Operations
 from redis import Redis
 from redis.backoff import NoBackoff
 from redis.cluster import ClusterNode, RedisCluster
@@ -153,7 +153,7 @@ def main():
         client.flushall()
     else:
         client.flushall(target_nodes=RedisCluster.PRIMARIES)
-    reach = {None: SLOT, "spread": GATHERED, "colocated": ANY}[args.plain]
+    reach = ANY if args.plain else SLOT
     operations, began = Operations(args.seed, slack_s=5, reach=reach), time.monotonic()
     piped = run(client, operations, args.operations, frozenset() if args.plain else ALONE)
     took = time.monotonic() - began

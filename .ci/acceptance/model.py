@@ -7,14 +7,12 @@ knows how an operation is carried out. Only expiries far in the future or in the
 answers do not hang on how fast the machine is.
 
 How far a command with several keys may reach is told by `reach`: `SLOT`, keys of one slot, as in a Redis Cluster;
-`GATHERED`, keys of any slots for what a proxy scatters and gathers, and the refusal for what it does not; `ANY`,
-keys of any slots for everything, as in one Redis.
+`ANY`, keys of any slots, as in one Redis and at the proxy endpoint.
 """
 
 import random
 import time
 
-from lab import key_slot
 
 
 class Ok:
@@ -64,7 +62,7 @@ NO_SUCH_KEY = Error("ERR no such key")
 CROSS_SLOT = Error(
     "CROSSSLOT Keys in request don't hash to the same slot. Give the keys a common {tag} prefix, or use a colocated tenant."
 )
-SLOT, GATHERED, ANY = "slot", "gathered", "any"
+SLOT, ANY = "slot", "any"
 PIECES = [b"a", b"Z", b"7", b" ", b"\x00", b"\n", b"\r", b'"', b"\\", b"\xff", b"'", "é".encode(), b"xyz" * 10, b"{}"]
 
 
@@ -107,15 +105,6 @@ class Operations:
     def several(self, count):
         """Keys for what a proxy scatters and gathers."""
         return self.siblings(count) if self.reach == SLOT else [self.key() for _ in range(count)]
-
-    def together(self, count):
-        """Keys for what must have them in one place; where that may fail, it sometimes does."""
-        anywhere = self.reach == ANY or (self.reach == GATHERED and self.rng.random() < 0.2)
-        return [self.key() for _ in range(count)] if anywhere else self.siblings(count)
-
-    def apart(self, keys):
-        """Whether the keys are in places that no command may reach at once."""
-        return self.reach == GATHERED and len({key_slot(key) for key in keys}) > 1
 
     def value(self):
         if self.rng.random() < 0.3:
@@ -195,10 +184,8 @@ class Operations:
         return Operation(["MSET", *words], OK, "mset", (pairs,))
 
     def msetnx(self):
-        pairs = {key: self.value() for key in self.together(self.rng.randrange(1, 4))}
+        pairs = {key: self.value() for key in self.several(self.rng.randrange(1, 4))}
         words = ["MSETNX", *(word for pair in pairs.items() for word in pair)]
-        if self.apart(pairs):
-            return Operation(words, CROSS_SLOT, "msetnx", (pairs,))
         free = not any(key in self.values for key in pairs)
         if free:
             for key, value in pairs.items():
@@ -366,10 +353,8 @@ class Operations:
         self.put(new, self.values[old], expiry)
 
     def rename(self):
-        old, new = self.together(2)
+        old, new = self.several(2)
         words, args = ["RENAME", old, new], (old, new)
-        if self.apart(args):
-            return Operation(words, CROSS_SLOT, "rename", args)
         if old not in self.values:
             return Operation(words, NO_SUCH_KEY, "rename", args)
         if old != new:
@@ -378,10 +363,8 @@ class Operations:
         return Operation(words, OK, "rename", args)
 
     def renamenx(self):
-        old, new = self.together(2)
+        old, new = self.several(2)
         words, args = ["RENAMENX", old, new], (old, new)
-        if self.apart(args):
-            return Operation(words, CROSS_SLOT, "renamenx", args)
         if old not in self.values:
             return Operation(words, NO_SUCH_KEY, "renamenx", args)
         free = new not in self.values
@@ -391,12 +374,10 @@ class Operations:
         return Operation(words, int(free), "renamenx", args)
 
     def copy(self):
-        old, new = self.together(2)
+        old, new = self.several(2)
         replace = self.rng.random() < 0.5
         words = ["COPY", old, new] + (["REPLACE"] if replace else [])
         kwargs = {"replace": replace}
-        if self.apart((old, new)):
-            return Operation(words, CROSS_SLOT, "copy", (old, new), kwargs)
         if old == new:
             same = Error("ERR source and destination objects are the same")
             return Operation(words, same, "copy", (old, new), kwargs)

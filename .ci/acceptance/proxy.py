@@ -24,7 +24,7 @@ import time
 import grpc
 import lab
 from admin import Admin
-from model import ANY, CROSS_SLOT, GATHERED, OK, Error, Operations, Within
+from model import ANY, OK, Error, Operations, Within
 from redis import Redis
 from redis.backoff import NoBackoff
 from redis.cluster import RedisCluster
@@ -146,7 +146,7 @@ def twin(checks, args, folder, port, colocated):
                     size = (ours.call("DBSIZE"), redis.call("DBSIZE"), len(source.values))
                     checks.that(len(set(size)) == 1, f"DBSIZE colocated, redis, model: {size}")
                     checks.that(sorted(ours.call("KEYS", "*")) == sorted(redis.call("KEYS", "*")), "KEYS differ")
-                    source = Operations(40 + int(protocol), slack_s=5, reach=GATHERED)
+                    source = Operations(40 + int(protocol), slack_s=5, reach=ANY)
                     twin_mixed(checks, spread, None, source, args.operations, f"spread in pipelines, RESP{protocol}")
                     for client in (ours, redis):
                         client.call("FLUSHALL")
@@ -176,8 +176,8 @@ def whole(checks, base, proxy):
     words = [(key, value) for key in ("x1", "x2") for value in ("1",)]
     with lab.Resp(proxy, 10) as raw:
         reply = raw.call("MSETNX", *(word for pair in words for word in pair))
-        checks.that(reply == CROSS_SLOT, f"MSETNX across slots: {reply}")
-        checks.that(raw.call("EXISTS", "x1", "x2") == 0, "MSETNX across slots wrote something")
+        checks.that(reply == 1, f"MSETNX across slots: {reply}")
+        checks.that(raw.call("EXISTS", "x1", "x2") == 2, "MSETNX across slots did not write both keys")
         checks.that(raw.call("MSETNX", "{x}1", "1", "{x}2", "2") == 1, "MSETNX in one slot")
         order(checks, raw)
         sizes_and_shapes(checks, raw)

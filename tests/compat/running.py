@@ -29,6 +29,7 @@ PROGRAMS = {
     "arq": (python, ["arq==0.28.0", "redis==5.3.1"], "arq_app.py"),
     "bull": (node, ["bull@4.16.5"], "bull_app.js"),
     "bullmq": (node, ["bullmq@6.9.0", IOREDIS], "bullmq_app.js"),
+    "cacheops": (python, ["django-cacheops==7.2", DJANGO, REDIS_PY], "cacheops_app.py"),
     "cashews": (python, ["cashews[redis]==7.6.0", REDIS_PY], "cashews_app.py"),
     "celery": (python, ["celery[redis]==5.7.0", "kombu==5.7.0", REDIS_PY], "celery_app.py"),
     "channels": (python, ["channels_redis==4.3.0", REDIS_PY], "channels_app.py"),
@@ -39,7 +40,9 @@ PROGRAMS = {
     "ioredis": (node, [IOREDIS], "ioredis_app.js"),
     "ioredis-sentinel": (node, [IOREDIS], "ioredis_sentinel_app.js"),
     "keyv": (node, ["keyv@5.6.0", "@keyv/redis@5.1.6"], "keyv_app.js"),
+    "litellm": (python, ["litellm[proxy]==1.115.1"], "litellm_app.py"),
     "node-redis": (node, ["redis@6.4.0"], "node_redis_app.js"),
+    "redis-lock": (python, ["python-redis-lock==4.0.1", REDIS_PY], "redis_lock_app.py"),
     "redis-py": (python, [], "redis_py_app.py"),
     "redis-py-sentinel": (python, [], "redis_py_sentinel_app.py"),
     "rq": (python, ["rq==3.1.0", REDIS_PY], "rq_app.py"),
@@ -51,24 +54,29 @@ PROGRAMS = {
 class Program:
     """A program whose libraries are installed."""
 
-    def __init__(self, lab, name):
+    def __init__(self, lab, name, copy=""):
         interpreter, packages, source, *arguments = PROGRAMS[name]
         self.lab = lab
-        self.name = name
+        self.name = f"{name}{copy}"
         self.command = [*interpreter(packages), SOURCES / source, *arguments]
 
     def start(self, server, sentinel_ports=()):
         """Returns once the first rounds have succeeded."""
+        self.spawn(server, sentinel_ports)
+        self.wait_for_good_rounds()
+        self.assert_undisturbed()
+
+    def spawn(self, server, sentinel_ports=(), batch=0):
+        """With `batch`, each round of a job queue consists of that many plain jobs."""
         variables = {
             "APP_URL": f"redis://{address(server.port)}",
             "APP_SENTINEL_PORTS": " ".join(map(str, sentinel_ports)),
+            "APP_BATCH": str(batch),
             "APP_JOB_TIMEOUT_S": str(JOB_TIMEOUT_S),
             "PYTHONPATH": str(SOURCES),
             "PYTHONDONTWRITEBYTECODE": "1",
         }
         self.process = self.lab.spawn(self.name, *self.command, env=os.environ | variables)
-        self.wait_for_good_rounds()
-        self.assert_undisturbed()
 
     def log(self):
         return (self.lab.directory / f"{self.name}.log").read_text(errors="replace")

@@ -50,7 +50,6 @@ def test_the_replies_are_those_of_redis(cluster, connection):
     assert connection.call("TYPE", b) == "hash", "SELECT lasts beyond EXEC"
     assert connection.call("WAIT", 1, 30_000) == 1
     assert cluster[0].client.exists(a, b, c) == 3
-    assert transact(connection, ("SET", a, 1), ("RENAME", a, c)).startswith("EXECABORT")
 
 
 def test_a_transaction_may_have_20000_keys(connection):

@@ -242,7 +242,12 @@ def show_monitoring(customer, page, webhook):
     screenshot(page, "incident", 810)
 
     assert_verified(customer.deploy())
-    webhook.wait_for(cause="node-down", incident_id=incident_id, state="resolved")
+    # The two remaining nodes have evicted keys, and the incident lasts until the shop has filled the cache again.
+    with ThreadPoolExecutor() as pool:
+        shop = pool.submit(customer.shell, customer.onboarding("Watch it learn")[0].splitlines()[0] + " --duration 100")
+        wait([shop], timeout=40)
+        webhook.wait_for(cause="node-down", incident_id=incident_id, state="resolved")
+    shop.result()
     customer.ctl("cluster wait --timeout 5m")
 
 

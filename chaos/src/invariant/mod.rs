@@ -21,6 +21,7 @@ mod log_keeps_replicas;
 mod losses;
 mod metadata_linearizable;
 mod models;
+mod moves;
 mod needless_eviction;
 mod needless_loss;
 mod no_lost_data;
@@ -111,6 +112,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(needless_eviction::NoNeedlessEviction::default()),
         Box::new(busy_stays_up::BusyStaysUp),
         Box::new(isolation::Isolation::default()),
+        Box::new(moves::Moves::default()),
         Box::new(log_durable::LogDurable::default()),
         Box::new(replicas_equal::ReplicasEqual),
         Box::new(damaged_files::DamagedFilesKept::default()),

@@ -145,6 +145,18 @@ pub enum Observed {
         /// The balance of each account.
         balances: Vec<i64>,
     },
+    /// A number was added to a list, from which commands across slots move or pop it.
+    ElementAdded {
+        /// The number, which is never added again.
+        number: u64,
+    },
+    /// A client has popped such a number, or has found it in a list at the end.
+    ElementFound {
+        /// The number.
+        number: u64,
+    },
+    /// A pop across slots got no reply, so it may have taken a number.
+    PopInDoubt,
     /// A number was added to the queue or taken from it, and that was acknowledged.
     Queued {
         /// When it was begun.

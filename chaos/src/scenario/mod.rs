@@ -53,6 +53,7 @@ mod restore_under_faults;
 mod rolling_restart;
 mod rolling_upgrade;
 mod rollouts_under_faults;
+mod scripts_and_moves;
 mod skewed_sizes;
 mod slow_node;
 mod slow_then_cut;
@@ -189,6 +190,8 @@ pub const ALL: &[Scenario] = &[
     smart_client::SCENARIO,
     rollouts_under_faults::OLD_GROUP_LOST,
     restore_under_faults::SCENARIO,
+    scripts_and_moves::WHILE_MOVING,
+    scripts_and_moves::UNDER_FAULTS,
 ];
 
 /// How many nodes most scenarios start with.
@@ -228,6 +231,7 @@ const fn near(count: u64) -> Nodes {
         has_lists: false,
         has_large_value: false,
         has_smart_client: false,
+        has_interactive_transactions: false,
         has_restore: false,
         transfers: Transfers::None,
         log: LogMode::Off,

@@ -16,7 +16,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script,
 };
 
-fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
+pub(super) fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
     let mut time = between(rng, 1_000, 1_500);
     for fault in [fault::WEIGHT, fault::DRAIN, fault::WEIGHT, fault::LONG_COMMAND] {

@@ -14,13 +14,15 @@
 //!         21     journal: large keys in one partition  tenant q, quorum    durable, log-durable
 //!         22     large_value: one value of several MiB default tenant, async     remote-catches-up
 //!         23     smart_client: an application          tenant q, quorum    stream-skips-nothing, near-cache-bounded, gaps-reported
+//!         24, 25 transfers: by script                  default tenant, async     isolation
+//!         26..32 moves: elements moved and popped      default tenant, async     moves
 //! inside nodes   metadata, models, restore; and one of them makes the tenants
 //! ```
-//! Clients 2, 5, 12 and 14 to 18 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
+//! Clients 2, 5, 12, 14 to 18 and those from 24 on come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
 //! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
 //! quorum tenants has the first three clients only. Clients 15 to 18 are there only in a layout with transfers,
 //! 19 and 20 only in one with lists, 21 only in one with the append-only log, 22 only in one with a large value,
-//! and 23 only in one with the smart client.
+//! 23 only in one with the smart client, and the others only in one with interactive transactions.
 
 mod copies;
 mod deadlines;
@@ -30,6 +32,7 @@ mod large_value;
 mod lists;
 mod metadata;
 mod models;
+mod moves;
 mod pairs;
 mod queue;
 mod registers;
@@ -61,12 +64,15 @@ use std::{
 /// The clients that there are.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
-    let count = if layout.is_async_only { 3 } else { 24 };
+    let count = if layout.is_async_only { 3 } else { 32 };
     let has_log = layout.log.is_on();
     let has_lists = layout.has_lists;
     let has_large_value = layout.has_large_value;
     let has_smart_client = layout.has_smart_client;
     let has_transfers = layout.transfers != Transfers::None;
+    let is_interactive = layout.has_interactive_transactions;
+    // A failover may lose an acknowledged push or pop, so jobs can only be checked where nothing fails.
+    let has_jobs = is_interactive && layout.transfers == Transfers::WithoutFailures;
     (0..count).filter(move |client| match client {
         8 | 9 => has_regions,
         10 => has_cache,
@@ -75,6 +81,8 @@ pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
         21 => has_log,
         22 => has_large_value,
         23 => has_smart_client,
+        24..29 => is_interactive,
+        29..32 => has_jobs,
         _ => true,
     })
 }
@@ -99,10 +107,10 @@ async fn read_back<K: AsRef<str>>(
 pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let who = 1000 + client;
     let cache_use = layout.cache_use;
-    let proxied = matches!(client, 2 | 5 | 12 | 14..19);
+    let proxied = matches!(client, 2 | 5 | 12 | 14..19 | 24..32);
     let port = if proxied { PROXY_PORT } else { RESP_PORT };
     let login = match client {
-        0..3 | 15..20 | 22 => None,
+        0..3 | 15..20 | 22 | 24..32 => None,
         10 => Some(tenant::CACHE),
         13 | 14 if cache_use == CacheUse::Jobs => Some(tenant::CACHE),
         _ => Some(tenant::QUORUM),
@@ -128,6 +136,11 @@ pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64,
         21 => journal::journal(who, session, journal::LARGE, seed, oracle).await,
         22 => large_value::write(session, seed, oracle).await,
         23 => smart_client::run(who, names, seed, oracle).await,
+        24 | 25 => transfers::by_script(who, session, seed, oracle).await,
+        26 => moves::seed_and_count(who, session, oracle).await,
+        27 | 28 => moves::move_elements(session, seed, oracle).await,
+        29 => moves::push_jobs(who, session, seed, oracle).await,
+        30 | 31 => moves::pop_jobs(who, session, oracle).await,
         8 | 9 => copies::copies(who, session, names, seed, oracle).await,
         _ => registers::registers((who, client == 3), session, seed, oracle).await,
     }

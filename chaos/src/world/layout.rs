@@ -46,6 +46,8 @@ pub struct Layout {
     pub has_large_value: bool,
     /// Whether an application uses `predis-client`.
     pub has_smart_client: bool,
+    /// Whether clients also run scripts, moves and blocking pops across slots. It needs `transfers`.
+    pub has_interactive_transactions: bool,
     /// Whether node 1 restores keys through the admin API. It must not fail.
     pub has_restore: bool,
     /// Whether clients transfer amounts between accounts in different slots.

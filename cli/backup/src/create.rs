@@ -148,9 +148,10 @@ impl Create {
             return Err(CreateError::Tenant(*id));
         }
         files.sort_by_key(|(file, _)| file.partition);
-        let has_objective = tenants.iter().any(|tenant| tenant.objective.is_some());
+        let has_new_setting =
+            tenants.iter().any(|tenant| tenant.objective.is_some() || tenant.cross_slot.is_some());
         let mut index = Index {
-            format: if has_objective || !lost_partitions.is_empty() {
+            format: if has_new_setting || !lost_partitions.is_empty() {
                 FORMAT
             } else if files.iter().any(|(file, _)| file.pieces > 0) {
                 FORMAT_WITH_PIECES

@@ -60,6 +60,9 @@ pub struct Tenant {
     /// What learned eviction optimizes. It is left out for the default, so that older releases can read the index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objective: Option<String>,
+    /// Whether commands and scripts may cross slots. It is left out for the default too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cross_slot: Option<String>,
     /// The texts of its libraries of functions. Left out where there are none, so that older checksums hold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub libraries: Vec<String>,

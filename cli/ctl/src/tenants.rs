@@ -49,6 +49,9 @@ pub(crate) struct CreateArgs {
     /// What learned eviction optimizes: origin-time (the time that misses cost) or hits [default: origin-time].
     #[arg(long, default_value = "", hide_default_value = true, value_parser = word)]
     objective: String,
+    /// Whether commands and scripts may cross slots at the proxy endpoint: on or off [default: on].
+    #[arg(long, value_name = "on|off", default_value = "", hide_default_value = true, value_parser = word)]
+    cross_slot: String,
     #[command(flatten)]
     quotas: QuotaArgs,
 }
@@ -62,7 +65,7 @@ pub(crate) struct UpdateArgs {
         long,
         value_name = "NAME",
         value_parser = policy,
-        required_unless_present_any = ["ack", "objective", "memory", "max_ops", "max_connections"]
+        required_unless_present_any = ["ack", "objective", "cross_slot", "memory", "max_ops", "max_connections"]
     )]
     policy: Option<String>,
     /// When writes are acknowledged: async (once the primary has them) or quorum (once every in-sync replica does).
@@ -71,6 +74,9 @@ pub(crate) struct UpdateArgs {
     /// What learned eviction optimizes: origin-time (the time that misses cost) or hits.
     #[arg(long, value_parser = word)]
     objective: Option<String>,
+    /// Whether commands and scripts may cross slots at the proxy endpoint: on or off.
+    #[arg(long, value_name = "on|off", value_parser = word)]
+    cross_slot: Option<String>,
     #[command(flatten)]
     quotas: QuotaArgs,
 }
@@ -106,17 +112,12 @@ fn quota(text: &str) -> Result<u64, String> {
 pub(crate) async fn run(session: &Session, command: &TenantsCommand) -> Result<Answer, Failure> {
     let mut client = TenantsClient::new(session.channel.clone());
     let refused = |status| session.failure(&status);
-    let objective = match command {
-        TenantsCommand::Create(args) => Some(args.objective.as_str()),
-        TenantsCommand::Update(args) => args.objective.as_deref(),
-        TenantsCommand::List | TenantsCommand::Remove { .. } => None,
-    };
-    if objective == Some("hits") {
+    if let Some(flag) = flag_for_newer_release(command) {
         // A node of an older release would ignore the field, and report success.
         let tenants = client.list(ListTenantsRequest {}).await.map_err(refused)?.into_inner().tenants;
         if tenants.iter().any(|tenant| tenant.objective.is_empty()) {
             return Err(Failure::failed(anyhow::anyhow!(
-                "--objective needs a newer release: upgrade all nodes first"
+                "{flag} needs a newer release: upgrade all nodes first"
             )));
         }
     }
@@ -136,6 +137,7 @@ pub(crate) async fn run(session: &Session, command: &TenantsCommand) -> Result<A
                 policy: args.policy.clone(),
                 ack: args.ack.clone(),
                 objective: args.objective.clone(),
+                cross_slot: args.cross_slot.clone(),
                 memory_bytes: limit(args.quotas.memory),
                 max_ops_per_second: limit(args.quotas.max_ops),
                 max_connections: limit(args.quotas.max_connections),
@@ -150,6 +152,7 @@ pub(crate) async fn run(session: &Session, command: &TenantsCommand) -> Result<A
                 policy: args.policy.clone(),
                 ack: args.ack.clone(),
                 objective: args.objective.clone(),
+                cross_slot: args.cross_slot.clone(),
                 memory_bytes: args.quotas.memory,
                 max_ops_per_second: args.quotas.max_ops,
                 max_connections: args.quotas.max_connections,
@@ -161,6 +164,20 @@ pub(crate) async fn run(session: &Session, command: &TenantsCommand) -> Result<A
             client.remove(RemoveTenantRequest { name: name.clone() }).await.map_err(refused)?;
             Ok(Answer::new(format!("tenant {name} removed"), json!({ "tenant": name })))
         }
+    }
+}
+
+/// Returns the flag with which a command chooses a setting that older releases do not have.
+fn flag_for_newer_release(command: &TenantsCommand) -> Option<&'static str> {
+    let settings = match command {
+        TenantsCommand::Create(args) => (Some(args.objective.as_str()), Some(args.cross_slot.as_str())),
+        TenantsCommand::Update(args) => (args.objective.as_deref(), args.cross_slot.as_deref()),
+        TenantsCommand::List | TenantsCommand::Remove { .. } => return None,
+    };
+    match settings {
+        (Some("hits"), _) => Some("--objective"),
+        (_, Some("off")) => Some("--cross-slot"),
+        _ => None,
     }
 }
 
@@ -196,6 +213,6 @@ pub(crate) fn json(tenant: &Tenant) -> Value {
         "policy": tenant.policy, "memory_bytes": tenant.memory_bytes,
         "max_ops_per_second": tenant.max_ops_per_second, "max_connections": tenant.max_connections,
         "created_at_ms": tenant.created_at_ms, "users": tenant.users, "full_cache": tenant.full_cache,
-        "objective": objective(tenant),
+        "objective": objective(tenant), "cross_slot": if tenant.cross_slot == "on" { "on" } else { "off" },
     })
 }

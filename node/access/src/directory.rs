@@ -71,6 +71,7 @@ impl Directory {
         for tenant in state.tenants().values() {
             if let Some(tenant_state) = tenants.get(&tenant.id) {
                 tenant_state.set_limits(&tenant.settings);
+                tenant_state.set_cross_slot(&tenant.settings, state.metadata_version());
             }
         }
         let user_entry = |user: &User| {

@@ -2,12 +2,12 @@
 //!
 //! Each node enforces the quotas separately, with its own counts. Memory limits are enforced by the engine.
 
-use predis_meta::{Tenant, TenantPlacement, TenantSettings};
+use predis_meta::{Ack, CROSS_SLOT_VERSION, CrossSlot, Tenant, TenantPlacement, TenantSettings};
 use predis_router::colocated_partition;
 use predis_types::{PartitionCount, PartitionId, TenantId, lock};
 use std::sync::{
     Arc, Mutex,
-    atomic::{AtomicU64, Ordering::Relaxed},
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
 /// The stored value of a quota that is not set.
@@ -22,6 +22,7 @@ pub struct TenantState {
     /// The partition that holds all of the tenant's keys, if the tenant is colocated or the cluster has only one
     /// partition.
     pub colocated: Option<PartitionId>,
+    may_cross_slots: AtomicBool,
     max_connections: AtomicU64,
     connections: AtomicU64,
     max_ops_per_second: AtomicU64,
@@ -67,6 +68,7 @@ impl TenantState {
             id,
             name: name.to_owned(),
             colocated,
+            may_cross_slots: AtomicBool::new(false),
             max_connections: AtomicU64::new(UNLIMITED),
             connections: AtomicU64::new(0),
             max_ops_per_second: AtomicU64::new(UNLIMITED),
@@ -79,6 +81,20 @@ impl TenantState {
     pub(super) fn set_limits(&self, settings: &TenantSettings) {
         self.max_connections.store(settings.max_connections.unwrap_or(UNLIMITED), Relaxed);
         self.max_ops_per_second.store(settings.max_ops_per_second.unwrap_or(UNLIMITED), Relaxed);
+    }
+
+    /// Updates [`TenantState::may_cross_slots`]. A quorum tenant may not, because a failure can leave half of an operation applied.
+    pub(super) fn set_cross_slot(&self, settings: &TenantSettings, metadata_version: u32) {
+        let is_allowed = settings.cross_slot == CrossSlot::On
+            && settings.ack == Ack::Async
+            && metadata_version >= CROSS_SLOT_VERSION
+            && self.colocated.is_none();
+        self.may_cross_slots.store(is_allowed, Relaxed);
+    }
+
+    /// Returns true if the proxy endpoint executes the tenant's commands and scripts across slots under slot locks.
+    pub fn may_cross_slots(&self) -> bool {
+        self.may_cross_slots.load(Relaxed)
     }
 
     /// Returns the number of connections that the tenant has on this node.

@@ -18,8 +18,11 @@ const FOREIGN_NAMES: &str = "\
 
 /// The subcommands of PARTITION, each with the command whose work it does. A rule for that command also applies to the
 /// subcommand, so that `-flushall` cannot be evaded, and so that the Rust client works for a user with `+dbsize`.
-const PARTITION_EQUIVALENTS: [(CommandId, CommandId); 12] = [
+const PARTITION_EQUIVALENTS: [(CommandId, CommandId); 15] = [
     (CommandId::PartitionAcks, CommandId::Wait),
+    (CommandId::PartitionAcquire, CommandId::Exec),
+    (CommandId::PartitionAwait, CommandId::Exec),
+    (CommandId::PartitionCall, CommandId::Exec),
     (CommandId::PartitionCommit, CommandId::Exec),
     (CommandId::PartitionExec, CommandId::Exec),
     (CommandId::PartitionFlush, CommandId::Flushall),

@@ -33,10 +33,11 @@ pub use append_log::{
 };
 pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{
-    Atomicity, Batch, DevicePut, Executor, FIRST_SCRIPT_KEY, IdLookup, IdResult, KeptLock, KeyCommand,
-    KeyspaceCommand, KeyspaceReply, KillCounts, LookupRequest, LookupResult, OUT_OF_MEMORY, OwnedCommand,
-    PREFETCH_GROUP, PanicSite, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
-    SCRIPT_LIMIT_US, ScriptCall, Suppressed, SuspendedScript, Transaction, TransactionCommand,
+    Atomicity, Batch, CallError, CallMode, CoordinatedScript, DevicePut, Escalation, Executor,
+    FIRST_SCRIPT_KEY, HeldSlots, IdLookup, IdResult, KeptLock, KeyCommand, KeyspaceCommand, KeyspaceReply,
+    KillCounts, LockRequest, LookupRequest, LookupResult, OUT_OF_MEMORY, OwnedCommand, PREFETCH_GROUP,
+    PanicSite, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer, SCRIPT_LIMIT_US, ScriptCall,
+    ScriptCoordinator, ScriptStep, Suppressed, SuspendedScript, Transaction, TransactionCommand,
     TransactionEvent, TransactionHost, TransactionLocks, TransactionReplies, WatchVersion, time_reply,
 };
 pub use export::{Export, ExportReader, Exports};

@@ -2,7 +2,8 @@
 
 use super::{change::Admin, guard::Permit, view};
 use predis_meta::{
-    Ack, Action, ClusterState, NewTenant, Outcome, Tenant, TenantObjective, TenantPlacement, TenantSettings,
+    Ack, Action, ClusterState, CrossSlot, NewTenant, Outcome, Tenant, TenantObjective, TenantPlacement,
+    TenantSettings,
 };
 use predis_policy::PolicyKind;
 use predis_proto::admin::{
@@ -49,6 +50,10 @@ impl tenants_server::Tenants for Tenants {
                     TenantObjective::DEFAULT
                 } else {
                     objective(&request.objective)?
+                },
+                cross_slot: match request.cross_slot.as_str() {
+                    "" => CrossSlot::DEFAULT,
+                    text => cross_slot(text)?,
                 },
             };
             let id = state.next_tenant_id();
@@ -120,6 +125,7 @@ fn updated_settings(
         max_ops_per_second: limit(current.max_ops_per_second, request.max_ops_per_second),
         max_connections: limit(current.max_connections, request.max_connections),
         objective: request.objective.as_deref().map_or(Ok(current.objective), objective)?,
+        cross_slot: request.cross_slot.as_deref().map_or(Ok(current.cross_slot), cross_slot)?,
     })
 }
 
@@ -131,6 +137,10 @@ fn policy(text: &str) -> Result<String, Status> {
 
 fn objective(text: &str) -> Result<TenantObjective, Status> {
     text.replace('_', "-").parse().map_err(Status::invalid_argument)
+}
+
+fn cross_slot(text: &str) -> Result<CrossSlot, Status> {
+    text.parse().map_err(Status::invalid_argument)
 }
 
 fn ack(text: &str) -> Result<Ack, Status> {

@@ -151,5 +151,6 @@ pub(super) fn tenant(state: &ClusterState, tenant: &Tenant) -> admin::Tenant {
         users: state.users_of(tenant.id).count() as u32,
         full_cache: tenant.full_cache,
         objective: settings.objective.to_string(),
+        cross_slot: settings.cross_slot.to_string(),
     }
 }

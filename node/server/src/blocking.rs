@@ -6,6 +6,7 @@
 //! because an `async fn` that takes one by value stores it twice.
 
 use crate::{
+    Server,
     access::NoPermission,
     commands::wait::Blocking,
     connection::Connection,
@@ -15,11 +16,18 @@ use crate::{
     proxy,
     routing::{Location, should_forward},
     session::{ListenerKind, Session},
+    transaction::interactive::{self, waiting},
 };
 use bytes::Bytes;
 use predis_engine::{Caller, OwnedCommand, Rejection};
 use predis_resp::{LONG_BYTES, Reply};
-use std::{io, pin::pin, sync::atomic::Ordering::AcqRel, time::Duration};
+use std::{
+    io,
+    ops::ControlFlow,
+    pin::pin,
+    sync::{Arc, atomic::Ordering::AcqRel},
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// A command that may wait for long, and that the connection executes next, outside its pipeline.
@@ -28,12 +36,15 @@ pub(crate) enum Deferred {
     OnKeys(Blocked),
     /// WAIT or WAITAOF, which wait for replicas or for the disk.
     Wait(OwnedCommand),
+    /// PARTITION AWAIT, which watches keys for a command that is blocked on another node.
+    Await(OwnedCommand),
 }
 
 /// A command that waits for data in its keys.
 pub(crate) struct Blocked {
     command: OwnedCommand,
-    location: Location,
+    /// Where its keys are, or `None` if they are in several slots.
+    location: Option<Location>,
     caller: Caller,
     deadline: Instant,
     /// Whether the client gets push messages while it waits. A tracked read does not, because an invalidation could overtake the
@@ -41,11 +52,11 @@ pub(crate) struct Blocked {
     delivers_pushes: bool,
 }
 
-/// Defers a blocking command that waits for up to `timeout`.
+/// Defers a blocking command that waits for up to `timeout`. `location` is `None` if its keys are in several slots.
 pub(crate) fn defer(
     connection: &mut Connection,
     command: OwnedCommand,
-    location: Location,
+    location: Option<Location>,
     timeout: Duration,
 ) {
     let caller = connection.session.caller();
@@ -58,6 +69,11 @@ pub(crate) fn defer(
 /// Defers a WAIT or a WAITAOF.
 pub(crate) fn defer_wait(connection: &mut Connection, command: OwnedCommand) {
     connection.deferred = Some(Box::new(Deferred::Wait(detach(command))));
+}
+
+/// Defers a PARTITION AWAIT.
+pub(crate) fn defer_await(connection: &mut Connection, command: OwnedCommand) {
+    connection.deferred = Some(Box::new(Deferred::Await(detach(command))));
 }
 
 /// Copies the small arguments of a command. They may be slices of the input buffer, which they would keep allocated.
@@ -76,6 +92,7 @@ pub(crate) async fn execute_deferred(connection: &mut Connection) -> io::Result<
         Deferred::Wait(command) => {
             Box::pin(single::execute_on_node(connection, command, Blocking::Allowed)).await
         }
+        Deferred::Await(command) => Box::pin(waiting::execute_await(connection, command)).await,
     }
 }
 
@@ -86,11 +103,14 @@ async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Resu
     connection.session.record_commands(spec.id, 0);
     insight::monitor(connection, spec, &blocked.command.args);
 
-    let local_result = match blocked.location.try_locally(connection, std::slice::from_ref(&blocked.command))
-    {
-        Ok(true) => Box::pin(blocked.wait_locally(connection)).await?,
-        Ok(false) => None,
-        Err(error) => Some(Err(error)),
+    let tries_locally = blocked
+        .location
+        .map(|location| (location, location.try_locally(connection, std::slice::from_ref(&blocked.command))));
+    let local_result = match tries_locally {
+        Some((location, Ok(true))) => Box::pin(blocked.wait_locally(connection, location)).await?,
+        Some((_, Ok(false))) => None,
+        Some((_, Err(error))) => Some(Err(error)),
+        None => Some(Box::pin(blocked.wait_across_slots(connection)).await?),
     };
     let result = match local_result {
         Some(result) => result,
@@ -102,7 +122,7 @@ async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Resu
     let args = &blocked.command.args;
     insight::measure(connection, 1, 0, |_| Some(Executed { spec, args, reply: &[] }));
     let result = result.map(|reply| spec.shape(args.len(), reply, blocked.caller.protocol));
-    connection.route.push(blocked.location.partition);
+    connection.route.extend(blocked.location.map(|location| location.partition));
     if result.is_ok() {
         connection.count_call(&connection.route, 0);
     }
@@ -137,8 +157,8 @@ impl Blocked {
     async fn wait_locally(
         &mut self,
         connection: &mut Connection,
+        location: Location,
     ) -> io::Result<Option<Result<Reply, Error>>> {
-        let location = self.location;
         let server = connection.server.clone();
         let session = connection.session.clone();
         let writes = self.command.spec.may_write();
@@ -177,6 +197,48 @@ impl Blocked {
             // A read can continue at the next primary, from the stream ids that were resolved here.
             Err(Rejection::Suppressed) if session.listener == ListenerKind::Proxy && !writes => None,
             Err(rejection) => Some(Err(location.error(connection, rejection))),
+        })
+    }
+
+    /// Tries a command whose keys are in several slots whenever one of them may have data. Only the waits in between can be
+    /// cancelled, so that no move stops halfway.
+    async fn wait_across_slots(&mut self, connection: &mut Connection) -> io::Result<Result<Reply, Error>> {
+        let server = connection.server.clone();
+        let session = connection.session.clone();
+        loop {
+            let (upstream, probes) = match self.try_across_slots(&server, &session).await {
+                Ok(ControlFlow::Continue(watch)) => watch,
+                Ok(ControlFlow::Break(reply)) => return Ok(Ok(reply)),
+                Err(error) => return Ok(Err(error)),
+            };
+            let wait = pin!(async {
+                tokio::select! {
+                    biased;
+                    Ok(reply) = session.block() => Ok(Some(reply)),
+                    () = tokio::time::sleep_until(self.deadline) => Ok(Some(Reply::NullArray)),
+                    () = session.wait_for_stop() => Err(io::ErrorKind::ConnectionAborted),
+                    () = session.wait_for_new_permissions() => Ok(None),
+                    () = waiting::wait(&server, &upstream, self.caller, &probes) => Ok(None),
+                }
+            });
+            if let Some(reply) = connection.wait_while_connected(self.delivers_pushes, wait).await?? {
+                return Ok(Ok(reply));
+            }
+        }
+    }
+
+    /// Tries a command across slots once. Breaks with its reply, or continues with what has to be watched.
+    async fn try_across_slots(
+        &mut self,
+        server: &Arc<Server>,
+        session: &Arc<Session>,
+    ) -> Result<ControlFlow<Reply, (Arc<proxy::Upstream>, Vec<OwnedCommand>)>, Error> {
+        self.authorize_again(session)?;
+        let upstream = server.proxy.upstream(session)?;
+        let probes = waiting::probes_of(&upstream, &mut self.command).await?;
+        Ok(match interactive::try_blocking(server, session, &self.command).await? {
+            Reply::Null => ControlFlow::Continue((upstream, probes)),
+            reply => ControlFlow::Break(reply),
         })
     }
 

@@ -15,7 +15,7 @@ use crate::{
 use predis_access::Identity;
 use predis_resp::{CommandId, CommandSpec, Flag, command_named, lookup};
 use predis_router::route_keys;
-use predis_shard::Shard;
+use predis_shard::{Shard, ensure_patterns_in_slot};
 use predis_types::{Slot, key_slot};
 
 /// How a request is to be executed.
@@ -30,6 +30,8 @@ pub(crate) enum Plan {
     Node(&'static CommandSpec),
     /// A command that the proxy splits across several nodes, such as MGET or DBSIZE.
     FanOut(&'static CommandSpec),
+    /// A command or a script whose keys are in several slots, and which the proxy executes under slot locks.
+    AcrossSlots(&'static CommandSpec),
     /// MULTI, EXEC, WATCH or a related command.
     Transaction(&'static CommandSpec),
     /// A request that is not executed.
@@ -99,7 +101,18 @@ pub(crate) fn plan<A: AsRef<[u8]>>(listener: ListenerKind, identity: Option<&Ide
         spec.flags.contains(Flag::Blocking) && spec.timeout_of(args).is_ok_and(|timeout| timeout.is_some())
     };
     let is_colocated = identity.is_some_and(|identity| identity.tenant_state.colocated.is_some());
+    let may_cross_slots = || {
+        listener == ListenerKind::Proxy
+            && identity.is_some_and(|identity| identity.tenant_state.may_cross_slots())
+    };
     match check_and_route(identity, spec, args) {
+        Ok(Some(_))
+            if matches!(spec.id, CommandId::Sort | CommandId::SortRo)
+                && may_cross_slots()
+                && has_patterns_beyond_slot(spec, args) =>
+        {
+            Plan::AcrossSlots(spec)
+        }
         Ok(slot) if spec.runs_script() || may_block() => Plan::Unbatched(spec, slot),
         Ok(Some(slot)) if Shard::executes(spec.id) => Plan::Keys(spec, slot),
         // The command needs keys but names none, so its arguments are wrong. Any shard can produce the exact error.
@@ -116,6 +129,10 @@ pub(crate) fn plan<A: AsRef<[u8]>>(listener: ListenerKind, identity: Option<&Ide
             Plan::FanOut(spec)
         }
         Ok(_) => Plan::Node(spec),
+        Err(Error::CrossSlot(_)) if may_cross_slots() && spec.id == CommandId::Migrate => Plan::Node(spec),
+        Err(Error::CrossSlot(_)) if may_cross_slots() && (spec.runs_script() || Shard::executes(spec.id)) => {
+            Plan::AcrossSlots(spec)
+        }
         // Redis reports a malformed EXEC as EXECABORT.
         Err(Error::Arity(error)) if spec.id == CommandId::Exec => {
             let message = error.to_string();
@@ -165,6 +182,7 @@ pub(crate) fn apply_quota(plan: Plan, session: &Session, now_us: u64) -> Plan {
     | Plan::Unbatched(spec, _)
     | Plan::Node(spec)
     | Plan::FanOut(spec)
+    | Plan::AcrossSlots(spec)
     | Plan::Transaction(spec)) = &plan
     else {
         return plan;
@@ -176,8 +194,8 @@ pub(crate) fn apply_quota(plan: Plan, session: &Session, now_us: u64) -> Plan {
 }
 
 /// Charges one command to the tenant's rate limit, and returns the error if the limit is exceeded. Commands that need no
-/// authentication, such as AUTH and HELLO, are never rejected. Nor are those that end a transaction across slots, because that
-/// would leave half of it applied.
+/// authentication, such as AUTH and HELLO, are never rejected. Nor are those that continue or end a transaction across
+/// slots, because that would leave half of it applied.
 #[inline]
 pub(crate) fn over_quota(
     spec: &'static CommandSpec,
@@ -186,7 +204,10 @@ pub(crate) fn over_quota(
 ) -> Option<Error> {
     let exceeded = identity?.tenant_state.admit(now_us).err()?;
     let is_exempt = spec.flags.contains(Flag::NoAuth)
-        || matches!(spec.id, CommandId::PartitionCommit | CommandId::PartitionUnlock);
+        || matches!(
+            spec.id,
+            CommandId::PartitionCall | CommandId::PartitionCommit | CommandId::PartitionUnlock
+        );
     (!is_exempt).then_some(Error::OverQuota(exceeded))
 }
 
@@ -212,6 +233,13 @@ fn is_transaction_control(id: CommandId) -> bool {
     use CommandId::*;
     matches!(id, Multi | Exec | Discard | Watch | Unwatch)
         || matches!(id, PartitionExec | PartitionWatch | PartitionLock | PartitionCommit | PartitionUnlock)
+        || matches!(id, PartitionAcquire | PartitionCall | PartitionAwait)
+}
+
+/// Returns true if the BY or GET patterns of a SORT may name keys in other slots.
+fn has_patterns_beyond_slot<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A]) -> bool {
+    let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
+    ensure_patterns_in_slot(spec.id, &args).is_err()
 }
 
 /// Returns true if a command name is the first word of a line in an HTTP request. Redis checks for the same two words.

@@ -27,6 +27,7 @@ mod collector;
 mod commands;
 mod connection;
 mod context;
+mod cross_slot_stats;
 mod dispatch;
 mod error;
 mod glob;

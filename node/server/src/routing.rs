@@ -3,7 +3,7 @@
 
 use crate::{connection::Connection, dispatch::over_quota, error::Error, session::ListenerKind};
 use predis_engine::{OwnedCommand, Rejection};
-use predis_types::{PartitionId, Slot};
+use predis_types::{PartitionCount, PartitionId, Slot};
 
 /// A hash slot, and the partition that holds the connection's keys of that slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +21,12 @@ impl Location {
         Location { slot, partition }
     }
 
+    /// Returns the location of a partition's first slot.
+    pub(crate) fn of_partition(partitions: PartitionCount, partition: PartitionId) -> Location {
+        let slot = Slot::new(partitions.slots_of(partition).start).expect("a partition has slots");
+        Location { slot, partition }
+    }
+
     /// Chooses a location for a script or a transaction without keys: the partition of a colocated tenant, or else one of this
     /// node's own.
     pub(crate) fn for_keyless(connection: &Connection) -> Location {
@@ -32,8 +38,7 @@ impl Location {
             .colocated_partition()
             .or_else(|| topology.partitions.iter().find(is_local))
             .unwrap_or_default();
-        let slot = Slot::new(topology.partitions.slots_of(partition).start).expect("a partition has slots");
-        Location { slot, partition }
+        Location::of_partition(topology.partitions, partition)
     }
 
     /// Returns the MOVED or CLUSTERDOWN error for this location, or `None` if this node is its primary.

@@ -155,6 +155,11 @@ impl Server {
         self.stats.cumulative()
     }
 
+    /// Returns what each command and script across slots has cost, with the command's name and the script's.
+    pub fn cross_slot_usage(&self) -> Vec<(&'static str, String, crate::stats::CrossSlotUsage)> {
+        self.stats.cross_slot.rows()
+    }
+
     /// Returns the number of connected clients.
     pub fn client_count(&self) -> usize {
         self.clients.len()

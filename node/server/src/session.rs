@@ -402,11 +402,10 @@ impl Session {
         lock(&self.proxy_state).token.clone()
     }
 
-    /// Sets or clears the token of a proxy connection, and drops the upstream client that used the previous token.
+    /// Sets or clears the token with which the connection's commands are forwarded, and drops the upstream client that used the
+    /// previous token.
     pub(crate) fn set_token(&self, token: Option<Secret>) {
-        if self.listener == ListenerKind::Proxy {
-            *lock(&self.proxy_state) = Presented { token, upstream: None };
-        }
+        *lock(&self.proxy_state) = Presented { token, upstream: None };
     }
 
     /// Returns the upstream client through which commands are forwarded to other nodes, if one has been set.
@@ -464,6 +463,13 @@ impl Session {
     /// Returns true if the commands come from a client of a proxy endpoint, either this node's or another's.
     pub(crate) fn serves_proxy_client(&self) -> bool {
         self.listener == ListenerKind::Proxy || self.is_shared_by_proxy()
+    }
+
+    /// Returns true if this node may coordinate the client's commands and scripts across slots. That includes a script which another
+    /// node's proxy has forwarded, because it may leave its slot.
+    pub(crate) fn may_cross_slots(&self) -> bool {
+        (self.listener == ListenerKind::Proxy || self.is_from_proxy.load(Relaxed))
+            && self.identity().as_ref().is_some_and(|identity| identity.tenant_state.may_cross_slots())
     }
 
     /// Returns true if this is a connection that another node's proxy shares between its clients.

@@ -8,9 +8,11 @@
 //!
 //! The counters never fall. CONFIG RESETSTAT only records their values as a baseline, which INFO subtracts and metrics do not.
 
+pub use crate::cross_slot_stats::CrossSlotUsage;
 pub use crate::histogram::{BUCKETS, Latency, bound_us};
 pub use crate::rates::Totals;
 
+use crate::cross_slot_stats::CrossSlotStats;
 use crate::histogram::Histogram;
 use crate::memory_marks::MemoryMarks;
 use crate::rates::Rates;
@@ -204,6 +206,7 @@ pub struct Stats {
     /// Whether a command has ever failed because its keys were in different slots, indexed by [`CommandId`].
     has_crossed_slots: Box<[AtomicBool]>,
     rates: Mutex<Rates>,
+    pub(crate) cross_slot: CrossSlotStats,
     pub(crate) traffic: TrafficCounters,
     pub(crate) memory: MemoryMarks,
 }
@@ -215,6 +218,7 @@ impl Default for Stats {
             baseline: ArcSwapOption::empty(),
             has_crossed_slots: CommandId::ALL.iter().map(|_| AtomicBool::new(false)).collect(),
             rates: Mutex::default(),
+            cross_slot: CrossSlotStats::default(),
             traffic: TrafficCounters::default(),
             memory: MemoryMarks::default(),
         }

@@ -1,6 +1,7 @@
 //! MULTI, EXEC, DISCARD and WATCH. Commands are checked and queued here, and EXEC runs them as one atomic operation on the
 //! partition that holds all of their keys. At the proxy endpoint the keys may be in several slots: `parts.rs` then divides the
-//! transaction by partition, and `coordinator.rs` has each node's `participant.rs` lock and execute its parts.
+//! transaction by partition, and `coordinator.rs` has each node's `participant.rs` lock and execute its parts. What cannot be
+//! divided in advance, such as a RENAME across slots or a script, runs as an [interactive] transaction.
 //!
 //! ```text
 //! WATCH -> a version of the keys      MULTI -> each command is checked and queued -> EXEC -> Executor::execute_transaction
@@ -11,11 +12,14 @@
 
 mod coordinator;
 mod execute;
+pub(crate) mod interactive;
+mod locking;
 mod participant;
 mod partition;
 mod parts;
 
 pub(crate) use execute::{Unit, execute_unit};
+pub(crate) use locking::lock_lifetime;
 
 use crate::{
     commands::pubsub::subscription,
@@ -63,6 +67,8 @@ pub(crate) struct TransactionState {
     queue: Option<Queue>,
     /// The parts of a transaction across slots that a coordinator on another node has locked through this connection.
     prepared: Option<Box<Prepared>>,
+    /// The same for the locks of an interactive transaction.
+    held: Option<Box<interactive::participant::Participant>>,
 }
 
 /// Where a key is stored, and its partition's version when the key was first watched.
@@ -93,6 +99,8 @@ enum Keys {
     None,
     In(Location),
     /// They are in several slots, and the command can be split.
+    Splittable,
+    /// They are in several slots, and the command cannot be split.
     AcrossSlots,
 }
 
@@ -141,6 +149,12 @@ pub(crate) async fn execute_control(
         CommandId::Discard => Err(Error::Message("DISCARD without MULTI")),
         CommandId::PartitionWatch => partition::watch(connection, &args).await,
         CommandId::PartitionExec => return partition::exec(connection, spec, &args).await,
+        CommandId::PartitionAcquire => interactive::participant::acquire(connection, &args[2..]).await,
+        CommandId::PartitionCall => interactive::participant::call(connection, &args[2..]).await,
+        CommandId::PartitionAwait => {
+            crate::blocking::defer_await(connection, OwnedCommand { spec, args });
+            return Ok(());
+        }
         _ => return participant::execute(connection, spec, &args).await,
     };
     insight::monitor(connection, spec, &args);
@@ -237,6 +251,7 @@ pub(crate) async fn enqueue(connection: &mut Connection, args: &[&[u8]]) -> io::
         | Plan::Unbatched(spec, _)
         | Plan::Node(spec)
         | Plan::FanOut(spec)
+        | Plan::AcrossSlots(spec)
         | Plan::Transaction(spec)) => {
             let checked = check_queueable(connection, plan, args).and_then(|keys| {
                 // The proxy leaves commands on keys to be charged at EXEC, by the node that executes them.
@@ -264,9 +279,13 @@ fn check_queueable(connection: &Connection, plan: &Plan, args: &[&[u8]]) -> Resu
             Ok(Keys::None)
         }
         Plan::Unbatched(_, None) => Ok(Keys::None),
-        Plan::FanOut(spec) if spec.has_keys() => {
-            ensure_may_coordinate(connection).map(|()| Keys::AcrossSlots)
+        Plan::FanOut(spec) if spec.has_keys() => ensure_may_coordinate(connection).map(|()| Keys::Splittable),
+        Plan::FanOut(spec)
+            if KeyspaceCommand::is_on_all_keys(spec.id) && connection.session.may_cross_slots() =>
+        {
+            Ok(Keys::AcrossSlots)
         }
+        Plan::AcrossSlots(_) => Ok(Keys::AcrossSlots),
         // Many slow commands in one operation would hold the partition for too long.
         Plan::Keys(spec, _) if Shard::takes_long(spec.id) => Err(Error::NotQueued),
         Plan::Keys(spec, slot) | Plan::Unbatched(spec, Some(slot)) => {
@@ -385,27 +404,38 @@ async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Re
         location.is_none_or(|first| first.slot == other.slot)
             || connection.session.colocated_partition().is_some()
     };
-    let spans_slots =
-        !locations.all(is_together) || commands.iter().any(|queued| queued.keys == Keys::AcrossSlots);
+    let has = |keys| commands.iter().any(|queued| queued.keys == keys);
+    let spans_slots = !locations.all(is_together) || has(Keys::Splittable) || has(Keys::AcrossSlots);
+    // A script may use keys that it has not declared.
+    let has_script = commands.iter().any(|queued| queued.command.spec.runs_script());
+    let is_interactive =
+        has(Keys::AcrossSlots) || spans_slots && has_script && connection.session.may_cross_slots();
+    if is_interactive && !connection.session.may_cross_slots() {
+        return connection.reject(Some(spec), CrossSlot.into()).await;
+    }
     if spans_slots && let Err(error) = ensure_may_coordinate(connection) {
         return connection.reject(Some(spec), error).await;
     }
 
     let mut unit = Unit::empty(location.unwrap_or_else(|| Location::for_keyless(connection)));
-    for QueuedCommand { command, .. } in commands {
+    for QueuedCommand { command, keys } in commands {
         if command.spec.id == CommandId::ScriptLoad {
             // An EVALSHA in the atomic part may need the script. SCRIPT LOAD runs again later, and reports any error then.
             let _ = connection.server.load_script(tenant, &command.args[2]);
         }
-        if runs_in_partition(connection, command.spec) {
+        if keys == Keys::AcrossSlots || runs_in_partition(connection, command.spec) {
             unit.commands.push(command);
         } else {
             unit.node_commands.push(execute::NodeCommand { position: unit.commands.len(), command });
         }
     }
-    if !spans_slots {
+    if !spans_slots || is_interactive {
         unit.watched = watched.into_iter().map(|(key, watch)| (key, watch.version)).collect();
-        return execute_unit(connection, spec, unit).await;
+        return if is_interactive {
+            Box::pin(interactive::execute_unit(connection, spec, unit)).await
+        } else {
+            execute_unit(connection, spec, unit).await
+        };
     }
     let parts = Parts::divide(&unit.commands, watched, |slot| Location::of_slot(connection, slot));
     let outcome = Box::pin(coordinator::run(connection, &unit.commands, &parts)).await;

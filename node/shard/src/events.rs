@@ -19,6 +19,27 @@ pub struct Event<'a> {
     pub key: &'a [u8],
 }
 
+impl Event<'_> {
+    /// Renames the event of a RESTORE or a DEL that does the work of `command`, whose keys are in several slots.
+    pub fn attribute_to(&mut self, command: CommandId) {
+        use CommandId::*;
+        (self.class, self.name) = match (self.name, command) {
+            ("del", Rename | Renamenx) => (b'g', "rename_from"),
+            ("restore", Rename | Renamenx) => (b'g', "rename_to"),
+            ("restore", Copy) => (b'g', "copy_to"),
+            ("restore", Bitop) => (b'$', "set"),
+            ("restore", Pfmerge) => (b'$', "pfadd"),
+            ("restore", Sort) => (b'l', "sortstore"),
+            ("restore", Georadius | Georadiusbymember) => (b'z', "georadiusstore"),
+            ("restore", Sdiffstore | Sinterstore | Sunionstore) => (b's', command.name()),
+            ("restore", Zdiffstore | Zinterstore | Zunionstore | Zrangestore | Geosearchstore) => {
+                (b'z', command.name())
+            }
+            _ => return,
+        };
+    }
+}
+
 /// Returns the events of a command's effects or, without a request, of effects that no command had. Hash fields that had
 /// expired must have been removed before the command, by [`crate::Shard::expire_fields_for`].
 pub fn events<'a>(request: Option<&Request<'_>>, effects: &'a [Effect]) -> Vec<Event<'a>> {

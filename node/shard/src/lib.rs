@@ -89,6 +89,6 @@ pub use shard::{Evicted, Shard};
 pub use stats::{Counters, DatabaseStats, Stats};
 pub use tier::{DeviceFailed, Listing, Resident, Space, Tier};
 pub use tuning::Tuning;
-pub use types::{Kind, ensure_patterns_in_slot};
+pub use types::{Kind, ensure_patterns_in_slot, pattern_keys};
 pub use value::Value;
 pub use walk::ScanPage;

@@ -197,7 +197,7 @@ async fn every_endpoint_gives_the_same_replies() {
     let mut proxied = Connection::open(&proxy).await;
     proxied.assert_replies(SCRIPT).await;
     proxied.assert_replies(SPLIT).await;
-    assert!(format_reply(&proxied.call("MSETNX a 1 b 2").await).starts_with("-CROSSSLOT"));
+    assert_eq!(format_reply(&proxied.call("SINTERCARD 2 absent missing").await), ":0");
 
     let client = Client::connect(Config::new([node.addresses().grpc.clone()])).await.unwrap();
     for (line, expected) in SCRIPT.iter().chain(SPLIT) {

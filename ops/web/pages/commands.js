@@ -23,6 +23,21 @@ import { displayName, slowLogCard } from "./slowlog.js";
  */
 
 /**
+ * An entry of `cross_slot` in /api/commands.
+ * @typedef {object} CrossSlot
+ * @property {string} command
+ * @property {string} script
+ * @property {number} operations
+ * @property {number} lock_wait_s
+ * @property {number} restarts
+ * @property {number} lock_failures
+ */
+
+const CROSS_SLOT_NOTE =
+  "Commands, transactions and scripts whose keys were in several slots. They lock those slots, and take several round trips. " +
+  "A common {tag} in the keys avoids that. A script restarts or fails if a key that it has not declared is locked.";
+
+/**
  * @param {Page} page
  * @returns {Promise<Command[]>}
  */
@@ -63,6 +78,24 @@ function commandTable(page, commands) {
   });
 }
 
+/** @param {CrossSlot[]} rows */
+function crossSlotTable(rows) {
+  const meanWait = (/** @type {CrossSlot} */ row) => (1e6 * row.lock_wait_s) / (row.operations || 1);
+  return table({
+    label: "Across slots",
+    rows,
+    whenEmpty: "No command has had to lock several slots yet.",
+    columns: [
+      { title: "Command", cell: (row) => displayName(row.command), sortBy: (row) => row.command },
+      { title: "Script", cell: (row) => row.script, sortBy: (row) => row.script, wraps: true },
+      numberColumn("Calls", "count", (row) => row.operations),
+      numberColumn("Mean wait for locks", "microseconds", meanWait),
+      numberColumn("Restarts", "count", (row) => row.restarts, { isOptional: true }),
+      numberColumn("Lock failures", "count", (row) => row.lock_failures, { isOptional: true }),
+    ],
+  });
+}
+
 /** @param {Page} page */
 function renderList(page) {
   return [
@@ -73,6 +106,10 @@ function renderList(page) {
     card(
       { title: "Since the nodes started", note: LATENCY_NOTE },
       page.live(() => loadCommands(page), (commands) => commandTable(page, commands)),
+    ),
+    card(
+      { title: "Across slots", note: CROSS_SLOT_NOTE },
+      page.live(async () => (await page.get("/api/commands")).cross_slot, crossSlotTable),
     ),
   ];
 }

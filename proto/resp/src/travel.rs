@@ -126,9 +126,11 @@ fn listed_travel(id: CommandId) -> Option<Travel> {
         Auth | Hello | Select | Quit | Reset | Asking | Readonly | Readwrite | Multi | Exec | Discard
         | Watch | Unwatch | ClientCaching | ClientGetname | ClientGetredir | ClientId | ClientInfo
         | ClientNoEvict | ClientNoTouch | ClientSetinfo | ClientSetname | ClientTracking
-        | ClientTrackinginfo | PartitionCommit | PartitionLock | PartitionUnlock | PredisContainsids
-        | PredisEvent | PredisLookup | PredisLookupids | PredisPut | PredisPutids | PredisRing
-        | PredisTrace | Replconf => Travel::Stateful,
+        | ClientTrackinginfo | PartitionAcquire | PartitionAwait | PartitionCall | PartitionCommit
+        | PartitionLock | PartitionUnlock | PredisContainsids | PredisEvent | PredisLookup
+        | PredisLookupids | PredisPut | PredisPutids | PredisRing | PredisTrace | Replconf => {
+            Travel::Stateful
+        }
 
         Subscribe | Psubscribe | Ssubscribe | Unsubscribe | Punsubscribe | Sunsubscribe | Monitor
         | ClientReply | Sync | Psync => Travel::Unpaired,

@@ -262,6 +262,9 @@ pub struct Tenant {
     /// What learned eviction optimizes: `origin-time` or `hits`. Older releases leave it empty.
     #[prost(string, tag = "12")]
     pub objective: ::prost::alloc::string::String,
+    /// Whether commands and scripts may cross slots at the proxy endpoint: `on` or `off`. Older releases leave it empty.
+    #[prost(string, tag = "13")]
+    pub cross_slot: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchRequest {}
@@ -468,6 +471,9 @@ pub struct CreateTenantRequest {
     /// `origin-time` or `hits`. Empty means `origin-time`.
     #[prost(string, tag = "8")]
     pub objective: ::prost::alloc::string::String,
+    /// `on` or `off`. Empty means `on`.
+    #[prost(string, tag = "9")]
+    pub cross_slot: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateTenantReply {
@@ -491,6 +497,8 @@ pub struct UpdateTenantRequest {
     pub max_connections: ::core::option::Option<u64>,
     #[prost(string, optional, tag = "7")]
     pub objective: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "8")]
+    pub cross_slot: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateTenantReply {}

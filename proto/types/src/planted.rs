@@ -88,6 +88,12 @@ pub enum Bug {
     SlotLocksIgnored,
     /// A switchover does not wait for the transactions that have locked slots of its partition.
     SwitchoverBreaksLocks,
+    /// A move across slots removes an element from its source before the destination's replicas have it.
+    MoveBeforeReplication,
+    /// A script across slots releases its locks after each call.
+    ScriptReleasesLocks,
+    /// A blocked pop across slots takes an element from every key that has one, and returns only the first.
+    PopFromEveryKey,
     /// Under `appendfsync always`, a primary commits changes that its own log has not synced.
     ReplyBeforeLogSync,
     /// Under `appendfsync always`, a replica acknowledges changes that its log has not synced.
@@ -134,7 +140,7 @@ pub enum Bug {
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 62] = [
+    pub const ALL: [Bug; 65] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -176,6 +182,9 @@ impl Bug {
         Bug::ScriptRejectedMidway,
         Bug::SlotLocksIgnored,
         Bug::SwitchoverBreaksLocks,
+        Bug::MoveBeforeReplication,
+        Bug::ScriptReleasesLocks,
+        Bug::PopFromEveryKey,
         Bug::ReplyBeforeLogSync,
         Bug::ReplicaAckBeforeLogSync,
         Bug::LogNeverSynced,

@@ -39,9 +39,9 @@ pub use partition::PartitionState;
 pub use rejected::Rejected;
 pub use role::RoleLease;
 pub use state::ClusterState;
-pub use tenant::{Ack, NewTenant, Tenant, TenantObjective, TenantPlacement, TenantSettings};
+pub use tenant::{Ack, CrossSlot, NewTenant, Tenant, TenantObjective, TenantPlacement, TenantSettings};
 pub use user::{Acl, DEFAULT_USER, NewToken, NewUser, Token, User, UserRole};
 pub use version::{
-    ACL_VERSION, DEPOSE_VERSION, DISK_HEALTH_VERSION, FULL_CACHE_VERSION, HOLDERS_VERSION, MISS_COST_VERSION,
-    MODEL_SOURCE_VERSION, OLDEST_WRITTEN, ROLE_RENEWAL_VERSION, VERSION,
+    ACL_VERSION, CROSS_SLOT_VERSION, DEPOSE_VERSION, DISK_HEALTH_VERSION, FULL_CACHE_VERSION,
+    HOLDERS_VERSION, MISS_COST_VERSION, MODEL_SOURCE_VERSION, OLDEST_WRITTEN, ROLE_RENEWAL_VERSION, VERSION,
 };

@@ -49,6 +49,29 @@ impl TenantObjective {
     }
 }
 
+string_enum! {
+    /// Whether the proxy endpoint executes a tenant's commands and scripts whose keys are in several slots.
+    CrossSlot: "cross-slot setting" {
+        /// It executes them under slot locks, unless the tenant's writes are acknowledged by quorum.
+        On = "on",
+        /// It replies CROSSSLOT.
+        Off = "off",
+    }
+}
+
+impl CrossSlot {
+    /// The setting of a tenant that has not chosen one.
+    pub const DEFAULT: CrossSlot = CrossSlot::On;
+
+    fn or_default() -> CrossSlot {
+        CrossSlot::DEFAULT
+    }
+
+    pub(crate) fn is_default(&self) -> bool {
+        *self == CrossSlot::DEFAULT
+    }
+}
+
 /// A tenant's mutable settings. An update replaces all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -66,6 +89,9 @@ pub struct TenantSettings {
     /// What learned eviction optimizes. Any but the default needs [`crate::MISS_COST_VERSION`].
     #[serde(default = "TenantObjective::or_default", skip_serializing_if = "TenantObjective::is_default")]
     pub objective: TenantObjective,
+    /// Whether commands and scripts may cross slots. Any but the default needs [`crate::CROSS_SLOT_VERSION`].
+    #[serde(default = "CrossSlot::or_default", skip_serializing_if = "CrossSlot::is_default")]
+    pub cross_slot: CrossSlot,
 }
 
 impl TenantSettings {
@@ -79,6 +105,7 @@ impl TenantSettings {
             max_ops_per_second: None,
             max_connections: None,
             objective: TenantObjective::DEFAULT,
+            cross_slot: CrossSlot::DEFAULT,
         }
     }
 }

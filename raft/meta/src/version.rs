@@ -52,6 +52,9 @@ pub const FULL_CACHE_VERSION: u32 = 8;
 /// The first version that records [`crate::TenantSettings::objective`], and whose members can read a model with a cost exponent.
 pub const MISS_COST_VERSION: u32 = 8;
 
+/// The first version that records [`crate::TenantSettings::cross_slot`], and whose members know PARTITION ACQUIRE.
+pub const CROSS_SLOT_VERSION: u32 = 8;
+
 /// The first version that records [`crate::Model::source`].
 pub const MODEL_SOURCE_VERSION: u32 = 8;
 
@@ -101,6 +104,9 @@ impl Downgrade for ClusterState {
         if self.tenants.values().any(|tenant| !tenant.settings.objective.is_default()) {
             return Err(Unsupported("a tenant's objective"));
         }
+        if self.tenants.values().any(|tenant| !tenant.settings.cross_slot.is_default()) {
+            return Err(Unsupported("a tenant's cross-slot setting"));
+        }
         if self.models.values().any(|model| !model.source.is_empty()) {
             return Err(Unsupported("the source of a model"));
         }
@@ -137,6 +143,12 @@ impl Downgrade for MetaCommand {
                 if !settings.objective.is_default() =>
             {
                 Err(Unsupported("a tenant's objective"))
+            }
+            Action::CreateTenant { tenant: NewTenant { settings, .. } }
+            | Action::UpdateTenant { settings, .. }
+                if !settings.cross_slot.is_default() =>
+            {
+                Err(Unsupported("a tenant's cross-slot setting"))
             }
             _ => Ok(V7(self.clone())),
         }

@@ -1,7 +1,7 @@
 // BullMQ: plain, delayed, prioritized and retried jobs, and a flow. The queue's name has no hash tag.
 const assert = require("node:assert/strict");
 const { FlowProducer, Queue, QueueEvents, Worker } = require("bullmq");
-const { logError, run, url } = require("./rounds");
+const { batchSize, logError, run, url } = require("./rounds");
 
 const { hostname, port } = new URL(url);
 const options = { connection: { host: hostname, port: Number(port) } };
@@ -17,7 +17,13 @@ const queue = new Queue("numbers", options).on("error", logError);
 const events = new QueueEvents("numbers", options).on("error", logError);
 const flows = new FlowProducer(options).on("error", logError);
 
-run(async (number) => {
+async function batch(number) {
+  await events.waitUntilReady();
+  const add = async () => (await queue.add("double", { number })).waitUntilFinished(events);
+  assert.deepEqual(new Set(await Promise.all(Array.from({ length: batchSize }, add))), new Set([2 * number]));
+}
+
+async function variety(number) {
   await events.waitUntilReady();
   const jobs = [];
   for (const jobOptions of [{}, { delay: 50 }, { priority: 2 }, { attempts: 2 }]) {
@@ -27,4 +33,8 @@ run(async (number) => {
   jobs.push((await flows.add({ ...step, children: [step, step] })).job);
   const results = await Promise.all(jobs.map((job) => job.waitUntilFinished(events)));
   assert.deepEqual(results, [2, 2, 2, 2, 6].map((factor) => factor * number));
-});
+}
+
+// Each job that is awaited has a listener.
+queue.setMaxListeners(0);
+run(batchSize ? batch : variety);

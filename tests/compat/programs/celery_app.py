@@ -32,6 +32,12 @@ def job(number: int) -> None:
     rounds.expect("chord", chord(header)(total.s()).get(timeout_s), 10 * number + 45)
 
 
+def batch(number: int) -> None:
+    """Runs one round of plain tasks."""
+    results = [add.delay(number, 0) for _ in range(rounds.BATCH)]
+    rounds.expect("results", {result.get(rounds.JOB_TIMEOUT_S) for result in results}, {number})
+
+
 if __name__ == "__main__":
     rounds.supervise_worker("celery", "-A", "celery_app", "worker")
-    rounds.run(job)
+    rounds.run(batch if rounds.BATCH else job)

@@ -16,7 +16,7 @@ async def receive(layer: Any, channel: str) -> Any:
 
 async def job(number: int) -> None:
     """Runs one round."""
-    group = f"room-{number}"
+    group = f"room-{rounds.INSTANCE}-{number}"
     members = [(layer, await layer.new_channel()) for layer in layers]
     for layer, channel in members:
         await layer.group_add(group, channel)

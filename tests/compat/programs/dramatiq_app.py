@@ -30,6 +30,13 @@ def job(number: int) -> None:
     rounds.expect("group", list(group.get_results(**wait)), [number, number + 1, number + 2])
 
 
+def batch(number: int) -> None:
+    """Runs one round of plain messages."""
+    messages = [add.send(number, 0) for _ in range(rounds.BATCH)]
+    results = {message.get_result(block=True, timeout=1000 * rounds.JOB_TIMEOUT_S) for message in messages}
+    rounds.expect("results", results, {number})
+
+
 if __name__ == "__main__":
     rounds.start_worker("dramatiq", "dramatiq_app")
-    rounds.run(job)
+    rounds.run(batch if rounds.BATCH else job)

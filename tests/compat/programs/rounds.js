@@ -5,6 +5,8 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const RETRY_DELAY_MS = 200;
 const JOB_TIMEOUT_MS = 1000 * Number(process.env.APP_JOB_TIMEOUT_S);
 
+// If it is not 0, a round of a job queue consists of this many plain jobs.
+exports.batchSize = Number(process.env.APP_BATCH);
 exports.url = process.env.APP_URL;
 exports.sentinels = process.env.APP_SENTINEL_PORTS.split(" ").map((port) => ({ host: "127.0.0.1", port: Number(port) }));
 

@@ -14,6 +14,12 @@ SENTINELS = [("127.0.0.1", int(port)) for port in os.environ["APP_SENTINEL_PORTS
 JOB_TIMEOUT_S = int(os.environ["APP_JOB_TIMEOUT_S"])
 RETRY_DELAY_S = 0.2
 
+# If it is not 0, a round of a job queue consists of this many plain jobs.
+BATCH = int(os.environ["APP_BATCH"])
+
+# It keeps the keys of several copies of a program apart.
+INSTANCE = os.getpid()
+
 
 class WrongResult(Exception):
     """The library reported no error, but its result is wrong."""

@@ -21,6 +21,12 @@ def job(number: int) -> None:
     rounds.wait_for("the registry of failed jobs", lambda: failing.id in default.failed_job_registry)
 
 
+def batch(number: int) -> None:
+    """Runs one round of plain jobs."""
+    jobs = [default.enqueue("operator.add", number, 0) for _ in range(rounds.BATCH)]
+    rounds.wait_for("the jobs", lambda: all(one.is_finished for one in reversed(jobs)))
+
+
 if __name__ == "__main__":
     rounds.supervise_worker("rq.cli", "worker", "--url", rounds.URL, "high", "default")
-    rounds.run(job)
+    rounds.run(batch if rounds.BATCH else job)

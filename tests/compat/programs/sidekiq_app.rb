@@ -2,6 +2,9 @@
 require "sidekiq"
 require "timeout"
 
+# If it is not 0, a round consists of this many plain jobs.
+BATCH = Integer(ENV.fetch("APP_BATCH"))
+
 class DoubleJob
   include Sidekiq::Worker
 
@@ -13,16 +16,17 @@ end
 class WrongResult < StandardError; end
 
 def run_round(number)
-  keys = %w[critical default].map do |queue|
-    "result:#{queue}:#{number}".tap { |key| DoubleJob.set(queue: queue).perform_async(key, number) }
+  queues = BATCH.zero? ? %w[critical default] : ["default"] * BATCH
+  keys = queues.each_with_index.map do |queue, index|
+    "result:#{Process.pid}:#{index}:#{number}".tap { |key| DoubleJob.set(queue: queue).perform_async(key, number) }
   end
   # The server polls for scheduled jobs only every few seconds, so the first round alone waits for one.
-  if number == 1
-    keys << "result:scheduled"
+  if number == 1 && BATCH.zero?
+    keys << "result:#{Process.pid}:scheduled"
     DoubleJob.perform_in(0.1, keys.last, number)
   end
   timeout_s = Integer(ENV.fetch("APP_JOB_TIMEOUT_S")) + (number == 1 ? 30 : 0)
-  read = -> { Sidekiq.redis { |redis| keys.map { |key| redis.get(key) } } }
+  read = -> { Sidekiq.redis { |redis| redis.mget(*keys) } }
   Timeout.timeout(timeout_s) { sleep 0.05 until read.call.all? }
   results = read.call
   raise WrongResult, "got #{results}, expected #{2 * number}" unless results.all?((2 * number).to_s)

@@ -25,6 +25,7 @@ pub(super) fn tenant(id: u32, name: &str, placement: &str) -> Tenant {
         max_ops_per_second: None,
         max_connections: None,
         objective: None,
+        cross_slot: None,
         libraries: Vec::new(),
     }
 }

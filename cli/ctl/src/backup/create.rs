@@ -253,6 +253,7 @@ fn tenants(status: &StatusReply) -> BTreeMap<u32, Tenant> {
         max_ops_per_second: of.max_ops_per_second,
         max_connections: of.max_connections,
         objective: Some(of.objective.clone()).filter(|objective| objective == "hits"),
+        cross_slot: Some(of.cross_slot.clone()).filter(|setting| setting == "off"),
         libraries: Vec::new(),
     };
     status.tenants.iter().map(|of| (of.id, tenant(of))).collect()

@@ -124,6 +124,7 @@ fn make_backup(directory: &Path) {
         max_ops_per_second: None,
         max_connections: None,
         objective: None,
+        cross_slot: None,
         libraries: vec!["#!lua name=one".into()],
     };
     create.finish(vec![file.finish(1, 1).unwrap()], vec![tenant], BTreeMap::new(), Vec::new(), 1).unwrap();

@@ -57,7 +57,7 @@ pub struct Batch<'e> {
     now: Timestamp,
     lease_valid: bool,
     /// The effects of the current operation. The buffer is reused from one operation to the next.
-    effects: EffectBuffer,
+    pub(super) effects: EffectBuffer,
     barrier: ReplyBarrier,
     /// The script that has paused in the middle of the current operation.
     paused: Option<Arc<LongScript>>,
@@ -316,7 +316,7 @@ impl<'e> Batch<'e> {
         };
 
         // Blocked clients are served within the same operation, so no other command can take their elements first.
-        if !operation.waiters.is_empty() {
+        if !operation.waiters.is_empty() && !operation.effects.defers_wakeups {
             operation.wake_blocked_clients();
         }
 
@@ -372,7 +372,7 @@ impl<'e> Batch<'e> {
         let decision = if locked.slot_locks.is_empty() {
             decide(&partitions.local_state_with_lease(locked, self.lease_valid), &locked.owner)
         } else {
-            self.decide_with_slot_locks(locked, &scope())
+            self.decide_with_slot_locks(locked, &scope())?
         };
         let (Decision::Serve { epoch }, Some(primary)) = (decision, locked.primary()) else {
             let would_block = decision == Decision::Wait
@@ -407,12 +407,16 @@ impl<'e> Batch<'e> {
 
     /// Decides whether an operation may begin on a partition in which slots are locked.
     #[cold]
-    fn decide_with_slot_locks(&self, locked: &LockedPartition, scope: &SlotScope) -> Decision {
+    fn decide_with_slot_locks(
+        &self,
+        locked: &LockedPartition,
+        scope: &SlotScope,
+    ) -> Result<Decision, Rejection> {
         let partitions = &self.executor.partitions;
         let mut state = partitions.local_state_with_lease(locked, self.lease_valid);
         if let Some(epoch) = self.locked_in {
             if epoch != locked.owner.epoch {
-                return Decision::ClusterDown;
+                return Ok(Decision::ClusterDown);
             }
             // A switchover waits for the locks, so it must not hold their owner back.
             if locked.switchover.as_ref().is_some_and(|switchover| switchover.phase() == Phase::Stopped) {
@@ -421,9 +425,14 @@ impl<'e> Batch<'e> {
         } else if state.hold == Hold::Open
             && locked.slot_locks.blocks(self.caller.tenant, scope, partitions.clock.mono_us())
         {
+            if !self.caller.may_block
+                && locked.slot_locks.blocks_for_long(self.caller.tenant, scope, partitions.clock.mono_us())
+            {
+                return Err(Rejection::WouldBlock);
+            }
             state.hold = Hold::Wait;
         }
-        decide(&state, &locked.owner)
+        Ok(decide(&state, &locked.owner))
     }
 
     /// Resumes the suspended operation, and returns the partition's epoch. Fails if the replica was dropped meanwhile.

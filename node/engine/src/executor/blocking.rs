@@ -9,7 +9,7 @@ use super::{
     operation::{Operation, borrowed},
 };
 use crate::partitions::{Caller, Partition, SlotScope, Waiter};
-use predis_resp::{CommandSpec, Reply};
+use predis_resp::{CommandSpec, Group, Reply};
 use predis_types::{Epoch, PartitionId, Slot, TenantId, key_slot};
 use smallvec::SmallVec;
 use std::{pin::pin, time::Duration};
@@ -74,8 +74,8 @@ impl Executor {
                 // Finding nothing and registering happen under one lock, so that no push falls in between.
                 let take_or_register = |operation: &mut Operation<'_>| {
                     let reply = execute(operation, caller, command);
-                    registered =
-                        (reply == Reply::Null).then(|| register(operation, partition, caller, command));
+                    registered = (reply == Reply::Null)
+                        .then(|| register(operation, partition, caller, command, false));
                     Ok(reply)
                 };
                 batch.run(id, writes, scope, take_or_register, || 0)
@@ -110,6 +110,45 @@ impl Executor {
         }
     }
 
+    /// Waits until a blocking pop or XREAD would find data, without taking any. It also returns if the partition or the lease is
+    /// lost, so the caller has to check for itself.
+    ///
+    /// # Errors
+    /// See [`Rejection`].
+    pub async fn wait_for_data(
+        &self,
+        caller: Caller,
+        id: PartitionId,
+        mut command: OwnedCommand,
+    ) -> Result<(), Rejection> {
+        let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
+        let slots: SmallVec<[Slot; 4]> = command.keys().map(key_slot).collect();
+        // XREAD takes nothing, so it can wait like any other command.
+        let is_watcher = command.spec.group != Group::Stream;
+        let attempt = |batch: &mut Batch<'_>| {
+            let register_if_empty = |operation: &mut Operation<'_>| {
+                let has_data = if is_watcher {
+                    let wakes = |key: &[u8]| {
+                        operation.shard.wakes(caller.tenant, &caller.database.stored(key), command.spec)
+                    };
+                    command.keys().any(wakes)
+                } else {
+                    execute(operation, caller, &command) != Reply::Null
+                };
+                Ok((!has_data).then(|| register(operation, partition, caller, &mut command, is_watcher)))
+            };
+            batch.run(id, false, || SlotScope::Slots(slots.clone()), register_if_empty, || 0)
+        };
+        if let Some((_registration, woken)) = self.run_one(caller, id, attempt).await? {
+            tokio::select! {
+                biased;
+                _ = woken => {}
+                () = self.retry_is_due(None) => {}
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the number of keys on which a tenant's clients are blocked, counting only commands that `filter` accepts.
     pub fn blocking_keys(&self, tenant: TenantId, filter: fn(&CommandSpec) -> bool) -> usize {
         self.partitions.all().iter().map(|partition| partition.lock().waiters.key_count(tenant, filter)).sum()
@@ -139,6 +178,7 @@ fn register<'p>(
     partition: &'p Partition,
     caller: Caller,
     command: &mut OwnedCommand,
+    is_watcher: bool,
 ) -> (Registration<'p>, oneshot::Receiver<Reply>) {
     let spec = command.spec;
     let given = command.args.clone();
@@ -152,6 +192,6 @@ fn register<'p>(
     let ids = spec.keys_of(&args).last().map_or(0, |last| last + 1)..;
     command.args[ids.clone()].clone_from_slice(&args[ids]);
     let (reply_sender, woken) = oneshot::channel();
-    let id = operation.waiters.add(Waiter { caller, spec, args, reply_sender });
+    let id = operation.waiters.add(Waiter { caller, spec, args, is_watcher, reply_sender });
     (Registration { partition, id, epoch: operation.epoch, retry_after }, woken)
 }

@@ -1,6 +1,8 @@
 //! Executes the commands without keys that a script or a transaction may call, such as SELECT, PUBLISH and DBSIZE.
 
-use super::{keyspace::KeyspaceCommand, operation::Operation, request::OUT_OF_MEMORY, script::NOT_ALLOWED};
+use super::{
+    Executor, keyspace::KeyspaceCommand, operation::Operation, request::OUT_OF_MEMORY, script::NOT_ALLOWED,
+};
 use crate::partitions::Caller;
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_integer};
@@ -38,7 +40,7 @@ impl Operation<'_> {
             );
         }
         let to_error = |message| Reply::error(format!("ERR {message}"));
-        Ok(match (id, &args[1..]) {
+        match (id, &args[1..]) {
             (CommandId::Swapdb, [first, second]) if caller.is_colocated => {
                 let [first, second] =
                     [(first, "invalid first DB index"), (second, "invalid second DB index")].map(
@@ -51,19 +53,34 @@ impl Operation<'_> {
                     );
                 self.write_limit_error().map_or(Ok(()), Err)?;
                 self.shard.swap_databases(&self.cx, [first?, second?], self.effects).map_err(to_error)?;
-                Reply::ok()
+                Ok(Reply::ok())
             }
+            _ => self.executor.execute_without_partition(caller, id, args),
+        }
+    }
+}
+
+impl Executor {
+    /// Like [`Operation::execute_keyless`], for the commands that access no keys at all.
+    pub(super) fn execute_without_partition(
+        &self,
+        caller: &mut Caller,
+        id: CommandId,
+        args: &[Bytes],
+    ) -> Result<Reply, Reply> {
+        let to_error = |message| Reply::error(format!("ERR {message}"));
+        Ok(match (id, &args[1..]) {
             (CommandId::Select, [number]) => {
-                caller.database = self.executor.database(number).map_err(to_error)?;
+                caller.database = self.database(number).map_err(to_error)?;
                 Reply::ok()
             }
             (CommandId::Publish | CommandId::Spublish, [channel, message]) => {
-                let sink = self.executor.replication.sink();
+                let sink = self.replication.sink();
                 Reply::Integer(sink.map_or(0, |sink| {
                     sink.publish(caller.tenant, id == CommandId::Spublish, channel, message)
                 }) as i64)
             }
-            (CommandId::Time, _) => time_reply(self.executor.partitions.clock.wall_us()),
+            (CommandId::Time, _) => time_reply(self.partitions.clock.wall_us()),
             (CommandId::Ping, []) => Reply::simple("PONG"),
             (CommandId::Ping | CommandId::Echo, [message]) => Reply::Bulk(message.clone()),
             (CommandId::Ping, _) => to_error("wrong number of arguments for 'ping' command"),

@@ -15,7 +15,7 @@ use crate::{
 };
 use futures_util::future::join_all;
 use predis_replica::Decision;
-use predis_types::{Epoch, PartitionId, TenantId, key_slot};
+use predis_types::{Epoch, PartitionId, TenantId};
 use std::{pin::pin, sync::Arc, time::Duration};
 
 /// The slot locks that one transaction holds on this node. Dropping it releases them.
@@ -26,13 +26,13 @@ pub struct TransactionLocks {
 }
 
 /// The locks of one part. Dropping it releases them.
-struct PartLocks {
+pub(super) struct PartLocks {
     partitions: Arc<Partitions>,
     replication: Arc<Replication>,
     lease: Arc<LockLease>,
     partition: PartitionId,
     /// The epoch in which the slots were locked. The locks mean nothing in a later one.
-    epoch: Epoch,
+    pub(super) epoch: Epoch,
 }
 
 impl Drop for PartLocks {
@@ -68,7 +68,10 @@ impl Executor {
         let deadline_us = self.partitions.clock.mono_us() + max_wait.as_micros() as u64;
         let mut locks = TransactionLocks { lease: Arc::new(LockLease::pinned()), parts: Vec::new() };
         for part in parts {
-            let held = self.lock_slots(caller.tenant, part, &locks.lease, deadline_us).await?;
+            let scope = SlotScope::of_keys(part.keys());
+            let epoch =
+                self.lock_slots(caller.tenant, part.partition, &scope, &locks.lease, deadline_us).await?;
+            let held = self.part_locks(part.partition, epoch, &locks.lease);
             let checked = self.execute_steps(caller, part, Steps::Check(held.epoch)).await;
             locks.parts.push(held);
             match checked {
@@ -112,19 +115,33 @@ impl Executor {
         join_all(commits).await.into_iter().collect()
     }
 
-    /// Locks the slots of one part, waiting for them until `deadline_us`.
-    async fn lock_slots(
+    /// Returns the guard for the locks with this lease that have just been taken in a partition.
+    pub(super) fn part_locks(
+        &self,
+        partition: PartitionId,
+        epoch: Epoch,
+        lease: &Arc<LockLease>,
+    ) -> PartLocks {
+        PartLocks {
+            partitions: self.partitions.clone(),
+            replication: self.replication.clone(),
+            lease: lease.clone(),
+            partition,
+            epoch,
+        }
+    }
+
+    /// Locks slots of one partition, waiting for them until `deadline_us`, and returns its epoch. The caller must have a
+    /// [`PartLocks`] for them before it awaits anything else.
+    pub(super) async fn lock_slots(
         &self,
         tenant: TenantId,
-        part: &Transaction<'_>,
+        id: PartitionId,
+        scope: &SlotScope,
         lease: &Arc<LockLease>,
         deadline_us: u64,
-    ) -> Result<PartLocks, Rejection> {
-        let partition = self.partitions.get(part.partition).ok_or(Rejection::ClusterDown)?;
-        let mut slots: Vec<_> = part.keys().map(key_slot).collect();
-        slots.sort_unstable();
-        slots.dedup();
-        let scope = SlotScope::Slots(slots.as_slice().into());
+    ) -> Result<Epoch, Rejection> {
+        let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
         loop {
             // Subscribe before checking the partition, so that a release in between is not missed.
             let mut released = pin!(partition.released.notified());
@@ -133,22 +150,18 @@ impl Executor {
             {
                 let mut locked = partition.lock();
                 match self.partitions.decide(&locked) {
-                    Decision::Serve { epoch } if !locked.slot_locks.blocks(tenant, &scope, now_us) => {
-                        locked.slot_locks.insert(tenant, &slots, lease);
-                        return Ok(PartLocks {
-                            partitions: self.partitions.clone(),
-                            replication: self.replication.clone(),
-                            lease: lease.clone(),
-                            partition: part.partition,
-                            epoch,
-                        });
+                    Decision::Serve { epoch }
+                        if !locked.slot_locks.blocks_owner(Some(lease), tenant, scope, now_us) =>
+                    {
+                        locked.slot_locks.insert(tenant, scope, lease);
+                        return Ok(epoch);
                     }
                     Decision::Serve { .. } | Decision::Wait => {}
                     decision => return Err(decision.into()),
                 }
             }
             if now_us >= deadline_us {
-                return Err(if self.is_busy(part.partition) { Rejection::Busy } else { Rejection::TryAgain });
+                return Err(if self.is_busy(id) { Rejection::Busy } else { Rejection::TryAgain });
             }
             let _ = tokio::time::timeout(SLOT_LOCK_POLL, released).await;
         }

@@ -12,6 +12,7 @@ mod barrier;
 mod batch;
 mod blocking;
 mod bulk;
+mod held_slots;
 mod injected_panic;
 mod keyless;
 mod keyspace;
@@ -20,12 +21,14 @@ mod operation;
 mod replica_reads;
 mod reply_buffer;
 mod request;
+mod scratch;
 mod script;
 mod transaction;
 
 pub use barrier::{Release, ReplyBarrier, Suppressed};
 pub use batch::{Batch, KeptLock, PREFETCH_GROUP, SuspendedScript};
 pub use bulk::{Atomicity, DevicePut, IdLookup, IdResult, LookupRequest, LookupResult};
+pub use held_slots::{CallError, CallMode, HeldSlots, LockRequest};
 pub use injected_panic::PanicSite;
 pub use keyless::time_reply;
 pub use keyspace::{KeyspaceCommand, KeyspaceReply};
@@ -34,13 +37,14 @@ pub use replica_reads::ReplicaReadiness;
 pub use reply_buffer::ReplyBuffer;
 pub use request::{KeyCommand, OUT_OF_MEMORY, OwnedCommand, Rejection, WatchVersion};
 pub use script::{
-    FIRST_SCRIPT_KEY, KillCounts, SCRIPT_LIMIT_US, ScriptCall, TransactionEvent, TransactionHost,
+    CoordinatedScript, Escalation, FIRST_SCRIPT_KEY, KillCounts, SCRIPT_LIMIT_US, ScriptCall,
+    ScriptCoordinator, ScriptStep, TransactionEvent, TransactionHost,
 };
 pub use transaction::{Transaction, TransactionCommand, TransactionReplies};
 
 use crate::{
     memory::Memory,
-    partitions::{Caller, Partitions},
+    partitions::{Caller, LongScript, Partitions},
     replicas::RetainedReads,
     replication::Replication,
 };
@@ -48,7 +52,7 @@ use predis_script::Machine;
 use predis_shard::{Kind, Request};
 use predis_types::{Database, PartitionId, TenantId};
 use std::sync::{
-    Arc, Mutex,
+    Arc, Mutex, Weak,
     atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
 };
 
@@ -70,6 +74,8 @@ pub struct Executor {
     busy_ms: AtomicU64,
     /// Idle Lua VMs, each with the tenant that it belongs to. The most recently used is last.
     idle_vms: Mutex<Vec<(TenantId, Machine)>>,
+    /// The long-running scripts across slots that this node coordinates. They occupy no partition.
+    coordinated_scripts: Mutex<Vec<Weak<LongScript>>>,
 }
 
 impl Executor {
@@ -90,6 +96,7 @@ impl Executor {
             metadata_version: AtomicU32::new(Kind::METADATA_VERSION),
             busy_ms: AtomicU64::new(DEFAULT_BUSY_MS),
             idle_vms: Mutex::default(),
+            coordinated_scripts: Mutex::default(),
         }
     }
 

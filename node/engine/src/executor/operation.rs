@@ -136,7 +136,7 @@ impl Operation<'_> {
 
         // The BY and GET patterns of SORT could name keys in other partitions.
         let has_patterns = matches!(command.id, CommandId::Sort | CommandId::SortRo) && !caller.is_colocated;
-        let patterns = if has_patterns { ensure_patterns_in_slot(request) } else { Ok(()) };
+        let patterns = if has_patterns { ensure_patterns_in_slot(command.id, request.args) } else { Ok(()) };
         patterns
             .and(Kind::ensure_writable(request, executor.metadata_version.load(Relaxed)))
             .map_err(|reason| Reply::error(format!("ERR {reason}")))?;
@@ -172,12 +172,15 @@ impl Operation<'_> {
             let (class, name) = if is_read { (b'm', "keymiss") } else { (b'n', "new") };
 
             let effects = self.effects.recorded_from(self.effects.notified);
-            let notifications: Vec<Event<'_>> = absent
+            let mut notifications: Vec<Event<'_>> = absent
                 .into_iter()
                 .map(|key| Event { class, name, key })
                 .chain(with_new_consumer.map(|key| Event { class: b't', name: "xgroup-createconsumer", key }))
                 .chain(events(Some(request), effects))
                 .collect();
+            if let Some(command) = self.effects.on_behalf_of {
+                notifications.iter_mut().for_each(|event| event.attribute_to(command));
+            }
             sink.events(tenant, &notifications);
             self.effects.notified += effects.len();
             result
@@ -200,11 +203,19 @@ impl Operation<'_> {
     }
 
     /// Executes the commands that are blocked on a key again, oldest first. Those that still find nothing stay blocked.
-    fn wake_clients_of(&mut self, key: &Bytes) {
+    pub(super) fn wake_clients_of(&mut self, key: &Bytes) {
         let mut after = 0;
+        let mut has_notified_watcher = false;
         while let Some((id, waiter)) = self.waiters.next(self.cx.tenant, key, after) {
             after = id;
             if waiter.reply_sender.is_closed() || !self.shard.wakes(self.cx.tenant, key, waiter.spec) {
+                continue;
+            }
+            if waiter.is_watcher {
+                // The first watcher will lock the slot, and releasing that lock notifies the next one if an element is left.
+                if !std::mem::replace(&mut has_notified_watcher, true) {
+                    self.waiters.remove(id);
+                }
                 continue;
             }
             // The waiter's keys already carry their database's prefix.

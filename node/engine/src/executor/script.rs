@@ -2,10 +2,16 @@
 //! same way as a client's commands.
 //!
 //! Commands about the node, such as INFO, may lock any partition. A script therefore pauses before such a call, and the
-//! server executes it while the partition is reserved but not locked.
+//! server executes it while the partition is reserved but not locked. A script that uses keys of several slots is driven by
+//! `coordinated.rs`.
+
+mod coordinated;
+
+pub(super) use coordinated::SuspendedUnit;
+pub use coordinated::{CoordinatedScript, Escalation, ScriptCoordinator, ScriptStep};
 
 use super::{
-    Executor, keyless,
+    Executor, KeyspaceCommand, keyless,
     operation::Operation,
     request::{OUT_OF_MEMORY, OwnedCommand},
 };
@@ -14,7 +20,7 @@ use crate::partitions::{Caller, LongScript};
 use bytes::Bytes;
 use predis_resp::{Aggregate, CommandId, CommandSpec, Flag, Reply, lookup};
 use predis_script::{Call, Flags, Input, Machine, Program, ReplySlot, Step};
-use predis_shard::{ReplySink, Request, Shard};
+use predis_shard::{ReplySink, Request, Shard, ensure_patterns_in_slot};
 use predis_types::{
     PartitionId, Slot, TenantId, key_slot,
     limits::MAX_BULK_BYTES,
@@ -23,7 +29,7 @@ use predis_types::{
 };
 use std::{
     pin::Pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{Arc, Weak, atomic::Ordering::Relaxed},
 };
 
 /// How long a script keeps its thread and the partition's lock before it pauses, in microseconds.
@@ -56,6 +62,12 @@ pub trait TransactionHost: Sync {
     /// Executes a command about the node, such as INFO, that a script has called. No lock is held meanwhile, but the script's
     /// partition stays reserved, so the command must not wait until that partition is served.
     fn execute_on_node(&self, command: OwnedCommand) -> Pin<Box<dyn Future<Output = Reply> + Send>>;
+
+    /// Returns the coordinator that takes over a script which uses a key outside its slot, if the client may cross slots. A
+    /// partition may be locked, so it must not block.
+    fn coordinator(&self) -> Option<&dyn ScriptCoordinator> {
+        None
+    }
 
     /// Returns the command that a script's call names. This and the following methods are used only if the caller
     /// [has restricted calls](Caller::has_restricted_calls). A partition is locked, so they must not block.
@@ -117,6 +129,46 @@ pub struct KillCounts {
     pub of_other_kind: u64,
 }
 
+impl KillCounts {
+    /// Asks a script to stop if [`Executor::kill_scripts`] applies to it, and counts it.
+    fn kill(&mut self, script: &LongScript, tenant: TenantId, functions: Option<bool>) {
+        if script.tenant != tenant {
+            return;
+        }
+        if functions == Some(!script.is_function) {
+            self.of_other_kind += 1;
+        } else if script.has_written.load(Relaxed) {
+            self.unkillable += 1;
+        } else {
+            script.is_killed.store(true, Relaxed);
+            self.killed += 1;
+        }
+    }
+}
+
+/// Returns the state of a script that `command` has started, for other clients.
+fn long_script(tenant: TenantId, command: CommandId, args: Vec<Bytes>, since_us: u64) -> Arc<LongScript> {
+    Arc::new(LongScript {
+        tenant,
+        args,
+        since_us,
+        is_function: matches!(command, CommandId::Fcall | CommandId::FcallRo),
+        has_written: false.into(),
+        is_killed: false.into(),
+    })
+}
+
+/// Returns the error with which a script has to end, if it has been killed or has run for too long.
+fn termination(script: &LongScript, now_us: u64) -> Option<&'static str> {
+    if script.is_killed.load(Relaxed) {
+        Some("ERR Script killed by user with SCRIPT KILL...")
+    } else if now_us > script.since_us + SCRIPT_LIMIT_US {
+        Some("ERR a script may run for 30 seconds at most; what it has written stays")
+    } else {
+        None
+    }
+}
+
 /// Returns the error for a call that matches no command. Scripts may not call any subcommand of CLUSTER, even an unknown one.
 fn unknown_command_error(args: &[&[u8]]) -> Reply {
     let is_cluster = args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"CLUSTER"));
@@ -127,6 +179,14 @@ fn unknown_command_error(args: &[&[u8]]) -> Reply {
 /// not declare writes still runs, as in Redis, and only its calls that write are rejected.
 pub(super) fn counts_as_write(program: &Program, read_only: Option<ReadOnlyReason>) -> bool {
     read_only.is_none() || program.flags.is_some_and(Flags::writes)
+}
+
+fn ensure(condition: bool, error: &'static str) -> Result<(), Reply> {
+    if condition { Ok(()) } else { Err(Reply::error(error)) }
+}
+
+fn publishes(command: CommandId) -> bool {
+    matches!(command, CommandId::Publish | CommandId::Spublish)
 }
 
 fn to_owned(args: &[&[u8]]) -> Vec<Bytes> {
@@ -161,6 +221,8 @@ enum Continuation {
     LongCall,
     /// The server executes this call during the pause.
     NodeCall(OwnedCommand),
+    /// Its call needs keys outside its slot, so a coordinator has to take it over.
+    CrossSlotCall,
 }
 
 /// A script that has started and not yet finished.
@@ -174,7 +236,7 @@ struct RunningScript {
 /// What the calls of one script depend on.
 struct Calls {
     /// The command of the EVAL or FCALL family that started the script.
-    command: CommandId,
+    command: &'static CommandSpec,
     caller: Caller,
     /// The slot of the declared keys, in which every key that the script uses must be. It is `None` if there are no keys, and for
     /// a colocated tenant, whose scripts may use any key.
@@ -186,6 +248,7 @@ struct Calls {
     /// Whether the script's first write is rejected if memory is full.
     first_write_needs_memory: bool,
     has_written: bool,
+    has_published: bool,
     /// The latest error that a call returned. It is not reported as caught yet, because it may become the script's reply.
     last_error: Option<String>,
     /// When the clock was last read, in microseconds of the node's monotonic clock. One reading after each step both times
@@ -201,6 +264,8 @@ enum Dispatch {
     Long,
     /// The server has to execute it.
     OnNode,
+    /// It needs keys outside the script's slot, so it has not been executed.
+    AcrossSlots,
 }
 
 /// Gives a script the reply to its call.
@@ -272,21 +337,21 @@ impl Executor {
         since_us.is_some_and(|since_us| self.partitions.clock.mono_us() > since_us + self.busy_ms() * 1000)
     }
 
+    /// Returns the scripts on this node that have paused at least once and are still running.
+    fn all_long_scripts(&self) -> Vec<Arc<LongScript>> {
+        let mut scripts: Vec<_> = lock(&self.coordinated_scripts).iter().filter_map(Weak::upgrade).collect();
+        scripts.extend(self.partitions.all().iter().filter_map(|partition| partition.lock().script.clone()));
+        scripts
+    }
+
     /// Returns true if any script has written and is still running.
     pub fn has_unfinished_writes(&self) -> bool {
-        let mut scripts =
-            self.partitions.all().iter().filter_map(|partition| partition.lock().script.clone());
-        scripts.any(|script| script.has_written.load(Relaxed))
+        self.all_long_scripts().iter().any(|script| script.has_written.load(Relaxed))
     }
 
     /// Returns the tenant's scripts on this node that have paused at least once and are still running.
     pub fn long_scripts(&self, tenant: TenantId) -> Vec<Arc<LongScript>> {
-        self.partitions
-            .all()
-            .iter()
-            .filter_map(|partition| partition.lock().script.clone())
-            .filter(|script| script.tenant == tenant)
-            .collect()
+        self.all_long_scripts().into_iter().filter(|script| script.tenant == tenant).collect()
     }
 
     /// Asks the tenant's long-running scripts to stop, except those that have written.
@@ -295,19 +360,12 @@ impl Executor {
     pub fn kill_scripts(&self, tenant: TenantId, functions: Option<bool>) -> KillCounts {
         let mut counts = KillCounts::default();
         for partition in self.partitions.all() {
-            if let Some(script) = partition.lock().script.as_ref().filter(|script| script.tenant == tenant) {
-                if functions == Some(!script.is_function) {
-                    counts.of_other_kind += 1;
-                    continue;
-                }
-                let has_written = script.has_written.load(Relaxed);
-                script.is_killed.store(!has_written, Relaxed);
-                if has_written {
-                    counts.unkillable += 1;
-                } else {
-                    counts.killed += 1;
-                }
-            }
+            // The lock keeps the script from writing between the check and the kill.
+            let locked = partition.lock();
+            locked.script.iter().for_each(|script| counts.kill(script, tenant, functions));
+        }
+        for script in lock(&self.coordinated_scripts).iter().filter_map(Weak::upgrade) {
+            counts.kill(&script, tenant, functions);
         }
         counts
     }
@@ -348,7 +406,7 @@ impl Operation<'_> {
         self.effects.draft.get_or_insert_default();
         let (keys, args) = request.args[FIRST_SCRIPT_KEY..].split_at(spec.keys_of(request.args).len());
         let calls = Calls {
-            command: spec.id,
+            command: spec,
             caller,
             slot: keys.first().filter(|_| !caller.is_colocated).map(|key| key_slot(key)),
             may_write: spec.may_write() && program.flags.is_none_or(Flags::writes),
@@ -356,19 +414,14 @@ impl Operation<'_> {
             // A program with flags was checked before the operation began, and a transaction that has written must finish.
             first_write_needs_memory: program.flags.is_none() && !self.effects.has_written(),
             has_written: false,
+            has_published: false,
             last_error: None,
             now_us: started_us,
         };
         let step = vm.start(program, keys, args, self.cx.rng);
         let share = || {
-            Arc::new(LongScript {
-                tenant: caller.tenant,
-                args: if request.owned.is_empty() { to_owned(request.args) } else { request.owned.to_vec() },
-                since_us: started_us,
-                is_function: matches!(spec.id, CommandId::Fcall | CommandId::FcallRo),
-                has_written: false.into(),
-                is_killed: false.into(),
-            })
+            let args = if request.owned.is_empty() { to_owned(request.args) } else { request.owned.to_vec() };
+            long_script(caller.tenant, spec.id, args, started_us)
         };
         let slice_end_us = locked_us.unwrap_or(started_us) + TIME_SLICE_US;
         RunningScript { vm, calls, slice_end_us }.run(self, step, false, host, share)
@@ -381,6 +434,17 @@ impl PausedScript {
         matches!(self.next, Continuation::LongCall)
     }
 
+    /// Returns true if the script has paused before a call outside its slot. Pass it to [`Executor::escalate`] then, or the call
+    /// fails.
+    pub(super) fn leaves_slot(&self) -> bool {
+        matches!(self.next, Continuation::CrossSlotCall)
+    }
+
+    /// Returns the command that has started the script.
+    pub(super) fn command(&self) -> OwnedCommand {
+        OwnedCommand { spec: self.script.calls.command, args: self.shared.args.clone() }
+    }
+
     /// Spends the pause: executes the node command that the script has called, if any, and lets other tasks run. The caller must
     /// not hold a partition's lock.
     pub(super) async fn wait(&mut self, executor: &Executor, host: &dyn TransactionHost) {
@@ -389,10 +453,11 @@ impl PausedScript {
             let RunningScript { vm, calls, .. } = &mut self.script;
             calls.now_us = executor.partitions.clock.mono_us();
             let result = host.execute_on_node(command.clone()).await;
-            if let Some(Call { args, reply: slot }) = vm.call() {
-                let mut reply = CallReply { slot, spec, arg_count: args.len(), error: None };
-                reply.set(result);
-                calls.record_execution(executor, &ScriptCall { spec, args: &args }, reply.error, host);
+            calls.complete(executor, vm, spec, result, host);
+            self.next = Continuation::Resume(Input::GoOn);
+        } else if self.leaves_slot() {
+            if let Some(mut call) = self.script.vm.call() {
+                call.reply.set(&Reply::error(CROSS_SLOT));
             }
             self.next = Continuation::Resume(Input::GoOn);
         }
@@ -408,20 +473,14 @@ impl PausedScript {
     ) -> Progress {
         let PausedScript { mut script, next, shared } = self;
         // A pending call is discarded if the script was killed during the pause.
-        let next = if shared.is_killed.load(Relaxed) {
-            Continuation::Resume(Input::Kill("ERR Script killed by user with SCRIPT KILL..."))
-        } else if locked_us > shared.since_us + SCRIPT_LIMIT_US {
-            let line = "ERR a script may run for 30 seconds at most; what it has written stays";
-            Continuation::Resume(Input::Kill(line))
-        } else {
-            next
-        };
+        let next =
+            termination(&shared, locked_us).map_or(next, |line| Continuation::Resume(Input::Kill(line)));
         script.calls.now_us = locked_us;
         script.slice_end_us = locked_us + TIME_SLICE_US;
         let (step, is_long_call) = match next {
             Continuation::Resume(input) => (script.vm.resume(input), false),
             Continuation::LongCall => (Step::Call, true),
-            Continuation::NodeCall(_) => (Step::Call, false),
+            Continuation::NodeCall(_) | Continuation::CrossSlotCall => (Step::Call, false),
         };
         script.run(operation, step, is_long_call, host, || shared)
     }
@@ -449,18 +508,8 @@ impl RunningScript {
                     }
                     is_long_call = false;
                 }
-                (Step::MayCall, Some(mut call)) => {
-                    let args = &call.args;
-                    call.reply.set(&match self.calls.resolve(args, host) {
-                        Some(spec) if spec.check_arity(args.len()).is_err() => {
-                            Reply::error("ERR Wrong number of args for redis.acl_check_cmd()")
-                        }
-                        Some(spec) => Reply::Boolean(
-                            !self.calls.caller.has_restricted_calls
-                                || host.may_call(&ScriptCall { spec, args }),
-                        ),
-                        None => Reply::error("ERR Invalid command passed to redis.acl_check_cmd()"),
-                    });
+                (Step::MayCall, Some(call)) => {
+                    self.calls.reply_to_permission_query(call, host);
                     self.calls.read_clock(executor);
                 }
                 (step, _) => {
@@ -488,17 +537,24 @@ impl RunningScript {
     /// Ends a script that has returned or failed with `reply`, and returns its VM to the pool.
     fn finish(self, executor: &Executor, reply: Reply, host: &dyn TransactionHost) -> Progress {
         let RunningScript { vm, calls, .. } = self;
-        // An error that the script returns is counted as its reply, so it must not be counted as caught too.
-        let is_caught = |error: &String| !matches!(&reply, Reply::Error(line) if line.starts_with(error));
-        if let Some(error) = calls.last_error.filter(is_caught) {
-            host.observe(TransactionEvent::ErrorCaught(&error));
-        }
-        executor.release_vm(calls.caller.tenant, vm);
-        Progress::Done { reply, at_us: calls.now_us }
+        let at_us = calls.now_us;
+        calls.finish(executor, vm, &reply, host);
+        Progress::Done { reply, at_us }
     }
 }
 
 impl Calls {
+    /// Reports the last error that a script has caught before it ended with `reply`, and returns its VM to the pool.
+    #[inline(always)]
+    fn finish(self, executor: &Executor, vm: Machine, reply: &Reply, host: &dyn TransactionHost) {
+        // An error that the script returns is counted as its reply, so it must not be counted as caught too.
+        let is_caught = |error: &String| !matches!(reply, Reply::Error(line) if line.starts_with(error));
+        if let Some(error) = self.last_error.filter(is_caught) {
+            host.observe(TransactionEvent::ErrorCaught(&error));
+        }
+        executor.release_vm(self.caller.tenant, vm);
+    }
+
     /// Reads the clock, and returns the microseconds since the previous reading.
     fn read_clock(&mut self, executor: &Executor) -> u64 {
         let before_us = std::mem::replace(&mut self.now_us, executor.partitions.clock.mono_us());
@@ -508,6 +564,36 @@ impl Calls {
     #[inline]
     fn resolve(&self, args: &[&[u8]], host: &dyn TransactionHost) -> Option<&'static CommandSpec> {
         if self.caller.has_restricted_calls { host.resolve(args) } else { lookup(args).ok() }
+    }
+
+    /// Replies to `redis.acl_check_cmd`.
+    fn reply_to_permission_query(&self, mut call: Call<'_>, host: &dyn TransactionHost) {
+        let args = &call.args;
+        call.reply.set(&match self.resolve(args, host) {
+            Some(spec) if spec.check_arity(args.len()).is_err() => {
+                Reply::error("ERR Wrong number of args for redis.acl_check_cmd()")
+            }
+            Some(spec) => {
+                Reply::Boolean(!self.caller.has_restricted_calls || host.may_call(&ScriptCall { spec, args }))
+            }
+            None => Reply::error("ERR Invalid command passed to redis.acl_check_cmd()"),
+        });
+    }
+
+    /// Gives a script the reply to a call that was executed while it had paused.
+    fn complete(
+        &mut self,
+        executor: &Executor,
+        vm: &mut Machine,
+        spec: &'static CommandSpec,
+        result: Reply,
+        host: &dyn TransactionHost,
+    ) {
+        if let Some(Call { args, reply: slot }) = vm.call() {
+            let mut reply = CallReply { slot, spec, arg_count: args.len(), error: None };
+            reply.set(result);
+            self.record_execution(executor, &ScriptCall { spec, args: &args }, reply.error, host);
+        }
     }
 
     /// Executes or rejects a call, and gives the script the reply. Returns the continuation if the script has to pause instead.
@@ -534,6 +620,7 @@ impl Calls {
                         return None;
                     }
                     Ok(Dispatch::Long) => return Some(Continuation::LongCall),
+                    Ok(Dispatch::AcrossSlots) => return Some(Continuation::CrossSlotCall),
                     Ok(Dispatch::OnNode) => {
                         return Some(Continuation::NodeCall(OwnedCommand { spec, args: to_owned(&args) }));
                     }
@@ -589,6 +676,29 @@ impl Calls {
         }
     }
 
+    /// Checks a call's arity, and that both the user and the script may make it. Returns `Err` with an error reply if not.
+    #[inline(always)]
+    fn check(
+        &self,
+        spec: &'static CommandSpec,
+        args: &[&[u8]],
+        host: &dyn TransactionHost,
+    ) -> Result<(), Reply> {
+        ensure(
+            spec.check_arity(args.len()).is_ok(),
+            "ERR Wrong number of args calling Redis command from script",
+        )?;
+        if self.caller.has_restricted_calls {
+            host.authorize(self.command.id, &ScriptCall { spec, args })?;
+        }
+        // As in Redis, a read-only script may not publish either.
+        let affects_others = spec.flags.contains(Flag::Write) || publishes(spec.id);
+        ensure(
+            self.may_write || !affects_others,
+            "ERR Write commands are not allowed from read-only scripts.",
+        )
+    }
+
     /// Checks a command that the script has called, and executes it unless the script has to pause for it. Returns `Err` with an
     /// error reply if the command was rejected.
     fn execute(
@@ -599,23 +709,9 @@ impl Calls {
         is_long_call: bool,
         host: &dyn TransactionHost,
     ) -> Result<Dispatch, Reply> {
-        let ensure =
-            |condition: bool, error: &'static str| if condition { Ok(()) } else { Err(Reply::error(error)) };
         let spec = reply.spec;
         let writes = spec.flags.contains(Flag::Write);
-        ensure(
-            spec.check_arity(args.len()).is_ok(),
-            "ERR Wrong number of args calling Redis command from script",
-        )?;
-        if self.caller.has_restricted_calls {
-            host.authorize(self.command, &ScriptCall { spec, args })?;
-        }
-        // As in Redis, a read-only script may not publish either.
-        let affects_others = writes || matches!(spec.id, CommandId::Publish | CommandId::Spublish);
-        ensure(
-            self.may_write || !affects_others,
-            "ERR Write commands are not allowed from read-only scripts.",
-        )?;
+        self.check(spec, args, host)?;
         if let Some(reason) = self.read_only.filter(|_| writes) {
             return Err(Reply::error(reason.error_text()));
         }
@@ -627,7 +723,11 @@ impl Calls {
                 ensure(!spec.flags.contains(Flag::Noscript), NOT_ALLOWED)?;
                 return Ok(Dispatch::OnNode);
             }
+            if KeyspaceCommand::is_on_all_keys(spec.id) && host.coordinator().is_some() {
+                return Ok(Dispatch::AcrossSlots);
+            }
             self.has_written |= writes;
+            self.has_published |= publishes(spec.id);
             let (Ok(result) | Err(result)) =
                 operation.execute_keyless(&mut self.caller, spec.id, &to_owned(args));
             reply.set(result);
@@ -636,10 +736,16 @@ impl Calls {
 
         // A key in another slot could belong to another partition, which is not locked.
         let request = operation.shard.request(spec, args);
-        let is_local = self.caller.is_colocated || request.keys().all(|key| Some(key_slot(key)) == self.slot);
-        if !is_local {
-            host.observe(TransactionEvent::CrossSlot(self.command));
-            return Err(Reply::error(CROSS_SLOT));
+        if !self.caller.is_colocated {
+            let is_local = request.keys().all(|key| Some(key_slot(key)) == self.slot);
+            if (!is_local || ensure_patterns_in_slot(spec.id, args).is_err()) && host.coordinator().is_some()
+            {
+                return Ok(Dispatch::AcrossSlots);
+            }
+            if !is_local {
+                host.observe(TransactionEvent::CrossSlot(self.command.id));
+                return Err(Reply::error(CROSS_SLOT));
+            }
         }
         if !is_long_call && operation.runs_long(self.caller.database, &request) {
             return Ok(Dispatch::Long);

@@ -5,20 +5,21 @@
 
 use super::{
     Executor, OwnedCommand, Rejection, ReplyBuffer, Suppressed, WatchVersion,
-    batch::{Outcome, SuspendGuard},
+    batch::{Batch, Outcome, SuspendGuard},
     operation::{Operation, borrowed},
     script::{
-        PausedScript, Progress, SIZE_LIMIT_EXCEEDED, TransactionEvent, TransactionHost, counts_as_write,
+        PausedScript, Progress, SIZE_LIMIT_EXCEEDED, SuspendedUnit, TransactionEvent, TransactionHost,
+        counts_as_write,
     },
 };
 use crate::append_log::ReadOnlyReason;
 use crate::partitions::{Caller, LongScript, SlotScope};
 use bytes::Bytes;
-use predis_resp::{CommandSpec, Flag, Reply};
+use predis_resp::{CommandId, CommandSpec, Flag, Reply};
 use predis_script::Program;
 use predis_shard::{LONG_WORK, Request, Shard};
 use predis_types::{
-    Epoch, PartitionId, mix64,
+    Epoch, PartitionId, key_slot, mix64,
     planted::{self, Bug},
 };
 use std::sync::Arc;
@@ -63,6 +64,8 @@ pub(super) enum Steps {
     Check(Epoch),
     /// Only the commands, for a part that has passed its checks. Other parts may have run, so it must not be rejected now.
     Commit(Epoch),
+    /// Like `Commit`, for one call of an interactive transaction. Blocked clients are not served yet.
+    Call { epoch: Epoch, on_behalf_of: Option<CommandId> },
 }
 
 /// The replies of a transaction's commands.
@@ -142,7 +145,7 @@ impl Executor {
         let scope = || SlotScope::of_keys(transaction.keys());
         let locked_in = match steps {
             Steps::All => None,
-            Steps::Check(epoch) | Steps::Commit(epoch) => Some(epoch),
+            Steps::Check(epoch) | Steps::Commit(epoch) | Steps::Call { epoch, .. } => Some(epoch),
         };
         let mut execution = Execution {
             transaction,
@@ -158,6 +161,10 @@ impl Executor {
         let batch = &mut guard.batch;
         let was_executed = loop {
             batch.locked_in = locked_in;
+            if let Steps::Call { on_behalf_of, .. } = steps {
+                batch.effects.defers_wakeups = true;
+                batch.effects.on_behalf_of = on_behalf_of;
+            }
             let is_unlocked =
                 execution.runs_long || execution.script.as_deref().is_some_and(PausedScript::has_long_call);
             let advance = |operation: &mut Operation<'_>| execution.advance(operation);
@@ -168,6 +175,12 @@ impl Executor {
             };
             match result {
                 _ if batch.is_paused() => {
+                    let leaves_slot =
+                        |script: &mut Box<PausedScript>| steps == Steps::All && script.leaves_slot();
+                    if let Some(script) = execution.script.take_if(leaves_slot) {
+                        Box::pin(execution.escalate(self, batch, *script)).await?;
+                        break true;
+                    }
                     if let Some(script) = &mut execution.script {
                         script.wait(self, transaction.host).await;
                     }
@@ -212,6 +225,34 @@ impl Execution<'_> {
         }
     }
 
+    /// Has the server's coordinator execute a script that has left its slot, and the commands after it.
+    async fn escalate(
+        &mut self,
+        executor: &Executor,
+        batch: &mut Batch<'_>,
+        script: PausedScript,
+    ) -> Result<(), Rejection> {
+        let Transaction { partition, watched, commands, host } = *self.transaction;
+        let TransactionReplies { buffer, starts } = &mut self.replies;
+        let remaining = &commands[starts.len() - 1..];
+        let unit = SuspendedUnit {
+            partition,
+            caller: self.caller,
+            slots: self.transaction.keys().map(key_slot).collect(),
+            commands: remaining.iter().map(|command| command.call.clone()).collect(),
+            may_restart: starts.len() == 1 && watched.is_empty(),
+        };
+        let replies = executor.escalate(batch, script, unit, host).await?;
+        let protocol = self.caller.protocol;
+        // The script's reply has its start already.
+        starts.pop();
+        for (TransactionCommand { call, .. }, reply) in remaining.iter().zip(replies) {
+            starts.push(buffer.bytes.len());
+            buffer.push(&call.spec.shape(call.args.len(), reply, protocol), protocol);
+        }
+        Ok(())
+    }
+
     /// Makes all checks that must pass before the first command runs. Returns false if a watched key has changed.
     fn check(&mut self, operation: &mut Operation<'_>) -> Result<bool, Rejection> {
         let Transaction { commands, watched, .. } = self.transaction;
@@ -231,7 +272,7 @@ impl Execution<'_> {
             operation.effects.draft.get_or_insert_default();
         }
 
-        if matches!(self.steps, Steps::Commit(_)) {
+        if matches!(self.steps, Steps::Commit(_) | Steps::Call { .. }) {
             return Ok(true);
         }
 

@@ -1,8 +1,10 @@
 //! The slots of one partition that transactions across slots have locked.
 //!
 //! A lock is exclusive, and covers one tenant's keys of one slot in all databases. Slots are locked instead of keys because a
-//! script, a SORT pattern or a woken BLMOVE may reach any key of its slot, but none outside it.
+//! script, a SORT pattern or a woken BLMOVE may reach any key of its slot, but none outside it. A command on all keys needs
+//! one lock on the whole partition.
 
+use super::partition::MAX_SHARED_WAIT_US;
 use predis_types::{
     Slot, TenantId, key_slot,
     planted::{self, Bug},
@@ -38,6 +40,8 @@ impl SlotScope {
 pub(crate) struct LockLease {
     /// The expiry time in microseconds of the monotonic clock, or one of the two constants.
     expires_us: AtomicU64,
+    /// From this time on, connections that many callers share do not wait for the locks.
+    long_from_us: u64,
 }
 
 impl LockLease {
@@ -46,7 +50,12 @@ impl LockLease {
 
     /// Creates a lease that does not expire until it is renewed.
     pub(crate) fn pinned() -> LockLease {
-        LockLease { expires_us: AtomicU64::new(LockLease::PINNED) }
+        LockLease { expires_us: AtomicU64::new(LockLease::PINNED), long_from_us: u64::MAX }
+    }
+
+    /// Like [`LockLease::pinned`], for an interactive transaction that begins now. It may last as long as a script does.
+    pub(crate) fn interactive(now_us: u64) -> LockLease {
+        LockLease { long_from_us: now_us + MAX_SHARED_WAIT_US, ..LockLease::pinned() }
     }
 
     /// Stops the lease from expiring while this node works on the transaction. Returns false if it is broken.
@@ -70,7 +79,8 @@ impl LockLease {
 /// The locked slots of one partition. A broken lock stays listed until its owner releases it or another takes its place.
 #[derive(Default)]
 pub(crate) struct SlotLocks {
-    leases: BTreeMap<(TenantId, Slot), Arc<LockLease>>,
+    /// The slot is `None` for a lock on all of the tenant's keys in the partition.
+    leases: BTreeMap<(TenantId, Option<Slot>), Arc<LockLease>>,
 }
 
 impl SlotLocks {
@@ -81,14 +91,44 @@ impl SlotLocks {
 
     /// Returns true if an operation must wait for a lock. Expired locks that are in its way are broken.
     pub(crate) fn blocks(&self, tenant: TenantId, scope: &SlotScope, now_us: u64) -> bool {
-        let is_held = |lease: &Arc<LockLease>| !lease.break_if_expired(now_us);
+        self.blocks_owner(None, tenant, scope, now_us)
+    }
+
+    /// Like [`SlotLocks::blocks`], but ignores the locks that have the lease `own`.
+    pub(crate) fn blocks_owner(
+        &self,
+        own: Option<&Arc<LockLease>>,
+        tenant: TenantId,
+        scope: &SlotScope,
+        now_us: u64,
+    ) -> bool {
+        self.any_in_scope(tenant, scope, |lease| {
+            own.is_none_or(|own| !Arc::ptr_eq(own, lease)) && !lease.break_if_expired(now_us)
+        })
+    }
+
+    /// Returns true if an operation is blocked by a lock for which a shared connection must not wait.
+    pub(crate) fn blocks_for_long(&self, tenant: TenantId, scope: &SlotScope, now_us: u64) -> bool {
+        self.any_in_scope(tenant, scope, |lease| {
+            lease.long_from_us <= now_us && !lease.break_if_expired(now_us)
+        })
+    }
+
+    /// Returns true if `matches` accepts any lock that covers a part of the scope.
+    fn any_in_scope(
+        &self,
+        tenant: TenantId,
+        scope: &SlotScope,
+        matches: impl Fn(&Arc<LockLease>) -> bool,
+    ) -> bool {
         let is_blocked = match scope {
             SlotScope::Nothing => false,
             SlotScope::Slots(slots) => {
-                slots.iter().filter_map(|slot| self.leases.get(&(tenant, *slot))).any(is_held)
+                let covering = slots.iter().copied().map(Some).chain([None]);
+                covering.filter_map(|slot| self.leases.get(&(tenant, slot))).any(matches)
             }
             SlotScope::All => {
-                self.leases.iter().any(|((owner, _), lease)| *owner == tenant && is_held(lease))
+                self.leases.iter().any(|((owner, _), lease)| *owner == tenant && matches(lease))
             }
         };
         is_blocked && !planted::active(Bug::SlotLocksIgnored)
@@ -100,8 +140,20 @@ impl SlotLocks {
     }
 
     /// Locks slots. The caller has checked with [`SlotLocks::blocks`] that they are free.
-    pub(crate) fn insert(&mut self, tenant: TenantId, slots: &[Slot], lease: &Arc<LockLease>) {
-        self.leases.extend(slots.iter().map(|slot| ((tenant, *slot), lease.clone())));
+    pub(crate) fn insert(&mut self, tenant: TenantId, scope: &SlotScope, lease: &Arc<LockLease>) {
+        match scope {
+            SlotScope::Nothing => {}
+            SlotScope::Slots(slots) => {
+                self.leases.extend(slots.iter().map(|slot| ((tenant, Some(*slot)), lease.clone())))
+            }
+            SlotScope::All => drop(self.leases.insert((tenant, None), lease.clone())),
+        }
+    }
+
+    /// Returns true if the locks that have this lease cover a slot or, for `None`, the whole partition.
+    pub(crate) fn covers(&self, lease: &Arc<LockLease>, tenant: TenantId, slot: Option<Slot>) -> bool {
+        let mut covering = [slot, None].into_iter().filter_map(|slot| self.leases.get(&(tenant, slot)));
+        covering.any(|held| Arc::ptr_eq(held, lease))
     }
 
     /// Releases the locks that have this lease.

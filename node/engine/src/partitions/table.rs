@@ -197,6 +197,11 @@ impl Partitions {
             .with_prefetch_directory(self.prefetch_directory.clone())
     }
 
+    /// Returns an empty shard in host memory that belongs to no partition.
+    pub(crate) fn scratch_shard(&self) -> Shard {
+        Shard::new(PartitionId::default(), self.hasher).with_tuning(self.tuning.clone())
+    }
+
     /// Returns the current time.
     pub(crate) fn now(&self) -> Timestamp {
         self.timestamp_at(self.clock.mono_us())

@@ -15,6 +15,9 @@ pub(crate) struct Waiter {
     pub(crate) spec: &'static CommandSpec,
     /// The command's arguments, with keys in the form in which the shard stores them.
     pub(crate) args: Vec<Bytes>,
+    /// Whether the command is only notified that it would find data. A command that waits in several slots does that, because
+    /// another node may serve it at the same time.
+    pub(crate) is_watcher: bool,
     /// Receives the command's reply when the command is served.
     pub(crate) reply_sender: oneshot::Sender<Reply>,
 }
@@ -73,6 +76,13 @@ impl Waiters {
     /// ID later cannot remove a new waiter.
     pub(crate) fn clear(&mut self) {
         *self = Waiters { last_id: self.last_id, ..Waiters::default() };
+    }
+
+    /// Drops the waiters for a key, which makes their clients retry.
+    pub(crate) fn clear_key(&mut self, tenant: TenantId, key: &Bytes) {
+        while let Some((id, _)) = self.next(tenant, key, 0) {
+            self.remove(id);
+        }
     }
 
     /// Returns the earliest waiter for `key` whose ID is greater than `after_id`, together with its ID.

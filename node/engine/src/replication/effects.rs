@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use predis_changes::ChangeEncoder;
+use predis_resp::CommandId;
 use predis_shard::{DeleteReason, Effect, Effects, Event, Journal, MissCost};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -119,6 +120,10 @@ pub(crate) struct EffectBuffer {
     pub(crate) elements_visited: usize,
     /// Whether a transaction or a script has executed FLUSHALL. It is not reset between operations.
     pub(crate) has_flushed_all: bool,
+    /// Whether blocked clients are served only when the slot locks under which the operations run are released.
+    pub(crate) defers_wakeups: bool,
+    /// The command across slots whose work the operations do, and after which their keyspace notifications are named.
+    pub(crate) on_behalf_of: Option<CommandId>,
     /// The effects encoded as one change, if a replica, the backlog or a backup needs them.
     pub(crate) draft: Option<ChangeEncoder>,
     /// The effects as a list, if the sink is listening or blocked commands are waiting.
@@ -137,6 +142,8 @@ impl EffectBuffer {
             is_empty: true,
             elements_visited: 0,
             has_flushed_all: false,
+            defers_wakeups: false,
+            on_behalf_of: None,
             notified: 0,
             writer: None,
             draft: forms.encoded.then(ChangeEncoder::default),

@@ -6,13 +6,14 @@
 use super::Request;
 use crate::{ListenerKind, error::Error, scripts::host::ClientHost};
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use predis_engine::{OwnedCommand, Rejection, Transaction, TransactionCommand, WatchVersion};
 use predis_psync::{Link, printable};
 use predis_rdb::Dialect;
 use predis_resp::{Reply, command_named, encode_command, parse_integer};
 use predis_settings::RedisPrimary;
-use predis_types::{PartitionId, key_slot};
-use std::time::Duration;
+use predis_types::{PartitionId, Slot, key_slot};
+use std::{collections::BTreeMap, time::Duration};
 
 /// How many times keys are sent if clients keep changing them.
 const MAX_ATTEMPTS: usize = 5;
@@ -87,8 +88,29 @@ fn target_error(reply: &str) -> Error {
     Error::Raw(format!("ERR Target instance replied with error: {}", printable(reply.as_bytes())))
 }
 
-/// Executes MIGRATE on the primary of its keys.
+/// Executes MIGRATE, for the keys of one slot after another. As in Redis, the first error is the reply, and the other keys move.
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
+    let keys = Arguments::parse(request.args)?.keys;
+    let mut by_slot: BTreeMap<Slot, Vec<Bytes>> = BTreeMap::new();
+    keys.iter().for_each(|key| by_slot.entry(key_slot(key)).or_default().push(key.clone()));
+    if by_slot.len() < 2 || request.session.colocated_partition().is_some() {
+        return run_in_partition(request).boxed().await;
+    }
+    let options = &request.args[..request.args.len() - keys.len()];
+    let mut reply = Reply::simple("NOKEY");
+    for keys in by_slot.into_values() {
+        let args = [options, &keys].concat();
+        let result =
+            run_in_partition(&Request { args: &args, ..*request }).boxed().await.unwrap_or_else(Reply::from);
+        if !reply.is_error() && result != Reply::simple("NOKEY") {
+            reply = result;
+        }
+    }
+    Ok(reply)
+}
+
+/// Executes MIGRATE on the primary of its keys.
+async fn run_in_partition(request: &Request<'_>) -> Result<Reply, Error> {
     let context = &request.server.context;
     let arguments = Arguments::parse(request.args)?;
     let Some(first_key) = arguments.keys.first() else { return Ok(Reply::simple("NOKEY")) };

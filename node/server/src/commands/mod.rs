@@ -197,6 +197,6 @@ fn verbatim(text: impl Into<Bytes>) -> Reply {
 }
 
 /// Returns true if `arg` equals `word`, ignoring ASCII case.
-fn is_keyword(arg: &Bytes, word: &str) -> bool {
+pub(crate) fn is_keyword(arg: &Bytes, word: &str) -> bool {
     arg.eq_ignore_ascii_case(word.as_bytes())
 }

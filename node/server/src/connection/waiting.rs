@@ -53,6 +53,30 @@ impl Connection {
         result
     }
 
+    /// Waits for a future until the client sends another request, in which case it returns `None`. Fails if the client disconnects
+    /// or is killed.
+    pub(crate) async fn wait_until_next_request<T>(
+        &mut self,
+        future: impl Future<Output = T>,
+    ) -> io::Result<Option<T>> {
+        let mut future = pin!(future);
+        self.flush().await?;
+        self.release_buffers();
+        self.session.suspend_idle_timer();
+        let Connection { session, socket, input, .. } = self;
+        let event = poll_fn(|cx| match future.as_mut().poll(cx) {
+            Poll::Ready(value) => Poll::Ready(Ok(Some(value))),
+            _ if session.poll_killed(cx) || !socket.read_ahead(READ_CHUNK_BYTES, cx) => {
+                Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
+            }
+            _ if !input.is_empty() || socket.ahead_bytes() > 0 => Poll::Ready(Ok(None)),
+            _ => Poll::Pending,
+        });
+        let result = event.await;
+        self.record_read(0);
+        result
+    }
+
     /// Returns the buffers to the pool. Replies must have been flushed. A few later requests move to an allocation of their size.
     fn release_buffers(&mut self) {
         buffers::release(std::mem::take(&mut self.output.bytes));

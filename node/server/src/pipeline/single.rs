@@ -108,6 +108,13 @@ pub(crate) async fn execute_plan(
         Plan::Unbatched(spec, slot) => {
             execute_unbatched(connection, OwnedCommand { spec, args }, slot).await?
         }
+        Plan::AcrossSlots(spec) => match spec.timeout_of(&args) {
+            Ok(Some(timeout)) => blocking::defer(connection, OwnedCommand { spec, args }, None, timeout),
+            _ => {
+                Box::pin(transaction::interactive::execute_command(connection, OwnedCommand { spec, args }))
+                    .await?
+            }
+        },
         Plan::Transaction(spec) => Box::pin(transaction::execute_control(connection, spec, args)).await?,
         Plan::FanOut(spec) | Plan::Keys(spec, _) => {
             Box::pin(proxy::forward(connection, OwnedCommand { spec, args })).await?
@@ -141,7 +148,7 @@ async fn execute_unbatched(
     let location =
         slot.map_or_else(|| Location::for_keyless(connection), |slot| Location::of_slot(connection, slot));
     if let Ok(Some(timeout)) = spec.timeout_of(&command.args) {
-        blocking::defer(connection, command, location, timeout);
+        blocking::defer(connection, command, Some(location), timeout);
         return Ok(());
     }
     let unit = Unit { location, watched: Vec::new(), commands: vec![command], node_commands: Vec::new() };

@@ -2,8 +2,9 @@
 
 use super::{Failovers, MemberConnector};
 use crate::context::NodeContext;
-use crate::topology;
+use crate::{error::Error, topology};
 use bytes::Bytes;
+use futures_util::FutureExt;
 use predis_access::TenantState;
 use predis_client::{CallError, Client, Credentials, ExclusiveConnection, Parts, Settings, View};
 use predis_engine::{OwnedCommand, SCRIPT_LIMIT_US};
@@ -96,7 +97,12 @@ impl Upstream {
 
     /// Returns a connection to one node that no other client shares.
     pub(crate) async fn exclusive(&self, node: NodeId) -> Result<ExclusiveConnection, CallError> {
-        self.0.exclusive(node).await
+        self.0.exclusive(node).boxed().await
+    }
+
+    /// Replaces the ids of an XREAD that mean "from now on" with the streams' last ids.
+    pub(crate) async fn pin_stream_ids(&self, args: &mut [Bytes]) -> Result<(), Error> {
+        self.0.pin_stream_ids(args).boxed().await.map_err(|error| Error::Raw(error_line(error)))
     }
 
     /// Executes a command that blocks until `deadline`. After a failover it continues to wait at the next primary, unless it may
@@ -129,10 +135,14 @@ impl Upstream {
 }
 
 fn to_reply(result: Result<Reply, CallError>) -> Reply {
-    result.unwrap_or_else(|error| match error {
-        CallError::CrossSlot(_) | CallError::Server(_) => Reply::error(error.to_string()),
-        error => Reply::error(format!("{FAILURE_PREFIX}{error}")),
-    })
+    result.unwrap_or_else(|error| Reply::error(error_line(error)))
+}
+
+fn error_line(error: CallError) -> String {
+    match error {
+        CallError::CrossSlot(_) | CallError::Server(_) => error.to_string(),
+        error => format!("{FAILURE_PREFIX}{error}"),
+    }
 }
 
 /// Updates the client's view whenever the cluster metadata changes it, until the client is dropped.

@@ -2,11 +2,13 @@
 
 use super::node_commands;
 use crate::access::{CommandContext, NoPermission};
-use crate::{Server, error::Error, session::Session};
+use crate::{Server, error::Error, session::Session, transaction};
 use predis_acl::Resolved;
-use predis_engine::{OwnedCommand, ScriptCall, TransactionEvent, TransactionHost};
+use predis_engine::{
+    Escalation, OwnedCommand, ScriptCall, ScriptCoordinator, TransactionEvent, TransactionHost,
+};
 use predis_resp::{CommandId, CommandSpec, Reply, lookup};
-use std::{pin::Pin, sync::Arc};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 /// Serves the transactions and scripts of one client.
 pub(crate) struct ClientHost<'a> {
@@ -21,6 +23,10 @@ impl TransactionHost for ClientHost<'_> {
 
     fn execute_on_node(&self, command: OwnedCommand) -> Pin<Box<dyn Future<Output = Reply> + Send>> {
         Box::pin(node_commands::execute(self.server.clone(), self.session.clone(), command))
+    }
+
+    fn coordinator(&self) -> Option<&dyn ScriptCoordinator> {
+        self.session.may_cross_slots().then_some(self)
     }
 
     fn resolve(&self, args: &[&[u8]]) -> Option<&'static CommandSpec> {
@@ -51,5 +57,15 @@ impl TransactionHost for ClientHost<'_> {
             self.server.record_no_permission(self.session, Some(script), CommandContext::Script, &error);
             Reply::error(format!("ERR ACL failure in script: {error}"))
         })
+    }
+}
+
+impl ScriptCoordinator for ClientHost<'_> {
+    fn lock_lifetime(&self) -> Duration {
+        transaction::lock_lifetime(self.server)
+    }
+
+    fn take_over(&self, escalation: Escalation) -> Pin<Box<dyn Future<Output = Vec<Reply>> + Send + '_>> {
+        Box::pin(transaction::interactive::take_over(self.server, self.session, escalation))
     }
 }

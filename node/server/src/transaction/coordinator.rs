@@ -1,18 +1,19 @@
-//! Runs a transaction across slots from the proxy endpoint, by two-phase locking.
+//! Runs a transaction across slots from the proxy endpoint in two round trips, if each of its commands can be given to one
+//! partition or split.
 //!
 //! ```text
-//! lock     on all nodes at once, without waiting
-//!          if one is contended: release the nodes after it, wait for it, and try those again
+//! lock     on all nodes, in the order of `locking.rs`
 //! commit   on all nodes at once; each executes its parts and releases their locks
 //! ```
-//! A transaction only waits for a lock while all that it holds come earlier in the order of (node, partition), so there are no
-//! deadlocks. No part runs before all locks are held. Nothing is replicated before the commit, so a failure during the commit
-//! can leave some parts applied; the client then gets AMBIGUOUS.
+//! No part runs before all locks are held. Nothing is replicated before the commit, so a failure during the commit can leave
+//! some parts applied; the client then gets AMBIGUOUS.
 
 use super::{
     Unit,
-    execute::{Outcome, encode_unit},
-    participant::{Committed, MAX_LOCK_WAIT, Prepared, lock_lifetime},
+    execute::Outcome,
+    locking::{Backoff, Failure, NodeToLock, lock_in_order, lock_lifetime, request, unlock_all},
+    participant::{Committed, Prepared},
+    partition::encode_parts,
     parts::Parts,
 };
 use crate::{
@@ -20,57 +21,18 @@ use crate::{
     connection::Connection,
     error::Error,
     proxy::{self, Upstream},
+    stats::CrossSlotUsage as Usage,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_client::ExclusiveConnection;
 use predis_engine::{Caller, OwnedCommand, TransactionReplies};
-use predis_resp::{Protocol, Reply};
-use predis_types::{NodeId, PartitionId, limits::MAX_ARGS};
+use predis_resp::{CommandId, Protocol, Reply};
+use predis_types::{NodeId, PartitionId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// How long a transaction is retried while a partition has no reachable primary.
-const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The pause before the second attempt. It doubles with each further one.
-const FIRST_BACKOFF: Duration = Duration::from_millis(2);
-
-/// The longest pause between attempts. A transaction that waits for a long command holds no locks during its pauses.
-const MAX_BACKOFF: Duration = Duration::from_millis(500);
-
-const PARTLY_APPLIED: &str = "AMBIGUOUS A node failed or a lock expired during EXEC: some commands of the transaction may have been executed";
-
-/// Why an attempt did not lock or commit.
-enum Failure {
-    /// A watched key has changed.
-    WatchChanged,
-    /// Another transaction, a long command or a switchover holds a slot.
-    Contended,
-    /// A node cannot be reached, or is not the primary. The string is the error.
-    Unavailable(String),
-    /// The transaction is rejected, for example for lack of memory. The string is the error.
-    Rejected(String),
-    /// Some parts may have been applied.
-    Ambiguous,
-}
-
-impl Failure {
-    /// Classifies a participant's error line.
-    fn of_error(line: String) -> Failure {
-        match line.split(' ').next() {
-            Some("TRYAGAIN") => Failure::Contended,
-            Some("MOVED" | "CLUSTERDOWN" | "LOADING") => Failure::Unavailable(line),
-            _ => Failure::Rejected(line),
-        }
-    }
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
-        Failure::of_error(error.to_string())
-    }
-}
+pub(super) const PARTLY_APPLIED: &str = "AMBIGUOUS A node failed or a lock expired during EXEC: some commands of the transaction may have been executed";
 
 /// What all participants of a transaction share.
 struct Coordinator<'a> {
@@ -82,6 +44,7 @@ struct Coordinator<'a> {
 
 /// A node that is the primary of some of the transaction's partitions.
 struct Participant<'a> {
+    coordinator: &'a Coordinator<'a>,
     node: NodeId,
     /// Its parts, in ascending order of partition.
     units: Vec<&'a Unit>,
@@ -125,7 +88,10 @@ pub(super) async fn run(
         upstream: &upstream,
         caller: Caller { protocol: Protocol::Resp3, ..caller },
     };
-    let results = match coordinator.retry(parts).await {
+    let mut usage = Usage { calls: 1, ..Usage::default() };
+    let results = coordinator.retry(parts, &mut usage).await;
+    server.stats.cross_slot.record(CommandId::Exec, "", usage);
+    let results = match results {
         Ok(results) => results,
         Err(Failure::WatchChanged) => return Ok(Outcome::Instead(Reply::NullArray)),
         Err(Failure::Contended) => return Err(Error::Aborted(Error::TryAgain.to_string())),
@@ -156,34 +122,47 @@ pub(super) async fn run(
     Ok(Outcome::forwarded(commands, replies, caller.protocol))
 }
 
-impl Coordinator<'_> {
+impl<'a> Coordinator<'a> {
     /// Makes attempts until one commits or fails for good.
-    async fn retry<'p>(&self, parts: &'p Parts<'_>) -> Result<Vec<(Participant<'p>, Replies)>, Failure> {
-        let mut backoff = FIRST_BACKOFF;
-        let mut deadline = Instant::now() + UNAVAILABLE_TIMEOUT;
+    async fn retry(
+        &'a self,
+        parts: &'a Parts<'_>,
+        usage: &mut Usage,
+    ) -> Result<Vec<(Participant<'a>, Replies)>, Failure> {
+        let began = Instant::now();
+        let mut backoff = Backoff::new();
         loop {
-            match self.attempt(parts).await {
-                result if self.session.is_stopping() || self.session.is_killed() => return result,
-                // As in Redis, a client waits for other clients' commands however long they take.
-                Err(Failure::Contended) => deadline = Instant::now() + UNAVAILABLE_TIMEOUT,
-                Err(Failure::Unavailable(_)) if Instant::now() < deadline => {}
-                result => return result,
+            let locked = self.lock(parts).await;
+            usage.lock_wait = began.elapsed();
+            let result = match locked {
+                Ok(participants) => Coordinator::commit(participants).await,
+                Err(failure) => Err(failure),
+            };
+            match result {
+                Ok(results) => return Ok(results),
+                Err(failure) => backoff.wait(self.server, self.session, failure).await?,
             }
-            // The jitter keeps transactions that collided from colliding again.
-            let jitter = (self.server.context.random() % 1024) as u32;
-            tokio::time::sleep(backoff / 2 + backoff / 2 * jitter / 1024).await;
-            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
-    /// Locks and commits once. No lock is held when this returns.
-    async fn attempt<'p>(&self, parts: &'p Parts<'_>) -> Result<Vec<(Participant<'p>, Replies)>, Failure> {
+    /// Takes all locks. No lock is held after a failure.
+    async fn lock(&'a self, parts: &'a Parts<'_>) -> Result<Vec<Participant<'a>>, Failure> {
         let mut participants = self.participants(parts)?;
-        if let Err(failure) = self.lock_all(&mut participants).await {
-            join_all(participants.iter_mut().map(Participant::unlock)).await;
-            return Err(failure);
+        let mut result = lock_in_order(&mut participants).await;
+        if result.is_ok() {
+            result = self.confirm_old_locks(&mut participants).await;
         }
-        let results = join_all(participants.iter_mut().map(|participant| participant.commit(self))).await;
+        if result.is_err() {
+            unlock_all(&mut participants).await;
+        }
+        result.map(|()| participants)
+    }
+
+    /// Executes the parts. No lock is held when this returns.
+    async fn commit(
+        mut participants: Vec<Participant<'a>>,
+    ) -> Result<Vec<(Participant<'a>, Replies)>, Failure> {
+        let results = join_all(participants.iter_mut().map(|participant| participant.commit())).await;
 
         // If no part can have written anything, the transaction is safe to start again.
         let may_have_written = participants.iter().zip(&results).any(|(participant, result)| {
@@ -200,41 +179,27 @@ impl Coordinator<'_> {
     }
 
     /// Groups the parts by their primary, in ascending order of node.
-    fn participants<'p>(&self, parts: &'p Parts<'_>) -> Result<Vec<Participant<'p>>, Failure> {
+    fn participants(&'a self, parts: &'a Parts<'_>) -> Result<Vec<Participant<'a>>, Failure> {
         let topology = self.server.context.topology.load();
         let mut by_node: BTreeMap<NodeId, Vec<&Unit>> = BTreeMap::new();
         for (partition, unit) in &parts.units {
             by_node.entry(topology.primary(*partition).ok_or(Error::NotServed)?).or_default().push(unit);
         }
-        Ok(by_node.into_iter().map(|(node, units)| Participant { node, units, held: None }).collect())
+        Ok(by_node
+            .into_iter()
+            .map(|(node, units)| Participant { coordinator: self, node, units, held: None })
+            .collect())
     }
 
-    /// Takes all locks. After a failure, some may still be held.
-    async fn lock_all(&self, participants: &mut [Participant<'_>]) -> Result<(), Failure> {
-        let mut unlocked = &mut *participants;
-        while !unlocked.is_empty() {
-            let attempts = unlocked.iter_mut().map(|participant| participant.lock(self, Duration::ZERO));
-            for result in join_all(attempts).await {
-                if !matches!(result, Err(Failure::Contended)) {
-                    result?;
-                }
-            }
-            let Some(index) = unlocked.iter().position(|participant| participant.held.is_none()) else {
-                break;
-            };
-            let (earlier, later) = unlocked.split_at_mut(index + 1);
-            join_all(later.iter_mut().map(Participant::unlock)).await;
-            earlier[index].lock(self, MAX_LOCK_WAIT).await?;
-            unlocked = later;
-        }
-        // A lock that expired during the commit would leave half a transaction, so old locks are confirmed first.
+    /// Renews the locks if any is old. A lock that expired during the commit would leave half a transaction.
+    async fn confirm_old_locks(&self, participants: &mut [Participant<'_>]) -> Result<(), Failure> {
         let max_age = lock_lifetime(self.server) / 2;
         let is_old = |participant: &Participant<'_>| {
             participant.held.as_ref().is_some_and(|held| held.requested_at.elapsed() > max_age)
         };
         while participants.iter().any(is_old) {
             let started = Instant::now();
-            let renewals = participants.iter_mut().map(|participant| participant.renew(self));
+            let renewals = participants.iter_mut().map(|participant| participant.renew());
             join_all(renewals).await.into_iter().collect::<Result<(), _>>()?;
             if started.elapsed() > max_age {
                 return Err(Failure::Unavailable(
@@ -246,9 +211,9 @@ impl Coordinator<'_> {
     }
 }
 
-impl Participant<'_> {
-    async fn lock(&mut self, coordinator: &Coordinator<'_>, max_wait: Duration) -> Result<(), Failure> {
-        let Coordinator { server, session, upstream, caller } = *coordinator;
+impl NodeToLock for Participant<'_> {
+    async fn lock(&mut self, max_wait: Duration) -> Result<(), Failure> {
+        let Coordinator { server, session, upstream, caller } = *self.coordinator;
         let requested_at = Instant::now();
         let link = if self.node == server.context.node() {
             let units = self.units.iter().map(|unit| (*unit).clone()).collect();
@@ -256,37 +221,13 @@ impl Participant<'_> {
             Link::Local(prepared.ok_or(Failure::WatchChanged)?)
         } else {
             let request = self.lock_request(max_wait)?;
-            let connection = upstream.exclusive(self.node).await.map_err(unavailable)?;
-            if let Err(failure) = expect_ok(connection.call(&request).await.map_err(unavailable)?) {
+            let connection = upstream.exclusive(self.node).await?;
+            if let Err(failure) = expect_ok(connection.call(&request).await?) {
                 connection.recycle();
                 return Err(failure);
             }
             Link::Remote(connection)
         };
-        self.held = Some(Held { link, requested_at });
-        Ok(())
-    }
-
-    fn lock_request(&self, max_wait: Duration) -> Result<Vec<Bytes>, Error> {
-        let mut args = vec!["PARTITION".into(), "LOCK".into(), max_wait.as_millis().to_string().into()];
-        for unit in &self.units {
-            let part = encode_unit(unit);
-            args.push(part.len().to_string().into());
-            args.extend(part);
-        }
-        // Splitting commands adds arguments, so this limit can be exceeded although that of the queue was not.
-        if args.len() > MAX_ARGS { Err(Error::TooMuchQueued) } else { Ok(args) }
-    }
-
-    async fn renew(&mut self, coordinator: &Coordinator<'_>) -> Result<(), Failure> {
-        let link = self.held.take().ok_or(Failure::Contended)?.link;
-        let requested_at = Instant::now();
-        match &link {
-            Link::Local(prepared) => prepared.renew(coordinator.server)?,
-            Link::Remote(connection) => {
-                expect_ok(connection.call(&request("LOCK")).await.map_err(unavailable)?)?
-            }
-        }
         self.held = Some(Held { link, requested_at });
         Ok(())
     }
@@ -299,29 +240,43 @@ impl Participant<'_> {
             connection.recycle();
         }
     }
+}
+
+impl Participant<'_> {
+    fn lock_request(&self, max_wait: Duration) -> Result<Vec<Bytes>, Error> {
+        let mut args = request("LOCK");
+        args.push(max_wait.as_millis().to_string().into());
+        encode_parts(&mut args, self.units.iter().copied()).map(|()| args)
+    }
+
+    async fn renew(&mut self) -> Result<(), Failure> {
+        let link = self.held.take().ok_or(Failure::Contended)?.link;
+        let requested_at = Instant::now();
+        match &link {
+            Link::Local(prepared) => prepared.renew(self.coordinator.server)?,
+            Link::Remote(connection) => expect_ok(connection.call(&request("LOCK")).await?)?,
+        }
+        self.held = Some(Held { link, requested_at });
+        Ok(())
+    }
 
     /// Executes the parts. [`Failure::Contended`] means that the locks had been lost, and that no part has run.
-    async fn commit(&mut self, coordinator: &Coordinator<'_>) -> Result<Replies, Failure> {
+    async fn commit(&mut self) -> Result<Replies, Failure> {
+        let coordinator = self.coordinator;
         match self.held.take().ok_or(Failure::Contended)?.link {
             Link::Local(prepared) => {
                 Ok(Replies::Local(prepared.commit(coordinator.server, coordinator.session).await?))
             }
-            Link::Remote(connection) => {
-                match connection.call(&request("COMMIT")).await.map_err(unavailable)? {
-                    Reply::Array(arrays) => {
-                        connection.recycle();
-                        Ok(Replies::Remote(arrays))
-                    }
-                    Reply::Error(line) => Err(Failure::of_error(line.into_owned())),
-                    _ => Err(Failure::Ambiguous),
+            Link::Remote(connection) => match connection.call(&request("COMMIT")).await? {
+                Reply::Array(arrays) => {
+                    connection.recycle();
+                    Ok(Replies::Remote(arrays))
                 }
-            }
+                Reply::Error(line) => Err(Failure::of_error(line.into_owned())),
+                _ => Err(Failure::Ambiguous),
+            },
         }
     }
-}
-
-fn request(subcommand: &'static str) -> [Bytes; 2] {
-    ["PARTITION".into(), subcommand.into()]
 }
 
 /// Interprets the reply to PARTITION LOCK.
@@ -331,8 +286,4 @@ fn expect_ok(reply: Reply) -> Result<(), Failure> {
         Reply::Null | Reply::NullArray => Err(Failure::WatchChanged),
         _ => Ok(()),
     }
-}
-
-fn unavailable(error: predis_client::CallError) -> Failure {
-    Failure::Unavailable(format!("ERR proxy: {error}"))
 }

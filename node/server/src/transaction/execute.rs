@@ -62,16 +62,22 @@ pub(super) enum Outcome {
 impl Outcome {
     /// Encodes the RESP3 replies that other nodes gave to `commands`, in the client's protocol.
     pub(super) fn forwarded(commands: &[OwnedCommand], replies: Vec<Reply>, protocol: Protocol) -> Outcome {
-        let mut encoded = TransactionReplies::default();
-        for (command, reply) in commands.iter().zip(replies) {
-            encoded.starts.push(encoded.buffer.bytes.len());
-            command
-                .spec
-                .shape(command.args.len(), reply, protocol)
-                .encode(protocol, &mut encoded.buffer.bytes);
-        }
-        Outcome::Forwarded(encoded)
+        Outcome::Forwarded(encode_replies(commands, replies, protocol))
     }
+}
+
+/// Encodes the RESP3 replies to `commands` in the client's protocol.
+pub(super) fn encode_replies(
+    commands: &[OwnedCommand],
+    replies: Vec<Reply>,
+    protocol: Protocol,
+) -> TransactionReplies {
+    let mut encoded = TransactionReplies::default();
+    for (command, reply) in commands.iter().zip(replies) {
+        encoded.starts.push(encoded.buffer.bytes.len());
+        command.spec.shape(command.args.len(), reply, protocol).encode(protocol, &mut encoded.buffer.bytes);
+    }
+    encoded
 }
 
 /// Executes a unit and buffers its reply. `spec` is the command that the client sent: EXEC, PARTITION EXEC, or the unit's only

@@ -9,7 +9,12 @@
 //! ```
 //! A part has the arguments of PARTITION EXEC. The locks belong to the connection, so they end when it closes.
 
-use super::{Unit, execute::resolve_commands, may_span_slots, partition};
+use super::{
+    Unit,
+    execute::resolve_commands,
+    locking::{MAX_LOCK_WAIT, lock_lifetime, participant_error},
+    may_span_slots, partition,
+};
 use crate::{
     Server, Session,
     connection::Connection,
@@ -25,17 +30,6 @@ use predis_engine::{
 use predis_resp::{CommandId, CommandSpec, Reply, encode_array_len};
 use predis_router::CrossSlot;
 use std::{io, sync::Arc, time::Duration};
-
-/// How long locks last without a word from their coordinator, in addition to two round trips.
-const LOCK_LIFETIME: Duration = Duration::from_secs(1);
-
-/// The longest that one request may wait for locks. It bounds how long a silent coordinator's request holds the first ones.
-pub(super) const MAX_LOCK_WAIT: Duration = Duration::from_millis(100);
-
-/// Returns how long locks last in this cluster unless they are renewed.
-pub(super) fn lock_lifetime(server: &Server) -> Duration {
-    LOCK_LIFETIME + 2 * server.context.round_trip
-}
 
 /// Parts whose slots are locked on this node, and which have passed their checks.
 pub(super) struct Prepared {
@@ -67,14 +61,7 @@ impl Prepared {
         let parts = transactions(&units, &commands, host);
         let executor = &server.context.engine.executor;
         let locks = executor.lock_parts(caller, &parts, max_wait, lock_lifetime(server)).await;
-        let locks = locks.map_err(|rejection| match rejection {
-            Rejection::Busy => Error::Busy,
-            Rejection::OutOfMemory => Error::OutOfMemory,
-            Rejection::ReadOnly(reason) => Error::WritesDisabled(reason),
-            Rejection::TryAgain => Error::TryAgain,
-            _ => Error::ClusterDown,
-        })?;
-        let Some(locks) = locks else { return Ok(None) };
+        let Some(locks) = locks.map_err(participant_error)? else { return Ok(None) };
 
         // The rate limit is charged only now, so that attempts which found a slot locked cost the tenant nothing.
         if let Some(identity) = session.identity().as_deref() {
@@ -175,7 +162,10 @@ pub(super) async fn execute(
 ) -> io::Result<()> {
     let prepared = connection.transaction.prepared.take();
     let result = match (spec.id, prepared) {
-        (CommandId::PartitionUnlock, _) => Ok(Reply::ok()),
+        (CommandId::PartitionUnlock, _) => {
+            super::interactive::participant::unlock(connection).await;
+            Ok(Reply::ok())
+        }
         (CommandId::PartitionLock, prepared) if args.len() > 2 => {
             drop(prepared);
             lock(connection, &args[2..]).await
@@ -202,15 +192,7 @@ async fn lock(connection: &mut Connection, args: &[Bytes]) -> Result<Reply, Erro
         return Err(CrossSlot.into());
     }
     let max_wait = Duration::from_millis(partition::parse_count(&args[0])? as u64).min(MAX_LOCK_WAIT);
-    let mut units: Vec<Unit> = Vec::new();
-    let mut rest = &args[1..];
-    while let Some(count) = rest.split_off_first() {
-        let part = rest.split_off(..partition::parse_count(count)?).ok_or(Error::Syntax)?;
-        units.push(partition::parse_unit(connection, part)?);
-    }
-    if !units.is_sorted_by(|first, second| first.location.partition < second.location.partition) {
-        return Err(Error::Message("the parts must be in ascending order of partition"));
-    }
+    let units = partition::parse_parts(connection, &args[1..])?;
     let Connection { server, session, .. } = connection;
     let prepared = Prepared::lock(server, session, session.caller(), units, max_wait).await?;
     connection.transaction.prepared = prepared.map(Box::new);

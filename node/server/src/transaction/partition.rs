@@ -6,7 +6,11 @@
 //! PARTITION EXEC partition numwatches {key version} {numargs command [argument ...]}    replies as EXEC does
 //! ```
 
-use super::{Unit, execute::watch_locally, execute_unit, runs_in_partition};
+use super::{
+    Unit,
+    execute::{encode_unit, watch_locally},
+    execute_unit, runs_in_partition,
+};
 use crate::{
     connection::Connection,
     dispatch::{Plan, over_quota, plan},
@@ -15,9 +19,9 @@ use crate::{
     session::ListenerKind,
 };
 use bytes::Bytes;
-use predis_engine::OwnedCommand;
+use predis_engine::{KeyspaceCommand, OwnedCommand};
 use predis_resp::{CommandSpec, Reply, parse_integer};
-use predis_types::{PartitionId, Slot, key_slot};
+use predis_types::{PartitionId, key_slot, limits::MAX_ARGS};
 use std::io;
 
 /// Executes PARTITION WATCH.
@@ -49,13 +53,12 @@ pub(super) async fn exec(
 }
 
 /// Parses a partition number. The location's slot is the partition's first, which a MOVED reply will name.
-fn parse_partition(connection: &Connection, arg: &[u8]) -> Result<Location, Error> {
+pub(super) fn parse_partition(connection: &Connection, arg: &[u8]) -> Result<Location, Error> {
     let partitions = connection.server.context.engine.partitions.count();
     let number = parse_integer(arg).and_then(|number| u16::try_from(number).ok());
     let partition = number.filter(|number| *number < partitions.get()).map(PartitionId);
     let partition = partition.ok_or(Error::InvalidPartition(partitions.get()))?;
-    let slot = Slot::new(partitions.slots_of(partition).start).ok_or(Error::NotServed)?;
-    Ok(Location { slot, partition })
+    Ok(Location::of_partition(partitions, partition))
 }
 
 /// Checks that all keys belong to the partition.
@@ -69,8 +72,34 @@ pub(super) fn parse_count(arg: &[u8]) -> Result<usize, Error> {
     parse_integer(arg).and_then(|number| usize::try_from(number).ok()).ok_or(Error::NotAnInteger)
 }
 
+/// Parses `{numargs part}`, where a part has the arguments of PARTITION EXEC.
+pub(super) fn parse_parts(connection: &Connection, mut args: &[Bytes]) -> Result<Vec<Unit>, Error> {
+    let mut units: Vec<Unit> = Vec::new();
+    while let Some(count) = args.split_off_first() {
+        let part = args.split_off(..parse_count(count)?).ok_or(Error::Syntax)?;
+        units.push(parse_unit(connection, part)?);
+    }
+    if !units.is_sorted_by(|first, second| first.location.partition < second.location.partition) {
+        return Err(Error::Message("the parts must be in ascending order of partition"));
+    }
+    Ok(units)
+}
+
+/// Appends `{numargs part}` to the arguments of a request.
+pub(super) fn encode_parts<'u>(
+    args: &mut Vec<Bytes>,
+    units: impl Iterator<Item = &'u Unit>,
+) -> Result<(), Error> {
+    for part in units.map(encode_unit) {
+        args.push(part.len().to_string().into());
+        args.extend(part);
+    }
+    // Splitting commands adds arguments, so this limit can be exceeded although that of the queue was not.
+    if args.len() > MAX_ARGS { Err(Error::TooMuchQueued) } else { Ok(()) }
+}
+
 /// Parses the arguments of PARTITION EXEC, from the partition on, and checks each command as if it had been sent alone.
-pub(super) fn parse_unit(connection: &Connection, args: &[Bytes]) -> Result<Unit, Error> {
+fn parse_unit(connection: &Connection, args: &[Bytes]) -> Result<Unit, Error> {
     let identity = connection.session.identity();
     let identity = identity.as_deref();
     let mut rest = args;
@@ -98,6 +127,12 @@ pub(super) fn parse_unit(connection: &Connection, args: &[Bytes]) -> Result<Unit
             Plan::Node(spec) | Plan::Unbatched(spec, None)
                 if runs_in_partition(connection, spec)
                     && connection.session.colocated_partition().is_none_or(|home| home == partition) =>
+            {
+                spec
+            }
+            // The engine checks that the whole partition is locked.
+            Plan::Node(spec)
+                if KeyspaceCommand::is_on_all_keys(spec.id) && connection.transaction.held.is_some() =>
             {
                 spec
             }

@@ -21,7 +21,7 @@ use predis_resp::{CommandId, CommandSpec, Flag, Group};
 use crate::collection::Order;
 use crate::request::Request;
 
-pub use sort::ensure_patterns_in_slot;
+pub use sort::{ensure_patterns_in_slot, pattern_keys};
 pub(crate) use stream::{pin_ids, retry_after_ms, visited_entries};
 
 /// All types. A type's number is its place here, from 1 on; backups have it, so new ones come last.

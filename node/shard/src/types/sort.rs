@@ -22,8 +22,8 @@ struct Options<'a> {
     destination: Option<&'a [u8]>,
 }
 
-fn options<'a>(request: &Request<'a>) -> Result<Options<'a>, CommandError> {
-    let (args, mut options) = (&mut request.args.get(2..).unwrap_or_default(), Options::default());
+fn options<'a>(command: CommandId, args: &'a [&'a [u8]]) -> Result<Options<'a>, CommandError> {
+    let (args, mut options) = (&mut args.get(2..).unwrap_or_default(), Options::default());
     while let Ok(option) = next(args) {
         match &*word(option) {
             b"ASC" => options.backwards = false,
@@ -32,7 +32,7 @@ fn options<'a>(request: &Request<'a>) -> Result<Options<'a>, CommandError> {
             b"LIMIT" if args.len() > 1 => {
                 options.limit = Some((integer(next(args)?)?, integer(next(args)?)?))
             }
-            b"STORE" if request.command.id == CommandId::Sort => options.destination = Some(next(args)?),
+            b"STORE" if command == CommandId::Sort => options.destination = Some(next(args)?),
             b"BY" => options.by = Some(next(args)?),
             b"GET" => options.gets.push(next(args)?),
             _ => return Err(CommandError::Syntax),
@@ -45,16 +45,44 @@ fn star(pattern: &[u8]) -> Option<usize> {
     pattern.iter().position(|byte| *byte == b'*')
 }
 
-/// Refuses a SORT whose patterns may name keys of another slot.
+/// A BY or GET pattern that has a star.
+struct Pattern<'a> {
+    /// The parts of the key before and after the element.
+    head: &'a [u8],
+    tail: &'a [u8],
+    /// The name of a hash field, if the pattern has one.
+    field: Option<&'a [u8]>,
+}
+
+fn split_pattern(pattern: &[u8]) -> Option<Pattern<'_>> {
+    let (head, tail) = star(pattern).map(|at| (&pattern[..at], &pattern[at + 1..]))?;
+    let arrow = tail.windows(3).position(|three| three.starts_with(b"->"));
+    let field = arrow.map(|arrow| &tail[arrow + 2..]);
+    Some(Pattern { head, tail: &tail[..arrow.unwrap_or(tail.len())], field })
+}
+
+/// Returns the keys that the BY and GET patterns of a SORT name for its elements.
+pub fn pattern_keys(command: CommandId, args: &[&[u8]], elements: &[Bytes]) -> Vec<Bytes> {
+    let Ok(Options { by, gets, .. }) = options(command, args) else { return Vec::new() };
+    let patterns = by.into_iter().chain(gets).filter_map(split_pattern);
+    let keys = patterns.flat_map(|Pattern { head, tail, .. }| {
+        elements.iter().map(move |element| [head, element, tail].concat().into())
+    });
+    keys.collect()
+}
+
+/// Rejects a SORT whose patterns may name keys of another slot. Other commands pass.
 ///
 /// # Errors
-/// Redis's line, without its code.
-pub fn ensure_patterns_in_slot(request: &Request<'_>) -> Result<(), String> {
-    let Ok(Options { by, gets, .. }) = options(request) else { return Ok(()) };
+/// Redis's error text, without its code.
+pub fn ensure_patterns_in_slot(command: CommandId, args: &[&[u8]]) -> Result<(), String> {
+    if !matches!(command, CommandId::Sort | CommandId::SortRo) {
+        return Ok(());
+    }
+    let Ok(Options { by, gets, .. }) = options(command, args) else { return Ok(()) };
     // Only a whole hash tag before the star gives the same slot whatever follows.
-    let leaves = |head: &[u8]| {
-        [b"a", b"b"].iter().any(|tail| key_slot(&[head, *tail].concat()) != key_slot(request.args[1]))
-    };
+    let leaves =
+        |head: &[u8]| [b"a", b"b"].iter().any(|tail| key_slot(&[head, *tail].concat()) != key_slot(args[1]));
     let mut patterns = by.map(|by| ("BY", by)).into_iter().chain(gets.into_iter().map(|get| ("GET", get)));
     patterns.find(|(_, pattern)| star(pattern).is_some_and(|at| leaves(&pattern[..at]))).map_or(Ok(()), |(option, _)| {
         Err(format!("{option} option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."))
@@ -66,13 +94,12 @@ fn named(store: &mut Store<'_>, database: Database, pattern: &[u8], element: &By
     if pattern == b"#" {
         return Some(element.clone());
     }
-    let (head, tail) = star(pattern).map(|at| (&pattern[..at], &pattern[at + 1..]))?;
-    let arrow = tail.windows(3).position(|three| three.starts_with(b"->"));
-    let name = [&database.stored(head), &element[..], &tail[..arrow.unwrap_or(tail.len())]].concat();
+    let Pattern { head, tail, field } = split_pattern(pattern)?;
+    let name = [&database.stored(head), &element[..], tail].concat();
     let key = store.key(&name);
-    if let Some(arrow) = arrow {
+    if let Some(field) = field {
         let kind = field_expiry::kind_of(store, key);
-        let value = store.read_fields(key, kind).ok()?.get(&tail[arrow + 2..])?;
+        let value = store.read_fields(key, kind).ok()?.get(field)?;
         return Some(Bytes::copy_from_slice(field_expiry::split(kind, value).1));
     }
     store.keyspace.fetch_from_device([key.bytes].into_iter()).ok()?;
@@ -103,7 +130,8 @@ fn elements(store: &mut Store<'_>, request: &Request<'_>) -> Result<(Vec<Bytes>,
 
 /// `SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]`
 pub(crate) fn sort(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let Options { by, mut gets, limit, backwards, by_bytes, destination } = options(request)?;
+    let Options { by, mut gets, limit, backwards, by_bytes, destination } =
+        options(request.command.id, request.args)?;
     gets.extend(gets.is_empty().then_some(&b"#"[..]));
     let (mut elements, is_ordered) = elements(store, request)?;
     store.effects.record_work(elements.len() * gets.len());

@@ -258,6 +258,17 @@ catalog! {
         CROSSSLOT_ERRORS_TOTAL = Counter("predis_crossslot_errors_total", "commands", ["command"])
             "Commands, transactions and scripts that failed because their keys were in different slots. Many \
              libraries hide this error from the application.";
+        CROSSSLOT_OPERATIONS_TOTAL = Counter("predis_crossslot_operations_total", "operations", ["command", "script"])
+            "Commands, transactions and scripts across slots that this node has coordinated. `script` is the SHA1 of \
+             a script or the name of a function. Each try of a blocking command counts.";
+        CROSSSLOT_LOCK_WAIT_SECONDS_TOTAL =
+            Counter("predis_crossslot_lock_wait_seconds_total", "seconds", ["command", "script"])
+            "The time until those operations had their slot locks, including round trips.";
+        CROSSSLOT_RESTARTS_TOTAL = Counter("predis_crossslot_restarts_total", "restarts", ["command", "script"])
+            "Scripts that started again before their first write, because a key that they had not declared was locked.";
+        CROSSSLOT_LOCK_FAILURES_TOTAL =
+            Counter("predis_crossslot_lock_failures_total", "operations", ["command", "script"])
+            "Scripts that failed after they had written, because a key that they had not declared stayed locked.";
         REFUSALS_TOTAL = Counter("predis_refusals_total", "requests", ["reason"])
             "Connections and requests denied by access control, by reason: certificate, auth, command, \
              tenant or quota.";

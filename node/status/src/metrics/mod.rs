@@ -23,7 +23,7 @@ use predis_engine::Budget;
 use predis_leader::regions;
 use predis_resp::CommandId;
 use predis_server::process;
-use predis_server::stats::{BUCKETS, Latency, bound_us};
+use predis_server::stats::{BUCKETS, CrossSlotUsage, Latency, bound_us};
 use predis_tls::Tls;
 use predis_types::{NodeId, TenantId, lock};
 use std::sync::atomic::Ordering::Relaxed;
@@ -327,6 +327,21 @@ fn clients(page: &mut Page, running: &Running) {
     let labels: Vec<[(&str, &str); 1]> = cross_slot.iter().map(|(id, _)| [("command", id.name())]).collect();
     let samples: Vec<_> = labels.iter().map(|l| &l[..]).zip(cross_slot.iter().map(|(_, n)| *n)).collect();
     page.family(&catalog::CROSSSLOT_ERRORS_TOTAL, &samples);
+    cross_slot_usage(page, running);
+}
+
+fn cross_slot_usage(page: &mut Page, running: &Running) {
+    let rows = running.server.cross_slot_usage();
+    let mut family = |metric, value: fn(&CrossSlotUsage) -> f64| {
+        let samples = rows.iter().map(|(command, script, usage)| {
+            ([("command", *command), ("script", script.as_str())], value(usage))
+        });
+        page.family(metric, &samples.collect::<Vec<_>>());
+    };
+    family(&catalog::CROSSSLOT_OPERATIONS_TOTAL, |usage| usage.calls as f64);
+    family(&catalog::CROSSSLOT_LOCK_WAIT_SECONDS_TOTAL, |usage| usage.lock_wait.as_secs_f64());
+    family(&catalog::CROSSSLOT_RESTARTS_TOTAL, |usage| usage.restarts as f64);
+    family(&catalog::CROSSSLOT_LOCK_FAILURES_TOTAL, |usage| usage.lock_failures as f64);
 }
 
 fn commands(page: &mut Page, running: &Running) {

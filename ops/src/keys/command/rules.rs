@@ -18,7 +18,8 @@ pub(super) fn unsupported(spec: &CommandSpec) -> Option<&'static str> {
     Some(match spec.id {
         Subscribe | Psubscribe | Ssubscribe | Unsubscribe | Punsubscribe | Sunsubscribe | Monitor | Sync
         | Psync | Replconf => "It needs a connection that stays open. Use redis-cli.",
-        Multi | Exec | Discard | Watch | Unwatch | PartitionLock | PartitionCommit | PartitionUnlock => {
+        Multi | Exec | Discard | Watch | Unwatch | PartitionAcquire | PartitionAwait | PartitionCall
+        | PartitionLock | PartitionCommit | PartitionUnlock => {
             "Each command has a connection of its own, so a transaction cannot span commands. Use EVAL, or redis-cli."
         }
         Auth | Hello => "Commands run as the user who is logged in, over RESP2.",

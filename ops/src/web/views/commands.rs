@@ -9,10 +9,24 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 #[derive(Serialize)]
 pub(super) struct CommandsView {
     commands: Vec<CommandView>,
+    cross_slot: Vec<CrossSlotView>,
+}
+
+/// What one command or script has cost when its keys were in several slots, since the nodes started.
+#[derive(Default, Serialize)]
+struct CrossSlotView {
+    command: String,
+    /// The SHA1 of a script or the name of a function. It is empty for other commands.
+    script: String,
+    operations: f64,
+    lock_wait_s: f64,
+    restarts: f64,
+    lock_failures: f64,
 }
 
 /// Except for `calls`, the figures cover the time since the nodes started, so that rare commands have some too.
@@ -32,7 +46,28 @@ struct CommandView {
 
 /// `GET /api/commands`
 pub(super) async fn list(State(console): State<Console>, _: Viewer) -> Json<CommandsView> {
-    Json(CommandsView { commands: commands(&console.ops.latest()) })
+    let poll = console.ops.latest();
+    Json(CommandsView { commands: commands(&poll), cross_slot: cross_slot(&poll) })
+}
+
+/// Returns the operations across slots, with those that have waited longest for locks first.
+fn cross_slot(poll: &Poll) -> Vec<CrossSlotView> {
+    let mut rows: BTreeMap<(String, String), CrossSlotView> = BTreeMap::new();
+    let mut add = |name, field: fn(&mut CrossSlotView) -> &mut f64| {
+        for sample in poll.snapshot.metrics.values().flat_map(|node| node.named(name)) {
+            let [command, script] = ["command", "script"].map(|label| sample.label(label).to_owned());
+            let row = rows.entry((command.clone(), script.clone()));
+            *field(row.or_insert(CrossSlotView { command, script, ..CrossSlotView::default() })) +=
+                sample.value;
+        }
+    };
+    add("predis_crossslot_operations_total", |row| &mut row.operations);
+    add("predis_crossslot_lock_wait_seconds_total", |row| &mut row.lock_wait_s);
+    add("predis_crossslot_restarts_total", |row| &mut row.restarts);
+    add("predis_crossslot_lock_failures_total", |row| &mut row.lock_failures);
+    let mut rows: Vec<CrossSlotView> = rows.into_values().collect();
+    rows.sort_by(|first, second| second.lock_wait_s.total_cmp(&first.lock_wait_s));
+    rows
 }
 
 /// Returns the commands, with those that have taken the most time first.

@@ -7,7 +7,9 @@
 
 use crate::files;
 use crate::files::read;
-use predis_meta::{Action, ClusterState, DecodeError, MetaCommand, decode_command, decode_state};
+use predis_meta::{
+    Action, ClusterState, DecodeError, MetaCommand, TenantSettings, decode_command, decode_state,
+};
 use std::fs;
 
 fn log(version: &str) -> Vec<(String, MetaCommand)> {
@@ -100,16 +102,27 @@ fn failing_disks_and_full_caches_wait_for_version_8() {
 
 #[test]
 fn a_tenants_objective_waits_for_version_8() {
+    let change = |settings: &mut TenantSettings| settings.objective = predis_meta::TenantObjective::Hits;
+    assert_waits_for_version_8(change, "a tenant's objective");
+}
+
+#[test]
+fn a_tenants_cross_slot_setting_waits_for_version_8() {
+    let change = |settings: &mut TenantSettings| settings.cross_slot = predis_meta::CrossSlot::Off;
+    assert_waits_for_version_8(change, "a tenant's cross-slot setting");
+}
+
+fn assert_waits_for_version_8(change: fn(&mut TenantSettings), what: &str) {
     let mut state = decode_state(&read("v8/state.json")).unwrap();
     let tenant = state.tenants().values().next().unwrap();
-    let objective = predis_meta::TenantObjective::Hits;
-    let settings = predis_meta::TenantSettings { objective, ..tenant.settings.clone() };
+    let mut settings = tenant.settings.clone();
+    change(&mut settings);
     let action = Action::UpdateTenant { tenant: tenant.id, settings, expect: None };
     let command = MetaCommand { at_ms: 1, actor: "cli".into(), action };
     state.apply(state.applied_index() + 1, &command).unwrap();
     for level in 4..8 {
-        assert_eq!(command.encode_at(level).unwrap_err().what, "a tenant's objective");
-        assert_eq!(state.encode_at(level).unwrap_err().what, "a tenant's objective");
+        assert_eq!(command.encode_at(level).unwrap_err().what, what);
+        assert_eq!(state.encode_at(level).unwrap_err().what, what);
     }
     assert_eq!(decode_state(&state.encode_at(8).unwrap()).unwrap().digest(), state.digest());
 }

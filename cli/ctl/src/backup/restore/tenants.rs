@@ -94,6 +94,7 @@ pub(super) async fn create_missing(
             policy: tenant.policy.clone(),
             ack: tenant.ack.clone(),
             objective: tenant.objective.clone().unwrap_or_default(),
+            cross_slot: tenant.cross_slot.clone().unwrap_or_default(),
             memory_bytes: tenant.memory_bytes.filter(|_| is_same_cluster),
             max_ops_per_second: tenant.max_ops_per_second,
             max_connections: tenant.max_connections,

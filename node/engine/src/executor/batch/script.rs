@@ -6,14 +6,14 @@ use crate::{
     executor::{
         Executor, KeyCommand, Rejection, ReplyBarrier, ReplyBuffer,
         operation::Operation,
-        script::{PausedScript, Progress, TIME_SLICE_US, TransactionHost, counts_as_write},
+        script::{PausedScript, Progress, SuspendedUnit, TIME_SLICE_US, TransactionHost, counts_as_write},
     },
     partitions::{Caller, SlotScope, Timestamp},
     replication::{EffectBuffer, EffectForms},
 };
 use predis_resp::Reply;
 use predis_script::Program;
-use predis_types::PartitionId;
+use predis_types::{PartitionId, key_slot};
 
 /// A script that has paused in a batch. Its partition stays reserved until it is passed to [`Executor::finish_script`] or
 /// [`Executor::abandon_script`].
@@ -116,6 +116,14 @@ impl Executor {
         let batch = &mut guard.batch;
         batch.barrier = std::mem::take(barrier);
         let result = loop {
+            if script.leaves_slot() {
+                let command = script.command();
+                let slots = command.keys().map(key_slot).collect();
+                let unit =
+                    SuspendedUnit { partition, caller, slots, commands: vec![command], may_restart: true };
+                let replies = Box::pin(self.escalate(batch, *script, unit, host)).await;
+                break replies.and_then(|mut replies| replies.pop().ok_or(Rejection::Interrupted));
+            }
             script.wait(self, host).await;
             let is_unlocked = script.has_long_call();
             let mut paused = None;
@@ -130,11 +138,11 @@ impl Executor {
             // A script that pauses after its partition was lost during a long call is dropped.
             match paused.filter(|_| batch.is_paused()) {
                 Some(paused) => script = paused,
-                None => break result,
+                None => break result.map(|finished| finished.reply),
             }
         };
         *barrier = batch.finish();
-        result.map(|finished| replies.push(&finished.reply, caller.protocol))
+        result.map(|reply| replies.push(&reply, caller.protocol))
     }
 
     /// Ends a suspended script without running it further, and releases its partition. What it has written stays.

@@ -44,6 +44,7 @@ pub fn tenant(id: u32, name: &str) -> NewTenant {
         max_ops_per_second: Some(5000),
         max_connections: Some(100),
         objective: TenantObjective::OriginTime,
+        cross_slot: predis_meta::CrossSlot::On,
     };
     NewTenant { id: TenantId(id), name: name.into(), placement: TenantPlacement::Colocated, settings }
 }

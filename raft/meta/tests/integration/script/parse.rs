@@ -91,6 +91,7 @@ fn settings(words: &[&str]) -> TenantSettings {
         max_ops_per_second: option(words, "ops").map(number),
         max_connections: option(words, "connections").map(number),
         objective: number(option(words, "objective").unwrap_or("origin-time")),
+        cross_slot: number(option(words, "cross-slot").unwrap_or("on")),
     }
 }
 

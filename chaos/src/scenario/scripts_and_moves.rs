@@ -1,0 +1,39 @@
+//! Scripts, moves and blocking pops across slots. While partitions move and no node fails, none of them may be seen or left half
+//! applied. When a node crashes, a move may duplicate an element, but must not lose it.
+
+use super::{Nodes, Scenario, Script, THREE, between, during, transfers};
+use crate::{
+    fault::Victim,
+    world::{Layout, Transfers, World},
+};
+use predis_types::SplitMix64;
+
+const fn nodes(transfers: Transfers) -> Nodes {
+    Nodes { layout: Layout { transfers, has_interactive_transactions: true, ..THREE.layout }, ..THREE }
+}
+
+pub(super) const WHILE_MOVING: Scenario = Scenario {
+    name: "scripts-and-moves",
+    about: "scripts, moves and blocking pops across slots run while partitions move",
+    nodes: nodes(Transfers::WithoutFailures),
+    excuses: &[],
+    script: transfers::script,
+};
+
+pub(super) const UNDER_FAULTS: Scenario = Scenario {
+    name: "scripts-and-moves-under-faults",
+    about: "scripts and moves across slots run while nodes crash",
+    nodes: nodes(Transfers::WithFailures),
+    excuses: &[],
+    script: crash_twice,
+};
+
+/// The second crash comes late enough for the replicas to be in sync again.
+fn crash_twice(rng: &mut SplitMix64, nodes: u64) -> Script {
+    let mut script = Script::new();
+    for earliest_ms in [2_000, 7_000] {
+        let crash = Victim::draw(rng, nodes).episode(World::crash, World::restart);
+        during(&mut script, between(rng, earliest_ms, earliest_ms + 500), between(rng, 10, 1_000), crash);
+    }
+    script
+}

@@ -1,0 +1,177 @@
+//! Executes a command on any keys in an interactive transaction, as calls that each concern one slot.
+//!
+//! | commands | method |
+//! |---|---|
+//! | MGET, MSET, MSETNX, DEL and the like | one piece for each slot |
+//! | pops from the first key that has elements, XREAD | `commands/queues.rs` |
+//! | RENAME, COPY, LMOVE, SMOVE | `commands/moves.rs` |
+//! | KEYS, SCAN and the other commands on all keys | `commands/keyspace.rs` |
+//! | all others, such as SINTER and ZUNIONSTORE | `commands/gather.rs` runs them on copies of their keys |
+
+mod gather;
+mod keyspace;
+mod moves;
+mod queues;
+
+pub(super) use queues::reads_of_each_stream;
+
+use super::coordinator::Coordinator;
+use crate::{error::Error, transaction::locking::Failure};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use predis_client::split::{merge, split};
+use predis_engine::{KeyspaceCommand, OwnedCommand, WatchVersion};
+use predis_resp::{CommandId, Flag, Reply, lookup};
+use predis_shard::{Shard, ensure_patterns_in_slot};
+use predis_types::key_slot;
+
+/// Creates a command from its name and its arguments. The name may have a subcommand, as `MEMORY USAGE` does.
+pub(super) fn command(name: &'static str, args: impl IntoIterator<Item = Bytes>) -> OwnedCommand {
+    let args: Vec<Bytes> = name.split(' ').map(Bytes::from).chain(args).collect();
+    OwnedCommand { spec: lookup(&args).expect("the command is in the table"), args }
+}
+
+/// Returns a command's keys, in the order of its arguments.
+pub(super) fn keys_of(command: &OwnedCommand) -> Vec<Bytes> {
+    command.spec.keys_of(&command.args).map(|at| command.args[at].clone()).collect()
+}
+
+fn borrowed(command: &OwnedCommand) -> Vec<&[u8]> {
+    command.args.iter().map(AsRef::as_ref).collect()
+}
+
+/// Returns true for a command on keys that one partition can execute as it is.
+pub(super) fn is_in_one_slot(command: &OwnedCommand) -> bool {
+    let mut slots = command.keys().map(key_slot);
+    Shard::executes(command.spec.id)
+        && slots.next().is_some_and(|first| slots.all(|slot| slot == first))
+        && ensure_patterns_in_slot(command.spec.id, &borrowed(command)).is_ok()
+}
+
+/// Returns true for a command that can be executed as one piece for each slot, once its condition has been checked.
+fn has_pieces(command: &OwnedCommand) -> bool {
+    command.spec.is_splittable(&command.args)
+        || matches!(command.spec.id, CommandId::Msetnx | CommandId::Msetex)
+}
+
+fn pieces_of(command: &OwnedCommand) -> Vec<OwnedCommand> {
+    let args = borrowed(command);
+    let pieces = split(command.spec, &args);
+    let owned = |args: Vec<&[u8]>| args.into_iter().map(Bytes::copy_from_slice).collect();
+    pieces.iter().map(|piece| OwnedCommand { spec: command.spec, args: owned(piece.args()) }).collect()
+}
+
+/// Turns an error reply into a failure, which ends the command with that reply.
+fn ensure_success(reply: Reply) -> Result<Reply, Failure> {
+    if let Reply::Error(line) = reply { Err(Failure::Rejected(line.into_owned())) } else { Ok(reply) }
+}
+
+impl Coordinator<'_> {
+    /// Checks the watched keys of a transaction, and that there is memory for its commands.
+    pub(super) async fn check_transaction(
+        &mut self,
+        commands: &[OwnedCommand],
+        watched: &[(Bytes, WatchVersion)],
+    ) -> Result<(), Failure> {
+        let mut writes = Vec::new();
+        for command in commands.iter().filter(|command| command.spec.flags.contains(Flag::Denyoom)) {
+            if is_in_one_slot(command) {
+                writes.push(command.clone());
+            } else if has_pieces(command) {
+                writes.extend(pieces_of(command));
+            }
+        }
+        self.check(writes, watched).await?;
+        let needs_memory = commands.iter().any(|command| command.spec.flags.contains(Flag::Denyoom));
+        if needs_memory && self.is_memory_full() { Err(Error::OutOfMemory.into()) } else { Ok(()) }
+    }
+
+    /// Locks the keys of commands, unless they are locked already.
+    pub(super) async fn lock_keys(&mut self, commands: &[OwnedCommand]) -> Result<(), Failure> {
+        let slots = commands.iter().flat_map(OwnedCommand::keys).map(key_slot).collect();
+        self.lock_slots(slots).await
+    }
+
+    /// Executes commands that each have their keys in one slot, in one round trip.
+    pub(super) async fn lock_and_call(&mut self, commands: &[OwnedCommand]) -> Result<Vec<Reply>, Failure> {
+        self.lock_keys(commands).await?;
+        self.call(commands.to_vec(), self.options()).await
+    }
+
+    /// Executes SELECT, a command on keys or a command on all keys, and returns its RESP3 reply, which may be an error.
+    pub(super) async fn execute(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
+        if KeyspaceCommand::is_on_all_keys(command.spec.id) {
+            self.lock_everything().await?;
+        } else {
+            self.lock_keys(std::slice::from_ref(command)).await?;
+        }
+        match self.execute_locked(command).boxed().await {
+            Err(Failure::Rejected(line)) => Ok(Reply::error(line)),
+            result => result,
+        }
+    }
+
+    async fn execute_locked(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
+        use CommandId::*;
+        if is_in_one_slot(command) {
+            return self.call_one(command.clone(), self.options()).await;
+        }
+        if let Err(line) = command.spec.timeout_of(&command.args) {
+            return Ok(Reply::error(line));
+        }
+        match command.spec.id {
+            Select => {
+                self.caller.database =
+                    self.server.context.engine.executor.database(&command.args[1]).map_err(Error::Message)?;
+                Ok(Reply::ok())
+            }
+            id if KeyspaceCommand::is_on_all_keys(id) => self.execute_on_all_keys(command).await,
+            // The command names no key, so its arguments are wrong.
+            _ if command.keys().next().is_none() => Ok(self.execute_without_keys(command)),
+            _ if has_pieces(command) => self.execute_in_pieces(command).await,
+            Rename | Renamenx | Copy => self.copy_key(command).await,
+            Lmove | Blmove | Rpoplpush | Brpoplpush => self.move_element(command).await,
+            Smove => self.move_member(command).await,
+            Blpop | Brpop | Bzpopmin | Bzpopmax | Lmpop | Zmpop | Blmpop | Bzmpop => {
+                self.pop_first(command).await
+            }
+            Xread | Xreadgroup => self.read_streams(command).await,
+            _ => self.execute_on_copies(command).await,
+        }
+    }
+
+    /// Returns the reply that a command gets if no key exists.
+    fn execute_without_keys(&self, command: &OwnedCommand) -> Reply {
+        let executor = &self.server.context.engine.executor;
+        executor
+            .execute_in_scratch(self.caller.tenant, std::slice::from_ref(command))
+            .pop()
+            .unwrap_or(Reply::Null)
+    }
+
+    /// Returns the memory that each key takes, or `None` for one that does not exist. That counts neither as a hit nor as a miss.
+    async fn sizes(&mut self, keys: &[Bytes]) -> Result<Vec<Option<u64>>, Failure> {
+        let probes = keys.iter().map(|key| command("MEMORY USAGE", [key.clone()])).collect();
+        let replies = self.call(probes, self.options()).await?;
+        let size = |reply| if let Reply::Integer(bytes) = reply { Some(bytes.unsigned_abs()) } else { None };
+        Ok(replies.into_iter().map(size).collect())
+    }
+
+    async fn execute_in_pieces(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
+        let OwnedCommand { spec, args } = command;
+        if matches!(spec.id, CommandId::Mset | CommandId::Msetnx) && args.len().is_multiple_of(2) {
+            return Ok(self.execute_without_keys(command));
+        }
+        let is_conditional = !spec.is_splittable(args);
+        if is_conditional {
+            let must_exist =
+                spec.options_after_pairs(args).iter().any(|option| option.eq_ignore_ascii_case(b"XX"));
+            if self.sizes(&keys_of(command)).await?.iter().any(|size| size.is_some() != must_exist) {
+                return ensure_success(self.execute_without_keys(command)).map(|_| Reply::Integer(0));
+            }
+        }
+        let replies = self.call(pieces_of(command), self.options()).await?;
+        let reply = merge(spec, &split(spec, &borrowed(command)), replies).ok_or(Failure::Ambiguous)?;
+        Ok(if is_conditional && !reply.is_error() { Reply::Integer(1) } else { reply })
+    }
+}

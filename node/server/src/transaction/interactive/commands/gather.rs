@@ -1,0 +1,141 @@
+//! Executes a command on copies of its keys: fetches them with DUMP, runs the ordinary implementation on a scratch shard, and
+//! stores the result with RESTORE.
+
+use super::{borrowed, command, ensure_success, keys_of};
+use crate::transaction::{
+    interactive::{coordinator::Coordinator, participant::CallOptions},
+    locking::Failure,
+};
+use bytes::Bytes;
+use predis_engine::OwnedCommand;
+use predis_resp::{CommandId, Reply};
+use predis_shard::pattern_keys;
+use predis_types::key_slot;
+use std::collections::BTreeSet;
+
+/// The most memory that the keys of one command may take if it has to copy them between nodes. Their slots are locked meanwhile.
+const MAX_OPERAND_BYTES: u64 = 64 << 20;
+
+/// The most keys that the patterns of a SORT across slots may name.
+const MAX_PATTERN_KEYS: usize = 100_000;
+
+/// Rejects a command whose operands take more than [`MAX_OPERAND_BYTES`].
+pub(super) fn ensure_small(command: &OwnedCommand, size_bytes: u64) -> Result<(), Failure> {
+    if size_bytes <= MAX_OPERAND_BYTES {
+        return Ok(());
+    }
+    Err(Failure::Rejected(format!(
+        "ERR '{}' across slots would have to copy {size_bytes} bytes, and the limit is {MAX_OPERAND_BYTES}. Give the keys a \
+         common {{tag}} prefix, or use a colocated tenant.",
+        command.spec.name
+    )))
+}
+
+/// Returns the RESTORE that gives a key a value. `expire_at` is the reply to PEXPIRETIME.
+pub(super) fn restore(key: Bytes, payload: Bytes, expire_at: &Reply) -> OwnedCommand {
+    let expire_at_ms = if let Reply::Integer(ms) = expire_at { (*ms).max(0) } else { 0 };
+    command("RESTORE", [key, expire_at_ms.to_string().into(), payload, "ABSTTL".into(), "REPLACE".into()])
+}
+
+/// Returns the index among a command's keys of the one that it stores its result in.
+fn destination_index(command: &OwnedCommand, key_count: usize) -> Option<usize> {
+    match command.spec.id {
+        CommandId::Sort | CommandId::Georadius | CommandId::Georadiusbymember => {
+            (key_count > 1).then(|| key_count - 1)
+        }
+        _ => command.spec.may_write().then_some(0),
+    }
+}
+
+impl Coordinator<'_> {
+    /// Executes a command that reads several keys, and may replace one key by its result.
+    pub(super) async fn execute_on_copies(&mut self, original: &OwnedCommand) -> Result<Reply, Failure> {
+        let mut sources = keys_of(original);
+        let index = destination_index(original, sources.len());
+        // PFMERGE also reads its destination, and keeps its expiry time.
+        let is_merge = original.spec.id == CommandId::Pfmerge;
+        let destination =
+            index.map(|index| if is_merge { sources[index].clone() } else { sources.remove(index) });
+        let mut size_bytes = 0;
+        let mut steps = self.fetch(original, sources.into_iter().collect(), &mut size_bytes).await?;
+        if matches!(original.spec.id, CommandId::Sort | CommandId::SortRo) {
+            let keys = self.keys_of_patterns(original, &steps)?;
+            let slots = keys.iter().map(|key| key_slot(key)).collect();
+            self.lock_slots(slots).await?;
+            steps.extend(self.fetch(original, keys, &mut size_bytes).await?);
+        }
+
+        steps.push(original.clone());
+        steps.extend(destination.iter().map(|key| command("DUMP", [key.clone()])));
+        let mut replies = self.run_in_scratch(&steps)?;
+        let Some(destination) = destination else { return replies.pop().ok_or(Failure::Ambiguous) };
+        let (result, reply) = replies.pop().zip(replies.pop()).ok_or(Failure::Ambiguous)?;
+        let store = match result {
+            Reply::Bulk(payload) if is_merge => {
+                let expire_at =
+                    self.call_one(command("PEXPIRETIME", [destination.clone()]), self.options()).await?;
+                restore(destination, payload, &expire_at)
+            }
+            Reply::Bulk(payload) => restore(destination, payload, &Reply::Null),
+            _ => command("DEL", [destination]),
+        };
+        let options = CallOptions { on_behalf_of: Some(original.spec.id), ..self.options() };
+        ensure_success(self.call_one(store, options).await?).map(|_| reply)
+    }
+
+    /// Reads the keys that exist, and returns the commands that create their copies. Their memory is added to `size_bytes`.
+    async fn fetch(
+        &mut self,
+        original: &OwnedCommand,
+        keys: BTreeSet<Bytes>,
+        size_bytes: &mut u64,
+    ) -> Result<Vec<OwnedCommand>, Failure> {
+        let keys: Vec<Bytes> = keys.into_iter().collect();
+        let sizes = self.sizes(&keys).await?;
+        *size_bytes += sizes.iter().flatten().sum::<u64>();
+        ensure_small(original, *size_bytes)?;
+        let existing: Vec<Bytes> =
+            keys.into_iter().zip(sizes).filter_map(|(key, size)| size.map(|_| key)).collect();
+        let dumps = existing.iter().map(|key| command("DUMP", [key.clone()])).collect();
+        let payloads = self.call(dumps, self.options()).await?;
+        let mut copies = Vec::with_capacity(existing.len());
+        for (key, payload) in existing.into_iter().zip(payloads) {
+            if let Reply::Bulk(payload) = ensure_success(payload)? {
+                copies.push(restore(key, payload, &Reply::Null));
+            }
+        }
+        Ok(copies)
+    }
+
+    /// Returns the keys that the patterns of a SORT name. `copies` creates the key that is sorted.
+    fn keys_of_patterns(
+        &self,
+        sort: &OwnedCommand,
+        copies: &[OwnedCommand],
+    ) -> Result<BTreeSet<Bytes>, Failure> {
+        let args = borrowed(sort);
+        let keys_per_element = pattern_keys(sort.spec.id, &args, &[Bytes::new()]).len();
+        if keys_per_element == 0 {
+            return Ok(BTreeSet::new());
+        }
+        let list = command("SORT_RO", [sort.args[1].clone(), "BY".into(), "nosort".into()]);
+        let replies = self.run_in_scratch(&[copies, &[list]].concat())?;
+        let Some(Reply::Array(elements)) = replies.into_iter().next_back() else {
+            return Ok(BTreeSet::new());
+        };
+        if elements.len().saturating_mul(keys_per_element) > MAX_PATTERN_KEYS {
+            return Err(Failure::Rejected(format!(
+                "ERR the patterns of a SORT across slots may name {MAX_PATTERN_KEYS} keys at most"
+            )));
+        }
+        let bulk = |element| if let Reply::Bulk(bytes) = element { Some(bytes) } else { None };
+        let elements: Vec<Bytes> = elements.into_iter().filter_map(bulk).collect();
+        Ok(pattern_keys(sort.spec.id, &args, &elements).into_iter().collect())
+    }
+
+    /// Executes commands on a scratch shard, and fails with the first error.
+    fn run_in_scratch(&self, commands: &[OwnedCommand]) -> Result<Vec<Reply>, Failure> {
+        let replies = self.server.context.engine.executor.execute_in_scratch(self.caller.tenant, commands);
+        replies.into_iter().map(ensure_success).collect()
+    }
+}

@@ -1,0 +1,96 @@
+//! Runs a script in an interactive transaction. The VM runs on this node, and each call is one round trip to its keys' node.
+
+use super::coordinator::Coordinator;
+use crate::{error::Error, scripts::ClientHost, transaction::locking::Failure};
+use predis_engine::{CoordinatedScript, OwnedCommand, ScriptStep, TransactionHost};
+use predis_resp::{CommandId, Reply};
+use predis_types::planted::{self, Bug};
+
+/// A script lets other tasks run after this many calls.
+const CALLS_PER_YIELD: u32 = 64;
+
+/// Returns the name under which a script is counted: its SHA1, or the name of a function.
+pub(super) fn name(command: &OwnedCommand) -> String {
+    let argument = &command.args[1];
+    match command.spec.id {
+        CommandId::Eval | CommandId::EvalRo => predis_script::sha1(argument),
+        _ => String::from_utf8_lossy(argument).to_lowercase(),
+    }
+}
+
+impl Coordinator<'_> {
+    /// Executes a command of the EVAL or FCALL family.
+    pub(super) async fn run_script(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
+        let program = match self.server.find_program(self.caller.tenant, command).await {
+            Ok(program) => program,
+            Err(line) => return Ok(Reply::error(line)),
+        };
+        self.lock_keys(std::slice::from_ref(command)).await?;
+        let needs_memory = program.flags.is_some_and(|flags| flags.writes() && !flags.allows_oom());
+        if needs_memory && !self.has_written && self.is_memory_full() {
+            return Ok(Error::OutOfMemory.into());
+        }
+        let context = &self.server.context;
+        match context.engine.executor.start_coordinated_script(
+            self.caller,
+            command,
+            program,
+            context.random(),
+        ) {
+            Ok(script) => self.drive_script(script).await,
+            Err(reply) => Ok(reply),
+        }
+    }
+
+    /// Runs a script that has started to its end, and returns its reply.
+    pub(super) async fn drive_script(&mut self, mut script: CoordinatedScript) -> Result<Reply, Failure> {
+        let server = self.server;
+        let executor = &server.context.engine.executor;
+        // A script's SELECT does not outlast it.
+        let database = self.caller.database;
+        self.has_run_script = true;
+        self.first_write_needs_memory = script.first_write_needs_memory();
+        let result = self.serve(&mut script).await;
+        self.first_write_needs_memory = true;
+        self.caller.database = database;
+        match &result {
+            Ok(reply) => script.finish(executor, reply, &ClientHost { server, session: self.session }),
+            Err(_) => script.abort(executor),
+        }
+        result
+    }
+
+    async fn serve(&mut self, script: &mut CoordinatedScript) -> Result<Reply, Failure> {
+        let host = ClientHost { server: self.server, session: self.session };
+        let executor = &host.server.context.engine.executor;
+        let mut calls_since_yield = 0;
+        loop {
+            let step = script.advance(executor, &host);
+            self.may_restart &= !script.has_published();
+            self.caller.database = script.database();
+            match step {
+                ScriptStep::Done(reply) => return Ok(reply),
+                ScriptStep::Call(command) => {
+                    let reply = self.execute(&command).await?;
+                    script.reply(executor, command.spec, reply, &host);
+                    if planted::active(Bug::ScriptReleasesLocks) {
+                        self.unlock().await;
+                    }
+                }
+                ScriptStep::NodeCall(command) => {
+                    let spec = command.spec;
+                    let reply = host.execute_on_node(command).await;
+                    script.reply(executor, spec, reply, &host);
+                }
+                ScriptStep::Paused => calls_since_yield = CALLS_PER_YIELD,
+            }
+            // Calls on this node never wait, so a loop of them would keep the thread.
+            calls_since_yield += 1;
+            if calls_since_yield > CALLS_PER_YIELD {
+                calls_since_yield = 0;
+                self.confirm_old_locks().await?;
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+}

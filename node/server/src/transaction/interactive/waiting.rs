@@ -1,0 +1,186 @@
+//! The wait of a blocking command whose keys are in several slots. It holds no locks, and takes no data.
+//!
+//! ```text
+//! try the command under locks -> nothing there -> watch the keys on their primaries -> one has data -> try again
+//!
+//! PARTITION AWAIT timeoutms {numargs part}      replies OK as soon as one of the parts' commands would find data
+//! ```
+//! So no element is popped for a client that another node has served. The next request on its connection ends an AWAIT early,
+//! which lets the coordinator keep the connection.
+
+use super::commands::{command, keys_of, reads_of_each_stream};
+use crate::{
+    Server,
+    connection::Connection,
+    error::Error,
+    proxy::Upstream,
+    routing::Location,
+    transaction::{
+        Unit,
+        locking::{Failure, request},
+        partition::{encode_parts, parse_count, parse_parts},
+    },
+};
+use bytes::Bytes;
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use predis_client::ExclusiveConnection;
+use predis_engine::{Caller, OwnedCommand};
+use predis_resp::{CommandId, Group, Reply};
+use predis_types::{NodeId, PartitionId, key_slot};
+use std::{collections::BTreeMap, io, time::Duration};
+
+/// How often a command is tried although no key has new data. That finds a consumer group that was changed, and an element whose
+/// notification went to a client that has left.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The pause after a node could not be watched, so that the command does not spin.
+const FAILURE_PAUSE: Duration = Duration::from_millis(50);
+
+/// Returns the commands, each on one key, whose finding data means that `original` may find some too. For XREAD, it first
+/// replaces the ids that mean "from now on" in `original`. Call it before the command is tried, so that no entry is missed.
+pub(crate) async fn probes_of(
+    upstream: &Upstream,
+    original: &mut OwnedCommand,
+) -> Result<Vec<OwnedCommand>, Error> {
+    let mut keys = keys_of(original);
+    let name = match (original.spec.id, original.spec.group) {
+        (CommandId::Xread, _) => {
+            upstream.pin_stream_ids(&mut original.args).await?;
+            return Ok(reads_of_each_stream(original).into_iter().map(limit_to_one_entry).collect());
+        }
+        (CommandId::Xreadgroup, _) => {
+            let ids = vec![Bytes::from("$"); keys.len()];
+            let mut read = command("XREAD", [vec!["STREAMS".into()], keys, ids].concat());
+            upstream.pin_stream_ids(&mut read.args).await?;
+            return Ok(reads_of_each_stream(&read).into_iter().map(limit_to_one_entry).collect());
+        }
+        (CommandId::Blmove | CommandId::Brpoplpush, _) => {
+            keys.truncate(1);
+            "BLPOP"
+        }
+        (_, Group::List) => "BLPOP",
+        _ => "BZPOPMIN",
+    };
+    Ok(keys.into_iter().map(|key| command(name, [key, "0".into()])).collect())
+}
+
+fn limit_to_one_entry(read: OwnedCommand) -> OwnedCommand {
+    let key_and_id = read.args[read.args.len() - 2..].iter().cloned();
+    command("XREAD", ["COUNT", "1", "STREAMS"].map(Bytes::from).into_iter().chain(key_and_id))
+}
+
+/// Waits until the command of these probes should be tried again. It may be cancelled at any time.
+pub(crate) async fn wait(server: &Server, upstream: &Upstream, caller: Caller, probes: &[OwnedCommand]) {
+    let watch = async {
+        if watch_all_nodes(server, upstream, caller, probes).boxed().await.is_err() {
+            tokio::time::sleep(FAILURE_PAUSE).await;
+        }
+    };
+    let _ = tokio::time::timeout(RETRY_INTERVAL, watch).await;
+}
+
+async fn watch_all_nodes(
+    server: &Server,
+    upstream: &Upstream,
+    caller: Caller,
+    probes: &[OwnedCommand],
+) -> Result<(), Failure> {
+    let mut watches = FuturesUnordered::new();
+    for (node, units) in group_by_node(server, probes)? {
+        watches.push(async move {
+            if node == server.context.node() {
+                return watch_locally(server, caller, units).await.map_err(Failure::from);
+            }
+            let mut args = request("AWAIT");
+            args.push(RETRY_INTERVAL.as_millis().to_string().into());
+            encode_parts(&mut args, units.iter())?;
+            RemoteWatch(Some(upstream.exclusive(node).await?)).wait(&args).await
+        });
+    }
+    watches.next().await.unwrap_or(Ok(()))
+}
+
+fn group_by_node(server: &Server, probes: &[OwnedCommand]) -> Result<BTreeMap<NodeId, Vec<Unit>>, Error> {
+    let topology = server.context.topology.load();
+    let mut units: BTreeMap<PartitionId, Unit> = BTreeMap::new();
+    for probe in probes {
+        let slot = key_slot(probe.keys().next().unwrap_or_default());
+        let partition = topology.partitions.partition_of(slot);
+        units
+            .entry(partition)
+            .or_insert_with(|| Unit::empty(Location { slot, partition }))
+            .commands
+            .push(probe.clone());
+    }
+    let mut by_node: BTreeMap<NodeId, Vec<Unit>> = BTreeMap::new();
+    for (partition, unit) in units {
+        by_node.entry(topology.primary(partition).ok_or(Error::NotServed)?).or_default().push(unit);
+    }
+    Ok(by_node)
+}
+
+async fn watch_locally(server: &Server, caller: Caller, units: Vec<Unit>) -> Result<(), Error> {
+    let caller = Caller { tracked_reader: None, ..caller };
+    let mut watches = FuturesUnordered::new();
+    for Unit { location, commands, .. } in units {
+        for probe in commands {
+            watches.push(server.context.engine.executor.wait_for_data(caller, location.partition, probe));
+        }
+    }
+    watches.next().await.unwrap_or(Ok(())).map_err(|_| Error::TryAgain)
+}
+
+/// An AWAIT on another node. Dropping it ends the AWAIT in the background.
+struct RemoteWatch(Option<ExclusiveConnection>);
+
+impl RemoteWatch {
+    async fn wait(mut self, args: &[Bytes]) -> Result<(), Failure> {
+        let Some(connection) = &self.0 else { return Ok(()) };
+        let result = connection.call(args).await;
+        let connection = self.0.take();
+        let reply = result?;
+        connection.into_iter().for_each(ExclusiveConnection::recycle);
+        if let Reply::Error(line) = reply { Err(Failure::of_error(line.into_owned())) } else { Ok(()) }
+    }
+}
+
+impl Drop for RemoteWatch {
+    fn drop(&mut self) {
+        if let (Some(connection), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) {
+            runtime.spawn(async move {
+                if connection.call(&request("UNLOCK")).await == Ok(Reply::ok()) {
+                    connection.recycle();
+                }
+            });
+        }
+    }
+}
+
+/// Executes PARTITION AWAIT, and buffers its reply.
+pub(crate) async fn execute_await(connection: &mut Connection, request: &OwnedCommand) -> io::Result<()> {
+    let parsed = parse_count(&request.args[2]).and_then(|timeout_ms| {
+        let units = parse_parts(connection, &request.args[3..])?;
+        let is_probe = |probe: &OwnedCommand| {
+            matches!(probe.spec.id, CommandId::Blpop | CommandId::Bzpopmin | CommandId::Xread)
+        };
+        let is_valid = units.iter().flat_map(|unit| &unit.commands).all(is_probe);
+        is_valid
+            .then_some((Duration::from_millis(timeout_ms as u64).min(RETRY_INTERVAL), units))
+            .ok_or(Error::Syntax)
+    });
+    let result = match parsed {
+        Ok((timeout, units)) => {
+            let server = connection.server.clone();
+            let watch =
+                tokio::time::timeout(timeout, watch_locally(&server, connection.session.caller(), units));
+            match connection.wait_until_next_request(watch).await? {
+                Some(Ok(result)) => result.map(|()| Reply::ok()),
+                Some(Err(_)) | None => Ok(Reply::Null),
+            }
+        }
+        Err(error) => Err(error),
+    };
+    // Time spent waiting does not count as the command's latency.
+    connection.restart_timer();
+    connection.complete(request.spec, result).await
+}
