@@ -71,9 +71,10 @@ def connect(args: argparse.Namespace) -> Any:
     if args.tls_ca:
         options |= {"ssl": True, "ssl_ca_data": args.tls_ca.read_text()}
     cache = (redis.RedisCluster if args.cluster else redis.Redis)(*args.addr, **options)
-    # One of these keys is on another node, if the address belongs to a cluster that redirects clients.
+    # One of these keys is on another node, if the address belongs to a cluster that redirects clients. They are never written,
+    # because the time until that write would count as the cost of a miss.
     for number in range(16):
-        cache.exists(f"product:{number}")
+        cache.exists(f"unknown:{number}")
     return cache
 
 

@@ -209,6 +209,8 @@ metrics! {
     DrillMisses = "drill_misses", Cluster, ConsoleOnly;
     /// Their hits per second that LRU would have missed, which `hits_beyond_lru` leaves out.
     DrillHitsBeyondLru = "drill_hits_beyond_lru", Cluster, ConsoleOnly;
+    /// The part of `keys` that belongs to rollback drills.
+    DrillKeys = "drill_keys", Cluster, ConsoleOnly;
 
     // Origin time
     /// Lookups per second, in the polls in which origin time was measured.

@@ -73,9 +73,13 @@ def test_the_five_demonstrations(lab, browser, customer, subtests):
         show_savings(customer, browser, run)
     with subtests.test("retraining"):
         show_retraining(customer, browser, webhook, run)
+    # The application goes on. It also refills the cache after the node's failure, which that incident waits for.
+    command = customer.onboarding("Watch it learn")[0].splitlines()[0] + " --sale-after 0 --duration 900"
+    lab.spawn("shop", "bash", "-c", command, cwd=customer.home, env=customer.environment)
     with subtests.test("rollback"):
         show_rollback(customer, browser, webhook)
     show_monitoring(customer, browser, webhook)
+    print((lab.directory / "shop.log").read_text())
     check_dashboard_queries(customer, run.began_at)
 
 
@@ -242,12 +246,7 @@ def show_monitoring(customer, page, webhook):
     screenshot(page, "incident", 810)
 
     assert_verified(customer.deploy())
-    # The two remaining nodes have evicted keys, and the incident lasts until the shop has filled the cache again.
-    with ThreadPoolExecutor() as pool:
-        shop = pool.submit(customer.shell, customer.onboarding("Watch it learn")[0].splitlines()[0] + " --duration 100")
-        wait([shop], timeout=40)
-        webhook.wait_for(cause="node-down", incident_id=incident_id, state="resolved")
-    shop.result()
+    webhook.wait_for(cause="node-down", incident_id=incident_id, state="resolved")
     customer.ctl("cluster wait --timeout 5m")
 
 

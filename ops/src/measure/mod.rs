@@ -61,6 +61,9 @@ fn measure_levels(now: &Snapshot, signals: &mut Signals) {
     signals.set(Metric::MemoryOverheadBytes.id(), overhead_bytes(now));
     signals.set(Metric::MemoryLimitBytes.id(), now.memory_limit_bytes());
     signals.set(Metric::Keys.id(), now.sum("predis_keys"));
+    let drills = now.status.tenants.iter().filter(|tenant| now.is_drill_tenant(&tenant.name));
+    let drill_keys = drills.filter_map(|tenant| now.labelled_sum("predis_keys", "tenant", &tenant.name));
+    signals.set(Metric::DrillKeys.id(), drill_keys.reduce(|sum, keys| sum + keys));
     signals.set(Metric::Connections.id(), now.sum("predis_connected_clients"));
     signals.set(Metric::ReplicationLag.id(), on_each_node("predis_replication_lag_entries").reduce(f64::max));
     let gpu_count = on_each_node("predis_gpu_utilization_ratio").count() as f64;

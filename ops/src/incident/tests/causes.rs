@@ -238,3 +238,15 @@ fn nothing_is_resolved_while_the_cluster_is_unreachable() {
     assert_eq!(open, [Cause::ClientErrors]);
     assert_eq!(cluster.diagnoses(), [Cause::ClientErrors.of_cluster(), Cause::Unreachable.of_cluster()]);
 }
+
+#[test]
+fn the_keys_that_a_drill_deletes_are_no_loss() {
+    let mut cluster = Cluster::trained();
+    cluster.set("keys", 100_000.0);
+    cluster.set("drill_keys", 50_000.0);
+    cluster.poll(300);
+    cluster.set("keys", 50_000.0);
+    cluster.set("drill_keys", 0.0);
+    cluster.poll(20);
+    assert_eq!(cluster.diagnoses(), []);
+}
