@@ -40,7 +40,7 @@ PROGRAMS = {
     "ioredis": (node, [IOREDIS], "ioredis_app.js"),
     "ioredis-sentinel": (node, [IOREDIS], "ioredis_sentinel_app.js"),
     "keyv": (node, ["keyv@5.6.0", "@keyv/redis@5.1.6"], "keyv_app.js"),
-    "litellm": (python, ["litellm[proxy]==1.115.1"], "litellm_app.py"),
+    "litellm": (python, ["litellm[proxy]==1.106.12"], "litellm_app.py"),
     "node-redis": (node, ["redis@6.4.0"], "node_redis_app.js"),
     "redis-lock": (python, ["python-redis-lock==4.0.1", REDIS_PY], "redis_lock_app.py"),
     "redis-py": (python, [], "redis_py_app.py"),

@@ -135,6 +135,30 @@ def test_an_operand_above_the_limit_is_rejected_and_stays(connection, keys):
     assert connection.pipeline([("STRLEN", a), ("EXISTS", b)]) == [(65 << 20) + 1, 0]
 
 
+def test_the_keys_of_sort_patterns_are_limited(connection, keys):
+    connection.must("RPUSH", keys[0], *range(1000))
+    assert "the limit is" in connection.call("SORT_RO", keys[0], "GET", "x" * (1 << 20) + "*")
+    assert "100000 keys at most" in connection.call("SORT_RO", keys[0], *["GET", "name:*"] * 101)
+
+
+def test_a_tracking_client_gets_an_invalidation_for_an_undeclared_key(nodes, keys):
+    a, b, c = keys
+    with nodes[0].connect(protocol=3, single_connection_client=True) as client:
+        invalidated = []
+        client.client_tracking_on()
+        client.connection._parser.set_invalidation_push_handler(lambda message: invalidated.extend(message[1]))
+        client.eval("return redis.call('GET', ARGV[1])", 2, a, b, c)
+        wait_until(lambda: client.ping() and c in invalidated, "the key is invalidated")
+
+
+def test_a_blocked_pop_ignores_a_key_that_gets_another_type(nodes, connection, keys):
+    connection.send(encode("BLPOP", *keys, 0))
+    wait_until_blocked(nodes[0])
+    nodes[0].client.set(keys[0], "text")
+    nodes[0].client.rpush(keys[1], "job")
+    assert connection.reply() == [keys[1].encode(), b"job"]
+
+
 def test_a_move_does_not_copy_its_list(connection, keys):
     a, b, _ = keys
     connection.pipeline([("RPUSH", a, b"x" * (1 << 20))] * 70 + [("RPUSH", a, "last")])
@@ -185,11 +209,13 @@ def test_a_script_that_has_written_fails_if_a_slot_stays_locked(nodes, connectio
     a, _, c = keys
     failures = total(nodes, "predis_crossslot_lock_failures_total")
     with hold_slot(nodes[2], c) as holder, ThreadPoolExecutor() as pool:
-        reply = pool.submit(connection.call, "EVAL", "redis.call('INCR', KEYS[1]) redis.pcall('INCR', ARGV[1])", 1, a, c)
+        script = ("EVAL", "redis.call('INCR', KEYS[1]) redis.pcall('INCR', ARGV[1])", 1, a, c)
+        reply = pool.submit(transact, connection, script, ("INCR", a))
         while not wait([reply], timeout=0.1).done:
             holder.must("PARTITION", "CALL")
-    assert reply.result().startswith("ERR The script has written, and then could not lock")
-    assert connection.call("MGET", a, c) == [b"1", None]
+    error, count = reply.result()
+    assert "has written, and then could not lock" in error and count == 2
+    assert connection.call("MGET", a, c) == [b"2", None]
     assert total(nodes, "predis_crossslot_lock_failures_total") == failures + 1
 
 
@@ -287,6 +313,17 @@ def test_each_element_goes_to_one_client_during_a_drain(cluster):
     assert sorted(number for consumer in consumers for number in consumer.result()) == list(range(count))
 
 
+def test_scripts_that_have_written_get_their_locks_during_a_drain(cluster):
+    counters = [f"counter:{number}" for number in range(300)]
+    with Client(cluster[0].port, timeout_s=90) as connection, ThreadPoolExecutor() as pool:
+        drain = pool.submit(cluster[0].ctl, "cluster", "drain", cluster[2].name)
+        rounds = 0
+        while not drain.done():
+            rounds += 1
+            assert [connection.call("EVAL", WRITE_THEN_LEAVE, 1, "calls", key) for key in counters] == [rounds] * len(counters)
+        drain.result()
+
+
 def test_a_blocked_client_outlasts_a_failover(cluster):
     keys = one_key_per_node(cluster)
     with Client(cluster[0].port, timeout_s=90) as connection:
@@ -304,6 +341,8 @@ def test_a_move_waits_for_the_destinations_replica(cluster):
     with Client(cluster[0].port, timeout_s=90) as connection, ThreadPoolExecutor() as pool, cluster[2].paused():
         move = pool.submit(connection.call, "RPOPLPUSH", source, destination)
         assert not wait([move], timeout=0.3).done
+        # This read would break the lock if that expired during the wait.
+        assert cluster[1].client.llen(destination) == 1
         assert move.result() == b"job"
         assert connection.pipeline([("LLEN", source), ("LLEN", destination)]) == [0, 1]
 

@@ -205,8 +205,9 @@ impl Blocked {
     async fn wait_across_slots(&mut self, connection: &mut Connection) -> io::Result<Result<Reply, Error>> {
         let server = connection.server.clone();
         let session = connection.session.clone();
+        let mut has_waited = false;
         loop {
-            let (upstream, probes) = match self.try_across_slots(&server, &session).await {
+            let (upstream, probes) = match self.try_across_slots(&server, &session, has_waited).await {
                 Ok(ControlFlow::Continue(watch)) => watch,
                 Ok(ControlFlow::Break(reply)) => return Ok(Ok(reply)),
                 Err(error) => return Ok(Err(error)),
@@ -224,6 +225,7 @@ impl Blocked {
             if let Some(reply) = connection.wait_while_connected(self.delivers_pushes, wait).await?? {
                 return Ok(Ok(reply));
             }
+            has_waited = true;
         }
     }
 
@@ -232,11 +234,12 @@ impl Blocked {
         &mut self,
         server: &Arc<Server>,
         session: &Arc<Session>,
+        has_waited: bool,
     ) -> Result<ControlFlow<Reply, (Arc<proxy::Upstream>, Vec<OwnedCommand>)>, Error> {
         self.authorize_again(session)?;
         let upstream = server.proxy.upstream(session)?;
         let probes = waiting::probes_of(&upstream, &mut self.command).await?;
-        Ok(match interactive::try_blocking(server, session, &self.command).await? {
+        Ok(match interactive::try_blocking(server, session, &self.command, has_waited).await? {
             Reply::Null => ControlFlow::Continue((upstream, probes)),
             reply => ControlFlow::Break(reply),
         })

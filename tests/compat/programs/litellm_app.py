@@ -2,6 +2,7 @@
 
 import json
 import os
+import secrets
 import socket
 import subprocess
 import sys
@@ -33,7 +34,8 @@ def start_gateway(config: Path) -> int:
         port: int = probe.getsockname()[1]
     command = [Path(sys.executable).with_name("litellm"), "--config", config, "--host", "127.0.0.1", "--port", str(port)]
     # It would otherwise download its table of prices.
-    subprocess.Popen(command, env=os.environ | {"LITELLM_LOCAL_MODEL_COST_MAP": "True"})
+    variables = {"LITELLM_LOCAL_MODEL_COST_MAP": "True", "LITELLM_MASTER_KEY": f"sk-{secrets.token_hex(32)}"}
+    subprocess.Popen(command, env=os.environ | variables)
     return port
 
 

@@ -31,7 +31,7 @@ use crate::{
 };
 use arc_swap::Guard;
 use bytes::BytesMut;
-use predis_replica::{Decision, Hold, Phase, ReadDecision, Switchover, decide};
+use predis_replica::{Decision, Hold, ReadDecision, Switchover, decide};
 use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_shard::{PendingRecord, Request};
 use predis_types::{Epoch, PartitionId};
@@ -418,10 +418,7 @@ impl<'e> Batch<'e> {
             if epoch != locked.owner.epoch {
                 return Ok(Decision::ClusterDown);
             }
-            // A switchover waits for the locks, so it must not hold their owner back.
-            if locked.switchover.as_ref().is_some_and(|switchover| switchover.phase() == Phase::Stopped) {
-                state.hold = if locked.is_occupied() { Hold::Wait } else { Hold::Open };
-            }
+            locked.admit_lock_owner(&mut state.hold);
         } else if state.hold == Hold::Open
             && locked.slot_locks.blocks(self.caller.tenant, scope, partitions.clock.mono_us())
         {

@@ -66,6 +66,11 @@ impl HeldSlots {
         self.tenant
     }
 
+    /// Keeps the locks from expiring until they are renewed. Returns false if they have expired and been broken.
+    pub fn pin(&self) -> bool {
+        self.lease.pin()
+    }
+
     /// Makes the locks last for their lifetime from now. Returns false if they have expired and been broken.
     pub fn renew(&self) -> bool {
         self.lease.renew_until(self.table.clock.mono_us() + self.lifetime.as_micros() as u64)
@@ -91,11 +96,12 @@ impl HeldSlots {
 }
 
 impl Drop for HeldSlots {
-    /// Makes the clients whose wake-ups may have been deferred retry by themselves.
+    /// Makes the clients whose wake-ups may have been deferred retry by themselves. Broken locks may have been replaced, so
+    /// that is all of the tenant's clients in these partitions.
     fn drop(&mut self) {
         for partition in self.partitions.keys().filter_map(|id| self.table.get(*id)) {
             let mut locked = partition.lock();
-            for key in self.awaited_keys(&locked) {
+            for key in locked.waiters.keys(self.tenant) {
                 locked.waiters.clear_key(self.tenant, &key);
             }
         }

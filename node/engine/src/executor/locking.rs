@@ -14,7 +14,7 @@ use crate::{
     replication::Replication,
 };
 use futures_util::future::join_all;
-use predis_replica::Decision;
+use predis_replica::{Decision, decide};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -149,7 +149,11 @@ impl Executor {
             let now_us = self.partitions.clock.mono_us();
             {
                 let mut locked = partition.lock();
-                match self.partitions.decide(&locked) {
+                let mut state = self.partitions.local_state(&locked);
+                if locked.slot_locks.has_lease(lease) {
+                    locked.admit_lock_owner(&mut state.hold);
+                }
+                match decide(&state, &locked.owner) {
                     Decision::Serve { epoch }
                         if !locked.slot_locks.blocks_owner(Some(lease), tenant, scope, now_us) =>
                     {

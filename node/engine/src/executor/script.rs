@@ -160,7 +160,8 @@ fn long_script(tenant: TenantId, command: CommandId, args: Vec<Bytes>, since_us:
 
 /// Returns the error with which a script has to end, if it has been killed or has run for too long.
 fn termination(script: &LongScript, now_us: u64) -> Option<&'static str> {
-    if script.is_killed.load(Relaxed) {
+    // No lock orders a kill and the first write of a coordinated script, and the write wins.
+    if script.is_killed.load(Relaxed) && !script.has_written.load(Relaxed) {
         Some("ERR Script killed by user with SCRIPT KILL...")
     } else if now_us > script.since_us + SCRIPT_LIMIT_US {
         Some("ERR a script may run for 30 seconds at most; what it has written stays")

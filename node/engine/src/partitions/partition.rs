@@ -11,7 +11,7 @@ use super::slot_locks::SlotLocks;
 use super::waiters::Waiters;
 use crate::threads::block_in_place;
 use parking_lot::{Mutex, MutexGuard};
-use predis_replica::{Hold, Local, Ownership, ReplicaSummary, Role, Switchover};
+use predis_replica::{Hold, Local, Ownership, Phase, ReplicaSummary, Role, Switchover};
 use predis_types::{Epoch, PartitionId, Replica, TenantId, mix64};
 use std::sync::{Arc, atomic::AtomicBool};
 use std::time::Duration;
@@ -142,6 +142,14 @@ impl LockedPartition {
     #[inline]
     pub(crate) fn is_occupied(&self) -> bool {
         self.script.is_some() || self.checkout.is_some()
+    }
+
+    /// Adjusts the hold for a transaction that has locked slots here. A switchover waits for the locks, so it must not hold their
+    /// owner back.
+    pub(crate) fn admit_lock_owner(&self, hold: &mut Hold) {
+        if self.switchover.as_ref().is_some_and(|switchover| switchover.phase() == Phase::Stopped) {
+            *hold = if self.is_occupied() { Hold::Wait } else { Hold::Open };
+        }
     }
 
     /// Returns true if the partition is occupied by an operation for which a shared connection must not wait.

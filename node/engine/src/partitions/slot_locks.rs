@@ -134,6 +134,11 @@ impl SlotLocks {
         is_blocked && !planted::active(Bug::SlotLocksIgnored)
     }
 
+    /// Returns true if any lock has this lease.
+    pub(crate) fn has_lease(&self, lease: &Arc<LockLease>) -> bool {
+        self.leases.values().any(|held| Arc::ptr_eq(held, lease))
+    }
+
     /// Returns true if any tenant holds a lock. Expired locks are broken.
     pub(crate) fn is_any_held(&self, now_us: u64) -> bool {
         self.leases.values().any(|lease| !lease.break_if_expired(now_us))

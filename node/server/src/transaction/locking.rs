@@ -15,7 +15,7 @@ use predis_engine::Rejection;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long locks last without a word from their coordinator, in addition to two round trips.
+/// How long locks last without a renewal from their coordinator, in addition to two round trips.
 const LOCK_LIFETIME: Duration = Duration::from_secs(1);
 
 /// The longest that one request may wait for locks. It bounds how long a silent coordinator's request holds the first ones.

@@ -264,7 +264,12 @@ impl CoordinatedScript {
                     || keyless::executes(spec.id)
                     || !spec.flags.contains(Flag::Noscript);
                 match self.calls.check(spec, args, host).and(ensure(is_allowed, NOT_ALLOWED)) {
-                    Ok(()) => return Some(OwnedCommand { spec, args: to_owned(args) }),
+                    Ok(()) => {
+                        // The script may have used a name from `rename-command`, which other nodes do not resolve.
+                        let mut args = to_owned(args);
+                        args[0] = spec.name.split('|').next().unwrap_or_default().into();
+                        return Some(OwnedCommand { spec, args });
+                    }
                     Err(rejection) => {
                         host.observe(TransactionEvent::CallRejected(spec.id));
                         rejection

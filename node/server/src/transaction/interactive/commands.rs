@@ -140,6 +140,14 @@ impl Coordinator<'_> {
         }
     }
 
+    /// Reads or pops from a key that a blocking command waits for. The reply is nil if its type is [ignored](Self::ignores_wrong_types).
+    async fn call_on_queue(&mut self, command: OwnedCommand) -> Result<Reply, Failure> {
+        Ok(match self.call_one(command, self.options()).await? {
+            Reply::Error(line) if self.ignores_wrong_types && line.starts_with("WRONGTYPE") => Reply::Null,
+            reply => reply,
+        })
+    }
+
     /// Returns the reply that a command gets if no key exists.
     fn execute_without_keys(&self, command: &OwnedCommand) -> Reply {
         let executor = &self.server.context.engine.executor;

@@ -35,6 +35,9 @@ use tokio::time::Instant;
 /// which wait for each other only one fails.
 const LATE_LOCK_WAIT: Duration = Duration::from_secs(1);
 
+/// The pause after such a slot's node has rejected the request, or is no longer its primary.
+const LATE_LOCK_PAUSE: Duration = Duration::from_millis(10);
+
 /// After this many restarts a transaction locks all keys, because those that it needs keep changing.
 const MAX_RESTARTS: u64 = 10;
 
@@ -67,7 +70,11 @@ pub(super) struct Coordinator<'a> {
     pub(super) first_write_needs_memory: bool,
     /// Whether a script was found and has started. Only then is it counted under its name, which a client chooses freely.
     pub(super) has_run_script: bool,
+    /// Whether a blocked pop is tried again. As in Redis, it then ignores a key that has got another type.
+    pub(super) ignores_wrong_types: bool,
     pub(super) usage: CrossSlotUsage,
+    /// The client's id if it caches what it reads, and the keys that it has read.
+    pub(super) tracked_reads: Option<(u64, Vec<Bytes>)>,
     /// The slots that any attempt has needed.
     wanted: SlotSet,
     held: SlotSet,
@@ -93,6 +100,8 @@ impl<'a> Coordinator<'a> {
             may_restart: true,
             first_write_needs_memory: true,
             has_run_script: false,
+            ignores_wrong_types: false,
+            tracked_reads: caller.tracked_reader.map(|reader| (reader, Vec::new())),
             usage: CrossSlotUsage { calls: 1, ..CrossSlotUsage::default() },
             wanted: SlotSet::default(),
             held: SlotSet::default(),
@@ -164,15 +173,12 @@ impl<'a> Coordinator<'a> {
     async fn lock_late(&mut self, slots: SlotSet) -> Result<(), Failure> {
         let began = Instant::now();
         self.wanted.add(&slots);
-        let jitter = LATE_LOCK_WAIT * (self.server.context.random() % 1024) as u32 / 1024;
-        let deadline = if self.may_restart { began } else { began + LATE_LOCK_WAIT + jitter };
-        let mut result = Ok(());
-        for (node, request) in self.place(&slots)? {
-            result = self.lock_node(node, request, deadline).await;
-            if result.is_err() {
-                break;
-            }
-        }
+        let result = if self.may_restart {
+            self.try_lock(&slots, Duration::ZERO).await
+        } else {
+            let jitter = LATE_LOCK_WAIT * (self.server.context.random() % 1024) as u32 / 1024;
+            self.lock_until(&slots, began + LATE_LOCK_WAIT + jitter).await
+        };
         self.usage.lock_wait += began.elapsed();
         match result {
             Ok(()) => self.held.add(&slots),
@@ -185,29 +191,36 @@ impl<'a> Coordinator<'a> {
         result
     }
 
-    async fn lock_node(
-        &mut self,
-        node: NodeId,
-        request: LockRequest,
-        deadline: Instant,
-    ) -> Result<(), Failure> {
-        let index = self.links.iter().position(|link| link.node == node).unwrap_or(self.links.len());
-        match self.links.get_mut(index) {
-            Some(link) => link.request = request,
-            None => self.links.push(Link::new(self.client(), node, request)),
-        }
+    /// Tries to lock slots until the deadline, whatever is in the way.
+    async fn lock_until(&mut self, slots: &SlotSet, deadline: Instant) -> Result<(), Failure> {
+        let placement = self.placement.clone();
         loop {
             self.confirm_old_locks().await?;
             let max_wait = deadline.saturating_duration_since(Instant::now()).min(MAX_LOCK_WAIT);
-            match self.links[index].lock(max_wait).await {
-                Err(Failure::Contended) if Instant::now() < deadline => {}
-                // The node is busy with a script, or the tenant is over its rate limit. Both end by themselves.
-                Err(Failure::Rejected(_)) if Instant::now() < deadline => tokio::time::sleep(max_wait).await,
-                // This failure must not become the reply to a call, after which the script would go on.
-                Err(Failure::Rejected(_)) if !self.may_restart => return Err(Failure::Contended),
-                result => return result,
+            let Err(failure) = self.try_lock(slots, max_wait).await else { return Ok(()) };
+            // A partition in which nothing was locked may have moved.
+            self.placement.clone_from(&placement);
+            match failure {
+                Failure::Contended if Instant::now() < deadline => {}
+                _ if Instant::now() < deadline => tokio::time::sleep(LATE_LOCK_PAUSE).await,
+                // The node is busy with a script, or the tenant is over its rate limit.
+                Failure::Rejected(_) => return Err(Failure::Contended),
+                failure => return Err(failure),
             }
         }
+    }
+
+    /// Locks slots on one node after another, and waits for up to `max_wait` on each.
+    async fn try_lock(&mut self, slots: &SlotSet, max_wait: Duration) -> Result<(), Failure> {
+        for (node, request) in self.place(slots)? {
+            let index = self.links.iter().position(|link| link.node == node).unwrap_or(self.links.len());
+            match self.links.get_mut(index) {
+                Some(link) => link.request = request,
+                None => self.links.push(Link::new(self.client(), node, request)),
+            }
+            self.links[index].lock(max_wait).await?;
+        }
+        Ok(())
     }
 
     /// Returns the request for each node that has some of the slots, in ascending order of node.
@@ -252,7 +265,7 @@ impl<'a> Coordinator<'a> {
     }
 
     /// Awaits a future, and meanwhile keeps the locks on all nodes from expiring.
-    async fn while_renewing<T>(&self, work: impl Future<Output = T>) -> T {
+    pub(super) async fn while_renewing<T>(&self, work: impl Future<Output = T>) -> T {
         let renew = async {
             let mut renewals = Vec::new();
             for link in &self.links {
@@ -334,12 +347,16 @@ impl<'a> Coordinator<'a> {
         mut options: CallOptions,
     ) -> Result<Vec<Reply>, Failure> {
         let needs_memory = commands.iter().any(|(_, command)| command.spec.flags.contains(Flag::Denyoom));
+        if let Some((_, keys)) = &mut self.tracked_reads {
+            let reads = commands.iter().filter(|(_, command)| command.spec.flags.contains(Flag::Readonly));
+            keys.extend(reads.flat_map(|(_, command)| command.keys()).map(Bytes::copy_from_slice));
+        }
         let (units, order) = self.divide(commands);
         let written: Vec<PartitionId> =
             units.iter().filter(|(_, unit)| unit.may_write()).map(|(id, _)| *id).collect();
         let by_node = self.group_by_node(units)?;
         if needs_memory && self.first_write_needs_memory && !self.has_written {
-            // Later writes are not checked, so the first one answers for all nodes.
+            // Later writes are not checked, so the first one is checked against all nodes.
             if self.is_memory_full() {
                 return Err(Error::OutOfMemory.into());
             }

@@ -26,8 +26,7 @@ use super::{
     locking::{Backoff, Failure},
 };
 use crate::{
-    Server, Session, connection::Connection, error::Error, insight, proxy, routing::Location,
-    scripts::ClientHost,
+    Server, Session, connection::Connection, error::Error, insight, routing::Location, scripts::ClientHost,
 };
 use bytes::Bytes;
 use coordinator::Coordinator;
@@ -42,16 +41,25 @@ use tokio::time::Instant;
 
 const COMMAND_PARTLY_APPLIED: &str = "AMBIGUOUS A node failed or a lock expired during a command or script across slots: some of its writes may have been executed";
 
-const LOCK_TIMEOUT: &str = "ERR The script has written, and then could not lock a key that it had not declared. What it has \
-                            written stays. Pass all of its keys in KEYS.";
+const LOCK_TIMEOUT: &str = "ERR The script or transaction has written, and then could not lock a key that it had not declared. \
+                            What it has written stays. Pass all keys of a script in KEYS.";
 
 /// What an interactive transaction executes.
 struct Job<'a> {
     commands: &'a [OwnedCommand],
     /// The watched keys, with their database's prefix.
     watched: &'a [(Bytes, WatchVersion)],
-    /// Whether the commands were queued after MULTI, so that the memory for all of them is checked first.
-    is_exec: bool,
+    kind: JobKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum JobKind {
+    /// A command, or a script and what is left of its transaction.
+    Commands,
+    /// The commands were queued after MULTI, so the memory for all of them is checked first.
+    Exec,
+    /// A blocking command that has found nothing before.
+    BlockedRetry,
 }
 
 /// Executes a command or a script whose keys are in several slots, and buffers its reply.
@@ -68,8 +76,9 @@ pub(super) async fn execute_unit(
     spec: &'static CommandSpec,
     unit: Unit,
 ) -> io::Result<()> {
-    let job = Job { commands: &unit.commands, watched: &unit.watched, is_exec: spec.id == CommandId::Exec };
-    if !job.is_exec {
+    let kind = if spec.id == CommandId::Exec { JobKind::Exec } else { JobKind::Commands };
+    let job = Job { commands: &unit.commands, watched: &unit.watched, kind };
+    if kind != JobKind::Exec {
         insight::monitor(connection, spec, &unit.commands[0].args);
     }
     let outcome = match run(&connection.server, &connection.session, &job).await {
@@ -87,8 +96,10 @@ pub(crate) async fn try_blocking(
     server: &Arc<Server>,
     session: &Arc<Session>,
     command: &OwnedCommand,
+    has_waited: bool,
 ) -> Result<Reply, Error> {
-    let job = Job { commands: std::slice::from_ref(command), watched: &[], is_exec: false };
+    let kind = if has_waited { JobKind::BlockedRetry } else { JobKind::Commands };
+    let job = Job { commands: std::slice::from_ref(command), watched: &[], kind };
     let replies = run(server, session, &job).await?;
     Ok(replies.and_then(|mut replies| replies.pop()).unwrap_or(Reply::Null))
 }
@@ -100,7 +111,7 @@ pub(crate) async fn take_over(
     escalation: Escalation,
 ) -> Vec<Reply> {
     let Escalation { script, commands, caller, slots, locks, may_restart } = escalation;
-    let job = Job { commands: &commands, watched: &[], is_exec: false };
+    let job = Job { commands: &commands, watched: &[], kind: JobKind::Commands };
     let result = match server.proxy.upstream(session) {
         Ok(upstream) => {
             let mut coordinator = Coordinator::new(server, session, &upstream, caller);
@@ -124,16 +135,13 @@ async fn run(
     job: &Job<'_>,
 ) -> Result<Option<Vec<Reply>>, Error> {
     let upstream = server.proxy.upstream(session)?;
-    let caller = session.caller();
-    let result = Coordinator::new(server, session, &upstream, caller).run(job, None).boxed().await;
-    for command in job.commands {
-        proxy::record_forwarded(server, session.id, command, caller.tracked_reader);
-    }
-    result
+    let mut coordinator = Coordinator::new(server, session, &upstream, session.caller());
+    coordinator.ignores_wrong_types = job.kind == JobKind::BlockedRetry;
+    coordinator.run(job, None).boxed().await
 }
 
 impl Coordinator<'_> {
-    /// Makes attempts until one succeeds or fails for good. `escalated` is the first command's script if that has begun already.
+    /// Makes attempts until one succeeds or fails permanently. `escalated` is the first command's script if that has begun already.
     async fn run(
         mut self,
         job: &Job<'_>,
@@ -168,25 +176,27 @@ impl Coordinator<'_> {
             Err(failure) => Err(self.error_of(job, failure)),
         };
         self.record_usage(job);
+        if let Some((reader, mut keys)) = self.tracked_reads.filter(|(_, keys)| !keys.is_empty()) {
+            keys.sort_unstable();
+            keys.dedup();
+            self.server.context.tracking.invalidate([(reader, keys)].into());
+        }
         result
     }
 
-    /// Returns the client's error for a job that has failed for good.
-    fn error_of(&mut self, job: &Job<'_>, failure: Failure) -> Error {
+    /// Returns the client's error for a job that has failed permanently.
+    fn error_of(&self, job: &Job<'_>, failure: Failure) -> Error {
         let line = match failure {
-            Failure::Contended if !self.may_restart => {
-                self.usage.lock_failures += 1;
-                return Error::Raw(LOCK_TIMEOUT.to_owned());
-            }
             Failure::Unavailable(line) | Failure::Rejected(line) if self.may_restart => line,
             _ if self.may_restart => Error::TryAgain.to_string(),
             _ => {
                 return Error::Raw(
-                    if job.is_exec { PARTLY_APPLIED } else { COMMAND_PARTLY_APPLIED }.to_owned(),
+                    if job.kind == JobKind::Exec { PARTLY_APPLIED } else { COMMAND_PARTLY_APPLIED }
+                        .to_owned(),
                 );
             }
         };
-        if job.is_exec { Error::Aborted(line) } else { Error::Raw(line) }
+        if job.kind == JobKind::Exec { Error::Aborted(line) } else { Error::Raw(line) }
     }
 
     fn record_usage(&self, job: &Job<'_>) {
@@ -195,7 +205,7 @@ impl Coordinator<'_> {
             .iter()
             .find(|command| self.has_run_script && command.spec.runs_script())
             .map(script::name);
-        let command = if job.is_exec { CommandId::Exec } else { job.commands[0].spec.id };
+        let command = if job.kind == JobKind::Exec { CommandId::Exec } else { job.commands[0].spec.id };
         self.server.stats.cross_slot.record(command, &script.unwrap_or_default(), self.usage);
     }
 
@@ -207,11 +217,12 @@ impl Coordinator<'_> {
     ) -> Result<Vec<Reply>, Failure> {
         let mut replies = Vec::with_capacity(job.commands.len());
         if let Some(script) = escalated {
-            replies.push(self.drive_script(script).await?);
+            let result = self.drive_script(script).await;
+            replies.push(self.reply_of(result)?);
         } else {
             self.lock_wanted().await?;
         }
-        if job.is_exec {
+        if job.kind == JobKind::Exec {
             self.check_transaction(job.commands, job.watched).await?;
         }
         let host = ClientHost { server: self.server, session: self.session };
@@ -219,18 +230,30 @@ impl Coordinator<'_> {
             // Consecutive commands on single slots share a round trip.
             let plain_count =
                 remaining.iter().take_while(|command| commands::is_in_one_slot(command)).count();
-            if job.is_exec || !replies.is_empty() {
+            if job.kind == JobKind::Exec || !replies.is_empty() {
                 let started = &remaining[..plain_count.max(1)];
                 started.iter().for_each(|command| host.observe(TransactionEvent::CommandStarted(command)));
             }
             if plain_count > 1 {
                 replies.extend(self.lock_and_call(&remaining[..plain_count]).await?);
-            } else if first.spec.runs_script() {
-                replies.push(self.run_script(first).await?);
-            } else {
-                replies.push(self.execute(first).await?);
+                continue;
             }
+            let result = if first.spec.runs_script() {
+                self.run_script(first).await
+            } else {
+                self.execute(first).await
+            };
+            replies.push(self.reply_of(result)?);
         }
         Ok(replies)
+    }
+
+    /// Makes a lock that was not free in time the error of its own command. As after any error, the transaction goes on.
+    fn reply_of(&mut self, result: Result<Reply, Failure>) -> Result<Reply, Failure> {
+        if matches!(result, Err(Failure::Contended)) && !self.may_restart {
+            self.usage.lock_failures += 1;
+            return Ok(Reply::error(LOCK_TIMEOUT));
+        }
+        result
     }
 }

@@ -17,7 +17,6 @@ use crate::{
     transaction::{
         Unit,
         locking::{MAX_LOCK_WAIT, lock_lifetime, participant_error},
-        may_span_slots,
         partition::{parse_count, parse_partition, parse_parts},
     },
 };
@@ -26,10 +25,14 @@ use predis_engine::{
     CallError, CallMode, Caller, HeldSlots, LockRequest, OwnedCommand, SCRIPT_LIMIT_US, Transaction,
     TransactionCommand, TransactionEvent, TransactionHost,
 };
-use predis_resp::{CommandId, Protocol, Reply, find};
+use predis_resp::{CommandId, Flag, Protocol, Reply, find};
 use predis_router::CrossSlot;
-use predis_types::{Database, Slot};
-use std::{pin::Pin, time::Duration};
+use predis_types::{Database, Slot, limits::MAX_BULK_BYTES};
+use std::{
+    pin::Pin,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// How long locks can be renewed. It outlasts any script, and keeps a client from holding them for ever.
@@ -77,6 +80,8 @@ impl CallOptions {
 pub(crate) struct Participant {
     locks: HeldSlots,
     since: Instant,
+    /// The size of all writes so far. Most are not checked against the memory budget, so they have the limit of a transaction.
+    written_bytes: AtomicUsize,
 }
 
 /// The host of calls. The coordinator reports them to MONITOR and the statistics, and they include no scripts.
@@ -98,7 +103,7 @@ impl Participant {
     }
 
     pub(super) fn with_locks(locks: HeldSlots) -> Participant {
-        Participant { locks, since: Instant::now() }
+        Participant { locks, since: Instant::now(), written_bytes: AtomicUsize::new(0) }
     }
 
     /// Adds locks. Returns true if the tenant's memory on this node is full.
@@ -128,6 +133,17 @@ impl Participant {
         options: CallOptions,
     ) -> Result<Option<Vec<Reply>>, Error> {
         self.renew()?;
+        let writes = units
+            .iter()
+            .flat_map(|unit| &unit.commands)
+            .filter(|command| command.spec.flags.contains(Flag::Denyoom));
+        let size_bytes: usize = writes.flat_map(|command| &command.args).map(Bytes::len).sum();
+        if size_bytes > 0
+            && options.mode != CallMode::Check
+            && self.written_bytes.fetch_add(size_bytes, Relaxed) > MAX_BULK_BYTES
+        {
+            return Err(Error::Message("a transaction may write at most 512 MiB on each node"));
+        }
         let executor = &server.context.engine.executor;
         let caller =
             Caller { database: options.database, protocol: Protocol::Resp3, may_block: true, ..caller };
@@ -155,13 +171,10 @@ impl Participant {
                 Err(CallError::Interrupted) => return Err(Error::Unacknowledged),
             };
         if options.awaits_replicas {
-            server.context.engine.replication.request_flush();
-            for unit in units {
-                // A partition that has no replicas and one that this node has lost are told apart by the lease.
-                let is_replicated = executor.replicated(unit.location.partition).await;
-                if !is_replicated.unwrap_or_else(|| server.context.lease.is_valid()) {
-                    return Err(Error::Unacknowledged);
-                }
+            // The coordinator's renewals queue behind this call, so the locks must not expire meanwhile.
+            let is_replicated = self.locks.pin() && are_replicated(server, units).await;
+            if !(self.locks.renew() && is_replicated) {
+                return Err(Error::Unacknowledged);
             }
         }
         let decoded: Option<Vec<_>> =
@@ -176,12 +189,27 @@ impl Participant {
     }
 }
 
+/// Waits until the in-sync replicas have all writes to the units' partitions. Returns false if this node loses one first.
+async fn are_replicated(server: &Server, units: &[Unit]) -> bool {
+    let engine = &server.context.engine;
+    engine.replication.request_flush();
+    for unit in units {
+        // The lease distinguishes a partition without replicas from one that this node has lost.
+        let is_replicated = engine.executor.replicated(unit.location.partition).await;
+        if !is_replicated.unwrap_or_else(|| server.context.lease.is_valid()) {
+            return false;
+        }
+    }
+    true
+}
+
 /// Executes PARTITION ACQUIRE.
 pub(in crate::transaction) async fn acquire(
     connection: &mut Connection,
     args: &[Bytes],
 ) -> Result<Reply, Error> {
-    if !may_span_slots(connection) || connection.session.colocated_partition().is_some() {
+    if !connection.session.identity().as_ref().is_some_and(|identity| identity.tenant_state.may_cross_slots())
+    {
         return Err(CrossSlot.into());
     }
     let max_wait = Duration::from_millis(parse_count(&args[0])? as u64).min(MAX_LOCK_WAIT);

@@ -59,7 +59,7 @@ impl Coordinator<'_> {
         let mut size_bytes = 0;
         let mut steps = self.fetch(original, sources.into_iter().collect(), &mut size_bytes).await?;
         if matches!(original.spec.id, CommandId::Sort | CommandId::SortRo) {
-            let keys = self.keys_of_patterns(original, &steps)?;
+            let keys = self.keys_of_patterns(original, &steps).await?;
             let slots = keys.iter().map(|key| key_slot(key)).collect();
             self.lock_slots(slots).await?;
             steps.extend(self.fetch(original, keys, &mut size_bytes).await?);
@@ -67,7 +67,7 @@ impl Coordinator<'_> {
 
         steps.push(original.clone());
         steps.extend(destination.iter().map(|key| command("DUMP", [key.clone()])));
-        let mut replies = self.run_in_scratch(&steps)?;
+        let mut replies = self.run_in_scratch(steps).await?;
         let Some(destination) = destination else { return replies.pop().ok_or(Failure::Ambiguous) };
         let (result, reply) = replies.pop().zip(replies.pop()).ok_or(Failure::Ambiguous)?;
         let store = match result {
@@ -108,34 +108,42 @@ impl Coordinator<'_> {
     }
 
     /// Returns the keys that the patterns of a SORT name. `copies` creates the key that is sorted.
-    fn keys_of_patterns(
+    async fn keys_of_patterns(
         &self,
         sort: &OwnedCommand,
         copies: &[OwnedCommand],
     ) -> Result<BTreeSet<Bytes>, Failure> {
         let args = borrowed(sort);
-        let keys_per_element = pattern_keys(sort.spec.id, &args, &[Bytes::new()]).len();
-        if keys_per_element == 0 {
+        let affixes = pattern_keys(sort.spec.id, &args, &[Bytes::new()]);
+        if affixes.is_empty() {
             return Ok(BTreeSet::new());
         }
         let list = command("SORT_RO", [sort.args[1].clone(), "BY".into(), "nosort".into()]);
-        let replies = self.run_in_scratch(&[copies, &[list]].concat())?;
+        let replies = self.run_in_scratch([copies, &[list]].concat()).await?;
         let Some(Reply::Array(elements)) = replies.into_iter().next_back() else {
             return Ok(BTreeSet::new());
         };
-        if elements.len().saturating_mul(keys_per_element) > MAX_PATTERN_KEYS {
+        let bulk = |element| if let Reply::Bulk(bytes) = element { Some(bytes) } else { None };
+        let elements: Vec<Bytes> = elements.into_iter().filter_map(bulk).collect();
+        if elements.len() * affixes.len() > MAX_PATTERN_KEYS {
             return Err(Failure::Rejected(format!(
                 "ERR the patterns of a SORT across slots may name {MAX_PATTERN_KEYS} keys at most"
             )));
         }
-        let bulk = |element| if let Reply::Bulk(bytes) = element { Some(bytes) } else { None };
-        let elements: Vec<Bytes> = elements.into_iter().filter_map(bulk).collect();
+        // The names of the keys can be far larger than the command and its list.
+        let size_of = |parts: &[Bytes]| parts.iter().map(Bytes::len).sum::<usize>();
+        ensure_small(sort, (size_of(&affixes) * elements.len() + size_of(&elements) * affixes.len()) as u64)?;
         Ok(pattern_keys(sort.spec.id, &args, &elements).into_iter().collect())
     }
 
-    /// Executes commands on a scratch shard, and fails with the first error.
-    fn run_in_scratch(&self, commands: &[OwnedCommand]) -> Result<Vec<Reply>, Failure> {
-        let replies = self.server.context.engine.executor.execute_in_scratch(self.caller.tenant, commands);
+    /// Executes commands on a scratch shard, and fails with the first error. They may run long, so another task executes them
+    /// while this one renews the locks.
+    async fn run_in_scratch(&self, commands: Vec<OwnedCommand>) -> Result<Vec<Reply>, Failure> {
+        let server = self.server.clone();
+        let tenant = self.caller.tenant;
+        let task =
+            tokio::spawn(async move { server.context.engine.executor.execute_in_scratch(tenant, &commands) });
+        let replies = self.while_renewing(task).await.map_err(|_| Failure::Ambiguous)?;
         replies.into_iter().map(ensure_success).collect()
     }
 }

@@ -115,8 +115,7 @@ impl Coordinator<'_> {
         if self.sizes(&args[1..2]).await?[0].is_none() {
             return Ok(Reply::Null);
         }
-        let peeked =
-            self.call_one(command("LINDEX", [args[1].clone(), index.into()]), self.options()).await?;
+        let peeked = self.call_on_queue(command("LINDEX", [args[1].clone(), index.into()])).await?;
         let Reply::Bulk(element) = &peeked else { return Ok(peeked) };
         let push = command(push, [args[2].clone(), element.clone()]);
         self.write_then_remove(push, command(pop, [args[1].clone()]), self.options()).await?;
@@ -153,7 +152,7 @@ impl Coordinator<'_> {
         let awaits_replicas = !planted::active(Bug::MoveBeforeReplication);
         ensure_success(self.call_one(write, CallOptions { awaits_replicas, ..options }).await?)?;
         match self.call_one(remove, options).await {
-            // The data is in both keys now, so a plain error would wrongly say that nothing has happened.
+            // The data is in both keys now, so a plain error would wrongly report that nothing has happened.
             Err(_) | Ok(Reply::Error(_)) => Err(Failure::Ambiguous),
             Ok(_) => Ok(()),
         }

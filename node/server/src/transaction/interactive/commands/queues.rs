@@ -48,7 +48,7 @@ impl Coordinator<'_> {
         let mut found = Reply::Null;
         for key in existing {
             // The reply is nil if the key has expired since.
-            let reply = self.call_one(pop_from(original, key), self.options()).await?;
+            let reply = self.call_on_queue(pop_from(original, key)).await?;
             if found == Reply::Null {
                 found = reply;
             }
