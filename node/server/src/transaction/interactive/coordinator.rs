@@ -35,7 +35,7 @@ use tokio::time::Instant;
 /// which wait for each other only one fails.
 const LATE_LOCK_WAIT: Duration = Duration::from_secs(1);
 
-/// The pause after such a slot's node has rejected the request, or is no longer its primary.
+/// The pause between requests for such a slot. A partition that is moving rejects them at once, so without it they would spin.
 const LATE_LOCK_PAUSE: Duration = Duration::from_millis(10);
 
 /// After this many restarts a transaction locks all keys, because those that it needs keep changing.
@@ -201,7 +201,6 @@ impl<'a> Coordinator<'a> {
             // A partition in which nothing was locked may have moved.
             self.placement.clone_from(&placement);
             match failure {
-                Failure::Contended if Instant::now() < deadline => {}
                 _ if Instant::now() < deadline => tokio::time::sleep(LATE_LOCK_PAUSE).await,
                 // The node is busy with a script, or the tenant is over its rate limit.
                 Failure::Rejected(_) => return Err(Failure::Contended),
