@@ -58,7 +58,7 @@ impl Reads {
 
     /// Returns the figure of which a gain on these reads is a share, given the hits of the control.
     ///
-    /// For origin time, the reads count at most as so many of the control's misses. Their own costs can be far higher, if an
+    /// For origin time, it is capped at the reads times the control's mean miss cost. Their own costs can be far higher, if an
     /// expensive key is so popular that every cache keeps it, and would make any gain look small.
     pub fn scale(self, control_hits: Reads, objective: Objective) -> u64 {
         let misses = self.count.saturating_sub(control_hits.count);

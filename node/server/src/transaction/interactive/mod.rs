@@ -248,7 +248,7 @@ impl Coordinator<'_> {
         Ok(replies)
     }
 
-    /// Makes a lock that was not free in time the error of its own command. As after any error, the transaction goes on.
+    /// Converts a lock timeout into the command's error reply. As after any error, the transaction continues.
     fn reply_of(&mut self, result: Result<Reply, Failure>) -> Result<Reply, Failure> {
         if matches!(result, Err(Failure::Contended)) && !self.may_restart {
             self.usage.lock_failures += 1;
