@@ -1,6 +1,7 @@
 """Commands, scripts and blocking commands whose keys are in several slots, at the proxy endpoint of a sharded cluster."""
 
 import os
+import socket
 import statistics
 import subprocess
 import sys
@@ -83,6 +84,15 @@ def test_commands_and_scripts_work_alone_and_in_a_transaction(connection, keys):
     }
     assert connection.pipeline(list(replies)) == list(replies.values())
     assert transact(connection, *replies) == list(replies.values())
+
+
+@pytest.mark.quick
+def test_an_empty_xpending_summary_ends_with_a_null_array_on_every_node(nodes, connection, keys):
+    with socket.create_connection(("127.0.0.1", nodes[0].port)) as raw, raw.makefile("rb") as replies:
+        for key in keys:
+            connection.must("XGROUP", "CREATE", key, "group", 0, "MKSTREAM")
+            raw.sendall(encode("XPENDING", key, "group"))
+            assert [replies.readline().strip() for _ in range(5)] == [b"*4", b":0", b"$-1", b"$-1", b"*-1"]
 
 
 @pytest.mark.slow

@@ -23,6 +23,12 @@ impl CommandSpec {
                 Reply::Array(streams.into_iter().map(pair).collect())
             }
             (Geopos, reply) => with_null_arrays(reply),
+            (Xpending, Reply::Array(mut summary)) => {
+                if let Some(consumers @ Reply::Null) = summary.last_mut() {
+                    *consumers = Reply::NullArray;
+                }
+                Reply::Array(summary)
+            }
             (Lpop | Rpop, Reply::Null) if arg_count > 2 => Reply::NullArray,
             (Zrank | Zrevrank, Reply::Null) if arg_count > 3 => Reply::NullArray,
             (

@@ -146,7 +146,7 @@ fn summary(stream: Stream<'_>, group: &[u8]) -> Reply {
         length(count).into(),
         lowest,
         highest,
-        if count == 0 { Reply::NullArray } else { Reply::Array(owners.collect()) },
+        if count == 0 { Reply::Null } else { Reply::Array(owners.collect()) },
     ])
 }
 
