@@ -20,9 +20,6 @@ pub(super) const NEW_MODEL_S: f64 = 600.0;
 /// Evictions or expirations explain missing keys if their rates in the last polls add up to this.
 const MIN_REMOVALS: f64 = 50.0;
 
-/// A tenant that usually evicts at least this many keys per second is a cache that is always full.
-const FULL_CACHE_EVICTIONS: f64 = 1.0;
-
 /// A tenant has lost memory if it uses less than this share of what it used a few polls ago.
 const SHRUNK_SHARE: f64 = 0.95;
 
@@ -154,8 +151,7 @@ impl Evidence<'_> {
 
     /// Returns true if a cache that was full all along, and has as much memory as before, evicts more because more reads miss.
     fn do_misses_explain_evictions(&self, tenant: &str) -> bool {
-        let usual = self.symptoms.baseline(&Metric::TenantEvictions.of(tenant));
-        usual.is_some_and(|usual| usual >= FULL_CACHE_EVICTIONS)
+        self.symptoms.is_full_cache(tenant)
             && !self.rates.has_shrunk(tenant)
             && 2.0 * self.rates.sum(|rates| rates.misses) > self.rates.sum(|rates| rates.evictions)
     }

@@ -39,6 +39,12 @@ pub(super) const NEW_WORKLOAD_FACTOR: f64 = 5.0;
 pub(super) const MAX_DIPS: u32 = 3;
 pub(super) const DIP_POLLS: u32 = 128;
 
+/// A tenant that usually evicts at least this many keys per second is a cache that is always full.
+const FULL_CACHE_EVICTIONS: f64 = 1.0;
+
+/// A tenant with fewer reads per second than this is idle.
+const IDLE_READS: f64 = 1.0;
+
 /// The detectors' ranges cover between one and two times this many polls.
 const GENERATION_POLLS: usize = 60;
 
@@ -217,8 +223,17 @@ impl Symptoms {
             if series.metric == Metric::Keys {
                 sample.value -= signals.get(&Metric::DrillKeys.id()).unwrap_or(0.0);
             }
+            let is_idle_full_cache = series.metric == Metric::TenantEvictions
+                && sample.value < FULL_CACHE_EVICTIONS
+                && signals.get(&Metric::TenantReads.of(&series.subject)).unwrap_or(0.0) < IDLE_READS
+                && self.is_full_cache(&series.subject);
             let watched =
                 self.watched.entry(series.clone()).or_insert_with(|| Watched::new(series.metric, at));
+            // The baseline is kept through a pause, or the usual evictions after it would look like a lack of memory.
+            if is_idle_full_cache {
+                watched.push(at, false, false);
+                continue;
+            }
             let min_baseline = if series.metric == Metric::AnswerMs { fast_nodes_ms } else { 0.0 };
             watched.observe(at, sample, min_baseline, !(series.metric == Metric::HitRatio && is_mix_shift));
         }
@@ -287,6 +302,11 @@ impl Symptoms {
     /// Returns the usual value of a series, if that is known.
     pub(super) fn baseline(&self, series: &SeriesId) -> Option<f64> {
         self.watched.get(series)?.baseline()
+    }
+
+    /// Returns true if the tenant usually evicts keys.
+    pub(super) fn is_full_cache(&self, tenant: &str) -> bool {
+        self.baseline(&Metric::TenantEvictions.of(tenant)).is_some_and(|usual| usual >= FULL_CACHE_EVICTIONS)
     }
 
     /// Returns the series that were bad in at least two polls of the window. With `includes_suspects`, series whose detectors

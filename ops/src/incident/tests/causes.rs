@@ -159,6 +159,19 @@ fn a_new_workload_in_a_full_cache_is_no_lack_of_memory_unless_the_cache_has_shru
 }
 
 #[test]
+fn traffic_that_returns_to_an_idle_full_cache_is_no_lack_of_memory() {
+    let mut cluster = Cluster::new();
+    for (reads, polls) in [(1000.0, 70), (0.0, 200), (1000.0, 10)] {
+        cluster.set("tenant_reads/shop", reads);
+        for series in ["misses", "evictions", "tenant_evictions/shop"] {
+            cluster.set(series, reads / 4.0);
+        }
+        cluster.poll(polls);
+    }
+    assert_eq!(cluster.diagnoses(), []);
+}
+
+#[test]
 fn a_model_is_blamed_only_if_it_is_new_and_worse_than_lru() {
     for (polls_since_promotion, hits_beyond_lru) in [(0, 100.0), (120, -100.0)] {
         let mut cluster = Cluster::trained();
