@@ -104,3 +104,22 @@ def test_standalone_nodes_with_a_user_line_are_upgraded_one_at_a_time(lab, predi
         # An old primary announces no address, so the node names itself.
         port = node.connect(password="secret").execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1]
         assert int(port) in [other.port for other in nodes if other.binary == predis]
+
+
+def test_json_is_held_back_until_all_nodes_are_upgraded(lab, predis, old_predis, standalone):
+    standalone.client.json().set("document", "$", {"a": 1})
+    payload = standalone.client.dump("document")
+    old = lab.node("server", binary=old_predis).start()
+    new = lab.node("server", join=old).start()
+    cluster = Cluster([old, new])
+    cluster.settle()
+    key = cluster.keys_on(new)[0]
+    for command in (["JSON.SET", key, "$", "1"], ["JSON.MSET", key, "$", "1"], ["RESTORE", key, 0, payload]):
+        with pytest.raises(redis.ResponseError, match="until all nodes are upgraded"):
+            new.client.execute_command(*command)
+
+    old.stop()
+    old.binary = predis
+    old.start()
+    wait_until(lambda: new.client.restore(key, 0, payload, replace=True), "the cluster is upgraded")
+    assert old.client.json().get(key) == {"a": 1}

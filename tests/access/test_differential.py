@@ -99,7 +99,7 @@ def test_random_rules_allow_and_deny_what_they_do_in_redis(nodes, redis_8):
         commands = {name: docs for name, docs in documented_commands(theirs).items() if name in own_commands}
         outcomes = {"allowed": 0, "denied": 0}
         for seed in range(SEEDS):
-            generator = Generator(seed, commands, ours("ACL CAT"))
+            generator = Generator(seed, commands, [name for name in ours("ACL CAT") if name in theirs("ACL CAT")])
             for rules in [["reset", "on", ">secret"], *(generator.rules() for _ in range(4))]:
                 setuser = ["ACL", "SETUSER", "ann", *rules]
                 assert ours(setuser) == theirs(setuser), (seed, rules)

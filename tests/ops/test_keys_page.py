@@ -234,3 +234,17 @@ def test_huge_values_cost_the_console_little_memory(lab):
     peak = ops.memory_bytes("VmHWM")
     assert peak - before < 20 << 20
     assert peak < 100_000_000
+
+
+def test_a_json_document_is_formatted_and_a_long_one_has_pages(ops, client, browser):
+    client.json().set("document", "$", {"html": MARKUP, "list": [1.0]})
+    client.json().set("document:long", "$", "x" * 300_000 + "end")
+    try:
+        assert len(scan_all(ops, type="ReJSON-RL")) == 2
+        visit_keys(browser, ops, key="document")
+        assert browser.locator(".json-name").all_text_contents() == ['"html"', '"list"']
+        assert "1.0" in value_text(browser)
+        last_page = ops.api.json("/api/keys/value", key="document:long", at=300_000)
+        assert (last_page["length"], last_page["text"], last_page["next"]) == (300_005, 'xend"', None)
+    finally:
+        client.delete("document", "document:long")

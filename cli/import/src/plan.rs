@@ -92,6 +92,7 @@ fn within(database: Database, name: &str, args: &[Bytes]) -> Option<Plan> {
             let set = |at: usize| args[at..at + 2].iter().chain(options.clone()).cloned().collect::<Vec<_>>();
             spec.keys_of(args).map(|at| single("set", &set(at))).collect()
         }
+        ("json.mset", triples) => triples.chunks(3).map(|triple| single("json.set", triple)).collect(),
         ("move", [key, to, ..]) => vec![copy(database, key), copy(database_of(to)?, key)],
         ("copy", [_, key, ..]) => match option(args, "db") {
             Some(at) => vec![copy(database_of(args.get(at + 1)?)?, key)],

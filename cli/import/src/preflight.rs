@@ -57,6 +57,7 @@ pub(crate) fn memory_cost(key: &[u8], object: &Object, expires: bool) -> u64 {
     let sum = |elements: &[Vec<u8>]| elements.iter().map(Vec::len).sum::<usize>();
     let element_bytes = match object {
         Object::String(value) => return Cost::Memory.of(key.len(), value.len(), expires),
+        Object::Json(text) => text.len(),
         Object::List(elements) | Object::Set(elements) => sum(elements),
         Object::SortedSet(members) => members.iter().map(|(member, _)| member.len() + size_of::<f64>()).sum(),
         Object::Hash(fields) => fields.iter().map(|field| field.name.len() + field.value.len()).sum(),

@@ -193,6 +193,11 @@ impl RedisConf {
 fn is_harmless(directive: &Directive, harmless: Harmless, later: &[Directive]) -> Result<bool, Error> {
     let has_harmless_value = match harmless {
         Harmless::Never => return Ok(false),
+        Harmless::File(prefixes) => {
+            let path = directive.words()?.first().map(|path| path.to_ascii_lowercase()).unwrap_or_default();
+            let file_name = path.rsplit('/').next().unwrap_or_default();
+            return Ok(prefixes.iter().any(|prefix| file_name.starts_with(prefix)));
+        }
         Harmless::No => !directive.switch()?,
         Harmless::Empty => directive.bytes()?.is_empty(),
         Harmless::Keyword(keyword) => directive.text()?.eq_ignore_ascii_case(keyword),

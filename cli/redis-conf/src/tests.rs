@@ -217,3 +217,10 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn only_the_json_module_can_be_loaded() {
+    let json = "loadmodule /opt/bitnami/redis/lib/redis/modules/rejson.so\nloadmodule libjson.so option 1\n";
+    assert!(read(&[], json).is_ok());
+    assert!(error(&format!("loadmodule /rejson.d/redisbloom.so\n{json}")).contains("other modules"));
+}

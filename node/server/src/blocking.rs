@@ -121,7 +121,7 @@ async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Resu
     connection.restart_timer();
     let args = &blocked.command.args;
     insight::measure(connection, 1, 0, |_| Some(Executed { spec, args, reply: &[] }));
-    let result = result.map(|reply| spec.shape(args.len(), reply, blocked.caller.protocol));
+    let result = result.map(|reply| spec.shape_for(args, reply, blocked.caller.protocol));
     connection.route.extend(blocked.location.map(|location| location.partition));
     if result.is_ok() {
         connection.count_call(&connection.route, 0);

@@ -100,6 +100,8 @@ pub enum Harmless {
     Empty,
     /// This single argument.
     Keyword(&'static str),
+    /// A path whose file name begins with one of these, and any further arguments. A later line cannot correct another path.
+    File(&'static [&'static str]),
 }
 
 /// Begins the row of a node's own setting. The macro replaces `id` and `summary`.

@@ -132,7 +132,12 @@ impl Shard {
 
 /// Returns true if the command adds to its key's value instead of replacing the value.
 fn extends_value(request: &Request<'_>) -> bool {
-    request.command.id == CommandId::Append || Kind::written_by(request.command).is_some()
+    match request.command.id {
+        CommandId::Append => true,
+        // These may replace any part of a document, and check the size of their result themselves.
+        CommandId::JsonSet | CommandId::JsonMset | CommandId::JsonMerge => false,
+        _ => Kind::written_by(request.command).is_some(),
+    }
 }
 
 /// Returns the cost of the entries that the arguments alone would create, or 0 if the command stores nothing of

@@ -4,13 +4,13 @@
 
 use std::ptr;
 
-use predis_resp::{CommandId, parse_integer};
+use predis_resp::{CommandId, Group, parse_integer};
 use predis_types::TenantId;
 
 use crate::collection;
 use crate::request::Request;
 use crate::shard::Shard;
-use crate::types::{Kind, hash_combined, visited_entries};
+use crate::types::{Kind, hash_combined, json, visited_entries};
 
 /// A command runs long if it visits this many elements, which takes a few milliseconds.
 pub const LONG_WORK: usize = 1 << 15;
@@ -34,6 +34,9 @@ impl Shard {
         if request.command.id == CommandId::Lcs {
             return self.lcs_work(tenant, request);
         }
+        if request.command.group == Group::Json {
+            return json::estimate(request, || self.document_bytes(tenant, request));
+        }
         let Some(reach) = reach(request) else { return request.args.len() };
         if let Reach::Exactly(count) = reach {
             return count;
@@ -51,11 +54,22 @@ impl Shard {
                 }
                 _ if matches!(reach, Reach::Stream) => 0,
                 kind if matches!(reach, Reach::PlainHash) && kind != Some(Kind::HASH) => 0,
+                Some(Kind::JSON) => entry.fields(Kind::JSON).ok()?.work(),
                 Some(kind) => reach.of(entry.fields(kind).ok()?.len()),
                 None => collection::work(entry.string_len().ok()?),
             })
         });
         request.args.len() + visited.sum::<usize>()
+    }
+
+    /// Returns the total size of the JSON documents that a command names.
+    fn document_bytes(&self, tenant: TenantId, request: &Request<'_>) -> usize {
+        let Some(keyspace) = self.tenants.get(tenant) else { return 0 };
+        let size = |(position, key)| {
+            let hash = if position == 0 { request.hash } else { keyspace.hash(key) };
+            Some(keyspace.seek(hash, key)?.1.fields(Kind::JSON).ok()?.cost() as usize)
+        };
+        request.keys().enumerate().filter_map(size).sum()
     }
 
     /// LCS fills a table with one cell for each pair of bytes.

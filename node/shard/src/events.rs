@@ -83,6 +83,12 @@ fn expiry_event(request: &Request<'_>, name: &str, effect: &Effect) -> Option<(u
 
 fn of_command(request: &Request<'_>, effect: &Effect) -> Option<(u8, &'static str)> {
     use CommandId::*;
+    if request.command.group == Group::Json {
+        return Some((
+            b'd',
+            if request.command.id == JsonForget { JsonDel.name() } else { request.command.name },
+        ));
+    }
     let generic = match (request.command.id, effect) {
         (Rename | Renamenx, Effect::Delete { .. }) => "rename_from",
         (Move, Effect::Delete { .. }) => "move_from",

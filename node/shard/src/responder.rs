@@ -63,7 +63,7 @@ impl Responder for ReplyWriter<'_> {
     fn send(&mut self, request: &Request<'_>, reply: ReplyRef<'_>) {
         match reply {
             ReplyRef::Owned(reply) => {
-                self.write_reply(&request.command.shape(request.args.len(), reply, self.protocol))
+                self.write_reply(&request.command.shape_for(request.args, reply, self.protocol))
             }
             ReplyRef::Ok => self.send_ok(),
             ReplyRef::String(Some(string)) => encode_bulk(string, self.bytes),

@@ -13,7 +13,7 @@ use crate::error::CommandError;
 use crate::request::Request;
 use crate::responder::{ReplyRef, Responder};
 use crate::store::Store;
-use crate::types::{dump, field_expiry, geo, hash, hash_combined, list, set, sort, sorted_set, stream};
+use crate::types::{dump, field_expiry, geo, hash, hash_combined, json, list, set, sort, sorted_set, stream};
 
 /// Defines [`contains`] and [`call`] from rows of the form `ids => function`. A function takes the store, the request and a
 /// [`Responder`], and either sends one reply or returns an error.
@@ -228,6 +228,14 @@ command_table! {
     XinfoStream => returning(stream::info::stream),
     XinfoGroups => returning(stream::info::groups),
     XinfoConsumers => returning(stream::info::consumers),
+
+    JsonGet | JsonResp | JsonType | JsonDebugMemory => returning(json::read),
+    JsonArrindex | JsonArrlen | JsonObjkeys | JsonObjlen | JsonStrlen => returning(json::read),
+    JsonSet | JsonMerge | JsonDel | JsonForget | JsonClear => returning(json::write),
+    JsonNumincrby | JsonNummultby | JsonNumpowby | JsonToggle | JsonStrappend => returning(json::write),
+    JsonArrappend | JsonArrinsert | JsonArrpop | JsonArrtrim => returning(json::write),
+    JsonMget => returning(json::mget),
+    JsonMset => returning(json::mset),
 }
 
 /// Adapts a function that returns its reply, as most do, to the table.

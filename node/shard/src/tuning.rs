@@ -1,11 +1,12 @@
 //! The settings that affect what commands reply: Redis's parameters for its data structures, and the limits on collections.
 //! All shards of a node share them.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering::Relaxed};
 
 use predis_types::{Database, TenantId};
 
 use crate::collection::{Limit, Limits};
+use crate::types::Kind;
 
 /// The values in force; none is negative.
 #[derive(Debug)]
@@ -18,6 +19,8 @@ pub struct Tuning {
     pub databases: AtomicI64,
     /// Whether every member of the cluster can back up and restore collections that do not fit into one change.
     allows_large_collections: AtomicBool,
+    /// The metadata version of the oldest member. A shard outside a cluster has no such limit.
+    metadata_version: AtomicU32,
     base_limit: Limit,
     /// Whether the default tenant's keys are a replica of a Redis.
     follows_redis: AtomicBool,
@@ -40,6 +43,7 @@ impl Tuning {
             stream_node_max_entries: 100.into(),
             databases: (Database::COUNT as i64).into(),
             allows_large_collections: false.into(),
+            metadata_version: u32::MAX.into(),
             base_limit,
             follows_redis: false.into(),
         }
@@ -53,6 +57,12 @@ impl Tuning {
     /// Records the metadata version of the oldest cluster member.
     pub fn set_metadata_version(&self, version: u32) {
         self.allows_large_collections.store(version >= Tuning::LARGE_COLLECTIONS_VERSION, Relaxed);
+        self.metadata_version.store(version, Relaxed);
+    }
+
+    /// Rejects a type that a member of the cluster does not know.
+    pub(crate) fn ensure_known(&self, kind: Kind) -> Result<(), String> {
+        kind.ensure_known(self.metadata_version.load(Relaxed))
     }
 
     /// Records whether the default tenant's keys are a replica of a Redis.

@@ -1,4 +1,4 @@
-//! Reads one page of a key's value. The cost of a page does not depend on the size of the value.
+//! Reads one page of a key's value. The cost of a page does not depend on the size of the value, except for JSON.
 
 use super::{
     browse::{Metadata, exists},
@@ -58,6 +58,8 @@ pub(super) enum Kind {
     Set,
     Zset,
     Stream,
+    #[serde(rename = "ReJSON-RL")]
+    Json,
 }
 
 impl Kind {
@@ -70,24 +72,26 @@ impl Kind {
             Kind::Set => "set",
             Kind::Zset => "zset",
             Kind::Stream => "stream",
+            Kind::Json => "ReJSON-RL",
         }
     }
 
     /// Parses the reply to TYPE.
     pub(super) fn named(name: &str) -> Option<Kind> {
-        [Kind::String, Kind::Hash, Kind::List, Kind::Set, Kind::Zset, Kind::Stream]
+        [Kind::String, Kind::Hash, Kind::List, Kind::Set, Kind::Zset, Kind::Stream, Kind::Json]
             .into_iter()
             .find(|kind| kind.name() == name)
     }
 
-    fn length_command(self) -> &'static str {
+    fn length_command(self, key: &[u8]) -> Args {
         match self {
-            Kind::String => "STRLEN",
-            Kind::Hash => "HLEN",
-            Kind::List => "LLEN",
-            Kind::Set => "SCARD",
-            Kind::Zset => "ZCARD",
-            Kind::Stream => "XLEN",
+            Kind::String => args!["STRLEN", key],
+            Kind::Hash => args!["HLEN", key],
+            Kind::List => args!["LLEN", key],
+            Kind::Set => args!["SCARD", key],
+            Kind::Zset => args!["ZCARD", key],
+            Kind::Stream => args!["XLEN", key],
+            Kind::Json => args!["JSON.DEBUG", "MEMORY", key],
         }
     }
 }
@@ -114,7 +118,7 @@ pub(super) struct ValueView {
     #[serde(flatten)]
     metadata: Metadata,
     encoding: Option<String>,
-    /// The number of bytes of a string, or of elements of a collection.
+    /// The number of bytes of a string or a JSON document, or of elements of a collection.
     length: u64,
     slot: u16,
     /// The name of the primary.
@@ -225,7 +229,7 @@ async fn read(session: &mut Session, query: &ValueQuery) -> Result<Option<ValueV
     let replies = session.call_on(partition, Metadata::commands(&key), Limits::DEFAULT).await?;
     let Some(metadata) = Metadata::parse(&replies)? else { return Ok(None) };
     let kind = metadata.kind;
-    let commands = [args![kind.length_command(), key], args!["OBJECT", "ENCODING", key]];
+    let commands = [kind.length_command(&key), args!["OBJECT", "ENCODING", key]];
     let [length, encoding] = session.call_on(partition, commands, Limits::DEFAULT).await?;
     let length = length.unsigned()?.unwrap_or_default();
 
@@ -233,6 +237,7 @@ async fn read(session: &mut Session, query: &ValueQuery) -> Result<Option<ValueV
     let mut reader = PageReader { session, query, key: &key, partition, length, size };
     let page = match kind {
         Kind::String => reader.string().await?,
+        Kind::Json => reader.document().await?,
         Kind::Stream => reader.stream().await?,
         Kind::List => reader.by_rank(kind).await?,
         Kind::Zset if query.pattern.is_empty() => reader.by_rank(kind).await?,
@@ -293,10 +298,27 @@ impl PageReader<'_> {
             .map_err(|_| Error::Invalid(format!("The position {at:?} is not a whole number of 0 or more.")))
     }
 
+    fn text_page_bytes(&self) -> u64 {
+        if self.length <= WHOLE_STRING_BYTES { WHOLE_STRING_BYTES } else { STRING_PAGE_BYTES }
+    }
+
+    /// Reads a page of a JSON document's text. No command returns a range of it, so the rest is read and discarded.
+    async fn document(&mut self) -> Result<Page, Error> {
+        let offset = self.numeric_start()?.min(self.length);
+        let page_bytes = self.text_page_bytes();
+        let end = (offset + page_bytes) as usize;
+        let limits = Limits { string_bytes: end, total_bytes: end + Limits::DEFAULT.total_bytes };
+        let reply = self.call(args!["JSON.GET", self.key], limits).await?;
+        let bytes = reply.blob()?.bytes.get(offset as usize..).unwrap_or_default();
+        Ok(Page {
+            content: Content::String { text: text::escape(bytes), cardinality: None },
+            position: Position::by_offset(offset, bytes.len(), page_bytes, self.length),
+        })
+    }
+
     async fn string(&mut self) -> Result<Page, Error> {
         let offset = self.numeric_start()?.min(self.length);
-        let page_bytes =
-            if self.length <= WHOLE_STRING_BYTES { WHOLE_STRING_BYTES } else { STRING_PAGE_BYTES };
+        let page_bytes = self.text_page_bytes();
         let range = args!["GETRANGE", self.key, offset.to_string(), (offset + page_bytes - 1).to_string()];
         let reply = self.call(range, Limits { string_bytes: page_bytes as usize, ..Limits::DEFAULT }).await?;
         let bytes = &reply.blob()?.bytes;

@@ -13,7 +13,7 @@ import { notice } from "../lib/widgets.js";
  * @typedef {{ text: string, size_bytes: number, is_truncated: boolean }} Text
  */
 
-/** @typedef {"string" | "hash" | "list" | "set" | "zset" | "stream"} Kind */
+/** @typedef {"string" | "hash" | "list" | "set" | "zset" | "stream" | "ReJSON-RL"} Kind */
 
 /**
  * The reply of /api/keys/keyspace.

@@ -25,7 +25,16 @@ export const KIND_NAMES = {
   set: "Set",
   zset: "Sorted set",
   stream: "Stream",
+  "ReJSON-RL": "JSON",
 };
+
+/**
+ * Returns true for a type whose value is shown as text, and whose length is in bytes.
+ * @param {Kind} kind
+ */
+export function isText(kind) {
+  return kind === "string" || kind === "ReJSON-RL";
+}
 
 /**
  * @param {Kind} kind

@@ -11,6 +11,7 @@ import {
   formattedJson,
   hexDump,
   isBinary,
+  isText,
   jsonSource,
   keyName,
   kindBadge,
@@ -244,7 +245,7 @@ export class ValuePanel {
     const isHyperLogLog = typeof value.cardinality === "number";
     const fact = (/** @type {string} */ label, /** @type {Content} */ content) =>
       h("div", { "data-fact": label }, h("dt", null, label), h("dd", null, content));
-    const { controls, body, count } = value.type === "string" ? this.#string(value) : this.#collection(value);
+    const { controls, body, count } = isText(value.type) ? this.#string(value) : this.#collection(value);
     return [
       this.#header(value.key.text, [kindBadge(value.type), " ", isHyperLogLog && badge("HyperLogLog", "info")]),
       h(
@@ -346,7 +347,7 @@ export class ValuePanel {
   #pager({ type, offset, length, previous, next }, count) {
     const at = this.page.query.get("at");
     if (next === null && previous === null && at === null) return null;
-    const total = type === "string" ? `${plural(length, "byte")} (${format(length, "bytes")})` : exact(length);
+    const total = isText(type) ? `${plural(length, "byte")} (${format(length, "bytes")})` : exact(length);
     const shown = offset === null || count === 0 ? exact(count) : `${exact(offset)} to ${exact(offset + count - 1)}`;
     const button = (/** @type {string} */ title, /** @type {boolean} */ isEnabled, /** @type {() => unknown} */ press) =>
       h("button", { type: "button", disabled: !isEnabled, onclick: press }, title);

@@ -5,22 +5,40 @@ use std::io::Read;
 
 const NAME_DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// Steps over what a module wrote; the name of its type.
-pub(crate) fn module<R: Read>(input: &mut Input<R>) -> Result<String, Error> {
-    // Nine digits of six bits, then ten bits of a version.
-    let id = input.number()?;
-    tagged(input)?;
-    Ok((0..9_u32).map(|digit| char::from(NAME_DIGITS[(id >> (58 - 6 * digit)) as usize & 63])).collect())
+/// The tags that end a module's data, and that precede a string in it.
+pub(crate) const END_TAG: u64 = 0;
+pub(crate) const STRING_TAG: u64 = 5;
+
+/// The type of a module's data: nine characters of six bits each, and then ten bits for the version of its encoding.
+#[derive(Clone, Copy)]
+pub(crate) struct ModuleId(pub(crate) u64);
+
+impl ModuleId {
+    pub(crate) fn name(self) -> String {
+        (0..9_u32).map(|digit| char::from(NAME_DIGITS[(self.0 >> (58 - 6 * digit)) as usize & 63])).collect()
+    }
+
+    pub(crate) fn version(self) -> u64 {
+        self.0 & 0x3ff
+    }
 }
 
-fn tagged<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
+/// Skips a module's data, and returns the name of its type.
+pub(crate) fn module<R: Read>(input: &mut Input<R>) -> Result<String, Error> {
+    let id = ModuleId(input.number()?);
+    tagged(input)?;
+    Ok(id.name())
+}
+
+/// Skips the rest of a module's data.
+pub(crate) fn tagged<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
     loop {
         match input.number()? {
-            0 => return Ok(()),
+            END_TAG => return Ok(()),
             1 | 2 => input.skip_numbers(1)?,
             3 => input.array::<4>().map(drop)?,
             4 => input.array::<8>().map(drop)?,
-            5 => input.blob().map(drop)?,
+            STRING_TAG => input.blob().map(drop)?,
             tag => return Err(Error::invalid("tag in a module's data", tag, "must be 0 to 5")),
         }
     }

@@ -15,6 +15,7 @@ mod foreign;
 mod format;
 pub mod framing;
 mod input;
+mod json;
 mod libraries;
 mod listpack;
 mod lzf;

@@ -17,6 +17,8 @@ pub enum Object {
     Hash(Vec<HashField>),
     /// Entries, and who has read them.
     Stream(Stream),
+    /// A JSON document, as the canonical text of [`predis_json`].
+    Json(Vec<u8>),
 }
 
 /// A field of a hash.
@@ -86,7 +88,7 @@ impl Object {
     /// Refuses what no server would hold.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let (kind, count) = match self {
-            Object::String(_) => return Ok(()),
+            Object::String(_) | Object::Json(_) => return Ok(()),
             Object::Stream(stream) => return stream.check(),
             Object::List(elements) => ("list", elements.len()),
             Object::Set(members) => ("set", distinct("member", members.iter())?),

@@ -5,6 +5,7 @@ use crate::{
     foreign,
     format::kind,
     input::Input,
+    json,
     object::{HashField, Object},
     packed::{Item, Items, Packing},
     read_stream,
@@ -48,7 +49,7 @@ pub(crate) fn object<R: Read>(input: &mut Input<R>, code: u8) -> Result<Object, 
         | kind::STREAM_ACTIVE
         | kind::STREAM_PRODUCERS
         | kind::STREAM_RELEASED => Object::Stream(read_stream::stream(input, code)?),
-        kind::MODULE => return Err(Error::Foreign { name: foreign::module(input)? }),
+        kind::MODULE => json::module_value(input)?,
         kind::ARRAY => {
             foreign::array(input)?;
             return Err(Error::Foreign { name: "array".to_owned() });

@@ -10,7 +10,7 @@ use std::mem::replace;
 /// Returns the number of an object's elements. A stream's elements are its entries and its pending entries.
 pub(crate) fn element_count(object: &Object) -> usize {
     match object {
-        Object::String(_) => 1,
+        Object::String(_) | Object::Json(_) => 1,
         Object::List(elements) | Object::Set(elements) => elements.len(),
         Object::SortedSet(members) => members.len(),
         Object::Hash(fields) => fields.len(),
@@ -28,7 +28,7 @@ pub(crate) fn split(object: Object, size: PieceSize) -> Vec<Object> {
         return vec![object];
     }
     match object {
-        Object::String(_) => vec![object],
+        Object::String(_) | Object::Json(_) => vec![object],
         Object::List(elements) => chunks(elements, max).map(Object::List).collect(),
         Object::Set(members) => chunks(members, max).map(Object::Set).collect(),
         Object::SortedSet(members) => chunks(members, max).map(Object::SortedSet).collect(),

@@ -60,6 +60,7 @@ impl HashEncoding {
 pub(crate) fn plainest(object: &Object, dialect: Dialect) -> (u8, u16) {
     match object {
         Object::String(_) => (kind::STRING, 6),
+        Object::Json(_) => (kind::MODULE, 8),
         Object::List(_) => (kind::LIST, 6),
         Object::Set(_) => (kind::SET, 6),
         Object::SortedSet(_) => (kind::SORTED, 8),
@@ -111,6 +112,11 @@ impl Encoder {
                     .for_each(|field| self.field(encoding, &field.name, &field.value, field.expire_at_ms));
             }
             Object::Stream(stream) => self.stream(code, stream),
+            Object::Json(text) => {
+                self.json_header(text.len());
+                self.json_text(text);
+                self.json_end();
+            }
         }
     }
 

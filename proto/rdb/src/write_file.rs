@@ -35,6 +35,8 @@ pub enum Shape {
     Hash(usize, HashEncoding),
     /// This many [`Encoder::stream_node`]s, and then [`Encoder::stream_end`].
     Stream(usize),
+    /// This many bytes of [`Encoder::json_text`], and then [`Encoder::json_end`].
+    Json(usize),
 }
 
 impl Encoder {
@@ -95,10 +97,12 @@ impl Encoder {
             Shape::SortedSet(_) => kind::SORTED,
             Shape::Hash(_, encoding) => encoding.code_and_version().0,
             Shape::Stream(_) => kind::STREAM_ACTIVE,
+            Shape::Json(_) => kind::MODULE,
         });
         self.string(key);
         match shape {
             Shape::String => {}
+            Shape::Json(size_bytes) => self.json_header(size_bytes),
             Shape::Hash(count, encoding) => self.hash_header(encoding, count),
             Shape::List(count) | Shape::Set(count) | Shape::SortedSet(count) | Shape::Stream(count) => {
                 self.number(count as u64);

@@ -1,9 +1,18 @@
 //! Replies that RESP2 arranges otherwise than RESP3. Commands answer as RESP3 has it, and so does every node that a proxy asks.
 
-use crate::{CommandId, CommandSpec, Protocol, Reply};
+use crate::{CommandId, CommandSpec, Group, Protocol, Reply};
 
 impl CommandSpec {
-    /// The reply to a request of so many arguments, in the shape that a protocol has for it.
+    /// Converts the RESP3 reply to a call with these arguments into the shape that it has in `protocol`.
+    #[inline]
+    pub fn shape_for<A: AsRef<[u8]>>(&self, args: &[A], reply: Reply, protocol: Protocol) -> Reply {
+        if self.group == Group::Json && protocol == Protocol::Resp2 {
+            return json_in_resp2(self.id, args.get(2).map_or(b".", AsRef::as_ref), reply);
+        }
+        self.shape(args.len(), reply, protocol)
+    }
+
+    /// Like [`CommandSpec::shape_for`], for any command but those on JSON, whose shapes depend on their paths.
     pub fn shape(&self, arg_count: usize, reply: Reply, protocol: Protocol) -> Reply {
         use CommandId::*;
         if protocol == Protocol::Resp3 {
@@ -46,5 +55,34 @@ fn with_null_arrays(reply: Reply) -> Reply {
         Reply::Null => Reply::NullArray,
         Reply::Array(items) => Reply::Array(items.into_iter().map(with_null_arrays).collect()),
         reply => reply,
+    }
+}
+
+/// Returns true if a path of a JSON command has the legacy syntax, and is not a JSONPath.
+pub fn is_legacy_json_path(path: &[u8]) -> bool {
+    !matches!(path, b"$" | [b'$', b'.' | b'[', ..])
+}
+
+fn json_in_resp2(id: CommandId, path: &[u8], reply: Reply) -> Reply {
+    use CommandId::*;
+    let number_text = |result: &Reply| match result {
+        Reply::Integer(integer) => Some(integer.to_string()),
+        Reply::Double(float) => Some(ryu::Buffer::new().format(*float).to_owned()),
+        _ => None,
+    };
+    match (id, reply) {
+        (JsonType, Reply::Array(mut wrapper)) => wrapper.pop().unwrap_or(Reply::Null),
+        (JsonNumincrby | JsonNummultby | JsonNumpowby, Reply::Array(results)) => {
+            if is_legacy_json_path(path) {
+                let no_number = Reply::error("ERR Path does not exist or does not contains a number");
+                return results.iter().rev().find_map(number_text).map_or(no_number, Reply::bulk);
+            }
+            let texts: Vec<String> = results
+                .iter()
+                .map(|result| number_text(result).unwrap_or_else(|| "null".to_owned()))
+                .collect();
+            Reply::bulk(format!("[{}]", texts.join(",")))
+        }
+        (_, reply) => reply,
     }
 }

@@ -120,6 +120,11 @@ impl CommandSpec {
         };
         let is_ambiguous = match self.id {
             Set => has_any(3, &[b"NX", b"XX", b"GET", b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE"]),
+            // After an edit, a filter may match other values.
+            CommandId::JsonSet => {
+                has_any(4, &[b"NX", b"XX"])
+                    || args.get(2).is_some_and(|path| !matches!(path.as_ref(), b"$" | b"."))
+            }
             Delex => args.len() > 2,
             Expire | Pexpire | Expireat | Pexpireat => has_any(3, &[b"NX", b"XX", b"GT", b"LT"]),
             Msetex => !self.is_splittable(args),

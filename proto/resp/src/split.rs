@@ -7,9 +7,9 @@ use crate::{CommandId, CommandSpec};
 impl CommandSpec {
     /// Returns true if this call treats each key independently of the others, so that it can be executed in parts.
     pub fn is_splittable<A: AsRef<[u8]>>(&self, args: &[A]) -> bool {
-        use CommandId::{Del, Exists, Mget, Mset, Msetex, Touch, Unlink};
+        use CommandId::{Del, Exists, JsonMget, Mget, Mset, Msetex, Touch, Unlink};
         match self.id {
-            Mget | Mset | Del | Unlink | Exists | Touch => true,
+            Mget | Mset | Del | Unlink | Exists | Touch | JsonMget => true,
             // NX and XX are conditions on all keys together.
             Msetex => !self.options_after_pairs(args).iter().any(|option| {
                 option.as_ref().eq_ignore_ascii_case(b"NX") || option.as_ref().eq_ignore_ascii_case(b"XX")
@@ -19,7 +19,7 @@ impl CommandSpec {
     }
 
     /// Returns the arguments of the part that has the keys at `key_indexes`, which [`CommandSpec::keys_of`] returned for
-    /// `args`. A key's value goes with the key, and options go with every part.
+    /// `args`. A key's value goes with the key, and options or a JSON path go with every part.
     ///
     /// `key_count` is the length of `key_indexes` in decimal, which MSETEX needs as an argument. The caller provides it so
     /// that `A` can be a borrowed type.
@@ -32,6 +32,7 @@ impl CommandSpec {
             part.extend_from_slice(&args[index..(index + args_per_key).min(args.len())]);
         }
         part.extend_from_slice(self.options_after_pairs(args));
+        part.extend(args.last().filter(|_| self.id == CommandId::JsonMget).cloned());
         part
     }
 

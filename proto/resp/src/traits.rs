@@ -107,6 +107,7 @@ names! {
         Connection = "connection",
         Transaction = "transaction",
         Scripting = "scripting",
+        Json = "json",
     }
 }
 
@@ -150,6 +151,7 @@ names! {
         Geo = "geo",
         Scripting = "scripting",
         Pubsub = "pubsub",
+        Json = "json",
     }
 }
 

@@ -69,10 +69,10 @@ pub fn merge(spec: &CommandSpec, pieces: &[Piece<'_>], replies: Vec<Reply>) -> O
         return Some(error.clone());
     }
     match spec.id {
-        CommandId::Mset => Some(Reply::ok()),
+        CommandId::Mset | CommandId::JsonMset => Some(Reply::ok()),
         // Without NX and XX, every piece sets its keys.
         CommandId::Msetex => Some(Reply::Integer(1)),
-        CommandId::Mget => gather(pieces, replies),
+        CommandId::Mget | CommandId::JsonMget => gather(pieces, replies),
         _ => sum(&replies).map(Reply::Integer),
     }
 }

@@ -27,10 +27,16 @@ pub(crate) const CRATES: &[Crate] = &[
     Crate { package: "predis-types", folder: "proto/types", is_pure: true, may_use: &[] },
     Crate { package: "predis-resp", folder: "proto/resp", is_pure: true, may_use: &["predis-types"] },
     Crate {
+        package: "predis-json",
+        folder: "proto/json",
+        is_pure: true,
+        may_use: &["predis-types", "predis-resp"],
+    },
+    Crate {
         package: "predis-rdb",
         folder: "proto/rdb",
         is_pure: true,
-        may_use: &["predis-types", "predis-resp"],
+        may_use: &["predis-types", "predis-resp", "predis-json"],
     },
     Crate {
         package: "predis-script",
@@ -83,7 +89,7 @@ pub(crate) const CRATES: &[Crate] = &[
         package: "predis-shard",
         folder: "node/shard",
         is_pure: true,
-        may_use: &["predis-types", "predis-resp", "predis-rdb", "predis-policy"],
+        may_use: &["predis-types", "predis-resp", "predis-json", "predis-rdb", "predis-policy"],
     },
     Crate { package: "predis-emulator", folder: "kernels/emulator", is_pure: false, may_use: &[] },
     Crate {

@@ -474,9 +474,8 @@ impl<'e> Batch<'e> {
         let request = &command.request;
         let result = self.replica_reply(command.partition, request)?;
         Some(
-            result.map(|reply| {
-                request.command.shape(request.args.len(), reply, protocol).encode(protocol, out)
-            }),
+            result
+                .map(|reply| request.command.shape_for(request.args, reply, protocol).encode(protocol, out)),
         )
     }
 

@@ -100,7 +100,7 @@ impl Operation<'_> {
         } else if let Err(error) = self.with_hooks(caller, request, |operation, request| {
             let Operation { shard, cx, effects, .. } = operation;
             match caller.no_touch.then(|| shard.read_without_touching(cx, request, *effects)).flatten() {
-                Some(reply) => out.write_reply(&request.command.shape(request.args.len(), reply, protocol)),
+                Some(reply) => out.write_reply(&request.command.shape_for(request.args, reply, protocol)),
                 None => shard.execute_into(cx, request, *effects, &mut out),
             }
         }) {

@@ -272,9 +272,9 @@ enum Dispatch {
 /// Gives a script the reply to its call.
 struct CallReply<'m> {
     slot: ReplySlot<'m>,
-    /// The command and its number of arguments, which decide the reply's shape.
+    /// The command and its arguments, which decide the reply's shape.
     spec: &'static CommandSpec,
-    arg_count: usize,
+    args: &'m [&'m [u8]],
     /// The reply, if it is an error.
     error: Option<String>,
 }
@@ -291,7 +291,7 @@ impl CallReply<'_> {
 
 impl ReplySink for CallReply<'_> {
     fn reply(&mut self, reply: Reply) {
-        self.set(self.spec.shape(self.arg_count, reply, self.slot.protocol()));
+        self.set(self.spec.shape_for(self.args, reply, self.slot.protocol()));
     }
 
     fn string(&mut self, string: &[u8]) {
@@ -591,7 +591,7 @@ impl Calls {
         host: &dyn TransactionHost,
     ) {
         if let Some(Call { args, reply: slot }) = vm.call() {
-            let mut reply = CallReply { slot, spec, arg_count: args.len(), error: None };
+            let mut reply = CallReply { slot, spec, args: &args, error: None };
             reply.set(result);
             self.record_execution(executor, &ScriptCall { spec, args: &args }, reply.error, host);
         }
@@ -609,7 +609,7 @@ impl Calls {
         self.caller.protocol = slot.protocol();
         let rejection = match self.resolve(&args, host) {
             Some(spec) => {
-                let mut reply = CallReply { slot, spec, arg_count: args.len(), error: None };
+                let mut reply = CallReply { slot, spec, args: &args, error: None };
                 match self.execute(operation, &args, &mut reply, is_long_call, host) {
                     Ok(Dispatch::Executed) => {
                         self.record_execution(

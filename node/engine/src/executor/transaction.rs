@@ -248,7 +248,7 @@ impl Execution<'_> {
         starts.pop();
         for (TransactionCommand { call, .. }, reply) in remaining.iter().zip(replies) {
             starts.push(buffer.bytes.len());
-            buffer.push(&call.spec.shape(call.args.len(), reply, protocol), protocol);
+            buffer.push(&call.spec.shape_for(&call.args, reply, protocol), protocol);
         }
         Ok(())
     }

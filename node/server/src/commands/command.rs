@@ -1,6 +1,6 @@
 //! COMMAND and its subcommands, which describe the command table to clients.
 
-use super::{Request, is_keyword};
+use super::{Request, is_keyword, modules::MODULES};
 use crate::error::Error;
 use crate::glob;
 use bytes::Bytes;
@@ -44,8 +44,9 @@ fn list(all: impl Iterator<Item = &'static CommandSpec>, args: &[Bytes]) -> Resu
         [] => Box::new(|_| true),
         [option, kind, value] if is_keyword(option, "FILTERBY") => {
             if is_keyword(kind, "MODULE") {
-                // Predis has no modules, so no command matches.
-                Box::new(|_| false)
+                Box::new(|spec| {
+                    MODULES.iter().any(|module| module.group == spec.group && *value == module.name)
+                })
             } else if is_keyword(kind, "ACLCAT") {
                 Box::new(|spec| spec.categories.iter().any(|category| is_keyword(value, category.name())))
             } else if is_keyword(kind, "PATTERN") {

@@ -219,6 +219,6 @@ fn hello_reply(request: &Request<'_>, protocol: Protocol) -> Reply {
         (Reply::text("id"), Reply::Integer(request.session.id as i64)),
         (Reply::text("mode"), Reply::text(server_mode(request, request.session.listener))),
         (Reply::text("role"), Reply::text(role)),
-        (Reply::text("modules"), Reply::Array(Vec::new())),
+        (Reply::text("modules"), super::modules::list()),
     ])
 }

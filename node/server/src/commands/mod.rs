@@ -19,6 +19,7 @@ pub(super) mod info;
 pub(super) mod insight;
 mod keyspace;
 mod migrate;
+mod modules;
 pub(super) mod parameters;
 mod partition;
 mod propose;

@@ -35,7 +35,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         (CommandId::Lolwut, _) => {
             Ok(verbatim(format!("Predis {}, Redis ver. {REDIS_VERSION}\n", env!("CARGO_PKG_VERSION"))))
         }
-        (CommandId::ModuleList, _) => Ok(Reply::Array(Vec::new())),
+        (CommandId::ModuleList, _) => Ok(super::modules::list()),
         (CommandId::Shutdown, _) => match &context.standalone {
             Some(standalone) => shut_down(request, standalone).await,
             None => {

@@ -304,7 +304,7 @@ impl Router<'_> {
         }
         let protocol = self.caller.protocol;
         let mut encoded = ReplyBuffer::default();
-        encoded.push(&command.spec.shape(command.args.len(), reply, protocol), protocol);
+        encoded.push(&command.spec.shape_for(&command.args, reply, protocol), protocol);
         Outcome::Local(encoded)
     }
 
@@ -426,7 +426,7 @@ async fn reply_all(connection: &mut Connection, finished: Vec<Finished>) -> io::
         match outcome {
             Outcome::Local(reply) => connection.reply_encoded(spec, reply).await?,
             Outcome::Forwarded(reply) => {
-                connection.reply(spec, &spec.shape(args.len(), reply, connection.session.protocol())).await?
+                connection.reply(spec, &spec.shape_for(&args, reply, connection.session.protocol())).await?
             }
             Outcome::Rejected(error) => connection.reject(Some(spec), error).await?,
         }

@@ -13,7 +13,9 @@ use predis_types::TenantId;
 impl Server {
     /// Reports the keys that a forwarded command has missed, if it is an MGET and they are several.
     pub(crate) fn report_shared_misses(&self, tenant: TenantId, command: &OwnedCommand, reply: &Reply) {
-        let (CommandId::Mget, Reply::Array(values)) = (command.spec.id, reply) else { return };
+        let (CommandId::Mget | CommandId::JsonMget, Reply::Array(values)) = (command.spec.id, reply) else {
+            return;
+        };
         let engine = &self.context.engine;
         let missed = command.args[1..].iter().zip(values).filter(|(_, value)| **value == Reply::Null);
         let hashes: Vec<u64> = missed.map(|(key, _)| engine.partitions.hash(key)).collect();

@@ -75,7 +75,7 @@ pub(super) fn encode_replies(
     let mut encoded = TransactionReplies::default();
     for (command, reply) in commands.iter().zip(replies) {
         encoded.starts.push(encoded.buffer.bytes.len());
-        command.spec.shape(command.args.len(), reply, protocol).encode(protocol, &mut encoded.buffer.bytes);
+        command.spec.shape_for(&command.args, reply, protocol).encode(protocol, &mut encoded.buffer.bytes);
     }
     encoded
 }

@@ -13,7 +13,7 @@ use super::output::Output;
 use crate::collection::{Fields, Order, Pair};
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::types::stream::StreamWriter;
-use crate::types::{Kind, field_expiry, sorted_set};
+use crate::types::{Kind, field_expiry, json, sorted_set};
 
 /// The approximate memory that an old field takes besides its name and value.
 const UNDO_OVERHEAD_BYTES: usize = 64;
@@ -35,6 +35,8 @@ pub(super) struct CollectionWriter {
     shape: Shape,
     /// The key's expiry time by the wall clock.
     expire_at_ms: Option<u64>,
+    /// Whether the key is a JSON document that is still being restored. Its text would make the file unreadable.
+    is_omitted: bool,
     has_begun: bool,
     unwritten: Unwritten,
     /// The old value of each unwritten field that has changed, or `None` if it did not exist.
@@ -53,6 +55,7 @@ impl CollectionWriter {
             Kind::SET => Shape::Set(count),
             Kind::SORTED_SET => Shape::SortedSet(count),
             Kind::STREAM => Shape::Stream(stream.as_ref().map_or(0, |stream| stream.nodes_left())),
+            Kind::JSON => Shape::Json(fields.iter().map(|(_, chunk)| chunk.len()).sum()),
             Kind::EXPIRING_HASH => {
                 let earliest_ms = fields.at(0).and_then(|(_, value)| field_expiry::split(kind, value).0);
                 Shape::Hash(count, HashEncoding::new(earliest_ms, dialect))
@@ -73,6 +76,7 @@ impl CollectionWriter {
             kind,
             shape,
             expire_at_ms,
+            is_omitted: kind == Kind::JSON && !json::chunks::is_complete(fields),
             has_begun: false,
             unwritten,
             undo,
@@ -118,6 +122,9 @@ impl CollectionWriter {
         out: &mut Output,
         size_bytes: u64,
     ) -> bool {
+        if self.is_omitted {
+            return true;
+        }
         if !std::mem::replace(&mut self.has_begun, true) {
             out.key(key, self.expire_at_ms, self.shape);
         }
@@ -133,6 +140,9 @@ impl CollectionWriter {
         let is_complete = matches!(self.unwritten, Unwritten::None);
         if is_complete && let Some(stream) = self.stream.take() {
             stream.finish(&mut out.encoder);
+        }
+        if is_complete && self.kind == Kind::JSON {
+            out.encoder.json_end();
         }
         is_complete
     }
@@ -198,6 +208,7 @@ impl CollectionWriter {
         let encoder = &mut out.encoder;
         match (self.shape, &mut self.stream) {
             (_, Some(stream)) => stream.add(field, encoder),
+            (Shape::Json(_), _) => encoder.json_text(value),
             (Shape::Set(_), _) => encoder.string(name),
             (Shape::SortedSet(_), _) => encoder.scored(name, sorted_set::score(value)),
             (Shape::Hash(_, encoding), _) => {

@@ -17,7 +17,7 @@ use crate::effect::Effect;
 use crate::entry::Entry;
 use crate::hashing::KeyHasher;
 use crate::request::Key;
-use crate::types::{Kind, field_expiry, sorted_set, stream};
+use crate::types::{Kind, field_expiry, json, sorted_set, stream};
 use crate::value::Value;
 
 /// The most elements in one command, so that a large collection does not hold up the replica.
@@ -171,10 +171,11 @@ impl Feed {
                 }
                 self.edit(key, kind, fields.unwrap_or(Fields::NONE), edit, data.hasher);
                 // Redis deletes a collection that becomes empty between two of the commands, and with it the expiry time.
+                // A JSON document that is restored in pieces reaches it only with the last one.
                 if let Some(at_ms) = old
                     .filter(|_| fields.is_some() && kind != Kind::STREAM)
                     .and_then(|entry| entry.expire_at_ms())
-                    && Unpack(edit).any(|(_, value)| value.is_none())
+                    && (kind == Kind::JSON || Unpack(edit).any(|(_, value)| value.is_none()))
                     && Unpack(edit).any(|(_, value)| value.is_some())
                 {
                     self.commands.expire(key, wall(Some(at_ms)));
@@ -210,6 +211,12 @@ impl Feed {
         let out = &mut self.commands;
         match kind {
             Kind::LIST => feed_list::edit(out, key, old, edit, || self.markers.draw(hasher)),
+            // An edit names chunks of text and no path, so the replica gets the whole document.
+            Kind::JSON => {
+                if let Some(text) = json::chunks::text_after(old, edit) {
+                    out.add(&[b"JSON.SET", key, b"$", &text]);
+                }
+            }
             Kind::STREAM => self.is_broken |= stream::translate_edit(out, key, old, edit).is_err(),
             _ => {
                 let fields: Vec<Field<'_>> = Unpack(edit).collect();

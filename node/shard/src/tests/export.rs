@@ -72,7 +72,7 @@ fn normalize(object: &mut Object) {
                 consumer.active_ms = None;
             }
         }
-        Object::String(_) | Object::List(_) => {}
+        Object::String(_) | Object::List(_) | Object::Json(_) => {}
     }
 }
 
@@ -125,7 +125,7 @@ fn replay(rig: &mut Rig, commands: Vec<Vec<Bytes>>) {
     }
 }
 
-/// In these commands, `#` stands for a number below 3, `%` for one below 200, and `@` for 150 of those.
+/// In these commands, `#` stands for a number below 3, `%` for one below 200, `@` for 150 of those, and `&` for a long JSON string.
 const WRITES: &[&str] = &[
     "SET s% v%",
     "SET s# % EX 1000",
@@ -173,6 +173,13 @@ const WRITES: &[&str] = &[
     "XREADGROUP GROUP g# c# STREAMS x# 0",
     "XACK x# g# 1000000-%",
     "XAUTOCLAIM x# g# c# 0 0 COUNT 3",
+    "JSON.SET j# $ [%,[],&,&]",
+    "JSON.ARRINSERT j# $ # & % &",
+    "JSON.NUMINCRBY j# $.* %",
+    "JSON.ARRPOP j# $ #",
+    "JSON.DEL j# $[#::2]",
+    "EXPIRE j# 10%",
+    "RENAME j# j#",
     "EXPIRE l# 10%",
     "EXPIRE h# 10%",
     "EXPIRE x# 10%",
@@ -191,6 +198,7 @@ fn write(rig: &mut Rig, rng: &mut SplitMix64, count: u64) {
             '#' => rng.below(3).to_string(),
             '%' => rng.below(200).to_string(),
             '@' => (0..150).map(|_| rng.below(200).to_string()).collect::<Vec<_>>().join(" "),
+            '&' => format!("\"{}\"", rng.below(10).to_string().repeat(rng.below(9000) as usize)),
             other => String::from(other),
         };
         rig.call(&template.chars().map(expand).collect::<String>());
@@ -296,4 +304,22 @@ fn replayed_commands_see_keys_whose_time_has_passed() {
     assert_eq!(rig.call("GET gone"), Reply::Null);
     let state = rig.state();
     assert_eq!([state[&b"b"[..]].1, state[&b"c"[..]].1], [Some(START_MS + 10_000), Some(START_MS + 20)]);
+}
+
+#[test]
+fn a_json_document_is_exported_only_once_its_restore_is_complete() {
+    let mut rig = Rig::new();
+    let sink = begin_feed(&mut rig);
+    let mut fed = Vec::new();
+    for (expected_keys, piece) in super::json::restore_in_pieces("k").into_iter().enumerate() {
+        rig.shard.load(&cx!(rig), &[piece], &mut rig.effects);
+        rig.shard.end_change(TENANT);
+        let snapshot = rig.shard.begin_snapshot(&cx!(rig), OPTIONS);
+        let saved = parse(&finish(&mut rig, &snapshot, |_| {}));
+        let mut replica = Rig::new();
+        fed.extend(commands(&sink));
+        replay(&mut replica, fed.clone());
+        assert_eq!(saved.len(), expected_keys);
+        assert!(saved == dumped(&mut replica));
+    }
 }

@@ -5,6 +5,7 @@ mod collections;
 mod defragment;
 mod export;
 mod generate;
+mod json;
 mod large;
 mod leaves;
 mod long;

@@ -6,7 +6,7 @@ use predis_resp::Reply;
 use predis_types::packed::pack_reserved;
 
 use super::stream::EarlierPieces;
-use super::{Kind, field_expiry, list, sorted_set, stream};
+use super::{Kind, field_expiry, json, list, sorted_set, stream};
 use crate::collection::Fields;
 use crate::commands::object::TICKS_PER_SECOND;
 use crate::commands::{ensure, integer, next, word};
@@ -36,6 +36,7 @@ pub(crate) fn dump(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
                 .collect(),
         ),
         Kind::STREAM => Object::Stream(stream::export(fields)),
+        Kind::JSON => Object::Json(json::text(fields)?),
         _ => {
             let fields = fields.iter().map(|(name, value)| {
                 let (expire_at_ms, value) = field_expiry::split(kind, value);
@@ -109,6 +110,13 @@ pub(crate) fn restore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
         predis_rdb::Error::Envelope => CommandError::Other("ERR DUMP payload version or checksum are wrong"),
         error => CommandError::Worded(format!("ERR Bad data format: {error}")),
     })?;
+    if let Object::Json(_) = object {
+        ensure(offset == 0, "ERR a JSON document cannot be restored in pieces")?;
+        store
+            .tuning
+            .ensure_known(Kind::JSON)
+            .map_err(|reason| CommandError::Worded(format!("ERR {reason}")))?;
+    }
     let base_ms = if is_absolute { -store.cx.wall_ahead_ms } else { store.now_ms() as i64 };
     let expire_at_ms = (ttl > 0).then(|| ttl.saturating_add(base_ms).max(0) as u64);
     if expire_at_ms.is_some_and(|at_ms| at_ms <= store.now_ms()) {
@@ -162,5 +170,6 @@ pub(crate) fn pack_collection(
             ),
         ),
         Object::Stream(stream) => (Kind::STREAM, stream::import(stream, earlier)?),
+        Object::Json(text) => (Kind::JSON, json::chunks::pack(text)),
     })
 }

@@ -8,6 +8,7 @@ pub(crate) mod field_expiry;
 pub(crate) mod geo;
 pub(crate) mod hash;
 pub(crate) mod hash_combined;
+pub(crate) mod json;
 pub(crate) mod list;
 mod ordinal;
 mod replies;
@@ -26,7 +27,7 @@ pub(crate) use stream::{pin_ids, retry_after_ms, visited_entries};
 
 /// All types. A type's number is its place here, from 1 on; backups have it, so new ones come last.
 const TYPES: &[Type] =
-    &[hash::TYPE, set::TYPE, list::TYPE, sorted_set::TYPE, stream::TYPE, field_expiry::TYPE];
+    &[hash::TYPE, set::TYPE, list::TYPE, sorted_set::TYPE, stream::TYPE, field_expiry::TYPE, json::TYPE];
 
 // A record has four bits for its form, and strings take two of the values.
 const _: () = assert!(TYPES.len() <= 14);
@@ -55,8 +56,9 @@ impl Kind {
     pub(crate) const SORTED_SET: Kind = Kind(4);
     pub(crate) const STREAM: Kind = Kind(5);
     pub(crate) const EXPIRING_HASH: Kind = Kind(6);
+    pub(crate) const JSON: Kind = Kind(7);
 
-    /// The first version of the cluster metadata in which members support all types and numbered databases.
+    /// The first version of the cluster metadata in which members support all types but JSON, and numbered databases.
     pub const METADATA_VERSION: u32 = 6;
 
     /// The type with this number, if this version knows one.

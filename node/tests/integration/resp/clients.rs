@@ -17,7 +17,15 @@ async fn hello_switches_the_protocol_and_reset_switches_back() {
         ("id", Reply::Integer(1)),
         ("mode", bulk("cluster")),
         ("role", bulk("master")),
-        ("modules", Reply::Array(vec![])),
+        (
+            "modules",
+            Reply::Array(vec![Reply::map([
+                ("name", Reply::text("ReJSON")),
+                ("ver", Reply::Integer(80800)),
+                ("path", Reply::text("")),
+                ("args", Reply::Array(vec![])),
+            ])]),
+        ),
     ];
     assert_eq!(fields, expected.map(|(name, value)| (bulk(name), value)));
     assert_eq!(client.call("CLIENT GETNAME").await, bulk("me"));

@@ -155,7 +155,9 @@ fn merge(id: CommandId, mut replies: Vec<Reply>) -> Reply {
         return replies.swap_remove(failed);
     }
     match id {
-        CommandId::Mget => Reply::array(replies.iter().flat_map(Reply::items).flatten().cloned().collect()),
+        CommandId::Mget | CommandId::JsonMget => {
+            Reply::array(replies.iter().flat_map(Reply::items).flatten().cloned().collect())
+        }
         CommandId::Mset | CommandId::Flushall | CommandId::Flushdb => Reply::Status("OK".to_owned()),
         // MSETEX is split only without NX and XX, and then always sets its keys.
         CommandId::Msetex => Reply::Integer(1),

@@ -15,6 +15,7 @@ mod field_expiry;
 mod geo;
 mod hash;
 mod insight;
+mod json;
 mod key;
 mod list;
 mod memory;
@@ -60,6 +61,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     sentinel::COMMANDS,
     transaction::COMMANDS,
     partition::COMMANDS,
+    json::COMMANDS,
 ];
 
 /// The number of top-level commands.

@@ -168,7 +168,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
 
 static MODULE: &[CommandSpec] = &[
     CommandSpec::new(CommandId::ModuleList, 2, Group::Server, "4.0.0")
-        .summary("Returns an empty list, because modules are not supported")
+        .summary("Lists the built-in features that are modules in Redis")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript]),
     CommandSpec::new(CommandId::ModuleHelp, 2, Group::Server, "5.0.0")

@@ -37,6 +37,7 @@ fn heading(group: Group) -> &'static str {
         Group::SortedSet => "Sorted sets",
         Group::Hash => "Hashes",
         Group::Stream => "Streams",
+        Group::Json => "JSON",
         Group::Connection => "Connections",
         Group::Transactions => "Transactions",
         Group::Server => "Server",

@@ -159,7 +159,7 @@ fn shape(args: &[&[u8]], reply: Reply, protocol: Protocol) -> Reply {
         return reply;
     }
     match lookup(args) {
-        Ok(spec) => spec.shape(args.len(), reply, protocol),
+        Ok(spec) => spec.shape_for(args, reply, protocol),
         Err(_) => reply,
     }
 }

@@ -207,7 +207,7 @@ impl CoordinatedScript {
     ) {
         let reply = match self.vm.call() {
             Some(call) if Shard::executes(spec.id) => {
-                spec.shape(call.args.len(), reply, call.reply.protocol())
+                spec.shape_for(&call.args, reply, call.reply.protocol())
             }
             _ => reply,
         };

@@ -43,7 +43,7 @@ struct Section {
 }
 
 /// All sections, in the order of the reply.
-static SECTIONS: [Section; 14] = [
+static SECTIONS: [Section; 15] = [
     Section {
         needs_cluster_scope: false,
         name: "server",
@@ -99,6 +99,13 @@ static SECTIONS: [Section; 14] = [
         heading: "Commandstats",
         is_default: false,
         write: Writer::Local(statistics::commands),
+    },
+    Section {
+        needs_cluster_scope: false,
+        name: "modules",
+        heading: "Modules",
+        is_default: true,
+        write: Writer::Local(node::modules),
     },
     Section {
         needs_cluster_scope: true,

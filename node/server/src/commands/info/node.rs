@@ -1,6 +1,7 @@
 //! The INFO sections on the node's state: server, clients, replication, cpu and cluster.
 
 use super::{Fields, OtherNodes, Request};
+use crate::commands::modules::{MODULES, Module};
 use crate::commands::{cluster, connection, parameters, replication};
 use crate::process;
 use crate::session::{BufferUsage, ListenerKind};
@@ -154,4 +155,14 @@ pub(super) fn cluster(request: &Request<'_>, fields: &mut Fields) {
     fields.put("cluster_state", if cluster::is_healthy(request, &topology) { "ok" } else { "fail" });
     fields.put("cluster_known_nodes", topology.nodes.len());
     fields.put("cluster_size", cluster::primary_count(&topology));
+}
+
+/// Writes the section `modules`.
+pub(super) fn modules(_: &Request<'_>, fields: &mut Fields) {
+    for Module { name, version, .. } in MODULES {
+        fields.put(
+            "module",
+            format_args!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]"),
+        );
+    }
 }

@@ -51,7 +51,7 @@ pub(super) fn is_in_one_slot(command: &OwnedCommand) -> bool {
 /// Returns true for a command that can be executed as one piece for each slot, once its condition has been checked.
 fn has_pieces(command: &OwnedCommand) -> bool {
     command.spec.is_splittable(&command.args)
-        || matches!(command.spec.id, CommandId::Msetnx | CommandId::Msetex)
+        || matches!(command.spec.id, CommandId::Msetnx | CommandId::Msetex | CommandId::JsonMset)
 }
 
 fn pieces_of(command: &OwnedCommand) -> Vec<OwnedCommand> {
@@ -128,6 +128,7 @@ impl Coordinator<'_> {
             id if KeyspaceCommand::is_on_all_keys(id) => self.execute_on_all_keys(command).await,
             // The command names no key, so its arguments are wrong.
             _ if command.keys().next().is_none() => Ok(self.execute_without_keys(command)),
+            JsonMset => self.set_documents(command).await,
             _ if has_pieces(command) => self.execute_in_pieces(command).await,
             Rename | Renamenx | Copy => self.copy_key(command).await,
             Lmove | Blmove | Rpoplpush | Brpoplpush => self.move_element(command).await,
@@ -165,6 +166,17 @@ impl Coordinator<'_> {
         Ok(replies.into_iter().map(size).collect())
     }
 
+    /// Executes JSON.MSET. Any of its triples may fail, and none must be written then.
+    async fn set_documents(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
+        self.try_on_copies(command).await?;
+        self.call_pieces(command).await
+    }
+
+    async fn call_pieces(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
+        let replies = self.call(pieces_of(command), self.options()).await?;
+        merge(command.spec, &split(command.spec, &borrowed(command)), replies).ok_or(Failure::Ambiguous)
+    }
+
     async fn execute_in_pieces(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
         let OwnedCommand { spec, args } = command;
         if matches!(spec.id, CommandId::Mset | CommandId::Msetnx) && args.len().is_multiple_of(2) {
@@ -178,8 +190,7 @@ impl Coordinator<'_> {
                 return ensure_success(self.execute_without_keys(command)).map(|_| Reply::Integer(0));
             }
         }
-        let replies = self.call(pieces_of(command), self.options()).await?;
-        let reply = merge(spec, &split(spec, &borrowed(command)), replies).ok_or(Failure::Ambiguous)?;
+        let reply = self.call_pieces(command).await?;
         Ok(if is_conditional && !reply.is_error() { Reply::Integer(1) } else { reply })
     }
 }

@@ -83,6 +83,13 @@ impl Coordinator<'_> {
         ensure_success(self.call_one(store, options).await?).map(|_| reply)
     }
 
+    /// Fails with the error that a command would have, and changes nothing.
+    pub(super) async fn try_on_copies(&mut self, original: &OwnedCommand) -> Result<(), Failure> {
+        let mut steps = self.fetch(original, keys_of(original).into_iter().collect(), &mut 0).await?;
+        steps.push(original.clone());
+        self.run_in_scratch(steps).await.map(drop)
+    }
+
     /// Reads the keys that exist, and returns the commands that create their copies. Their memory is added to `size_bytes`.
     async fn fetch(
         &mut self,
