@@ -176,7 +176,7 @@ impl Miniature {
             &self.pool,
             (hash, &|| resident.cost),
             resident.rank,
-            resident.miss_cost,
+            || resident.miss_cost,
             self.now,
         );
         Some(resident.rank)

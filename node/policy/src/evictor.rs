@@ -167,14 +167,14 @@ impl Evictor {
         rank
     }
 
-    /// The key with this hash was read; what it costs is asked for only where that counts.
+    /// Records a read of the key with this hash. Its size and its miss cost are looked up only if they are needed.
     #[inline(always)]
     pub fn hit(
         &mut self,
         pool: &Pool,
         entry: (u64, &dyn Fn() -> u64),
         rank: Rank,
-        miss_cost: MissCost,
+        miss_cost: impl FnOnce() -> MissCost,
         tick: u64,
     ) -> Rank {
         self.used(pool, entry, rank, miss_cost, tick, Deed::Hit)
@@ -183,7 +183,7 @@ impl Evictor {
     /// The same for a key that was changed: a use, but no hit.
     #[inline(always)]
     pub fn written(&mut self, pool: &Pool, entry: (u64, &dyn Fn() -> u64), rank: Rank, tick: u64) -> Rank {
-        self.used(pool, entry, rank, MissCost::UNKNOWN, tick, Deed::Written)
+        self.used(pool, entry, rank, || MissCost::UNKNOWN, tick, Deed::Written)
     }
 
     #[inline(always)]
@@ -192,7 +192,7 @@ impl Evictor {
         pool: &Pool,
         (hash, cost): (u64, &dyn Fn() -> u64),
         rank: Rank,
-        miss_cost: MissCost,
+        miss_cost: impl FnOnce() -> MissCost,
         tick: u64,
         deed: Deed,
     ) -> Rank {
@@ -203,6 +203,7 @@ impl Evictor {
         }
         if pool.sample().has(hash) {
             let cost = cost();
+            let miss_cost = miss_cost();
             pool.sample().see(Seen { hash, deed, cost, expire_at_ms: None, miss_cost, rank: now });
         }
         now

@@ -224,6 +224,16 @@ impl Keyspace {
         self.data.seek(hash, key)
     }
 
+    /// Like [`Keyspace::seek`], but also lends the counters, so that a hit can be counted while its entry is borrowed.
+    #[inline(always)]
+    pub(crate) fn seek_with_counters(
+        &mut self,
+        hash: u64,
+        key: &[u8],
+    ) -> Option<(Place, Entry<'_>, &mut Counters)> {
+        self.data.seek(hash, key).map(|(at, entry)| (at, entry, &mut self.counters))
+    }
+
     /// Reports a write of the entry to the eviction policy, and stores the entry's new rank.
     #[inline(always)]
     pub(crate) fn touch(&mut self, cx: &Context<'_>, hash: u64, at: Place) {
@@ -236,14 +246,8 @@ impl Keyspace {
 
     /// Reports a read of the entry to the eviction policy, and stores the entry's new rank.
     #[inline(always)]
-    pub(crate) fn hit(
-        &mut self,
-        cx: &Context<'_>,
-        hash: u64,
-        at: Place,
-        old_rank: Rank,
-        miss_cost: MissCost,
-    ) {
+    pub(crate) fn hit(&mut self, cx: &Context<'_>, hash: u64, at: Place, old_rank: Rank) {
+        let miss_cost = || self.data.arena.record(at).miss_cost();
         let new_rank =
             self.evictor.hit(cx.pool, (hash, &|| self.data.cost_of(at)), old_rank, miss_cost, cx.tick);
         if new_rank != old_rank {

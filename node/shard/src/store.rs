@@ -110,26 +110,27 @@ impl Store<'_> {
         key: Key<'_>,
         visit: impl FnOnce(Option<(Place, Entry<'_>)>) -> R,
     ) -> R {
-        match self.keyspace.seek(key.hash, key.bytes) {
-            Some((at, entry)) if !entry.is_expired(self.cx.now_ms) => {
-                let (rank, is_resident) = (entry.rank(), entry.resident().is_some());
+        match self.keyspace.seek_with_counters(key.hash, key.bytes) {
+            Some((at, entry, counters)) if !entry.is_expired(self.cx.now_ms) => {
+                // Counting comes first, so that few values have to survive the call of `visit`.
+                counters.count_read(true);
+                if entry.resident().is_some() {
+                    counters.device_hits += 1;
+                }
                 let miss_cost = entry.miss_cost();
-                let result = visit(Some((at, entry)));
-                if is_resident {
-                    self.keyspace.counters.device_hits += 1;
-                }
-                self.keyspace.counters.count_read(true);
                 if miss_cost.is_known() {
-                    self.keyspace.counters.hits_with_cost += 1;
-                    self.keyspace.counters.saved_us += miss_cost.micros();
+                    counters.hits_with_cost += 1;
+                    counters.saved_us += miss_cost.micros();
                 }
+                let rank = entry.rank();
+                let result = visit(Some((at, entry)));
                 if self.touches {
-                    self.keyspace.hit(&self.cx, key.hash, at, rank, miss_cost);
+                    self.keyspace.hit(&self.cx, key.hash, at, rank);
                 }
                 return result;
             }
             // The key has expired: remove it if possible, and count a miss.
-            Some((at, _)) => drop(self.check_live(at)),
+            Some((at, ..)) => drop(self.check_live(at)),
             None => {}
         }
         self.keyspace.counters.count_read(false);

@@ -102,7 +102,7 @@ mod tests {
         for key in trace {
             let hash = mix64(*key);
             let rank = if let Some(rank) = table.0.get(&hash) {
-                evictor.hit(&pool, (hash, &|| 1), *rank, MissCost::UNKNOWN, 0)
+                evictor.hit(&pool, (hash, &|| 1), *rank, || MissCost::UNKNOWN, 0)
             } else {
                 while pool.over_with(1) {
                     let (_, class) = pool.victim().expect("a full cache has a victim");

@@ -67,7 +67,7 @@ impl Partition {
         let rank = match self.table.0.get(&hash) {
             Some(held) => {
                 let cost = held.cost;
-                self.evictor.hit(pool, (hash, &|| cost), held.rank, MissCost::UNKNOWN, tick)
+                self.evictor.hit(pool, (hash, &|| cost), held.rank, || MissCost::UNKNOWN, tick)
             }
             None => {
                 self.evictor.insert(pool, Key { hash, cost, expire_at_ms: None }, MissCost::UNKNOWN, tick)
