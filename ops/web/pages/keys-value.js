@@ -49,7 +49,15 @@ import {
  */
 
 /** @type {Record<Kind, string>} */
-const UNITS = { string: "Bytes", hash: "Fields", list: "Elements", set: "Members", zset: "Members", stream: "Entries" };
+const UNITS = {
+  string: "Bytes",
+  hash: "Fields",
+  list: "Elements",
+  set: "Members",
+  zset: "Members",
+  stream: "Entries",
+  "ReJSON-RL": "Bytes",
+};
 
 /** The width below which the list and the value are shown one above the other, as in keys.css. */
 const STACKED = matchMedia("(width <= 1000px)");
