@@ -197,7 +197,7 @@ impl Run {
             }
             let asked = self.invariants.iter().find_map(|invariant| {
                 let missing = invariant.settled(&self.world).err()?;
-                Some((invariant.name(), missing))
+                Some((invariant.name(), missing, invariant.extra_settle_time(&self.world)))
             });
             match asked {
                 None if !lock(&self.oracle).is_at_rest() => {
@@ -211,8 +211,8 @@ impl Run {
                     return Err(self.violation("clients-finish", text));
                 }
                 None => {}
-                Some((name, missing)) if self.world.elapsed() >= limit => {
-                    let text = format!("not at rest {settle:?} after everything healed: {missing}");
+                Some((name, missing, extra)) if self.world.elapsed() >= limit + extra => {
+                    let text = format!("not at rest {:?} after everything healed: {missing}", settle + extra);
                     return Err(self.violation(name, text));
                 }
                 Some(_) => {}

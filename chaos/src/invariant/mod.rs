@@ -44,6 +44,7 @@ mod voters_spread;
 mod votes;
 
 use crate::{oracle::Entry, world::World};
+use std::time::Duration;
 
 /// Something that must hold in every run.
 pub trait Invariant {
@@ -64,6 +65,11 @@ pub trait Invariant {
     /// What does not hold.
     fn observe(&mut self, _entry: &Entry) -> Result<(), String> {
         Ok(())
+    }
+
+    /// Returns how much longer than usual [`Invariant::settled`] may fail.
+    fn extra_settle_time(&self, _world: &World) -> Duration {
+        Duration::ZERO
     }
 
     /// Whether the world has come to rest as this invariant wants it: asked after all faults have healed.

@@ -31,7 +31,7 @@ const CONVERSE: &str = "Converse";
 pub(super) struct SimCourier {
     node: u64,
     /// Whether nobody knows the stream that it asks for: it makes calls then, and those may come twice and late.
-    in_calls: bool,
+    pub(super) in_calls: bool,
     oracle: Arc<Mutex<Oracle>>,
     state: Mutex<State>,
 }

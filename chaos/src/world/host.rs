@@ -204,6 +204,11 @@ impl Host {
         }
     }
 
+    /// Returns true if its full syncs begin with one key for each round trip, because it has tiny pages and no streams.
+    pub fn syncs_key_by_key(&self) -> bool {
+        self.courier.in_calls && self.profile.stream.page_bytes == 1
+    }
+
     /// Whether its process runs and holds a lease.
     pub fn has_lease(&self) -> bool {
         let has_lease =
