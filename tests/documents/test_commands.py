@@ -45,6 +45,12 @@ def test_mset_writes_all_documents_or_none(node):
     assert len(list(node.client.scan_iter(_type="ReJSON-RL"))) == len(KEYS) - 1
 
 
+def test_floats_come_back_exactly(node):
+    floats = [number / 7 for number in range(3000)]
+    node.client.json().set("floats", "$", floats)
+    assert node.client.json().get("floats") == floats
+
+
 def test_limits_are_errors_and_change_nothing(node):
     deepest = "[" * 127 + "]" * 127
     with Connection(node.port) as call:

@@ -11,8 +11,9 @@ KEYS = [f"order:{size}" for size in SIZES]
 
 
 def create(server):
+    """The floats have at most 15 digits, because Redis can misread the last digit of a longer one."""
     for key, size in zip(KEYS, SIZES, strict=True):
-        items = [{"name": f'é "{number}"\n', "count": number, "vector": [0.5, number / 7]} for number in range(size)]
+        items = [{"name": f'é "{number}"\n', "count": number, "vector": [0.5, round(number / 7, 9)]} for number in range(size)]
         server.client.json().set(key, "$", {"version": 1.0, "items": items, "empty": {}})
     server.client.expireat(KEYS[-1], 4_000_000_000)
 
