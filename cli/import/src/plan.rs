@@ -148,7 +148,8 @@ mod tests {
         assert!(
             matches!(&steps[..], [Step::Send { args, .. }] if args[..] == ["set", "a", "1", "PXAT", "5"])
         );
-        assert_eq!(planned(0, "JSON.SET a $ 1"), Plan::Unknown(Database::FIRST));
+        assert!(matches!(planned(0, "JSON.MSET a $ 1 b $ 2"), Plan::Steps(steps) if steps.len() == 2));
+        assert_eq!(planned(0, "BF.ADD a 1"), Plan::Unknown(Database::FIRST));
         assert_eq!([planned(16, "INCR a"), planned(0, "MOVE a 16")], [Plan::Outside, Plan::Outside]);
     }
 }
