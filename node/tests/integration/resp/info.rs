@@ -21,7 +21,7 @@ async fn sections_are_given_as_asked() {
     assert_eq!(usual, expected);
     assert_eq!(headings(&client.text("INFO default").await).join(" "), expected);
     for all in ["INFO all", "INFO everything"] {
-        assert_eq!(headings(&client.text(all).await).len(), 14);
+        assert_eq!(headings(&client.text(all).await).len(), 15);
     }
     let some = client.text("INFO keyspace SERVER nonsense server").await;
     assert_eq!(headings(&some), ["Server", "Keyspace"]);
