@@ -223,14 +223,11 @@ impl Symptoms {
             if series.metric == Metric::Keys {
                 sample.value -= signals.get(&Metric::DrillKeys.id()).unwrap_or(0.0);
             }
-            let is_idle_full_cache = series.metric == Metric::TenantEvictions
-                && sample.value < FULL_CACHE_EVICTIONS
-                && signals.get(&Metric::TenantReads.of(&series.subject)).unwrap_or(0.0) < IDLE_READS
-                && self.is_full_cache(&series.subject);
+            let is_paused = self.is_paused(series, sample.value, signals);
             let watched =
                 self.watched.entry(series.clone()).or_insert_with(|| Watched::new(series.metric, at));
-            // The baseline is kept through a pause, or the usual evictions after it would look like a lack of memory.
-            if is_idle_full_cache {
+            // The baseline is kept through a pause, or the usual traffic after it would look like a burst or a lack of memory.
+            if is_paused {
                 watched.push(at, false, false);
                 continue;
             }
@@ -302,6 +299,18 @@ impl Symptoms {
     /// Returns the usual value of a series, if that is known.
     pub(super) fn baseline(&self, series: &SeriesId) -> Option<f64> {
         self.watched.get(series)?.baseline()
+    }
+
+    /// Returns true for the reads or evictions of a tenant that usually has some, and is idle now.
+    fn is_paused(&self, series: &SeriesId, value: f64, signals: &Signals) -> bool {
+        match series.metric {
+            Metric::TenantReads => value < IDLE_READS && self.baseline(series) >= Some(IDLE_READS),
+            Metric::TenantEvictions => {
+                let reads = signals.get(&Metric::TenantReads.of(&series.subject)).unwrap_or(0.0);
+                value < FULL_CACHE_EVICTIONS && reads < IDLE_READS && self.is_full_cache(&series.subject)
+            }
+            _ => false,
+        }
     }
 
     /// Returns true if the tenant usually evicts keys.
