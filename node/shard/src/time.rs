@@ -15,10 +15,11 @@ impl PartitionTime {
     /// The partition's time once it is told this one. One that it was told before and that is further ahead than nodes may
     /// differ was wrong: no key would expire until it has come.
     pub(crate) fn after(self, now_ms: u64) -> u64 {
-        if self.0 > now_ms.saturating_add(SKEW_MS) { now_ms } else { self.0.max(now_ms) }
+        // An earlier time wraps to a huge lead, so every command makes one comparison instead of two.
+        if self.0.wrapping_sub(now_ms) > SKEW_MS { now_ms } else { self.0 }
     }
 
-    /// Tells it a time; its own from now on.
+    /// Advances the partition's time to `now_ms`, as [`PartitionTime::after`] describes, and returns it.
     pub(crate) fn told(&mut self, now_ms: u64) -> u64 {
         self.0 = self.after(now_ms);
         self.0

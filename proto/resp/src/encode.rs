@@ -9,6 +9,17 @@ use bytes::{BufMut, BytesMut};
 /// Room for a type byte, a length and two line ends.
 const FRAME_BYTES: usize = 32;
 
+/// The digits of each number below 100. Looking them up is cheaper than dividing.
+const TWO_DIGITS: [[u8; 2]; 100] = {
+    let mut digits = [[0; 2]; 100];
+    let mut number = 0;
+    while number < 100 {
+        digits[number as usize] = [b'0' + number / 10, b'0' + number % 10];
+        number += 1;
+    }
+    digits
+};
+
 impl Reply {
     /// Appends the reply to `out`.
     pub fn encode(&self, protocol: Protocol, out: &mut BytesMut) {
@@ -110,7 +121,8 @@ fn put_bulk(kind: u8, bytes: &[u8], out: &mut BytesMut) {
     match bytes.len() {
         // Most are short, and what is always as long is written without a loop.
         len @ 10..100 => {
-            out.extend_from_slice(&[kind, b'0' + (len / 10) as u8, b'0' + (len % 10) as u8, b'\r', b'\n']);
+            let [tens, ones] = TWO_DIGITS[len];
+            out.extend_from_slice(&[kind, tens, ones, b'\r', b'\n']);
         }
         len => put_len(kind, len, out),
     }

@@ -89,8 +89,9 @@ impl CommandSpec {
     /// # Errors
     /// [`WrongArity`], which has Redis's words.
     pub fn check_arity(&self, arg_count: usize) -> Result<(), WrongArity> {
-        let stated = self.arity.unsigned_abs() as usize;
-        let fits = if self.arity < 0 { arg_count >= stated } else { arg_count == stated };
+        // A negative arity is a minimum. Negating a positive one wraps to a count that no request reaches.
+        let arity = self.arity as isize as usize;
+        let fits = arg_count == arity || arg_count >= arity.wrapping_neg();
         if fits { Ok(()) } else { Err(WrongArity { name: self.name }) }
     }
 
