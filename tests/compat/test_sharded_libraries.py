@@ -1,6 +1,7 @@
 """Job queues, locks and caches that were written for one Redis work at the proxy endpoint, with their default settings."""
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -15,8 +16,9 @@ MEASURED_S = 15
 
 
 def assert_all_keep_working(programs, cluster):
+    with ThreadPoolExecutor(len(programs)) as pool:
+        list(pool.map(Program.wait_for_good_rounds, programs))
     for program in programs:
-        program.wait_for_good_rounds()
         program.assert_undisturbed()
     # Some libraries hide errors.
     for node in cluster:
