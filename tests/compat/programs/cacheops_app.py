@@ -18,7 +18,8 @@ django.setup()
 class Product(models.Model):  # type: ignore[misc]
     """A row with one column that queries filter by."""
 
-    category = models.TextField()
+    # cacheops ignores conditions on a TextField, so each insert would invalidate the queries of all copies of this program.
+    category = models.CharField(max_length=32)
 
     class Meta:
         # A model needs an installed application, and this program is only a file.

@@ -1,5 +1,7 @@
 """Dramatiq with Redis as its broker and result backend: a message, a delayed message, a pipeline and a group."""
 
+import time
+
 import dramatiq
 import rounds
 from dramatiq.brokers.redis import RedisBroker
@@ -39,4 +41,9 @@ def batch(number: int) -> None:
 
 if __name__ == "__main__":
     rounds.start_worker("dramatiq", "dramatiq_app")
+    # A blocking wait ends after redis-py's socket timeout of 5 s, and many workers can take longer to start.
+    backend = broker.get_results_backend()
+    first_key = backend.build_message_key(add.send(0, 0))
+    while not backend.client.exists(first_key):
+        time.sleep(0.1)
     rounds.run(batch if rounds.BATCH else job)

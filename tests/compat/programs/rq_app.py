@@ -3,6 +3,7 @@
 import rounds
 from redis import Redis
 from rq import Queue
+from rq.registry import ReadyJobRegistry
 
 connection = Redis.from_url(rounds.URL)
 default = Queue(connection=connection)
@@ -16,7 +17,13 @@ def job(number: int) -> None:
     dependent = default.enqueue("operator.add", number, 3, depends_on=first)
     failing = default.enqueue("operator.truediv", number, 0)
     jobs = [first, urgent, dependent]
-    rounds.wait_for("the jobs", lambda: all(one.is_finished for one in jobs) and failing.is_failed)
+
+    def have_ended() -> bool:
+        # If two workers release dependent jobs at once, RQ leaves one of them to its periodic maintenance, also on Redis.
+        ReadyJobRegistry(queue=default).cleanup()
+        return all(one.is_finished for one in jobs) and failing.is_failed
+
+    rounds.wait_for("the jobs", have_ended)
     rounds.expect("results", [one.return_value() for one in jobs], [number + 1, number + 2, number + 3])
     rounds.wait_for("the registry of failed jobs", lambda: failing.id in default.failed_job_registry)
 
