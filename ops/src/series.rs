@@ -361,6 +361,10 @@ impl Signals {
         }
     }
 
+    pub(crate) fn remove(&mut self, id: &SeriesId) {
+        self.samples.remove(id);
+    }
+
     pub(crate) fn get(&self, id: &SeriesId) -> Option<f64> {
         self.samples.get(id).map(|sample| sample.value)
     }

@@ -11,6 +11,7 @@
 mod cause;
 mod detector;
 mod diagnose;
+mod drills;
 mod facts;
 mod journal;
 mod legacy;

@@ -218,11 +218,7 @@ impl Symptoms {
         let fast_nodes_ms = quantile(response_times.collect(), 0.3).unwrap_or(0.0);
         let is_mix_shift = self.is_mix_shift(signals);
 
-        for (series, mut sample) in signals.iter().filter(|(series, _)| is_watched(series.metric)) {
-            // A drill deletes its keys when it ends, which in a small cache would look like a loss.
-            if series.metric == Metric::Keys {
-                sample.value -= signals.get(&Metric::DrillKeys.id()).unwrap_or(0.0);
-            }
+        for (series, sample) in signals.iter().filter(|(series, _)| is_watched(series.metric)) {
             let is_paused = self.is_paused(series, sample.value, signals);
             let watched =
                 self.watched.entry(series.clone()).or_insert_with(|| Watched::new(series.metric, at));

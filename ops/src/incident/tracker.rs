@@ -3,6 +3,7 @@
 use super::{
     cause::{Cause, Diagnosis},
     diagnose::{Evidence, RecentRates},
+    drills::without_drills,
     facts::{self, Fact},
     journal::Journal,
     legacy::{self, IncidentJson},
@@ -130,8 +131,9 @@ impl Incidents {
             Ok(snapshot) => {
                 self.planned.observe(at, snapshot, previous);
                 self.observe_facts(at, facts::of(snapshot, previous, &self.planned));
-                self.observe_signals(at, snapshot, signals);
-                self.resolve(at, signals);
+                let signals = without_drills(signals);
+                self.observe_signals(at, snapshot, &signals);
+                self.resolve(at, &signals);
             }
             // Nothing is known to be over while the cluster does not reply.
             Err(error) => {

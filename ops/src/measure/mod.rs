@@ -46,7 +46,7 @@ pub(crate) fn signals(before: &Snapshot, now: &Snapshot) -> Signals {
 }
 
 /// Sets `part / whole` as a series, if the rate `whole` amounts to enough events in this poll.
-fn set_ratio(signals: &mut Signals, id: SeriesId, part: f64, whole: f64) {
+pub(crate) fn set_ratio(signals: &mut Signals, id: SeriesId, part: f64, whole: f64) {
     let events = whole * signals.interval_s();
     signals.set_weighted(id, (events >= MIN_EVENTS).then(|| part / whole), events);
 }

@@ -253,6 +253,26 @@ fn nothing_is_resolved_while_the_cluster_is_unreachable() {
 }
 
 #[test]
+fn the_reads_of_a_drill_do_not_become_the_usual_traffic() {
+    let mut cluster = Cluster::new();
+    cluster.set_hit_ratio(0.4);
+    for (drill_hits, drill_misses) in [(0.0, 0.0), (9_000.0, 1_000.0), (0.0, 0.0)] {
+        let hits = 320.0 + drill_hits;
+        let misses = 480.0 + drill_misses;
+        cluster.set("drill_hits", drill_hits);
+        cluster.set("drill_misses", drill_misses);
+        cluster.set("hits", hits);
+        cluster.set("misses", misses);
+        cluster.set("hit_ratio", hits / (hits + misses));
+        cluster.set("calls", hits + 2.0 * misses);
+        for _ in 0..300 {
+            cluster.poll(1);
+            assert_eq!(cluster.diagnoses(), []);
+        }
+    }
+}
+
+#[test]
 fn the_keys_that_a_drill_deletes_are_no_loss() {
     let mut cluster = Cluster::trained();
     cluster.set("keys", 100_000.0);
