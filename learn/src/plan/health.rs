@@ -3,6 +3,8 @@
 //! The cost of an eviction falls on whichever write needs the memory, so the arms of an experiment cannot be told apart. The
 //! whole cluster is compared with its own past instead.
 
+use std::collections::BTreeSet;
+
 use super::look::{Blocks, Look};
 
 /// The minimum number of commands in a block.
@@ -13,6 +15,9 @@ const BASELINE_DECAY: f64 = 0.95;
 
 /// The number of consecutive blocks that must be worse. A failover is over sooner.
 const CONSECUTIVE_BLOCKS: u32 = 8;
+
+/// The time for which no model is blamed after a node has left or joined. The others copy keys then, which slows commands down.
+const RECOVERY_MS: u64 = 120_000;
 
 /// Commands may take twice as long as before, and this much more.
 const SLACK_NS: f64 = 50_000.0;
@@ -27,6 +32,9 @@ pub(super) struct Health {
     /// The commands, their total time and the errors while no new model evicted.
     baseline: [f64; 3],
     worse: u32,
+    /// The nodes that were up at the last poll.
+    nodes: BTreeSet<u64>,
+    recovering_until_ms: u64,
 }
 
 impl Health {
@@ -38,6 +46,7 @@ impl Health {
     /// Adds the commands since the last poll, and describes the harm if there is any. `is_exposed` is true while a new model
     /// evicts real keys.
     pub(super) fn harm(&mut self, look: &Look, is_exposed: bool) -> Option<String> {
+        let is_recovering = self.is_recovering(look);
         let counters =
             look.replies().map(|(node, of)| (node, [of.commands + of.errors, of.command_ns, of.errors]));
         let block = self.blocks.add(counters, BLOCK_COMMANDS)?.map(|count| count as f64);
@@ -60,6 +69,15 @@ impl Health {
             })
         };
         self.worse = if harm.is_some() { self.worse + 1 } else { 0 };
-        harm.filter(|_| self.worse.is_multiple_of(CONSECUTIVE_BLOCKS))
+        harm.filter(|_| !is_recovering && self.worse.is_multiple_of(CONSECUTIVE_BLOCKS))
+    }
+
+    /// Records which nodes are up, and returns true if that has changed recently.
+    fn is_recovering(&mut self, look: &Look) -> bool {
+        let before = std::mem::replace(&mut self.nodes, look.nodes.keys().copied().collect());
+        if !before.is_empty() && before != self.nodes {
+            self.recovering_until_ms = look.at_ms + RECOVERY_MS;
+        }
+        look.at_ms < self.recovering_until_ms
     }
 }

@@ -181,6 +181,17 @@ fn more_hits_do_not_make_up_for_latency_or_errors() {
 }
 
 #[test]
+fn a_model_is_not_blamed_while_the_cluster_recovers_from_the_loss_of_a_node() {
+    let mut world = World::with("production");
+    world.look.nodes.insert(2, Some(JudgeModelsReply::default()));
+    assert_eq!(world.pass(200, 0), "");
+    world.look.nodes.remove(&2);
+    world.command_ns = 90_000;
+    assert_eq!(world.pass(115, 0), "");
+    world.says(20, 0, "rolled back: mean command latency rose");
+}
+
+#[test]
 fn a_model_is_tried_only_when_every_node_has_verified_it() {
     let mut world = World::with("candidate");
     world.look.nodes.insert(2, None);
