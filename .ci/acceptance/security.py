@@ -366,6 +366,8 @@ READS = {
     "Backup.Find": "admin",
     "Backup.ReadLibraries": "admin",
     "Backup.WriteLibrary": "admin",
+    "Backup.ReadIndexes": "admin",
+    "Backup.WriteIndex": "admin",
     "Cluster.AcceptLoss": "admin",
     "Cluster.WhoAmI": "read_only",
 }

@@ -355,6 +355,7 @@ impl Lifecycle {
         agents.spawn(agent::watch_busy(node.clone()));
         agents.spawn(agent::learn(node.clone()));
         agents.spawn(agent::end_experiments(node.clone()));
+        agents.spawn(agent::index(node.clone()));
         if self.io.device.is_some() {
             agents.spawn(agent::sweep(node.clone()));
         }

@@ -95,7 +95,7 @@ def test_documents_are_evicted(lab):
 def test_the_module_can_be_named_and_is_listed(lab):
     node = lab.standalone("--loadmodule", "/usr/local/lib/redis/modules/rejson.so")
     for modules in (node.client.module_list(), node.client.info()["modules"]):
-        assert [(module["name"], module["ver"]) for module in modules] == [("ReJSON", 80800)]
+        assert [(module["name"], module["ver"]) for module in modules] == [("ReJSON", 80800), ("search", 80000)]
     assert "json.set" in node.client.command_list(module="ReJSON")
 
 

@@ -66,6 +66,9 @@ pub struct Tenant {
     /// The texts of its libraries of functions. Left out where there are none, so that older checksums hold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub libraries: Vec<String>,
+    /// The arguments of FT.CREATE for each of its search indexes, by name. It is left out if there are none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub search_indexes: BTreeMap<String, Vec<String>>,
 }
 
 /// One partition's file.

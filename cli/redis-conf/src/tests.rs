@@ -219,8 +219,9 @@ proptest! {
 }
 
 #[test]
-fn only_the_json_module_can_be_loaded() {
+fn only_the_json_and_search_modules_can_be_loaded() {
     let json = "loadmodule /opt/bitnami/redis/lib/redis/modules/rejson.so\nloadmodule libjson.so option 1\n";
     assert!(read(&[], json).is_ok());
+    assert!(read(&[], "loadmodule /usr/local/lib/redis/modules/redisearch.so WORKERS 4").is_ok());
     assert!(error(&format!("loadmodule /rejson.d/redisbloom.so\n{json}")).contains("other modules"));
 }

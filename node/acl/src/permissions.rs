@@ -1,10 +1,11 @@
 //! The permission check for RESP commands.
 
+use crate::patterns::Access;
 use crate::selector::{Mismatch, Selector};
 use crate::{Definition, role_of};
 use bytes::Bytes;
 use predis_meta::User;
-use predis_resp::{CommandId, CommandSpec, Role, find};
+use predis_resp::{CommandId, CommandSpec, KeyFlag, Role, find};
 use std::sync::Arc;
 
 /// The number of bytes that are kept of a denied key or channel.
@@ -90,6 +91,28 @@ impl Permissions {
             Some(Mismatch::Channel(index)) => Denied::Channel(name_at(index)),
             Some(Mismatch::SortOption(option)) => Denied::SortOption(option),
         })
+    }
+
+    /// Checks that a selector which allows a command also grants `access` to all keys with the prefixes.
+    ///
+    /// # Errors
+    /// The first prefix, if no selector does.
+    pub fn check_prefixes(
+        &self,
+        spec: &CommandSpec,
+        args: &[Bytes],
+        prefixes: &[Bytes],
+        access: KeyFlag,
+    ) -> Result<(), Denied> {
+        let access = Access::needed_for(&[access]);
+        let allows = |selector: &Selector| {
+            selector.commands.allows(spec.id, args)
+                && prefixes.iter().all(|prefix| selector.keys.allows_prefix(prefix, access))
+        };
+        if self.selectors.as_ref().is_none_or(|selectors| selectors.iter().any(allows)) {
+            return Ok(());
+        }
+        Err(Denied::Key(prefixes.iter().take(1).flatten().take(MAX_NAME_BYTES).copied().collect()))
     }
 
     /// Returns `None` if a selector allows the command, and otherwise the most specific reason why none does.

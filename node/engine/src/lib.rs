@@ -3,6 +3,7 @@
 //! ```text
 //! executor      clients' commands, transactions and scripts                   backup   reads whole partitions
 //! replicas      which replicas this node holds, switchovers, and changes      export   writes Redis's formats
+//! indexes       the search indexes, which follow the keys of local primaries
 //! memory        tenants' budgets, eviction, expiry, and the choice between host and GPU memory
 //! replication   changes sent to replicas, and who is in sync
 //! partitions    the locks, and the clock and lease on which decisions depend
@@ -16,6 +17,7 @@ mod append_log;
 mod backup;
 mod executor;
 mod export;
+mod indexes;
 mod lease;
 mod memory;
 mod partitions;
@@ -34,13 +36,15 @@ pub use append_log::{
 pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{
     Atomicity, Batch, CallError, CallMode, CoordinatedScript, DevicePut, Escalation, Executor,
-    FIRST_SCRIPT_KEY, HeldSlots, IdLookup, IdResult, KeptLock, KeyCommand, KeyspaceCommand, KeyspaceReply,
-    KillCounts, LockRequest, LookupRequest, LookupResult, OUT_OF_MEMORY, OwnedCommand, PREFETCH_GROUP,
-    PanicSite, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer, SCRIPT_LIMIT_US, ScriptCall,
-    ScriptCoordinator, ScriptStep, Suppressed, SuspendedScript, Transaction, TransactionCommand,
-    TransactionEvent, TransactionHost, TransactionLocks, TransactionReplies, WatchVersion, time_reply,
+    FIRST_SCRIPT_KEY, HeldSlots, IdLookup, IdResult, IndexRequest, KeptLock, KeyCommand, KeyspaceCommand,
+    KeyspaceReply, KillCounts, LockRequest, LookupRequest, LookupResult, OUT_OF_MEMORY, OwnedCommand,
+    PREFETCH_GROUP, PanicSite, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
+    SCRIPT_LIMIT_US, ScriptCall, ScriptCoordinator, ScriptStep, SearchError, Suppressed, SuspendedScript,
+    Transaction, TransactionCommand, TransactionEvent, TransactionHost, TransactionLocks, TransactionReplies,
+    WatchVersion, time_reply,
 };
 pub use export::{Export, ExportReader, Exports};
+pub use indexes::{Indexes, LocalIndex};
 pub use lease::Lease;
 pub use memory::{
     ActiveModels, Budget, ExpiryOutcome, Memory, ModelExperiment, Models, MoveEviction, NamedModel,
@@ -102,6 +106,8 @@ pub struct Engine {
     pub tiers: Tiers,
     /// Creates, promotes and drops the replicas on this node.
     pub replicas: Replicas,
+    /// The search indexes.
+    pub indexes: Indexes,
     /// Executes clients' commands.
     pub executor: Executor,
     /// Reads whole partitions for backups and snapshots.
@@ -177,6 +183,7 @@ impl Engine {
                 switchover.hold_us,
             ),
             replicas,
+            indexes: Indexes::new(partitions.clone(), memory.clone()),
             tiers: Tiers::new(memory.clone(), previous.map(|previous| &previous.tiers)),
             backup: Backup::new(partitions.clone(), &replication),
             exports: Exports { partitions: partitions.clone(), memory: memory.clone() },

@@ -22,11 +22,13 @@ use predis_policy::PolicyKind;
 use predis_proto::admin::{
     BackupKey, BackupPart, BeginBackupReply, BeginBackupRequest, CapacityReply, CapacityRequest,
     CountBackupReply, CountBackupRequest, Cut, EndBackupReply, EndBackupRequest, FindBackupReply,
-    FindBackupRequest, KeyCount, ReadBackupRequest, ReadLibrariesReply, ReadLibrariesRequest, TenantCapacity,
-    WriteBackupReply, WriteBackupRequest, WriteLibraryReply, WriteLibraryRequest, backup_server,
+    FindBackupRequest, KeyCount, ReadBackupRequest, ReadIndexesReply, ReadIndexesRequest, ReadLibrariesReply,
+    ReadLibrariesRequest, SearchIndex, TenantCapacity, WriteBackupReply, WriteBackupRequest, WriteIndexReply,
+    WriteIndexRequest, WriteLibraryReply, WriteLibraryRequest, backup_server,
 };
 use predis_resp::Protocol;
 use predis_script::Library;
+use predis_search::Schema;
 use predis_shard::{PageEntry, PieceError, Value};
 use predis_types::{PartitionId, TenantId, key_slot, limits::MAX_BULK_BYTES};
 use std::sync::Arc;
@@ -338,6 +340,39 @@ impl backup_server::Backup for Backup {
             server.plan_library_change(tenant, state, &new, is_replaced).map_err(Status::already_exists)
         };
         self.admin.change(&permit, change).await.map(|_| Response::new(WriteLibraryReply {}))
+    }
+
+    async fn read_indexes(
+        &self,
+        request: Request<ReadIndexesRequest>,
+    ) -> Result<Response<ReadIndexesReply>, Status> {
+        let permit = Permit::of(&request)?;
+        let ReadIndexesRequest { token, tenant } = request.into_inner();
+        self.check_token(&permit, false, token).await?;
+        let state = self.admin.shared.meta.published().state;
+        let own = state.indexes().filter(|(owner, ..)| owner.0 == tenant);
+        let indexes =
+            own.map(|(_, name, definition)| SearchIndex { name: name.into(), definition: definition.into() });
+        Ok(Response::new(ReadIndexesReply { indexes: indexes.collect() }))
+    }
+
+    async fn write_index(
+        &self,
+        request: Request<WriteIndexRequest>,
+    ) -> Result<Response<WriteIndexReply>, Status> {
+        let permit = Permit::of(&request)?;
+        let WriteIndexRequest { token, tenant, index, replace } = request.into_inner();
+        self.check_token(&permit, true, token).await?;
+        let tenant = TenantId(tenant);
+        let SearchIndex { name, definition } = index.unwrap_or_default();
+        Schema::parse(&definition).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let change = |state: &ClusterState, _| {
+            if !replace && state.index(tenant, &name).is_some_and(|current| current != definition) {
+                return Err(Status::already_exists("it already exists with another definition"));
+            }
+            Ok(state.plan_index_change(tenant, &name, Some(definition.clone())))
+        };
+        self.admin.change(&permit, change).await.map(|_| Response::new(WriteIndexReply {}))
     }
 
     async fn count(

@@ -46,7 +46,7 @@ const fn row(service: &'static str, name: &'static str, role: Role, scope: Scope
 }
 
 /// All methods of the admin API.
-pub(super) static METHODS: [Method; 52] = [
+pub(super) static METHODS: [Method; 54] = [
     row("Cluster", "Status", Role::Operator, Scope::Cluster),
     row("Cluster", "Watch", Role::Operator, Scope::Cluster),
     row("Cluster", "SetMode", Role::Admin, Scope::Cluster),
@@ -96,6 +96,8 @@ pub(super) static METHODS: [Method; 52] = [
     row("Backup", "Write", Role::Admin, Scope::Cluster),
     row("Backup", "ReadLibraries", Role::Admin, Scope::Cluster),
     row("Backup", "WriteLibrary", Role::Admin, Scope::Cluster),
+    row("Backup", "ReadIndexes", Role::Admin, Scope::Cluster),
+    row("Backup", "WriteIndex", Role::Admin, Scope::Cluster),
     row("Backup", "Capacity", Role::Admin, Scope::Cluster),
     row("Backup", "Find", Role::Admin, Scope::Cluster),
     row("Backup", "Count", Role::Admin, Scope::Cluster),

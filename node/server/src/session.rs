@@ -397,7 +397,7 @@ impl Session {
 
     // ---- Proxy credentials ----
 
-    /// Returns the token with which the client authenticated. Only proxy connections keep it, to present it to other nodes.
+    /// Returns the token with which the client authenticated. The proxy and searches present it to other nodes.
     pub(crate) fn token(&self) -> Option<Secret> {
         lock(&self.proxy_state).token.clone()
     }

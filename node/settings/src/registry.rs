@@ -435,9 +435,9 @@ crate::declare::settings! {
     /// Modules.
     LOADMODULE = rejected(
         &["loadmodule"],
-        Harmless::File(&["rejson.", "librejson.", "redisjson.", "libjson."]),
-        "Predis has JSON built in, and cannot load other modules. Remove the directive if the application does not use \
-         the module; otherwise keep the module's data on Redis, or move its logic into a Lua function",
+        Harmless::File(&["rejson.", "librejson.", "redisjson.", "libjson.", "redisearch.", "libsearch."]),
+        "Predis has JSON and search built in, and cannot load other modules. Remove the directive if the application does \
+         not use the module; otherwise keep the module's data on Redis, or move its logic into a Lua function",
     );
     /// Sharding. CONFIG GET shows whether the client is connected to a cluster endpoint.
     CLUSTER_ENABLED = rejected(

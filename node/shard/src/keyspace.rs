@@ -12,8 +12,10 @@
 mod apply;
 mod databases;
 mod due_fields;
+mod feeds;
 mod sweep;
 
+pub use feeds::FeedPosition;
 pub use sweep::Met;
 
 use bytes::Bytes;
@@ -57,6 +59,8 @@ pub(crate) struct Keyspace {
     watched: Option<Box<Watched>>,
     /// Tracks hashes with expiring fields. Allocated when a field first gets an expiry time.
     due_fields: Option<Box<due_fields::DueFields>>,
+    /// The changes that search indexes have yet to take. Allocated while the tenant has an index.
+    feeds: Option<Box<feeds::Feeds>>,
     databases: databases::Databases,
     pub(crate) counters: Counters,
     /// Set if other threads prefetch the keys.
@@ -100,6 +104,7 @@ impl Keyspace {
             expiring: Expiring::default(),
             watched: None,
             due_fields: None,
+            feeds: None,
             databases: Default::default(),
             counters: Counters::default(),
             publisher,
@@ -297,6 +302,7 @@ impl Keyspace {
         if let Some(watched) = &mut self.watched {
             watched.flushed(|hash| self.data.has_hash(hash));
         }
+        self.remove_feeds(cx.pool, true);
         self.evictor.clear(cx.pool);
         if let Some(publisher) = &mut self.publisher {
             publisher.withdraw();
@@ -317,6 +323,8 @@ impl Keyspace {
         if self.is_charged {
             self.toggle_overhead(old_pool);
         }
+        old_pool.release(self.indexed_bytes());
+        cx.pool.hold(self.indexed_bytes());
         if self.evictor.move_to(cx.pool, old_pool) {
             return;
         }

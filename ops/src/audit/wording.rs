@@ -176,6 +176,14 @@ fn other_change(action: &str, words: &[&str], names: &Names) -> Option<String> {
             format!("Acquired the {role} lease on {}", names.node(holder))
         }
         ("release_role", ["role", role, _]) => format!("Released the {role} lease"),
+        ("set_index", [change, "index", name @ .., "of", "tenant", tenant]) => {
+            let verb = match *change {
+                "create" => "Created",
+                "drop" => "Dropped",
+                _ => "Changed",
+            };
+            format!("{verb} the search index {} of tenant {}", name.join(" "), names.tenant(tenant))
+        }
         ("change_libraries", [count, .., tenant]) => {
             format!("Changed {count} of the function libraries of tenant {}", names.tenant(tenant))
         }
@@ -264,6 +272,7 @@ mod tests {
             ("acquire_role", "role trainer 2/1", "Acquired the trainer lease on east-2"),
             ("try_model", "model ab12 for 250 of 10000 keys", "Tried model ab12 on 2.5% of the keys"),
             ("roll_back_model", "model ab12: too slow", "Rolled back model ab12: too slow"),
+            ("set_index", "drop index a b of tenant 4", "Dropped the search index a b of tenant shop"),
             (
                 "change_libraries",
                 "2 of the libraries of tenant 4",

@@ -27,8 +27,9 @@ pub use cbor::from_cbor;
 pub use commands::{Change, Document, Outcome, get_path, read, write};
 pub use error::Error;
 pub use parse::parse;
-pub use path::is_root;
+pub use path::{Path, is_root};
 pub use splice::{Splice, apply};
+pub use value::{Type, Value, array_of};
 
 /// The name of the type in replies to TYPE, and in RDB files.
 pub const TYPE_NAME: &str = "ReJSON-RL";

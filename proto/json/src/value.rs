@@ -5,8 +5,10 @@ use crate::{MAX_DEPTH, string};
 use std::borrow::Cow;
 use std::ops::Range;
 
+/// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Type {
+#[expect(missing_docs, reason = "the names are those of JSON")]
+pub enum Type {
     Null,
     Boolean,
     Number,
@@ -17,8 +19,9 @@ pub(crate) enum Type {
 
 /// A value, and its position in its document.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Value<'a> {
-    pub(crate) text: &'a [u8],
+pub struct Value<'a> {
+    /// Its canonical text.
+    pub text: &'a [u8],
     /// The canonical text of its name if it is a member of an object, and otherwise empty.
     pub(crate) name: &'a [u8],
     /// The offset of `text` in the document.
@@ -39,7 +42,8 @@ impl<'a> Value<'a> {
         Value { text, name: &[], start: 0, depth: 0 }
     }
 
-    pub(crate) fn kind(self) -> Type {
+    /// Returns its type.
+    pub fn kind(self) -> Type {
         match self.text {
             [b'{', .., _] => Type::Object,
             [b'[', .., _] => Type::Array,
@@ -76,7 +80,7 @@ impl<'a> Value<'a> {
     }
 
     /// Returns the contents of a string.
-    pub(crate) fn string(self) -> Option<Cow<'a, [u8]>> {
+    pub fn string(self) -> Option<Cow<'a, [u8]>> {
         (self.kind() == Type::String).then(|| string::unquote(self.text))
     }
 
@@ -96,7 +100,7 @@ impl<'a> Value<'a> {
     }
 
     /// Iterates over the elements of an array or the members of an object. Any other value has none.
-    pub(crate) fn children(self) -> impl Iterator<Item = Value<'a>> {
+    pub fn children(self) -> impl Iterator<Item = Value<'a>> {
         // The check of the depth bounds all recursion, even on damaged text.
         let has_children = self.is_container() && self.depth < MAX_DEPTH;
         let text = if has_children { &self.text[..self.text.len() - 1] } else { &[] };
@@ -196,7 +200,7 @@ fn value_end(text: &[u8], start: usize) -> Option<usize> {
 }
 
 /// Returns the text of an array, given the texts of its elements.
-pub(crate) fn array_of(elements: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<u8> {
+pub fn array_of(elements: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<u8> {
     container_of(*b"[]", elements.into_iter().map(|element| (&[][..], element)))
 }
 

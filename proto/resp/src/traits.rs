@@ -108,6 +108,7 @@ names! {
         Transaction = "transaction",
         Scripting = "scripting",
         Json = "json",
+        Search = "search",
     }
 }
 
@@ -152,6 +153,7 @@ names! {
         Scripting = "scripting",
         Pubsub = "pubsub",
         Json = "json",
+        Search = "search",
     }
 }
 

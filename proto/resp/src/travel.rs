@@ -85,6 +85,7 @@ fn listed_travel(id: CommandId) -> Option<Travel> {
         | ClusterSlots
         | FunctionDump
         | FunctionList
+        | FtList
         | PartitionAcks
         | PartitionExec
         | PartitionFlush
@@ -112,7 +113,9 @@ fn listed_travel(id: CommandId) -> Option<Travel> {
 
         AclSetuser | AclDeluser | AclLoad | Debug | Pfselftest | ScriptExists | ScriptFlush | ScriptKill
         | ScriptLoad | FunctionDelete | FunctionFlush | FunctionKill | FunctionLoad | FunctionRestore
-        | FunctionStats => Travel::Dedicated,
+        | FunctionStats | FtCreate | FtAlter | FtDropindex | FtInfo | FtSearch | PartitionSearch => {
+            Travel::Dedicated
+        }
 
         Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan => Travel::AllKeys,
 

@@ -832,6 +832,42 @@ pub struct WriteLibraryRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteLibraryReply {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchIndex {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The arguments of FT.CREATE that follow the name.
+    #[prost(string, repeated, tag = "2")]
+    pub definition: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadIndexesRequest {
+    /// The token that Begin returned for a backup.
+    #[prost(uint64, tag = "1")]
+    pub token: u64,
+    #[prost(uint32, tag = "2")]
+    pub tenant: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadIndexesReply {
+    #[prost(message, repeated, tag = "1")]
+    pub indexes: ::prost::alloc::vec::Vec<SearchIndex>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteIndexRequest {
+    /// The token that Begin returned for a restore.
+    #[prost(uint64, tag = "1")]
+    pub token: u64,
+    #[prost(uint32, tag = "2")]
+    pub tenant: u32,
+    #[prost(message, optional, tag = "3")]
+    pub index: ::core::option::Option<SearchIndex>,
+    /// If true, the index replaces an existing index of the same name.
+    #[prost(bool, tag = "4")]
+    pub replace: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteIndexReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CapacityRequest {
     /// The ids of the tenants to report on.
     #[prost(uint32, repeated, tag = "1")]
@@ -7177,6 +7213,56 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Backup", "WriteLibrary"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the definitions of a tenant's search indexes. Role: admin.
+        pub async fn read_indexes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadIndexesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadIndexesReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Backup/ReadIndexes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Backup", "ReadIndexes"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a search index, as FT.CREATE does. The call is safe to retry. Role: admin.
+        pub async fn write_index(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WriteIndexRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteIndexReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Backup/WriteIndex",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Backup", "WriteIndex"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -7265,6 +7351,19 @@ pub mod backup_server {
             tonic::Response<super::WriteLibraryReply>,
             tonic::Status,
         >;
+        /// Returns the definitions of a tenant's search indexes. Role: admin.
+        async fn read_indexes(
+            &self,
+            request: tonic::Request<super::ReadIndexesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadIndexesReply>,
+            tonic::Status,
+        >;
+        /// Creates a search index, as FT.CREATE does. The call is safe to retry. Role: admin.
+        async fn write_index(
+            &self,
+            request: tonic::Request<super::WriteIndexRequest>,
+        ) -> std::result::Result<tonic::Response<super::WriteIndexReply>, tonic::Status>;
     }
     /// Backs up partitions while clients write to them, and restores backups into a cluster. To make a backup, call Begin
     /// and then Read on the primary of every partition. To restore one, call Begin and then Write on the primaries.
@@ -7729,6 +7828,94 @@ pub mod backup_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = WriteLibrarySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Backup/ReadIndexes" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadIndexesSvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::ReadIndexesRequest>
+                    for ReadIndexesSvc<T> {
+                        type Response = super::ReadIndexesReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadIndexesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::read_indexes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadIndexesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Backup/WriteIndex" => {
+                    #[allow(non_camel_case_types)]
+                    struct WriteIndexSvc<T: Backup>(pub Arc<T>);
+                    impl<T: Backup> tonic::server::UnaryService<super::WriteIndexRequest>
+                    for WriteIndexSvc<T> {
+                        type Response = super::WriteIndexReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WriteIndexRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::write_index(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WriteIndexSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -136,11 +136,13 @@ pub enum Bug {
     RollbackWithoutOldGroup,
     /// A restore trusts the writes that a partition acknowledged before it failed over.
     RestoreIgnoresFailover,
+    /// A search does not wait for its index to take in earlier writes.
+    SearchIgnoresBacklog,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 65] = [
+    pub const ALL: [Bug; 66] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -206,6 +208,7 @@ impl Bug {
         Bug::GateIgnoresOwnPast,
         Bug::RollbackWithoutOldGroup,
         Bug::RestoreIgnoresFailover,
+        Bug::SearchIgnoresBacklog,
     ];
 }
 

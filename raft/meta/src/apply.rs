@@ -6,6 +6,7 @@
 mod cluster;
 mod config;
 mod in_sync;
+mod indexes;
 mod libraries;
 mod members;
 mod models;
@@ -114,6 +115,9 @@ impl ClusterState {
             Action::RefuseModel { id, reason } => models::reject(self, at_ms, id, reason),
             Action::ChangeLibraries { tenant, version, texts } => {
                 libraries::change(self, *tenant, *version, texts)
+            }
+            Action::SetIndex { tenant, name, definition, expect } => {
+                indexes::set(self, *tenant, name, definition.as_deref(), expect.as_deref())
             }
             Action::RollBackModel { id, reason } => models::roll_back(self, at_ms, id, reason),
         }

@@ -77,6 +77,14 @@ pub(crate) fn subject(state: &ClusterState, action: &Action) -> Option<String> {
         Action::PromoteModel { id, reason }
         | Action::RefuseModel { id, reason }
         | Action::RollBackModel { id, reason } => format!("model {}: {reason}", short_id(id)),
+        Action::SetIndex { tenant, name, definition, expect } => {
+            let change = match (expect, definition) {
+                (_, None) => "drop",
+                (None, _) => "create",
+                _ => "alter",
+            };
+            format!("{change} index {name} of tenant {tenant}")
+        }
         Action::ChangeLibraries { tenant, texts, .. } => {
             format!("{} of the libraries of tenant {tenant}", texts.len())
         }

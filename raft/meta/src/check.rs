@@ -35,6 +35,9 @@ impl ClusterState {
         self.check_users()?;
         self.check_roles()?;
         self.check_models()?;
+        rule(self.indexes.keys().all(|tenant| self.tenants.contains_key(tenant)), || {
+            "search indexes belong to an unknown tenant".to_owned()
+        })?;
         rule(self.libraries.keys().all(|tenant| self.tenants.contains_key(tenant)), || {
             "function libraries belong to an unknown tenant".to_owned()
         })?;

@@ -304,6 +304,17 @@ pub enum Action {
         /// The new source code by library name. `None` removes the library.
         texts: BTreeMap<String, Option<String>>,
     },
+    /// Creates, changes or drops a search index.
+    SetIndex {
+        /// The tenant that owns the index.
+        tenant: TenantId,
+        /// Its name.
+        name: String,
+        /// The arguments of FT.CREATE that follow the name. `None` drops the index.
+        definition: Option<Vec<String>>,
+        /// The expected current definition, for a compare-and-set.
+        expect: Option<Vec<String>>,
+    },
 }
 
 /// The precondition for changing a cluster setting.
@@ -420,6 +431,7 @@ impl Action {
             Action::RefuseModel { .. } => "refuse_model",
             Action::RollBackModel { .. } => "roll_back_model",
             Action::ChangeLibraries { .. } => "change_libraries",
+            Action::SetIndex { .. } => "set_index",
         }
     }
 }

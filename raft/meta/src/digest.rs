@@ -46,6 +46,7 @@ impl ClusterState {
             next_fencing_token,
             models,
             libraries,
+            indexes,
             audit,
             applied_index: _,
             local_node: _,
@@ -63,6 +64,9 @@ impl ClusterState {
         }
         if !libraries.is_empty() {
             serde_json::to_writer(&mut hash, libraries).expect("as above");
+        }
+        if !indexes.is_empty() {
+            serde_json::to_writer(&mut hash, indexes).expect("as above");
         }
         if !acl_history.is_empty() {
             serde_json::to_writer(&mut hash, acl_history).expect("as above");

@@ -58,6 +58,21 @@ pub const MAX_LIBRARY_BYTES: usize = 8 << 20;
 /// The maximum total size of one tenant's function libraries.
 pub const MAX_TENANT_LIBRARY_BYTES: usize = 1 << 20;
 
+/// The maximum total size of the definitions of a cluster's search indexes.
+pub const MAX_INDEX_BYTES: usize = 4 << 20;
+
+/// The maximum total size of the definitions of one tenant's search indexes.
+pub const MAX_TENANT_INDEX_BYTES: usize = 512 << 10;
+
+/// The maximum size of one such definition. A change of it puts two into one log entry.
+pub const MAX_INDEX_DEFINITION_BYTES: usize = 32 << 10;
+
+/// The maximum size of a search index's name.
+pub const MAX_INDEX_NAME_BYTES: usize = 256;
+
+/// The maximum number of a tenant's search indexes. Each of its writes is tested against all of them.
+pub const MAX_TENANT_INDEXES: usize = 256;
+
 /// The largest share of keys on which an eviction model may be tested, in keys per 10,000.
 pub const MAX_SHARE: u16 = 5_000;
 

@@ -3,7 +3,7 @@
 //! Only [`ClusterState::apply`] changes the metadata. This module does not depend on the Raft log that replicates it.
 
 use crate::{
-    AuditEntry, ClusterInfo, HOLDERS_VERSION, Libraries, Member, Model, ModelStatus, OLDEST_WRITTEN,
+    Action, AuditEntry, ClusterInfo, HOLDERS_VERSION, Libraries, Member, Model, ModelStatus, OLDEST_WRITTEN,
     PartitionState, RoleLease, Tenant, User, partition::History,
 };
 use predis_types::{Incarnation, NodeId, PartitionId, Replica, TenantId};
@@ -31,6 +31,8 @@ pub struct ClusterState {
     pub(crate) models: BTreeMap<String, Model>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) libraries: BTreeMap<TenantId, Libraries>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) indexes: BTreeMap<TenantId, BTreeMap<String, Vec<String>>>,
     pub(crate) audit: VecDeque<AuditEntry>,
     pub(crate) applied_index: u64,
     /// The node on which this copy of the metadata is kept. The field is not replicated, so the encoding and the digest omit it.
@@ -55,6 +57,7 @@ impl Default for ClusterState {
             next_fencing_token: 1,
             models: BTreeMap::new(),
             libraries: BTreeMap::new(),
+            indexes: BTreeMap::new(),
             audit: VecDeque::new(),
             applied_index: 0,
             local_node: None,
@@ -173,6 +176,29 @@ impl ClusterState {
     /// Returns the fencing token for the next new lease taken with [`crate::Action::AcquireRole`].
     pub fn next_fencing_token(&self) -> u64 {
         self.next_fencing_token
+    }
+
+    /// Iterates over all search indexes: each one's tenant, its name, and the arguments of FT.CREATE that follow the name.
+    pub fn indexes(&self) -> impl Iterator<Item = (TenantId, &str, &[String])> {
+        self.indexes.iter().flat_map(|(tenant, own)| {
+            own.iter().map(|(name, definition)| (*tenant, &name[..], &definition[..]))
+        })
+    }
+
+    /// Returns the definition of a search index.
+    pub fn index(&self, tenant: TenantId, name: &str) -> Option<&[String]> {
+        Some(self.indexes.get(&tenant)?.get(name)?)
+    }
+
+    /// Returns the action that gives a search index a definition or drops it, unless that would change nothing.
+    pub fn plan_index_change(
+        &self,
+        tenant: TenantId,
+        name: &str,
+        definition: Option<Vec<String>>,
+    ) -> Option<Action> {
+        let expect = self.index(tenant, name).map(<[String]>::to_vec);
+        (definition != expect).then(|| Action::SetIndex { tenant, name: name.to_owned(), definition, expect })
     }
 
     /// Returns a tenant's function libraries, or `None` if it has never had any.

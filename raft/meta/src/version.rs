@@ -55,6 +55,9 @@ pub const MISS_COST_VERSION: u32 = 8;
 /// The first version that records [`crate::TenantSettings::cross_slot`], and whose members know PARTITION ACQUIRE.
 pub const CROSS_SLOT_VERSION: u32 = 8;
 
+/// The first version that records [`Action::SetIndex`], and whose members know PARTITION SEARCH.
+pub const SEARCH_VERSION: u32 = 8;
+
 /// The first version that records [`crate::Model::source`].
 pub const MODEL_SOURCE_VERSION: u32 = 8;
 
@@ -110,6 +113,9 @@ impl Downgrade for ClusterState {
         if self.models.values().any(|model| !model.source.is_empty()) {
             return Err(Unsupported("the source of a model"));
         }
+        if !self.indexes.is_empty() {
+            return Err(Unsupported("search indexes"));
+        }
         if !self.acl_history.is_empty() || self.users.values().any(|user| user.acl.is_some()) {
             return Err(Unsupported("ACL rules"));
         }
@@ -132,6 +138,7 @@ impl Downgrade for MetaCommand {
     fn downgrade(&self) -> Result<V7<MetaCommand>, Unsupported> {
         match &self.action {
             Action::Depose { .. } => Err(Unsupported("that a primary is deposed")),
+            Action::SetIndex { .. } => Err(Unsupported("search indexes")),
             Action::ChangeUsers { .. } => Err(Unsupported("ACL rules")),
             Action::SetDiskFailing { .. } => Err(Unsupported("that a node's disk is failing")),
             Action::SetFullCache { .. } => Err(Unsupported("that a tenant is a full cache")),

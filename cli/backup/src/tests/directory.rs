@@ -27,6 +27,7 @@ pub(super) fn tenant(id: u32, name: &str, placement: &str) -> Tenant {
         objective: None,
         cross_slot: None,
         libraries: Vec::new(),
+        search_indexes: Default::default(),
     }
 }
 

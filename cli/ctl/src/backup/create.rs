@@ -17,7 +17,7 @@ use predis_backup::{Create, CreateError, FileEntry, Index, PartitionFile, Tenant
 use predis_cli_common::failure::Failure;
 use predis_cli_common::stop::Signals;
 use predis_proto::admin::{
-    BackupPart, GetConfigRequest, ReadBackupRequest, ReadLibrariesRequest, StatusReply,
+    BackupPart, GetConfigRequest, ReadBackupRequest, ReadIndexesRequest, ReadLibrariesRequest, StatusReply,
     backup_client::BackupClient, config_client::ConfigClient,
 };
 use predis_types::{ClusterId, PartitionCount};
@@ -125,8 +125,10 @@ impl Making<'_> {
         let first_status = self.members.status();
         let (before, settings) = (tenants(&first_status), self.settings().await?);
         let mut libraries = BTreeMap::new();
+        let mut search_indexes = BTreeMap::new();
         for id in before.keys() {
             libraries.insert(*id, self.libraries(*id).await?);
+            search_indexes.insert(*id, self.search_indexes(*id).await?);
         }
         let copies = stream::iter(partitions.iter()).map(|partition| self.partition(partition.0));
         let files: Vec<Written> = copies.buffer_unordered(CONCURRENCY).try_collect().await?;
@@ -134,7 +136,10 @@ impl Making<'_> {
         let mut named = before;
         let last_status = self.members.now().await?;
         named.extend(tenants(&last_status));
-        named.iter_mut().for_each(|(id, tenant)| tenant.libraries = libraries.remove(id).unwrap_or_default());
+        for (id, tenant) in &mut named {
+            tenant.libraries = libraries.remove(id).unwrap_or_default();
+            tenant.search_indexes = search_indexes.remove(id).unwrap_or_default();
+        }
         let lost = lost_partitions(&first_status, &last_status, &files);
         self.create.finish(files, named.into_values().collect(), settings, lost, now_ms()).map_err(unwritten)
     }
@@ -144,6 +149,20 @@ impl Making<'_> {
         match BackupClient::new(self.session.channel.clone()).read_libraries(request).await {
             Ok(reply) => Ok(reply.into_inner().texts),
             Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+            Err(status) => Err(self.session.failure(&status)),
+        }
+    }
+
+    async fn search_indexes(&self, tenant: u32) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+        let request = ReadIndexesRequest { token: self.token, tenant };
+        match BackupClient::new(self.session.channel.clone()).read_indexes(request).await {
+            Ok(reply) => Ok(reply
+                .into_inner()
+                .indexes
+                .into_iter()
+                .map(|index| (index.name, index.definition))
+                .collect()),
+            Err(status) if status.code() == Code::Unimplemented => Ok(BTreeMap::new()),
             Err(status) => Err(self.session.failure(&status)),
         }
     }
@@ -255,6 +274,7 @@ fn tenants(status: &StatusReply) -> BTreeMap<u32, Tenant> {
         objective: Some(of.objective.clone()).filter(|objective| objective == "hits"),
         cross_slot: Some(of.cross_slot.clone()).filter(|setting| setting == "off"),
         libraries: Vec::new(),
+        search_indexes: BTreeMap::new(),
     };
     status.tenants.iter().map(|of| (of.id, tenant(of))).collect()
 }

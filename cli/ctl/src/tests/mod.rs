@@ -22,8 +22,15 @@ struct Line {
 struct Row(&'static str, &'static [&'static str]);
 
 /// The methods that taking a backup calls. An export of a cluster takes one too.
-const BACKUP_METHODS: &[&str] =
-    &["Cluster/Status", "Backup/Begin", "Backup/Read", "Backup/ReadLibraries", "Config/Get", "Backup/End"];
+const BACKUP_METHODS: &[&str] = &[
+    "Cluster/Status",
+    "Backup/Begin",
+    "Backup/Read",
+    "Backup/ReadLibraries",
+    "Backup/ReadIndexes",
+    "Config/Get",
+    "Backup/End",
+];
 
 const ROWS: &[Row] = &[
     Row("cluster status --partitions", &["Cluster/Metrics", "Cluster/Status"]),
@@ -99,6 +106,7 @@ const ROWS: &[Row] = &[
             "Backup/Write",
             "Backup/Find",
             "Backup/WriteLibrary",
+            "Backup/WriteIndex",
             "Backup/End",
         ],
     ),
@@ -126,6 +134,7 @@ fn make_backup(directory: &Path) {
         objective: None,
         cross_slot: None,
         libraries: vec!["#!lua name=one".into()],
+        search_indexes: [("products".into(), ["SCHEMA", "title", "TEXT"].map(String::from).into())].into(),
     };
     create.finish(vec![file.finish(1, 1).unwrap()], vec![tenant], BTreeMap::new(), Vec::new(), 1).unwrap();
 }

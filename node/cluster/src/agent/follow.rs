@@ -82,6 +82,9 @@ fn apply_since(node: &NodeState, published: &Published, previous: Option<&Publis
         };
         node.engine.memory.set_objective(tenant.id, objective);
     }
+    for index in node.engine.indexes.configure(published.state.indexes()) {
+        tracing::warn!(index, "this release cannot read the definition of a search index");
+    }
     node.channels.apply_notification_settings(&published.state);
     node.model_cache.prune(&published.state);
     for tenant in node.engine.memory.tenants() {

@@ -6,6 +6,7 @@
 //! lease        renews the lease with the Raft leader; returns when it is denied permanently
 //! switchover   transfers the primary roles that the leader asks for in its lease grants
 //! expiry       removes expired keys, a bounded number at a time
+//! indexing     keeps the search indexes up to date
 //! budget       applies the node's memory limit whenever it changes
 //! full_caches  records in the metadata which tenants have filled their memory and evict keys
 //! busy         fails over partitions that a command occupies for too long
@@ -23,6 +24,7 @@ mod drain;
 mod expiry;
 mod follow;
 mod full_caches;
+mod indexing;
 mod learn;
 mod lease;
 mod models;
@@ -37,6 +39,7 @@ pub use drain::{drain, end_draining};
 pub use expiry::expire;
 pub use follow::{apply, follow, min_in_sync};
 pub use full_caches::{track_full_caches, utilization};
+pub use indexing::index;
 pub use learn::{end_experiments, learn};
 pub use lease::{LeaseAgent, WRONG_CLOCK, denial_name, hold_lease};
 pub use models::{ModelCache, is_trusted};

@@ -23,6 +23,7 @@ mod reply_buffer;
 mod request;
 mod scratch;
 mod script;
+mod search;
 mod transaction;
 
 pub use barrier::{Release, ReplyBarrier, Suppressed};
@@ -40,6 +41,7 @@ pub use script::{
     CoordinatedScript, Escalation, FIRST_SCRIPT_KEY, KillCounts, SCRIPT_LIMIT_US, ScriptCall,
     ScriptCoordinator, ScriptStep, TransactionEvent, TransactionHost,
 };
+pub use search::{IndexRequest, SearchError};
 pub use transaction::{Transaction, TransactionCommand, TransactionReplies};
 
 use crate::{
@@ -52,7 +54,7 @@ use predis_script::Machine;
 use predis_shard::{Kind, Request};
 use predis_types::{Database, PartitionId, TenantId};
 use std::sync::{
-    Arc, Mutex, Weak,
+    Arc, Mutex, OnceLock, Weak,
     atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
 };
 
@@ -76,6 +78,8 @@ pub struct Executor {
     idle_vms: Mutex<Vec<(TenantId, Machine)>>,
     /// The long-running scripts across slots that this node coordinates. They occupy no partition.
     coordinated_scripts: Mutex<Vec<Weak<LongScript>>>,
+    /// Limits how many long searches run at once.
+    search_threads: OnceLock<tokio::sync::Semaphore>,
 }
 
 impl Executor {
@@ -97,6 +101,7 @@ impl Executor {
             busy_ms: AtomicU64::new(DEFAULT_BUSY_MS),
             idle_vms: Mutex::default(),
             coordinated_scripts: Mutex::default(),
+            search_threads: OnceLock::new(),
         }
     }
 

@@ -3,7 +3,7 @@
 //! As in Redis Cluster, these commands cover only the partitions that this node is the primary of. They visit one
 //! partition at a time.
 
-use super::{Request, is_keyword};
+use super::{Request, is_keyword, search};
 use crate::error::Error;
 use predis_engine::{KeyspaceCommand, KeyspaceReply};
 use predis_resp::{CommandId, Reply};
@@ -61,6 +61,7 @@ async fn flush(request: &Request<'_>) -> Result<Reply, Error> {
     if request.spec.id == CommandId::Flushall {
         request.server.context.engine.partitions.flushes.persist(request.session.tenant(), None).await;
     }
+    search::drop_indexes_after_flush(request).await?;
     Ok(Reply::ok())
 }
 

@@ -27,6 +27,7 @@ pub(super) mod pubsub;
 mod replication;
 mod scan;
 mod script;
+pub(super) mod search;
 mod sentinel;
 mod server;
 mod tracking;
@@ -35,6 +36,7 @@ pub(super) mod wait;
 
 use super::{Server, error::Error, session::Session};
 use bytes::Bytes;
+use futures_util::FutureExt;
 use predis_engine::{KeyspaceCommand, KeyspaceReply, Rejection};
 use predis_resp::{CommandId, CommandSpec, Reply, find, help_reply};
 use predis_types::{PartitionId, Slot};
@@ -171,6 +173,9 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         | SentinelSlaves => sentinel::run(request).await,
         Role => Ok(replication::role(request).await),
         Replicaof | Slaveof => replication::replicaof(request).await,
+        FtCreate | FtAlter | FtDropindex | FtInfo | FtList | FtSearch | PartitionSearch => {
+            search::run(request).boxed().await
+        }
         Migrate => migrate::run(request).await,
         AclSetuser => users::set(request).await,
         AclDeluser => users::delete(request).await,

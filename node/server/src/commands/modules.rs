@@ -9,7 +9,10 @@ pub(super) struct Module {
     pub(super) group: Group,
 }
 
-pub(super) const MODULES: &[Module] = &[Module { name: "ReJSON", version: 80800, group: Group::Json }];
+pub(super) const MODULES: &[Module] = &[
+    Module { name: "ReJSON", version: 80800, group: Group::Json },
+    Module { name: "search", version: 80000, group: Group::Search },
+];
 
 /// Returns the list of modules for MODULE LIST and HELLO.
 pub(super) fn list() -> Reply {

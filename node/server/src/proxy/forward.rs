@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     Server, Session,
+    commands::{Request, search::drop_indexes_after_flush},
     connection::Connection,
     dispatch::{Plan, apply_quota, plan},
     error::Error,
@@ -170,7 +171,7 @@ pub(crate) async fn forward(connection: &mut Connection, command: OwnedCommand) 
         && is_replica_read(command.spec)
         && command.spec.is_splittable(&command.args)
         && connection.session.colocated_partition().is_none();
-    let outcome = match connection.server.proxy.upstream(&connection.session) {
+    let mut outcome = match connection.server.proxy.upstream(&connection.session) {
         Ok(upstream) if is_local_read => {
             let caller = connection.session.caller();
             let reader = LocalReader { context: &connection.server.context, upstream: &upstream, caller };
@@ -181,8 +182,15 @@ pub(crate) async fn forward(connection: &mut Connection, command: OwnedCommand) 
         Ok(upstream) => Outcome::Forwarded(with_trace(connection.trace, upstream.call(&command.args)).await),
         Err(error) => Outcome::Rejected(error),
     };
-    if let Outcome::Forwarded(reply) = &outcome {
-        connection.server.report_shared_misses(connection.session.tenant(), &command, reply);
+    if let Outcome::Forwarded(reply) = &mut outcome {
+        let Connection { server, session, .. } = &*connection;
+        server.report_shared_misses(session.tenant(), &command, reply);
+        let request = Request { server, session, spec: command.spec, args: &command.args };
+        if !reply.is_error()
+            && let Err(error) = drop_indexes_after_flush(&request).await
+        {
+            *reply = error.into();
+        }
     }
     reply_all(connection, vec![Finished { command, outcome, partition: None, nanos: None }]).await
 }

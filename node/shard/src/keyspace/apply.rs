@@ -83,13 +83,14 @@ impl Keyspace {
     /// Returns false if [`Keyspace::changed`] has nothing to do.
     #[inline]
     fn tracks_changes(&self) -> bool {
-        self.watched.is_some() || self.due_fields.is_some()
+        self.watched.is_some() || self.due_fields.is_some() || self.feeds.is_some()
     }
 
     #[inline(never)]
     pub(super) fn changed(&mut self, cx: &Context<'_>, hash: u64, key: &[u8]) {
         self.watched.iter_mut().for_each(|watched| watched.changed(hash));
         self.note_due_fields(cx, hash, key);
+        self.update_feeds(cx.pool, hash, key);
     }
 
     fn set(

@@ -54,7 +54,7 @@ pub(super) fn pack<'a>(fields: impl IntoIterator<Item = (&'a [u8], Option<u64>, 
 
 /// Of which kind a key's hash is, or would be, once the fields are gone whose time has come.
 #[inline]
-pub(super) fn kind_of(store: &mut Store<'_>, key: Key<'_>) -> Kind {
+pub(crate) fn kind_of(store: &mut Store<'_>, key: Key<'_>) -> Kind {
     if !store.keyspace.may_have_due_fields() {
         return Kind::HASH;
     }

@@ -136,6 +136,14 @@ catalog! {
             "Keys that this node removed as their primary because they expired.";
         EVICTED_KEYS_TOTAL = Counter("predis_evicted_keys_total", "keys", ["tenant"])
             "Keys that this node evicted as their primary to free memory.";
+        SEARCH_DOCUMENTS = Gauge("predis_search_documents", "documents", ["tenant", "index"])
+            "Documents in this node's part of a search index.";
+        SEARCH_MEMORY_BYTES = Gauge("predis_search_memory_bytes", "bytes", ["tenant", "index"])
+            "The estimated memory of that part. It counts against the tenant's budget.";
+        SEARCH_BACKLOG_KEYS = Gauge("predis_search_backlog_keys", "keys", ["tenant", "index"])
+            "About how many keys the index has yet to examine. A search waits for them.";
+        SEARCH_UNLINKED_VECTORS = Gauge("predis_search_unlinked_vectors", "vectors", ["tenant", "index"])
+            "Vectors that are not in their HNSW graph yet. Each search compares all of them.";
     }
 
     "Memory" {

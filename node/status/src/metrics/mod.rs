@@ -253,6 +253,7 @@ fn keys(page: &mut Page, running: &Running) {
     let samples: Vec<_> = labels.iter().map(|label| &label[..]).zip(connections).collect();
     page.family(&catalog::TENANT_CONNECTIONS, &samples);
     budgets(page, running, &tenants);
+    search_indexes(page, running, &tenants);
     let full = state.tenants().values().map(|tenant| u8::from(tenant.full_cache));
     page.family(&catalog::FULL_CACHE, &Vec::from_iter(labels.iter().copied().zip(full)));
     let syncs = tenants.iter().map(|(id, _)| serving.engine.memory.evicting_syncs(*id));
@@ -260,6 +261,24 @@ fn keys(page: &mut Page, running: &Running) {
     if let Some(bytes) = serving.engine.memory.limit_bytes() {
         page.family(&catalog::MEMORY_BUDGET_BYTES, &[(&[][..], bytes)]);
     }
+}
+
+fn search_indexes(page: &mut Page, running: &Running, tenants: &[(TenantId, &str)]) {
+    let indexes = running.serving.engine.indexes.all();
+    let mut samples: [Vec<_>; 4] = Default::default();
+    for ((tenant, name), index) in &indexes {
+        let Some((_, tenant)) = tenants.iter().find(|(id, _)| id == tenant) else { continue };
+        let summary = index.recent_summary();
+        let values = [summary.documents, summary.memory_bytes, summary.backlog, summary.unlinked_vectors];
+        for (family, value) in samples.iter_mut().zip(values) {
+            family.push(([("tenant", *tenant), ("index", name.as_str())], value));
+        }
+    }
+    let [documents, memory_bytes, backlog, unlinked_vectors] = samples;
+    page.family(&catalog::SEARCH_DOCUMENTS, &documents);
+    page.family(&catalog::SEARCH_MEMORY_BYTES, &memory_bytes);
+    page.family(&catalog::SEARCH_BACKLOG_KEYS, &backlog);
+    page.family(&catalog::SEARCH_UNLINKED_VECTORS, &unlinked_vectors);
 }
 
 /// Writes each tenant's memory limits for primaries and replicas, where it has any, and the memory that its replicas use.

@@ -19,12 +19,18 @@ async fn hello_switches_the_protocol_and_reset_switches_back() {
         ("role", bulk("master")),
         (
             "modules",
-            Reply::Array(vec![Reply::map([
-                ("name", Reply::text("ReJSON")),
-                ("ver", Reply::Integer(80800)),
-                ("path", Reply::text("")),
-                ("args", Reply::Array(vec![])),
-            ])]),
+            Reply::Array(
+                [("ReJSON", 80800), ("search", 80000)]
+                    .map(|(name, version)| {
+                        Reply::map([
+                            ("name", Reply::text(name)),
+                            ("ver", Reply::Integer(version)),
+                            ("path", Reply::text("")),
+                            ("args", Reply::Array(vec![])),
+                        ])
+                    })
+                    .into(),
+            ),
         ),
     ];
     assert_eq!(fields, expected.map(|(name, value)| (bulk(name), value)));

@@ -51,6 +51,7 @@ pub(super) fn danger(spec: &CommandSpec) -> Option<&'static str> {
         Flushall => "This deletes all keys of your tenant, in every database and on every node.",
         Flushdb => "This deletes all keys of your tenant in the selected database, on every node.",
         PartitionFlush | PartitionFlushdb => "This deletes your tenant's keys in a partition.",
+        FtDropindex => "This drops a search index. With DD, it also deletes all of its documents.",
         Swapdb => "This swaps two databases for all clients of your tenant.",
         FunctionFlush | FunctionDelete | FunctionRestore => {
             "This can delete function libraries that applications call."

@@ -6,15 +6,28 @@ mod select;
 
 pub(crate) use select::Selector;
 
+use crate::{Error, Value};
+
 /// Returns true if the text is the path of a whole document.
 pub fn is_root(path: &[u8]) -> bool {
     matches!(path, b"$" | b".")
 }
 
+/// A parsed path.
 #[derive(Debug)]
-pub(crate) struct Path {
+pub struct Path {
     pub(crate) steps: Vec<Step>,
     pub(crate) is_legacy: bool,
+}
+
+impl Path {
+    /// Returns the values that the path matches in a document's canonical text.
+    ///
+    /// # Errors
+    /// It matches too many values, or takes too long.
+    pub fn select<'a>(&self, document: &'a [u8]) -> Result<Vec<Value<'a>>, Error> {
+        Selector::new(document).select(&self.steps)
+    }
 }
 
 #[derive(Debug)]

@@ -24,7 +24,11 @@ const COMPARISONS: [(&str, Comparison); 7] = [
 ];
 
 impl Path {
-    pub(crate) fn parse(text: &[u8]) -> Result<Path, Error> {
+    /// Parses a path in either syntax.
+    ///
+    /// # Errors
+    /// The path is malformed, or too long.
+    pub fn parse(text: &[u8]) -> Result<Path, Error> {
         let is_legacy = is_legacy_json_path(text);
         if is_root(text) {
             return Ok(Path { steps: Vec::new(), is_legacy });

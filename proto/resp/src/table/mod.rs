@@ -23,6 +23,7 @@ mod object;
 mod partition;
 mod pubsub;
 mod script;
+mod search;
 mod sentinel;
 mod server;
 mod set;
@@ -62,6 +63,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     transaction::COMMANDS,
     partition::COMMANDS,
     json::COMMANDS,
+    search::COMMANDS,
 ];
 
 /// The number of top-level commands.

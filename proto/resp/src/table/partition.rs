@@ -102,6 +102,12 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace]),
+    CommandSpec::new(CommandId::PartitionSearch, -7, Group::Generic, LOCKS_SINCE)
+        .syntax("<SUMMARY | STATISTICS | RESULTS> digest partitions counts index [arg...]")
+        .summary("Executes the part of FT.INFO or FT.SEARCH that concerns some partitions of this node")
+        .complexity("That of FT.SEARCH")
+        .flags(&[Flag::Readonly, Flag::Noscript])
+        .categories(&[Category::Search]),
     CommandSpec::new(CommandId::PartitionUnlock, 2, Group::Generic, LOCKS_SINCE)
         .summary("Releases the locks of a transaction without executing it")
         .complexity("O(1) for every key")

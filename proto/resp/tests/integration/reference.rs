@@ -38,6 +38,7 @@ fn heading(group: Group) -> &'static str {
         Group::Hash => "Hashes",
         Group::Stream => "Streams",
         Group::Json => "JSON",
+        Group::Search => "Search",
         Group::Connection => "Connections",
         Group::Transactions => "Transactions",
         Group::Server => "Server",

@@ -56,6 +56,7 @@ pub(super) fn remove(state: &mut ClusterState, id: TenantId, with_users: bool) -
     }
     state.users.retain(|_, user| user.tenant != id);
     state.libraries.remove(&id);
+    state.indexes.remove(&id);
     state.models.retain(|_, model| model.tenant != id);
     state.tenants.remove(&id);
     Ok(Outcome::Done)

@@ -333,6 +333,7 @@ impl ClusterState {
             next_fencing_token: self.next_fencing_token,
             models: BTreeMap::new(),
             libraries: BTreeMap::new(),
+            indexes: BTreeMap::new(),
             audit: upgrade(&self.audit),
             applied_index: self.applied_index,
             local_node: None,

@@ -1,5 +1,5 @@
-//! Version 7: the encoding of version 8, without the actions `SetDiskFailing`, `Depose`, `SetFullCache` and `ChangeUsers`,
-//! the fields that they set, and `Model::source`. Golden files pin the bytes.
+//! Version 7: the encoding of version 8, without the actions `SetDiskFailing`, `Depose`, `SetFullCache`, `SetIndex` and
+//! `ChangeUsers`, the fields that they set, and `Model::source`. Golden files pin the bytes.
 
 use super::chain::{Downgrade, Unsupported, Versioned};
 use super::v6::V6;

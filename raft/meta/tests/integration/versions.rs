@@ -84,10 +84,11 @@ fn earlier_versions_round_trip() {
 }
 
 #[test]
-fn failing_disks_and_full_caches_wait_for_version_8() {
+fn failing_disks_full_caches_and_indexes_wait_for_version_8() {
     for (name, what) in [
         ("set_disk_failing", "that a node's disk is failing"),
         ("set_full_cache", "that a tenant is a full cache"),
+        ("set_index", "search indexes"),
     ] {
         let command = decode_command(&read(&format!("v8/commands/{name}.json"))).unwrap();
         let mut state = decode_state(&read("v8/state.json")).unwrap();

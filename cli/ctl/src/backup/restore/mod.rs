@@ -39,7 +39,7 @@ pub(crate) struct RestoreArgs {
     /// Allow restoring a backup that was taken from a different cluster.
     #[arg(long)]
     other_cluster: bool,
-    /// Restore into tenants that already have keys, replacing keys and function libraries of the same name. Others are kept.
+    /// Restore into tenants that already have keys, replacing keys, functions and indexes of the same name. Others are kept.
     #[arg(long)]
     overwrite: bool,
     /// Accept that keys are missing afterwards, because they were evicted or deleted, or because the backup is incomplete.
@@ -145,7 +145,7 @@ impl Restore<'_> {
                 return Err(failure);
             }
         }
-        tenants::load_libraries(self.session, index, &layout, self.token, self.args.overwrite).await?;
+        tenants::load_definitions(self.session, index, &layout, self.token, self.args.overwrite).await?;
         let written =
             Writer::new(self.members, self.source, &layout, self.token, &self.sent).write_all().await?;
         // In tenants that were empty, equal counts prove that nothing is missing.

@@ -4,8 +4,8 @@ use crate::session::Session;
 use predis_backup::{Index, Key};
 use predis_cli_common::failure::Failure;
 use predis_proto::admin::{
-    CreateTenantRequest, Placement, RemoveTenantRequest, StatusReply, WriteLibraryRequest,
-    backup_client::BackupClient, tenants_client::TenantsClient,
+    CreateTenantRequest, Placement, RemoveTenantRequest, SearchIndex, StatusReply, WriteIndexRequest,
+    WriteLibraryRequest, backup_client::BackupClient, tenants_client::TenantsClient,
 };
 use predis_router::colocated_partition;
 use predis_types::{PartitionCount, TenantId, key_slot};
@@ -118,8 +118,8 @@ pub(super) async fn remove_created(session: &Session, created: &RefCell<Vec<Stri
     }
 }
 
-/// Loads the function libraries of all tenants. With `replace`, they replace those of the same name.
-pub(super) async fn load_libraries(
+/// Loads the function libraries and search indexes of all tenants. With `replace`, they replace those of the same name.
+pub(super) async fn load_definitions(
     session: &Session,
     index: &Index,
     layout: &Layout,
@@ -137,6 +137,13 @@ pub(super) async fn load_libraries(
                     .failure(&status)
                     .map_message(|message| format!("functions of tenant {}: {message}", target.name))
             })?;
+        }
+        for (name, definition) in &tenant.search_indexes {
+            let index = Some(SearchIndex { name: name.clone(), definition: definition.clone() });
+            let request = WriteIndexRequest { token, tenant: target.id, index, replace };
+            let written = BackupClient::new(session.channel.clone()).write_index(request).await;
+            let describe = |message| format!("search index {name:?} of tenant {}: {message}", target.name);
+            written.map_err(|status| session.failure(&status).map_message(describe))?;
         }
     }
     Ok(())

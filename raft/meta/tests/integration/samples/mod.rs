@@ -182,6 +182,12 @@ fn independent_actions() -> Vec<Action> {
             texts: [("new".into(), Some("#!lua".into())), ("old".into(), None)].into(),
         },
         Action::SetFullCache { tenant: shop, full: true },
+        Action::SetIndex {
+            tenant: shop,
+            name: "products".into(),
+            definition: Some(["SCHEMA", "title", "TEXT"].map(String::from).into()),
+            expect: None,
+        },
         Action::SetDiskFailing { node: NodeId(2), incarnation: Incarnation(3), failing: true },
         Action::Stopping { node: NodeId(2), incarnation: Incarnation(3) },
         Action::Depose { node: NodeId(2), incarnation: Incarnation(3) },

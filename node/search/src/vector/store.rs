@@ -1,0 +1,185 @@
+//! Stores vectors without gaps, so that a scan reads memory in order and a removal gives memory back.
+
+use super::distance::{dot_products, squared_distances};
+use super::{Element, Metric, Neighbour, VectorOptions};
+use crate::{DocId, row_of};
+use half::{f16, slice::HalfFloatSliceExt};
+use pulp::Arch;
+use std::borrow::Cow;
+
+/// Rows are allocated in chunks, so that growing never copies all of them.
+const CHUNK_ROWS: usize = 128;
+
+/// The number of rows whose distances are computed together.
+const GROUP_ROWS: usize = 4;
+
+/// A vector from which distances are measured.
+pub(crate) struct Probe<'a> {
+    values: Cow<'a, [f32]>,
+    /// The inverse of its length, or 0 for a vector of zeros.
+    scale: f32,
+}
+
+impl<'a> Probe<'a> {
+    pub(crate) fn new(values: &'a [f32]) -> Probe<'a> {
+        let length = values.iter().map(|value| f64::from(*value).powi(2)).sum::<f64>().sqrt();
+        Probe { values: values.into(), scale: if length > 0.0 { length.recip() as f32 } else { 0.0 } }
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Place {
+    row: u32,
+    scale: f32,
+}
+
+struct Matrix<T> {
+    width: usize,
+    chunks: Vec<Vec<T>>,
+}
+
+impl<T: Copy> Matrix<T> {
+    #[inline]
+    fn row(&self, row: usize) -> &[T] {
+        &self.chunks[row / CHUNK_ROWS][row % CHUNK_ROWS * self.width..][..self.width]
+    }
+
+    fn push(&mut self, values: impl Iterator<Item = T>) {
+        match self.chunks.last_mut().filter(|chunk| chunk.len() < CHUNK_ROWS * self.width) {
+            Some(chunk) => chunk.extend(values),
+            None => self.chunks.push(values.collect()),
+        }
+    }
+
+    /// Removes a row, and moves the last one into its place.
+    fn swap_remove(&mut self, row: usize) {
+        let Some(chunk) = self.chunks.last_mut() else { return };
+        let last = chunk.split_off(chunk.len() - self.width);
+        let start = row % CHUNK_ROWS * self.width;
+        if let Some(gap) = self.chunks[row / CHUNK_ROWS].get_mut(start..start + self.width) {
+            gap.copy_from_slice(&last);
+        }
+        self.chunks.pop_if(|chunk| chunk.is_empty());
+    }
+}
+
+enum Rows {
+    Float32(Matrix<f32>),
+    Float16(Matrix<f16>),
+}
+
+/// The vectors of one field. The methods that take a document require that it has a vector here.
+pub(super) struct Store {
+    arch: Arch,
+    metric: Metric,
+    rows: Rows,
+    /// The document of each row.
+    owners: Vec<DocId>,
+    /// The place of each document's vector.
+    places: Vec<Place>,
+    /// The work of one distance.
+    pub(super) work: u64,
+}
+
+impl Store {
+    pub(super) fn new(options: VectorOptions) -> Store {
+        let width = options.dimensions;
+        Store {
+            arch: Arch::new(),
+            metric: options.metric,
+            rows: match options.element {
+                Element::Float32 => Rows::Float32(Matrix { width, chunks: Vec::new() }),
+                Element::Float16 => Rows::Float16(Matrix { width, chunks: Vec::new() }),
+            },
+            owners: Vec::new(),
+            places: Vec::new(),
+            work: 16 + width as u64 / 4,
+        }
+    }
+
+    /// Returns all documents, in the order in which they are quickest to read.
+    pub(super) fn documents(&self) -> &[DocId] {
+        &self.owners
+    }
+
+    pub(super) fn insert(&mut self, id: DocId, values: &[f32]) {
+        *row_of(&mut self.places, id) =
+            Place { row: self.owners.len() as u32, scale: Probe::new(values).scale };
+        self.owners.push(id);
+        match &mut self.rows {
+            Rows::Float32(matrix) => matrix.push(values.iter().copied()),
+            Rows::Float16(matrix) => matrix.push(values.iter().copied().map(f16::from_f32)),
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: DocId) {
+        let row = self.places[id as usize].row;
+        let removed = self.owners.swap_remove(row as usize);
+        debug_assert_eq!(removed, id);
+        if let Some(moved) = self.owners.get(row as usize) {
+            self.places[*moved as usize].row = row;
+        }
+        match &mut self.rows {
+            Rows::Float32(matrix) => matrix.swap_remove(row as usize),
+            Rows::Float16(matrix) => matrix.swap_remove(row as usize),
+        }
+    }
+
+    pub(super) fn has_values(&self, id: DocId, values: &[f32]) -> bool {
+        self.probe(id).values == values
+    }
+
+    #[inline]
+    pub(super) fn probe(&self, id: DocId) -> Probe<'_> {
+        let Place { row, scale } = self.places[id as usize];
+        let values = match &self.rows {
+            Rows::Float32(matrix) => matrix.row(row as usize).into(),
+            Rows::Float16(matrix) => matrix.row(row as usize).to_f32_vec().into(),
+        };
+        Probe { values, scale }
+    }
+
+    pub(super) fn measure(&self, probe: &Probe<'_>, id: DocId) -> Neighbour {
+        self.measure_group(probe, [id])[0]
+    }
+
+    #[inline]
+    pub(super) fn measure_all(&self, probe: &Probe<'_>, ids: &[DocId], mut visit: impl FnMut(Neighbour)) {
+        let (groups, rest) = ids.as_chunks::<GROUP_ROWS>();
+        for group in groups {
+            self.measure_group(probe, *group).into_iter().for_each(&mut visit);
+        }
+        rest.iter().for_each(|id| visit(self.measure(probe, *id)));
+    }
+
+    /// Returns documents in the order of their distance from the document `from`.
+    pub(super) fn rank(&self, from: DocId, ids: &[DocId]) -> Vec<Neighbour> {
+        let mut ranked = Vec::with_capacity(ids.len());
+        self.measure_all(&self.probe(from), ids, |neighbour| ranked.push(neighbour));
+        ranked.sort_unstable();
+        ranked
+    }
+
+    fn measure_group<const N: usize>(&self, probe: &Probe<'_>, ids: [DocId; N]) -> [Neighbour; N] {
+        let others = ids.map(|id| self.probe(id));
+        let rows = others.each_ref().map(|other| &*other.values);
+        let sums = match self.metric {
+            Metric::L2 => squared_distances(self.arch, &probe.values, rows),
+            Metric::InnerProduct | Metric::Cosine => dot_products(self.arch, &probe.values, rows),
+        };
+        std::array::from_fn(|at| {
+            let distance = match self.metric {
+                Metric::L2 => sums[at],
+                Metric::InnerProduct => 1.0 - sums[at],
+                Metric::Cosine => cosine_distance(sums[at] * (probe.scale * others[at].scale)),
+            };
+            // Huge values can overflow.
+            Neighbour { distance: if distance.is_nan() { f32::INFINITY } else { distance }, id: ids[at] }
+        })
+    }
+}
+
+/// A distance within the rounding error is 0, so that a vector is found within a radius of 0 around itself.
+fn cosine_distance(cosine: f32) -> f32 {
+    if cosine >= 1.0 - 4.0 * f32::EPSILON { 0.0 } else { (1.0 - cosine).min(2.0) }
+}

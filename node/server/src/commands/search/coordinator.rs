@@ -1,0 +1,154 @@
+//! Asks the primaries of all partitions for their parts of FT.SEARCH or FT.INFO, and combines them.
+//!
+//! Each node is told which partitions to cover, and fails unless it serves all of them. So while partitions move, none is
+//! missed or counted twice. The attempt is then repeated with the new placement.
+
+use super::participant::Task;
+use crate::commands::Request;
+use crate::error::Error;
+use bytes::Bytes;
+use futures_util::{FutureExt, future::join_all};
+use predis_engine::LocalIndex;
+use predis_resp::Reply;
+use predis_search::{Hit, Results, Search, Statistics, Summary};
+use predis_types::{NodeId, PartitionId};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::Instant;
+
+/// How long a command is retried while a partition has no reachable primary.
+const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pause between two attempts doubles from the first of these to the second.
+const MIN_BACKOFF: Duration = Duration::from_millis(2);
+const MAX_BACKOFF: Duration = Duration::from_millis(100);
+
+/// At most this many results of a search on several nodes count as accesses.
+const MAX_TOUCHED: usize = 1024;
+
+/// Returns the client's page of results. `args` begin with the index's name, and `search` was parsed from the others.
+pub(super) async fn search(
+    request: &Request<'_>,
+    index: &LocalIndex,
+    search: &Search,
+    args: &[Bytes],
+) -> Result<Results, Error> {
+    retry(request, || async { Attempt::new(request, index, args)?.search(search).await }).await
+}
+
+/// Returns the state of the index that the request names.
+pub(super) async fn summarize(request: &Request<'_>, index: &LocalIndex) -> Result<Summary, Error> {
+    let attempt = || async {
+        Attempt::new(request, index, &request.args[1..])?.ask_all(Task::Summary, Summary::decode).await
+    };
+    let mut total = Summary::default();
+    retry(request, attempt).await?.into_iter().for_each(|part| total.add(part));
+    Ok(total)
+}
+
+/// Returns a command whose arguments are the keys of some results.
+pub(super) fn command_on(name: &'static str, hits: &[Hit]) -> Vec<Bytes> {
+    std::iter::once(name.into()).chain(hits.iter().map(|hit| hit.key.clone())).collect()
+}
+
+async fn retry<T, F: Future<Output = Result<T, Error>>>(
+    request: &Request<'_>,
+    attempt: impl Fn() -> F,
+) -> Result<T, Error> {
+    let is_transient = |error: &Error| {
+        matches!(error.to_string().split(' ').next(), Some("TRYAGAIN" | "CLUSTERDOWN" | "LOADING"))
+    };
+    let deadline = Instant::now() + UNAVAILABLE_TIMEOUT;
+    let mut pause = MIN_BACKOFF;
+    loop {
+        match attempt().await {
+            Err(error)
+                if is_transient(&error) && Instant::now() < deadline && !request.session.is_closing() => {}
+            result => return result,
+        }
+        tokio::time::sleep(pause).await;
+        pause = MAX_BACKOFF.min(2 * pause);
+    }
+}
+
+/// One attempt, with the placement as it was when that began.
+struct Attempt<'a> {
+    request: &'a Request<'a>,
+    index: &'a LocalIndex,
+    args: &'a [Bytes],
+    partitions_by_node: BTreeMap<NodeId, Vec<PartitionId>>,
+}
+
+impl<'a> Attempt<'a> {
+    fn new(request: &'a Request<'a>, index: &'a LocalIndex, args: &'a [Bytes]) -> Result<Attempt<'a>, Error> {
+        let topology = request.server.context.topology.load();
+        let colocated = request.session.colocated_partition();
+        let mut partitions_by_node = BTreeMap::<NodeId, Vec<PartitionId>>::new();
+        for partition in
+            topology.partitions.iter().filter(|id| colocated.is_none_or(|colocated| colocated == *id))
+        {
+            let primary = topology.primary(partition).ok_or(Error::ClusterDown)?;
+            partitions_by_node.entry(primary).or_default().push(partition);
+        }
+        Ok(Attempt { request, index, args, partitions_by_node })
+    }
+
+    async fn search(&self, search: &Search) -> Result<Results, Error> {
+        let mut statistics = (self.partitions_by_node.len() > 1).then(Statistics::default);
+        if let Some(total) = statistics.as_mut().filter(|_| search.needs_statistics()) {
+            let decode =
+                |reply| if let Reply::Bulk(bytes) = reply { Statistics::decode(&bytes) } else { None };
+            self.ask_all(Task::Statistics(search), decode).await?.iter().for_each(|part| total.add(part));
+        }
+        let parts = self.ask_all(Task::Results(search, statistics.as_ref()), Results::decode).await?;
+        let results = Results::merge(search, parts);
+        if statistics.is_some() {
+            self.touch(&results.hits)?;
+        }
+        Ok(results)
+    }
+
+    /// Counts the results as accesses. Their nodes could not, because most of their candidates do not reach the client.
+    fn touch(&self, hits: &[Hit]) -> Result<(), Error> {
+        let Request { server, session, .. } = self.request;
+        if !hits.is_empty() && !session.caller().no_touch {
+            let upstream = server.proxy.upstream(session)?;
+            let command = command_on("TOUCH", &hits[..hits.len().min(MAX_TOUCHED)]);
+            tokio::spawn(async move { upstream.call(&command).await });
+        }
+        Ok(())
+    }
+
+    async fn ask_all<T>(&self, task: Task<'_>, decode: fn(Reply) -> Option<T>) -> Result<Vec<T>, Error> {
+        let mut calls = Vec::new();
+        for (node, partitions) in &self.partitions_by_node {
+            calls.push(self.ask(*node, partitions, task).boxed());
+        }
+        let replies = join_all(calls).await;
+        replies
+            .into_iter()
+            .map(|reply| decode(reply?).ok_or(Error::Message("a node sent invalid results")))
+            .collect()
+    }
+
+    async fn ask(&self, node: NodeId, partitions: &[PartitionId], task: Task<'_>) -> Result<Reply, Error> {
+        let Request { server, session, .. } = self.request;
+        if node == server.context.node() {
+            // The other nodes get their requests first, so that all work at the same time.
+            if self.partitions_by_node.len() > 1 {
+                tokio::task::yield_now().await;
+            }
+            return task.execute(self.request, self.index, partitions).await;
+        }
+        let unreachable =
+            |error| Error::Raw(format!("CLUSTERDOWN the search cannot reach node {node}: {error}"));
+        // A long search must not hold up the commands of other clients on a shared connection.
+        let connection = server.proxy.upstream(session)?.exclusive(node).await.map_err(unreachable)?;
+        let reply =
+            connection.call(&task.command(self.index, partitions, self.args)).await.map_err(unreachable)?;
+        connection.recycle();
+        match reply {
+            Reply::Error(line) => Err(Error::Raw(line.into_owned())),
+            reply => Ok(reply),
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Creates, changes and drops indexes. A definition consists of the arguments of FT.CREATE, and is part of the cluster metadata.
+
+use super::{UNKNOWN_INDEX, authorize, coordinator, open};
+use crate::commands::{Request, is_keyword};
+use crate::error::Error;
+use bytes::Bytes;
+use predis_engine::LocalIndex;
+use predis_meta::{Action, ClusterState, SEARCH_VERSION};
+use predis_resp::{CommandId, KeyFlag, Reply};
+use predis_search::{Schema, Search};
+use predis_types::Database;
+
+/// The search that finds the next documents for DD to delete.
+const NEXT_DOCUMENTS: [&str; 7] = ["*", "NOCONTENT", "LIMIT", "0", "100000", "TIMEOUT", "0"];
+
+const DELETIONS_PER_CALL: usize = 1024;
+
+/// `FT.CREATE index [option ...] SCHEMA field ...`
+pub(super) async fn create(request: &Request<'_>) -> Result<Reply, Error> {
+    if request.session.database() != Database::FIRST {
+        return Err(Error::Raw("Cannot create index on db != 0".to_owned()));
+    }
+    let definition = texts(&request.args[2..])?;
+    authorize(request, &Schema::parse(&definition)?, KeyFlag::Access)?;
+    change(request, &request.args[1], |current| match current {
+        Some(_) => Err(Error::Raw("Index already exists".to_owned())),
+        None => Ok(Some(definition.clone())),
+    })
+    .await
+}
+
+/// `FT.ALTER index SCHEMA ADD field ...`
+pub(super) async fn alter(request: &Request<'_>) -> Result<Reply, Error> {
+    open(request, &request.args[1])?;
+    let added = match &request.args[2..] {
+        [schema, add, fields @ ..] if is_keyword(schema, "SCHEMA") && is_keyword(add, "ADD") => {
+            texts(fields)?
+        }
+        [option, ..] if is_keyword(option, "SKIPINITIALSCAN") => {
+            return Err(Error::Message("SKIPINITIALSCAN is not supported"));
+        }
+        _ => return Err(Error::Message("ALTER must be followed by SCHEMA ADD")),
+    };
+    // They must be fields by themselves, and not further options of the last field.
+    Schema::parse(&[&["SCHEMA".to_owned()], &added[..]].concat())?;
+    change(request, &request.args[1], |current| {
+        let definition = [current.ok_or_else(|| Error::Raw(UNKNOWN_INDEX.to_owned()))?, &added].concat();
+        Schema::parse(&definition)?;
+        Ok(Some(definition))
+    })
+    .await
+}
+
+/// `FT.DROPINDEX index [DD]`. The documents are deleted first, so that the command can be repeated after a failure.
+pub(super) async fn drop_index(request: &Request<'_>) -> Result<Reply, Error> {
+    let index = open(request, &request.args[1])?;
+    match &request.args[2..] {
+        [] => {}
+        // Older versions of redis-py send an empty argument in place of DD.
+        [option] if option.is_empty() => {}
+        [option] if is_keyword(option, "DD") => delete_documents(request, &index).await?,
+        _ => return Err(Error::Syntax),
+    }
+    change(request, &request.args[1], |_| Ok(None)).await
+}
+
+async fn delete_documents(request: &Request<'_>, index: &LocalIndex) -> Result<(), Error> {
+    authorize(request, &index.schema, KeyFlag::Delete)?;
+    let args = [&request.args[1..2], &NEXT_DOCUMENTS.map(Bytes::from)].concat();
+    let search = Search::parse(&index.schema, &args[1..])?;
+    let upstream = request.server.proxy.upstream(request.session)?;
+    loop {
+        let results = coordinator::search(request, index, &search, &args).await?;
+        for hits in results.hits.chunks(DELETIONS_PER_CALL) {
+            if let Reply::Error(line) = upstream.call(&coordinator::command_on("UNLINK", hits)).await {
+                return Err(Error::Raw(line.into_owned()));
+            }
+        }
+        if results.hits.len() as u64 == results.total {
+            return Ok(());
+        }
+    }
+}
+
+/// `FT._LIST`
+pub(super) fn list(request: &Request<'_>) -> Reply {
+    let visible = names(request).into_iter().filter(|name| open(request, name.as_bytes()).is_ok());
+    Reply::Set(visible.map(Reply::bulk).collect())
+}
+
+/// Drops the client's indexes if the request was a FLUSHALL, or a FLUSHDB of their database. Redis does that too, and test
+/// suites rely on it when they create their indexes again.
+pub(crate) async fn drop_indexes_after_flush(request: &Request<'_>) -> Result<(), Error> {
+    let is_flush = request.spec.id == CommandId::Flushall
+        || request.spec.id == CommandId::Flushdb && request.session.database() == Database::FIRST;
+    if is_flush {
+        for name in names(request) {
+            change(request, name.as_bytes(), |_| Ok(None)).await?;
+        }
+    }
+    Ok(())
+}
+
+fn names(request: &Request<'_>) -> Vec<String> {
+    let state = request.server.context.meta.published().state;
+    let own = state.indexes().filter(|(tenant, ..)| *tenant == request.session.tenant());
+    own.map(|(_, name, _)| name.to_owned()).collect()
+}
+
+fn text(arg: &[u8]) -> Result<String, Error> {
+    String::from_utf8(arg.to_vec())
+        .map_err(|_| Error::Message("the definition of an index must be valid UTF-8"))
+}
+
+fn texts(args: &[Bytes]) -> Result<Vec<String>, Error> {
+    args.iter().map(|arg| text(arg)).collect()
+}
+
+/// Replaces the definition of an index with what `update` makes of it. `None` stands for no index.
+async fn change(
+    request: &Request<'_>,
+    name: &[u8],
+    update: impl Fn(Option<&[String]>) -> Result<Option<Vec<String>>, Error> + Sync,
+) -> Result<Reply, Error> {
+    let tenant = request.session.tenant();
+    let name = text(name)?;
+    let build_action = |state: &ClusterState| -> Result<Option<Action>, Error> {
+        if state.metadata_version() < SEARCH_VERSION {
+            return Err(Error::Message("indexes cannot be used until all nodes are upgraded"));
+        }
+        Ok(state.plan_index_change(tenant, &name, update(state.index(tenant, &name))?))
+    };
+    request.propose(build_action).await.map(|_| Reply::ok())
+}
