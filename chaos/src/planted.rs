@@ -92,6 +92,7 @@ pub const CASES: &[Case] = &[
     case(Bug::NearTrustIgnored, "smart-client", &["near-cache-bounded"], 1),
     case(Bug::GapNotReported, "smart-client", &["gaps-reported"], 1),
     case(Bug::RollbackWithoutOldGroup, "rollout-old-group-lost", &["rollouts"], 1),
+    case(Bug::SearchIgnoresBacklog, "search-under-faults", &["search-agrees"], 1),
     case(Bug::RestoreIgnoresFailover, "restore-under-faults", &["restore-complete"], 1),
 ];
 

@@ -36,6 +36,7 @@ mod replica_resumes;
 mod replicas_equal;
 mod restore_complete;
 mod rollouts;
+mod search;
 mod smart_client;
 mod staleness;
 mod steps_aside;
@@ -134,5 +135,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(smart_client::NearCacheBounded::default()),
         Box::new(smart_client::GapsReported::default()),
         Box::new(restore_complete::RestoreComplete::default()),
+        Box::new(search::SearchAgrees::default()),
     ]
 }

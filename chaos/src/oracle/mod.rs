@@ -227,6 +227,13 @@ pub enum Observed {
         /// Whether it is.
         there: bool,
     },
+    /// A search has succeeded while its documents did not change.
+    Searched {
+        /// The keys that it returned.
+        found: Vec<String>,
+        /// The stored keys that match it.
+        stored: Vec<String>,
+    },
     /// A restore has ended, and its keys were looked up.
     Restored {
         /// When it began.

@@ -54,6 +54,7 @@ mod rolling_restart;
 mod rolling_upgrade;
 mod rollouts_under_faults;
 mod scripts_and_moves;
+mod search_under_faults;
 mod skewed_sizes;
 mod slow_node;
 mod slow_then_cut;
@@ -192,6 +193,7 @@ pub const ALL: &[Scenario] = &[
     restore_under_faults::SCENARIO,
     scripts_and_moves::WHILE_MOVING,
     scripts_and_moves::UNDER_FAULTS,
+    search_under_faults::SCENARIO,
 ];
 
 /// How many nodes most scenarios start with.
@@ -233,6 +235,7 @@ const fn near(count: u64) -> Nodes {
         has_smart_client: false,
         has_interactive_transactions: false,
         has_restore: false,
+        has_search: false,
         transfers: Transfers::None,
         log: LogMode::Off,
         settings: &[],

@@ -16,13 +16,14 @@
 //!         23     smart_client: an application          tenant q, quorum    stream-skips-nothing, near-cache-bounded, gaps-reported
 //!         24, 25 transfers: by script                  default tenant, async     isolation
 //!         26..32 moves: elements moved and popped      default tenant, async     moves
+//!         32     search: JSON documents and an index   tenant q, quorum    search-agrees
 //! inside nodes   metadata, models, restore; and one of them makes the tenants
 //! ```
 //! Clients 2, 5, 12, 14 to 18 and those from 24 on come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
 //! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
 //! quorum tenants has the first three clients only. Clients 15 to 18 are there only in a layout with transfers,
 //! 19 and 20 only in one with lists, 21 only in one with the append-only log, 22 only in one with a large value,
-//! 23 only in one with the smart client, and the others only in one with interactive transactions.
+//! 23 only in one with the smart client, 32 only in one with search, and the others only in one with interactive transactions.
 
 mod copies;
 mod deadlines;
@@ -37,6 +38,7 @@ mod pairs;
 mod queue;
 mod registers;
 mod restore;
+mod search;
 mod session;
 mod settings;
 mod smart_client;
@@ -64,11 +66,12 @@ use std::{
 /// The clients that there are.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
-    let count = if layout.is_async_only { 3 } else { 32 };
+    let count = if layout.is_async_only { 3 } else { 33 };
     let has_log = layout.log.is_on();
     let has_lists = layout.has_lists;
     let has_large_value = layout.has_large_value;
     let has_smart_client = layout.has_smart_client;
+    let has_search = layout.has_search;
     let has_transfers = layout.transfers != Transfers::None;
     let is_interactive = layout.has_interactive_transactions;
     // A failover may lose an acknowledged push or pop, so jobs can only be checked where nothing fails.
@@ -83,6 +86,7 @@ pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
         23 => has_smart_client,
         24..29 => is_interactive,
         29..32 => has_jobs,
+        32 => has_search,
         _ => true,
     })
 }
@@ -107,7 +111,7 @@ async fn read_back<K: AsRef<str>>(
 pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let who = 1000 + client;
     let cache_use = layout.cache_use;
-    let proxied = matches!(client, 2 | 5 | 12 | 14..19 | 24..32);
+    let proxied = matches!(client, 2 | 5 | 12 | 14..19 | 24..);
     let port = if proxied { PROXY_PORT } else { RESP_PORT };
     let login = match client {
         0..3 | 15..20 | 22 | 24..32 => None,
@@ -141,6 +145,7 @@ pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64,
         27 | 28 => moves::move_elements(session, seed, oracle).await,
         29 => moves::push_jobs(who, session, seed, oracle).await,
         30 | 31 => moves::pop_jobs(who, session, oracle).await,
+        32 => search::run(who, session, seed, oracle).await,
         8 | 9 => copies::copies(who, session, names, seed, oracle).await,
         _ => registers::registers((who, client == 3), session, seed, oracle).await,
     }

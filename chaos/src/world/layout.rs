@@ -50,6 +50,8 @@ pub struct Layout {
     pub has_interactive_transactions: bool,
     /// Whether node 1 restores keys through the admin API. It must not fail.
     pub has_restore: bool,
+    /// Whether a client changes and searches JSON documents.
+    pub has_search: bool,
     /// Whether clients transfer amounts between accounts in different slots.
     pub transfers: Transfers,
     /// Whether the append-only log is on, and when it syncs.

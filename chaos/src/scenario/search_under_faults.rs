@@ -1,0 +1,11 @@
+//! Searches run while partitions move and nodes fail, so indexes gain and lose partitions all the time.
+
+use super::{Nodes, Scenario, THREE, full_memory};
+use crate::world::Layout;
+
+pub(super) const SCENARIO: Scenario = Scenario {
+    name: "search-under-faults",
+    about: "JSON documents are changed and searched while nodes fail and partitions move",
+    nodes: Nodes { layout: Layout { has_search: true, ..THREE.layout }, ..THREE },
+    ..full_memory::SCENARIO
+};
