@@ -8,6 +8,7 @@ from harness import fill, missing_keys, wait_until
 from harness.nodes import Cluster
 from harness.writer import Writer
 from ops.clusters import add_model, models
+from search import catalog
 
 OLD_VERSION = 7
 NEW_VERSION = 8
@@ -123,3 +124,18 @@ def test_json_is_held_back_until_all_nodes_are_upgraded(lab, predis, old_predis,
     old.start()
     wait_until(lambda: new.client.restore(key, 0, payload, replace=True), "the cluster is upgraded")
     assert old.client.json().get(key) == {"a": 1}
+
+
+def test_indexes_are_held_back_until_all_nodes_are_upgraded(lab, predis, old_predis):
+    old = lab.node("server", binary=old_predis).start()
+    new = lab.node("server", join=old).start()
+    Cluster([old, new]).settle()
+    catalog.add(old.client, range(100))
+    with pytest.raises(redis.ResponseError, match="until all nodes are upgraded"):
+        catalog.create(new.client)
+
+    old.stop()
+    old.binary = predis
+    old.start()
+    wait_until(lambda: catalog.create(new.client), "the cluster is upgraded")
+    assert catalog.numbers(old.client) == list(range(100))

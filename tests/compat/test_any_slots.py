@@ -435,7 +435,7 @@ def test_migrate_moves_keys_of_several_slots(connection, keys, peer):
 
 
 def test_latency_of_a_script_in_one_slot_and_on_two_nodes(nodes, connection, keys):
-    """Prints the figures of docs/concepts/transactions.md."""
+    """Prints the figures of docs/concepts/cross-slot.md."""
     sha = connection.call("SCRIPT", "LOAD", INCREMENT_ALL)
     kinds = {f"one slot on {node.name}": (key, key) for node, key in zip(nodes, keys, strict=True)}
     kinds |= {f"on {nodes[first].name} and {nodes[first - 1].name}": (keys[first], keys[first - 1]) for first in range(3)}

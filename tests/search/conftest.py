@@ -1,0 +1,3 @@
+from documents.conftest import node, shared_node
+
+__all__ = ["node", "shared_node"]

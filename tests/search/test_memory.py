@@ -1,0 +1,68 @@
+"""An index counts against its tenant's budget, and what a search returns stays in the cache."""
+
+import pytest
+import redis
+
+from harness import wait_until
+
+from .catalog import add, create, info, numbers, stored
+
+MIB = 1 << 20
+
+
+def used_bytes(client):
+    return client.info("memory")["used_memory"]
+
+
+@pytest.mark.quick
+def test_an_index_takes_memory_until_it_is_dropped(standalone):
+    client = standalone.client
+    add(client, range(500))
+    without_index = used_bytes(client)
+    create(client)
+    assert len(numbers(client)) == 500
+    index_bytes = info(client)["total_index_memory_sz_mb"] * MIB
+    assert index_bytes > 500 * 256
+    wait_until(lambda: used_bytes(client) >= without_index + index_bytes, "the index is charged")
+    wait_until(lambda: standalone.samples("predis_search_memory_bytes") == [index_bytes], "the metric has its size")
+    client.execute_command("FT.DROPINDEX products")
+    wait_until(lambda: used_bytes(client) == without_index, "the memory is released")
+
+
+@pytest.mark.parametrize("mode", ["standalone", "cluster"])
+def test_documents_that_searches_return_are_not_evicted(lab, mode):
+    if mode == "standalone":
+        node = lab.standalone("--maxmemory", "4mb", "--maxmemory-policy", "allkeys-lru")
+    else:
+        node = lab.cluster("--memory", "2mb")[0]
+    client = node.client
+    create(client, "FLAT")
+    for first in range(0, 12_000, 100):
+        add(client, range(first, first + 100))
+        assert numbers(client, "@n<20") == list(range(20))
+    wait_until(lambda: numbers(client) == stored(client), "eviction has ended")
+    assert 1000 < len(stored(client)) < 6000
+
+
+def test_halving_the_budget_keeps_half_of_the_documents(lab):
+    client = lab.standalone("--maxmemory-policy", "allkeys-lru").client
+    create(client)
+    add(client, range(2000))
+    wait_until(lambda: info(client)["unlinked_vectors"] == info(client)["indexing"] == 0, "the index is complete")
+    client.config_set("maxmemory", used_bytes(client) // 2)
+    wait_until(lambda: client.dbsize() < 1050, "keys are evicted")
+    assert len(numbers(client)) > 950
+
+
+def test_an_index_that_does_not_fit_waits_for_memory(standalone):
+    client = standalone.client
+    add(client, range(5000))
+    limit = used_bytes(client) + MIB
+    client.config_set("maxmemory", limit)
+    create(client, "FLAT")
+    with pytest.raises(redis.exceptions.OutOfMemoryError, match="index does not fit"):
+        numbers(client)
+    assert used_bytes(client) < 1.25 * limit
+    assert info(client)["indexing"] == 1
+    client.config_set("maxmemory", 10 * limit)
+    assert len(wait_until(lambda: numbers(client), "the build has continued")) == 5000
