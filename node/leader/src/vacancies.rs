@@ -1,7 +1,7 @@
 //! Tracks how long each partition has been *vacant* (no primary, no in-sync replica), and applies [`crate::vacancy`] to each.
 
 use crate::{
-    Settings,
+    Settings, regions,
     retained::{Report, Reports},
     vacancy::{Reason, Resumption, Vacancy, Wait},
 };
@@ -18,7 +18,7 @@ const STILL_LOADING_US: u64 = 5_000_000;
 /// One leader's timers for partitions with no in-sync replica. A new leader restarts them, which is safe: waits only get longer.
 #[derive(Default)]
 pub struct VacancyTracker {
-    /// When each partition was first seen with no in-sync replica in its current epoch, in microseconds.
+    /// When the timeouts of each vacancy began, in microseconds.
     since_us: BTreeMap<(PartitionId, Epoch), u64>,
     /// The vacancies that have waited for a recovery from another region.
     awaited_recovery: BTreeSet<(PartitionId, Epoch)>,
@@ -69,6 +69,11 @@ impl VacancyTracker {
             Some((id, resumption))
         };
         let decided: BTreeMap<PartitionId, Resumption> = self.since_us.iter().filter_map(decide).collect();
+        // The home's nodes return one by one. If the timeouts had run out by then, the first one would restart a partition from
+        // its stale replica, a moment before the last holder is back.
+        if regions::is_home_down(state) {
+            self.since_us.extend(self.awaited_recovery.iter().map(|key| (*key, now_us)));
+        }
         let load = |(id, resumption): (&PartitionId, &Resumption)| match resumption {
             Resumption::Load(node) => Some((*node, *id)),
             _ => None,

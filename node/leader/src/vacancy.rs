@@ -85,7 +85,7 @@ pub(crate) struct Vacancy<'a> {
     pub(crate) partition: &'a PartitionState,
     pub(crate) reports: &'a Reports,
     pub(crate) settings: Settings,
-    /// The time since this leader first saw the partition without any in-sync replica.
+    /// The time since this leader first saw the partition without any in-sync replica, or since its home region returned.
     pub(crate) age: Duration,
     /// Whether this leader has already made the partition wait for a recovery.
     pub(crate) has_awaited_recovery: bool,

@@ -101,6 +101,20 @@ fn a_lagging_replica_at_home_is_used_unless_the_standby_reports_a_better_one() {
 }
 
 #[test]
+fn the_first_node_of_a_returning_home_region_waits_for_the_last_holder() {
+    let mut fixture = with_standby();
+    fixture.fail(&[1, 2]);
+    let held = [(1, outdated(5)), (3, outdated(5))];
+    assert_eq!(fixture.decide(&held), [3].into());
+    fixture.boot(1, "a");
+    assert!(fixture.decide(&held).is_empty());
+    assert_eq!(fixture.primaries(), [None].into());
+    let remaining = Some(fixture.planner.settings.lost_after);
+    let wait = Resumption::Wait(Wait { reason: Reason::Holder, nodes: vec![NodeId(2)], remaining });
+    assert!(fixture.planner.survey.resumptions.values().all(|resumption| *resumption == wait));
+}
+
+#[test]
 fn the_home_region_restarts_from_its_log_as_it_would_alone() {
     let mut fixture = with_standby();
     fixture.fail(&[1, 2]);
