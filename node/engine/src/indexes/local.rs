@@ -1,7 +1,7 @@
 //! One index on this node, and how it follows the feeds of its partitions.
 //!
-//! Locks are taken in the order: contents, partition, subscribers. Documents are taken from a feed and indexed under one
-//! hold of the first, so whoever finds a feed empty and then reads the contents finds its documents there.
+//! Locks are taken in the order: contents, partition, subscribers. The contents stay locked while documents are taken from a
+//! feed and indexed. A reader that sees an empty feed therefore finds all of its documents in the index.
 
 use crate::{
     memory::{Memory, is_over_budget},

@@ -1,7 +1,7 @@
 //! Asks the primaries of all partitions for their parts of FT.SEARCH or FT.INFO, and combines them.
 //!
-//! Each node is told which partitions to cover, and fails unless it serves all of them. So while partitions move, none is
-//! missed or counted twice. The attempt is then repeated with the new placement.
+//! Each request lists its partitions, and fails unless the node serves all of them, so a migrating partition is never missed
+//! or counted twice. A failed attempt is retried with the new placement.
 
 use super::participant::Task;
 use crate::commands::Request;
