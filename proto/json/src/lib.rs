@@ -28,7 +28,7 @@ pub use commands::{Change, Document, Outcome, get_path, read, write};
 pub use error::Error;
 pub use parse::parse;
 pub use path::{Path, is_root};
-pub use splice::{Splice, apply};
+pub use splice::{Splice, apply, len_after};
 pub use value::{Type, Value, array_of};
 
 /// The name of the type in replies to TYPE, and in RDB files.

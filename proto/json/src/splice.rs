@@ -28,6 +28,11 @@ pub fn apply(document: &[u8], window: Range<usize>, splices: &[Splice]) -> Vec<u
     text
 }
 
+/// Returns the length of a text after splices within it.
+pub fn len_after(len: usize, splices: &[Splice]) -> usize {
+    splices.iter().fold(len, |len, splice| len + splice.text.len() - splice.range.len())
+}
+
 /// Collects the splices of one command, in any order.
 pub(crate) struct Editor<'a> {
     document: &'a [u8],
@@ -75,12 +80,7 @@ impl<'a> Editor<'a> {
         let mut splices = self.splices;
         splices.sort_by_key(|splice| (splice.range.start, Reverse(splice.range.end)));
         splices.dedup_by(|later, kept| later.range.start < kept.range.end || later.range == kept.range);
-        let grow = |size: usize, splice: &Splice| size + splice.text.len() - splice.range.len();
-        if splices.iter().fold(self.document.len(), grow) > MAX_BYTES {
-            Err(Error::TooLarge)
-        } else {
-            Ok(splices)
-        }
+        if len_after(self.document.len(), &splices) > MAX_BYTES { Err(Error::TooLarge) } else { Ok(splices) }
     }
 }
 

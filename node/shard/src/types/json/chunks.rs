@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use predis_json::{Splice, apply};
+use predis_json::{Splice, apply, len_after};
 use predis_types::packed::{self, Unpack, pack_reserved};
 
 use crate::collection::{Fields, Pair};
@@ -78,11 +78,6 @@ fn place(text: &[u8], between: Range<u64>) -> impl Iterator<Item = (u64, &[u8])>
     (1..)
         .zip(text.chunks(text.len().div_ceil(count)))
         .map(move |(index, chunk)| (between.start + index * gap, chunk))
-}
-
-/// Returns the length of a text after splices within it.
-pub(super) fn len_after(len: usize, splices: &[Splice]) -> usize {
-    splices.iter().fold(len, |len, splice| len + splice.text.len() - splice.range.len())
 }
 
 /// Returns the packed edit that applies splices to a document with this text. Returns `None` if the document is small before or

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
-use predis_json::{Change, Document, Error, Outcome, apply, is_root};
+use predis_json::{Change, Document, Error, Outcome, apply, is_root, len_after};
 use predis_resp::{CommandId, Group, Reply, WrongArity};
 use predis_types::limits::MAX_BULK_BYTES;
 
@@ -68,7 +68,7 @@ impl<'a> Stored<'a> {
                 let text = self.text()?;
                 let replace = || Write::Set(chunks::pack(&apply(text, 0..text.len(), splices)));
                 let write = chunks::edit(self.fields, text, splices).map_or_else(replace, Write::Edit);
-                (chunks::len_after(text.len(), splices), write)
+                (len_after(text.len(), splices), write)
             }
         };
         let has_grown = len as u64 > self.fields.cost();
