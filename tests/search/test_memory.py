@@ -25,6 +25,7 @@ def test_an_index_takes_memory_until_it_is_dropped(standalone):
     assert index_bytes > 500 * 256
     wait_until(lambda: used_bytes(client) >= without_index + index_bytes, "the index is charged")
     wait_until(lambda: standalone.samples("predis_search_memory_bytes") == [index_bytes], "the metric has its size")
+    assert standalone.samples("predis_memory_used_bytes") == [used_bytes(client)]
     client.execute_command("FT.DROPINDEX products")
     wait_until(lambda: used_bytes(client) == without_index, "the memory is released")
 

@@ -150,7 +150,7 @@ catalog! {
         MEMORY_BUDGET_BYTES = Gauge("predis_memory_budget_bytes", "bytes", [])
             "Memory budget of this node, which its tenants share. Absent if there is no limit.";
         MEMORY_USED_BYTES = Gauge("predis_memory_used_bytes", "bytes", ["tenant"])
-            "Memory used by the tenant's keys in the partitions of which this node is the primary.";
+            "Memory used by the tenant's keys and indexes in the partitions of which this node is the primary.";
         MEMORY_LIMIT_BYTES = Gauge("predis_memory_limit_bytes", "bytes", ["tenant"])
             "Current memory limit for the tenant's keys in the partitions of which this node is the \
              primary. Absent if there is no limit.";

@@ -238,7 +238,6 @@ fn keys(page: &mut Page, running: &Running) {
     };
     page.family(&catalog::KEYS, &by_tenant(|stats| stats.keys));
     page.family(&catalog::KEYS_EXPIRING, &by_tenant(|stats| stats.expiring));
-    page.family(&catalog::MEMORY_USED_BYTES, &by_tenant(|stats| stats.cost));
     page.family(&catalog::KEYSPACE_HITS_TOTAL, &by_tenant(|stats| stats.counters.hits));
     page.family(&catalog::KEYSPACE_MISSES_TOTAL, &by_tenant(|stats| stats.counters.misses));
     page.family(&catalog::EXPIRED_KEYS_TOTAL, &by_tenant(|stats| stats.counters.expired));
@@ -281,13 +280,14 @@ fn search_indexes(page: &mut Page, running: &Running, tenants: &[(TenantId, &str
     page.family(&catalog::SEARCH_UNLINKED_VECTORS, &unlinked_vectors);
 }
 
-/// Writes each tenant's memory limits for primaries and replicas, where it has any, and the memory that its replicas use.
+/// Writes the memory that each tenant's primaries and replicas use, and their limits where it has any.
 fn budgets(page: &mut Page, running: &Running, tenants: &[(TenantId, &str)]) {
     type Value = fn(&Budget) -> Option<u64>;
     let engine = &running.serving.engine;
     let budgets: Vec<_> =
         tenants.iter().filter_map(|(id, name)| Some((name, engine.memory.budget(*id)?))).collect();
-    let families: [(&Metric, Value); 3] = [
+    let families: [(&Metric, Value); 4] = [
+        (&catalog::MEMORY_USED_BYTES, |budget| Some(budget.used_bytes)),
         (&catalog::MEMORY_LIMIT_BYTES, |budget| budget.limit_bytes),
         (&catalog::REPLICA_MEMORY_USED_BYTES, |budget| Some(budget.replica_bytes)),
         (&catalog::REPLICA_MEMORY_LIMIT_BYTES, |budget| budget.replica_limit_bytes),
