@@ -6,7 +6,11 @@ use crate::schema::{FIELD_FLAGS, Field, FieldKind, SOURCES, Schema};
 use crate::text::LANGUAGES;
 use crate::vector::{ELEMENTS, METRICS};
 use bytes::Bytes;
+use memchr::memmem;
 use predis_resp::{Protocol, Reply};
+
+/// This library fails unless `index_definition` is an array, although it uses RESP3 by default with redis-py 8.
+const NEEDS_FLAT_DEFINITION: &[u8] = b"langchain-redis_v0.2.";
 
 /// The state of an index on one node, or on all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,17 +74,22 @@ impl Summary {
         Some(summary)
     }
 
-    /// Returns the reply to FT.INFO.
-    pub fn into_reply(self, name: Bytes, schema: &Schema, protocol: Protocol) -> Reply {
+    /// Returns the reply to FT.INFO. `library` is the name that the client has given in CLIENT SETINFO.
+    pub fn into_reply(self, name: Bytes, schema: &Schema, protocol: Protocol, library: &[u8]) -> Reply {
         let count = |count: u64| Reply::Integer(count as i64);
         let if_failed = |text| if self.failures > 0 { Reply::Bulk(text) } else { Reply::text("N/A") };
         let unindexed = self.backlog as f64 / (self.documents + self.backlog).max(1) as f64;
-        let definition = Reply::map([
+        let definition = [
             ("key_type", Reply::text(name_of(SOURCES, schema.source))),
             ("prefixes", bulks(&schema.prefixes)),
             ("default_language", Reply::text(name_of(LANGUAGES, schema.language))),
             ("default_score", Reply::Double(schema.score)),
-        ]);
+        ];
+        let definition = if memmem::find(library, NEEDS_FLAT_DEFINITION).is_some() {
+            Reply::Array(flatten(definition).collect())
+        } else {
+            Reply::map(definition)
+        };
         let errors = Reply::map([
             ("indexing failures", count(self.failures)),
             ("last indexing error", if_failed(self.failure)),
@@ -106,6 +115,10 @@ impl Summary {
             facts.into_iter().chain(schema.stop_words.as_ref().map(|words| ("stopwords_list", bulks(words)))),
         )
     }
+}
+
+fn flatten(facts: impl IntoIterator<Item = (&'static str, Reply)>) -> impl Iterator<Item = Reply> {
+    facts.into_iter().flat_map(|(name, value)| [Reply::text(name), value])
 }
 
 fn bulks(texts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Reply {
@@ -141,9 +154,7 @@ fn describe(field: &Field, protocol: Protocol) -> Reply {
     }
     let flags = field.flags.iter().map(|flag| Reply::text(name_of(FIELD_FLAGS, *flag)));
     if protocol == Protocol::Resp2 {
-        return Reply::Array(
-            facts.into_iter().flat_map(|(name, value)| [Reply::text(name), value]).chain(flags).collect(),
-        );
+        return Reply::Array(flatten(facts).chain(flags).collect());
     }
     facts.push(("flags", Reply::Array(flags.collect())));
     Reply::map(facts)

@@ -29,8 +29,8 @@ for cache, prompt in [(RedisCache(URL), QUESTION), (RedisSemanticCache(MiniLM(),
 history = RedisChatMessageHistory("session-1", URL)
 history.add_user_message(QUESTION)
 history.add_ai_message("Paris")
-# For an index that exists, the library can read FT.INFO only in RESP2, and redis-py 8 defaults to RESP3.
-RedisChatMessageHistory("session-2", f"{URL}?protocol=2").add_user_message("The capital of Peru")
+# The index exists by now, so this history reads its definition from FT.INFO.
+RedisChatMessageHistory("session-2", URL).add_user_message("The capital of Peru")
 assert [message.content for message in history.messages] == [QUESTION, "Paris"]
 assert [message["content"] for message in history.search_messages("capital")] == [QUESTION]
 history.clear()

@@ -33,7 +33,8 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         CommandId::FtInfo => {
             let index = open(request, &request.args[1])?;
             let summary = coordinator::summarize(request, &index).await?;
-            Ok(summary.into_reply(request.args[1].clone(), &index.schema, protocol))
+            let library = request.session.labels().lib_name.clone();
+            Ok(summary.into_reply(request.args[1].clone(), &index.schema, protocol, &library))
         }
         CommandId::FtSearch => {
             let index = open(request, &request.args[1])?;
