@@ -94,7 +94,7 @@ impl Operation<'_> {
             && !caller.no_touch
             && self.effects.recorded.is_none()
             && !request.command.flags.contains(Flag::Movablekeys)
-            && self.executor.metadata_version.load(Relaxed) >= Kind::METADATA_VERSION;
+            && Kind::is_always_writable(request.command, self.executor.metadata_version.load(Relaxed));
         if needs_no_hooks {
             self.shard.execute_into(&self.cx, request, self.effects, &mut out);
         } else if let Err(error) = self.with_hooks(caller, request, |operation, request| {

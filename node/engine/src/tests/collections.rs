@@ -17,6 +17,21 @@ fn a_type_is_written_once_all_members_know_it() {
 }
 
 #[test]
+fn json_is_written_from_metadata_version_8_on() {
+    let rig = Rig::with_memory(1, 1 << 20);
+    for version in 4..=predis_meta::VERSION {
+        rig.engine.executor.set_metadata_version(version);
+        for line in ["JSON.SET d $ 1", "JSON.MSET d $ 1", "JSON.MERGE d $ 1"] {
+            assert_eq!(
+                rig.call(line) == Came::Reply(Reply::ok()),
+                version >= 8,
+                "{line} at version {version}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_collection_stops_growing_before_it_would_evict_itself() {
     let rig = Rig::with_memory(1, 50_000);
     rig.engine.executor.set_metadata_version(5);

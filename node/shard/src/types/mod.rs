@@ -61,6 +61,9 @@ impl Kind {
     /// The first version of the cluster metadata in which members support all types but JSON, and numbered databases.
     pub const METADATA_VERSION: u32 = 6;
 
+    /// The first version in which they support every type. New types are added at the end.
+    const ALL_TYPES_VERSION: u32 = TYPES[TYPES.len() - 1].level;
+
     /// The type with this number, if this version knows one.
     pub fn numbered(number: u64) -> Option<Kind> {
         (1..=TYPES.len() as u64).contains(&number).then_some(Kind(number as u8))
@@ -76,6 +79,14 @@ impl Kind {
     #[inline]
     pub(crate) fn written_by(command: &CommandSpec) -> Option<Kind> {
         Kind::of(command.group).filter(|_| command.flags.contains(Flag::Write))
+    }
+
+    /// Returns true if [`Kind::ensure_writable`] accepts a command at this metadata version, whatever its arguments are.
+    #[inline]
+    pub fn is_always_writable(command: &CommandSpec, version: u32) -> bool {
+        version >= Kind::ALL_TYPES_VERSION
+            || version >= Kind::METADATA_VERSION
+                && Kind::written_by(command).is_none_or(|kind| version >= kind.row().level)
     }
 
     /// Refuses a command in a cluster whose oldest member reads this version of the metadata, if that may not know what it writes.
