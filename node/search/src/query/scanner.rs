@@ -128,6 +128,10 @@ impl<'a> Scanner<'a> {
         let mut end = inside;
         take_while(&mut end, |byte| byte != *quote);
         self.rest = end.get(1..).ok_or_else(|| self.error("the closing quote is missing"))?;
+        // The apostrophes of two words would otherwise turn the text between them into a phrase.
+        if *quote == b'\'' && self.is_at_word() {
+            return Err(self.error("escape an apostrophe with a backslash"));
+        }
         Ok(Some(&inside[..inside.len() - end.len()]))
     }
 

@@ -173,6 +173,7 @@ fn an_error_names_its_cause() {
         ("@tags:{}", "", "expected a tag"),
         ("@tags:{a*b}", "", "expected '}'"),
         ("@price:[1 x]", "", "'x' is not a number"),
+        ("men's runner's", "", "escape an apostrophe"),
         ("(road", "", "expected ')'"),
         ("road)", "", "expected the end"),
         ("w'r?ad'", "", "wildcard pattern"),
