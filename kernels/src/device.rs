@@ -3,7 +3,8 @@
 use crate::batch::Batch;
 use crate::record::UNIT_BYTES;
 use bytes::Bytes;
-use std::{ops::RangeInclusive, time::Duration};
+use memmap2::MmapRaw;
+use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
 /// How many batches a device takes at a time: one is uploaded, one runs, one is downloaded.
 pub const IN_FLIGHT: usize = 3;
@@ -99,6 +100,11 @@ pub trait Device: Send {
 
     /// Allocates a ring of zeros, while no batch is unfinished.
     fn open_ring(&mut self, ring: RingId, bytes: u64) -> Result<Handle, Error>;
+
+    /// Lets batches use host memory as a ring, while no batch is unfinished. After an error, the caller copies through staging.
+    fn register_ring(&mut self, _ring: RingId, _mapping: Arc<MmapRaw>) -> Result<(), Error> {
+        Err(Error::new("pinning a ring", "the device cannot access host memory"))
+    }
 
     /// Creates the event of an open ring. A consumer records it to tell the node when the ring may be used.
     fn open_event(&mut self, ring: RingId) -> Result<Handle, Error>;

@@ -1,4 +1,6 @@
 // Devices, their primary contexts, and which context each host thread has current.
+#include <unistd.h>
+
 #include "driver.h"
 
 // Without a destructor: callers' thread-local values may use the driver while their thread ends.
@@ -16,10 +18,13 @@ Context& current() { return *context_stack[context_depth - 1]; }
 
 Result admit(const char* function, Needs needs) {
     TRY(fault_of_call(function));
+    // A forked child cannot use the driver that its parent has initialized.
+    if (driver().process && driver().process != getpid()) return NOT_INITIALIZED;
     if (needs == Needs::NOTHING) return SUCCESS;
-    if (!driver().initialized) return NOT_INITIALIZED;
+    if (!driver().process) return NOT_INITIALIZED;
     if (needs == Needs::INIT) return SUCCESS;
     if (!context_depth) return INVALID_CONTEXT;
+    TRY(check_captures(function));
     return current().retained ? current().error : CONTEXT_IS_DESTROYED;
 }
 
@@ -36,7 +41,7 @@ API cuInit(unsigned flags) {
     ENTER(NOTHING);
     if (flags) return INVALID_VALUE;
     if (!settings().devices) return NO_DEVICE;
-    driver().initialized = true;
+    driver().process = getpid();
     return SUCCESS;
 }
 
@@ -120,6 +125,21 @@ API cuCtxSetCurrent(Context* context) {
     if (context_depth) context_depth--;
     if (context) context_stack[context_depth++] = context;
     return SUCCESS;
+}
+
+API cuCtxGetCurrent(Context** context) {
+    ENTER(INIT);
+    return give(context, context_depth ? &current() : nullptr);
+}
+
+API cuStreamGetCtx(Handle stream, Context** out) {
+    constexpr Handle PER_THREAD_STREAM = 2;
+    ENTER(INIT);
+    if (stream <= PER_THREAD_STREAM) return context_depth ? give(out, &current()) : INVALID_CONTEXT;
+    for (Context& context : driver().contexts) {
+        if (context.streams.count(stream)) return give(out, &context);
+    }
+    return INVALID_HANDLE;
 }
 
 API cuCtxPushCurrent_v2(Context* context) {

@@ -8,6 +8,8 @@
 #include <list>
 #include <memory>
 #include <mutex>
+#include <string_view>
+#include <thread>
 #include <vector>
 
 #include "errors.h"
@@ -36,14 +38,31 @@ struct Operation {
     std::function<bool()> may_run = nullptr;
 };
 
+// A capture into a graph, which the streams and events that have joined it share.
+struct Capture {
+    enum { GLOBAL, THREAD_LOCAL, RELAXED };
+    int mode;
+    std::thread::id thread;
+    bool invalidated = false;
+};
+
 struct Stream {
     // Whether it takes turns with the default stream.
     bool blocking = false;
     bool destroyed = false;
-    bool capturing = false;
+    std::shared_ptr<Capture> capture;
     uint64_t done = 0;
     std::list<Operation> queue;
 };
+
+// Whatever processes share is a memfd, which another process opens through /proc.
+struct IpcHandle {
+    uint64_t magic, inode, bytes;
+    int process, file;
+    // The last bytes count too, so that a truncated handle is rejected.
+    uint64_t unused[3], closing_magic;
+};
+static_assert(sizeof(IpcHandle) == 64);
 
 // The state of an interprocess event, in memory that all of its processes map.
 struct SharedEvent {
@@ -57,6 +76,9 @@ struct Event {
     // Set for an interprocess event. `file` is open only in the process that created it.
     std::shared_ptr<SharedEvent> shared;
     int file = -1;
+    IpcHandle imported_from = {};
+    // Set if it was last recorded in a capturing stream.
+    std::shared_ptr<Capture> capture;
 };
 
 struct Function {
@@ -64,16 +86,7 @@ struct Function {
     const simt::Kernel* kernel;
 };
 
-// Whatever processes share is a memfd, which another process opens through /proc.
-struct IpcHandle {
-    uint64_t magic, inode, bytes;
-    int process, file;
-    // The last bytes count too, so that a truncated handle is rejected.
-    uint64_t unused[3], closing_magic;
-};
-static_assert(sizeof(IpcHandle) == 64);
-
-enum class Kind { DEVICE, PINNED, IMPORTED };
+enum class Kind { DEVICE, PINNED, REGISTERED, IMPORTED };
 
 struct Allocation {
     Kind kind;
@@ -82,6 +95,7 @@ struct Allocation {
     int file;
     uint64_t inode;
     unsigned references;
+    IpcHandle imported_from = {};
 };
 
 // A device's primary context.
@@ -101,7 +115,8 @@ struct Context {
 
 struct Driver {
     std::mutex lock;
-    bool initialized = false;
+    // The process that has called cuInit, or 0.
+    int process = 0;
     Random random{settings().seed};
     // Above 32 bits, to show up callers that cut handles short.
     Handle next_handle = 1ull << 40;
@@ -120,6 +135,12 @@ enum class Needs { NOTHING, INIT, CONTEXT };
     const std::lock_guard<std::mutex> held(driver().lock); \
     TRY(admit(__func__, Needs::needs))
 
+// capture.cpp
+// Fails a call that is not allowed during one of the present captures, and invalidates that capture.
+Result check_captures(std::string_view function);
+// The same for a wait for a stream or an event that belongs to `capture`, which may be null.
+Result reject_wait(Capture* capture, Result error);
+
 // context.cpp
 Driver& driver();
 Result admit(const char* function, Needs needs);
@@ -131,9 +152,12 @@ uint64_t inode_of(int file);
 IpcHandle export_file(int file, size_t bytes);
 // Opens the file of another process's handle.
 Result import_file(const IpcHandle& handle, int* file);
+// Fails if the exporter has freed an imported object or has died. On a GPU, using it then is undefined.
+Result check_exporter(const IpcHandle& handle);
 
 // memory.cpp
 bool device_can_reach(const void* pointer);
+bool is_device_memory(const void* pointer);
 void free_all(Context& context);
 
 // streams.cpp

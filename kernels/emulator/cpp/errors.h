@@ -28,6 +28,10 @@
     X(LAUNCH_FAILED, 719, "unspecified launch failure") \
     X(NOT_SUPPORTED, 801, "operation not supported") \
     X(SYSTEM_DRIVER_MISMATCH, 803, "system has unsupported display driver / cuda driver combination") \
+    X(STREAM_CAPTURE_UNSUPPORTED, 900, "operation not permitted when stream is capturing") \
+    X(STREAM_CAPTURE_INVALIDATED, 901, "operation failed due to a previous error during capture") \
+    X(STREAM_CAPTURE_IMPLICIT, 906, "operation would make the legacy stream depend on a capturing blocking stream") \
+    X(CAPTURED_EVENT, 907, "operation not permitted on an event last recorded in a capturing stream") \
     X(UNKNOWN, 999, "unknown error")
 
 using Result = int;

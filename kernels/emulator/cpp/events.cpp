@@ -25,6 +25,8 @@ static void finish_in_background(Mark mark) {
 }
 
 static void record_event(Handle handle, Event& event, Handle stream) {
+    event.capture = current().streams.at(stream).capture;
+    if (event.capture) return;
     const auto shared = event.shared;
     const uint64_t record = event.records = shared ? ++shared->recorded : event.records + 1;
     const auto complete = [=] {
@@ -60,6 +62,7 @@ API cuEventDestroy_v2(Handle handle) {
     ENTER(CONTEXT);
     const Event* event = find_in(current().events, handle);
     if (!event) return INVALID_HANDLE;
+    TRY(check_exporter(event->imported_from));
     if (event->file >= 0) close(event->file);
     current().events.erase(handle);
     return SUCCESS;
@@ -81,6 +84,7 @@ API cuIpcOpenEventHandle(Handle* out, IpcHandle handle) {
     int file;
     TRY(import_file(handle, &file));
     Event event;
+    event.imported_from = handle;
     event.shared = map_event(file);
     close(file);
     return event.shared ? create_in(current().events, out, event) : OUT_OF_MEMORY;
@@ -91,6 +95,7 @@ API cuEventRecord(Handle handle, Handle stream) {
     TRY(check_stream(stream));
     Event* event = find_in(current().events, handle);
     if (!event) return INVALID_HANDLE;
+    TRY(check_exporter(event->imported_from));
     record_event(handle, *event, stream);
     return SUCCESS;
 }
@@ -119,6 +124,8 @@ API cuStreamWaitEvent(Handle stream, Handle handle, unsigned flags) {
     if (flags) return INVALID_VALUE;
     // No stream of a node may depend on a consumer, so this is left out on purpose.
     if (event->shared) return NOT_SUPPORTED;
+    TRY(check_stream(stream));
+    if (event->capture) current().streams.at(stream).capture = event->capture;
     return enqueue(stream, nullptr, settings().unordered ? Mark{} : event->mark);
 }
 
@@ -127,6 +134,7 @@ API cuEventQuery(Handle handle) {
     ENTER(CONTEXT);
     const Event* event = find_in(current().events, handle);
     if (!event) return INVALID_HANDLE;
+    TRY(reject_wait(event->capture.get(), CAPTURED_EVENT));
     pass_time(event->mark);
     TRY(current().error);
     if (event->shared) return event->shared->completed >= event->shared->recorded ? SUCCESS : NOT_READY;
@@ -137,7 +145,9 @@ API cuEventQuery(Handle handle) {
 API cuEventSynchronize(Handle handle) {
     ENTER(CONTEXT);
     const Event* event = find_in(current().events, handle);
-    return event ? finish(event->mark) : INVALID_HANDLE;
+    if (!event) return INVALID_HANDLE;
+    TRY(reject_wait(event->capture.get(), CAPTURED_EVENT));
+    return finish(event->mark);
 }
 
 API cuEventElapsedTime(float* milliseconds, Handle from, Handle to) {

@@ -27,3 +27,11 @@ Result import_file(const IpcHandle& handle, int* file) {
     close(*file);
     return INVALID_HANDLE;
 }
+
+Result check_exporter(const IpcHandle& handle) {
+    if (!handle.magic) return SUCCESS;
+    int file;
+    TRY(import_file(handle, &file));
+    close(file);
+    return SUCCESS;
+}

@@ -25,6 +25,10 @@ bool passes(const Table& it, PointerTest test) { return test(it.arena) && test(i
 bool passes(const Query& it, PointerTest test) { return test(it.keys) && test(it.key_bytes) && test(it.scope.spaces); }
 bool passes(const IdQuery& it, PointerTest test) { return test(it.ids) && test(it.prefix) && test(it.scope.spaces); }
 
+template <class T> bool tables_pass(const T&, PointerTest) { return true; }
+bool tables_pass(const Query& it, PointerTest test) { return test(it.scope.spaces); }
+bool tables_pass(const IdQuery& it, PointerTest test) { return test(it.prefix) && test(it.scope.spaces); }
+
 template <auto function, class... Parameter, size_t... index>
 Kernel describe_each(const char* name, std::index_sequence<index...>) {
     static const unsigned bytes[] = {sizeof(Parameter)...};
@@ -34,6 +38,7 @@ Kernel describe_each(const char* name, std::index_sequence<index...>) {
         bytes,
         [](void* const* parameters) { function(*(Parameter*)parameters[index]...); },
         [](void* const* parameters, PointerTest test) { return (passes(*(Parameter*)parameters[index], test) && ...); },
+        [](void* const* parameters, PointerTest test) { return (tables_pass(*(Parameter*)parameters[index], test) && ...); },
     };
 }
 

@@ -15,6 +15,8 @@ struct Kernel {
     const unsigned* parameter_bytes;
     void (*run_thread)(void* const* parameters);
     bool (*all_pointers)(void* const* parameters, PointerTest test);
+    // Tests the pointers to what is read again for every key.
+    bool (*all_tables)(void* const* parameters, PointerTest test);
 };
 
 // Null if there is none of this name.

@@ -23,6 +23,7 @@ static Result allocate(Address* out, Kind kind, size_t bytes, int file) {
 
 static void discard(Context& context, Address start) {
     const Allocation allocation = context.allocations.extract(start).mapped();
+    if (allocation.kind == Kind::REGISTERED) return;
     guarded::unmap((void*)start, mapped_bytes(allocation.bytes));
     if (allocation.kind != Kind::DEVICE) return;
     close(allocation.file);
@@ -53,16 +54,23 @@ static const Allocation* holding(Address address, size_t bytes) {
 // Null and the end of an allocation are fine for arrays of nothing, and fault if they are used.
 bool device_can_reach(const void* pointer) { return !pointer || holding((Address)pointer, 0); }
 
-static bool is_pageable(const void* host) { return !holding((Address)host, 0); }
+bool is_device_memory(const void* pointer) {
+    const Allocation* allocation = holding((Address)pointer, 0);
+    return allocation && allocation->kind == Kind::DEVICE;
+}
+
+static bool is_pageable(const void* host) { return !holding((Address)host, 1); }
 
 static Result check_range(Address address, size_t bytes) {
-    return !bytes || holding(address, bytes) ? SUCCESS : INVALID_VALUE;
+    if (!bytes) return SUCCESS;
+    const Allocation* allocation = holding(address, bytes);
+    return allocation ? check_exporter(allocation->imported_from) : INVALID_VALUE;
 }
 
 static Result check_host_range(const void* host, size_t bytes) {
     if (!bytes || (host && is_pageable(host))) return SUCCESS;
     const Allocation* allocation = holding((Address)host, bytes);
-    return allocation && allocation->kind == Kind::PINNED ? SUCCESS : INVALID_VALUE;
+    return allocation && (allocation->kind == Kind::PINNED || allocation->kind == Kind::REGISTERED) ? SUCCESS : INVALID_VALUE;
 }
 
 static Result copy_now(void* to, const void* from, size_t bytes) {
@@ -115,6 +123,24 @@ API cuMemHostAlloc(Address* out, size_t bytes, unsigned flags) {
 API cuMemFreeHost(Address start) {
     ENTER(CONTEXT);
     return start ? release(start, Kind::PINNED) : SUCCESS;
+}
+
+API cuMemHostRegister_v2(Address start, size_t bytes, unsigned flags) {
+    constexpr unsigned PORTABLE = 1, DEVICE_MAP = 2;
+    ENTER(CONTEXT);
+    if (!start || !bytes || flags & ~(PORTABLE | DEVICE_MAP) || holding(start, 1)) return INVALID_VALUE;
+    current().allocations[start] = {Kind::REGISTERED, bytes, -1, 0, 1};
+    return SUCCESS;
+}
+
+API cuMemHostGetDevicePointer_v2(Address* out, Address host, unsigned flags) {
+    ENTER(CONTEXT);
+    return flags || !holding(host, 1) ? INVALID_VALUE : give(out, host);
+}
+
+API cuMemHostUnregister(Address start) {
+    ENTER(CONTEXT);
+    return release(start, Kind::REGISTERED);
 }
 
 API cuMemsetD8Async(Address to, unsigned char byte, size_t bytes, Handle stream) {
@@ -177,6 +203,7 @@ API cuIpcOpenMemHandle_v2(Address* out, IpcHandle handle, unsigned flags) {
     int file;
     TRY(import_file(handle, &file));
     const Result result = allocate(out, Kind::IMPORTED, handle.bytes, file);
+    if (!result) current().allocations.at(*out).imported_from = handle;
     close(file);
     return result;
 }

@@ -24,6 +24,11 @@ static Result run_kernel(const simt::Kernel& kernel, unsigned blocks, std::vecto
         fprintf(stderr, "emulator: %s: a parameter points to neither device nor pinned memory\n", kernel.name);
         return ILLEGAL_ADDRESS;
     }
+    // A GPU would only be slow, which no test could see here.
+    if (!kernel.all_tables(parameters.data(), is_device_memory)) {
+        fprintf(stderr, "emulator: %s: a table that is read for every key is not in device memory\n", kernel.name);
+        return LAUNCH_FAILED;
+    }
     switch (simt::launch(kernel, blocks, parameters.data(), driver().random.next())) {
         case simt::Outcome::DONE: return SUCCESS;
         case simt::Outcome::MISALIGNED: return MISALIGNED_ADDRESS;

@@ -86,6 +86,7 @@ Result finish(Mark mark) {
 
 Result finish_stream(Handle stream) {
     TRY(check_stream(stream));
+    TRY(reject_wait(current().streams.at(stream).capture.get(), STREAM_CAPTURE_UNSUPPORTED));
     return finish(end_of(stream));
 }
 
@@ -96,6 +97,7 @@ Result finish_all() {
 
 void append(Handle handle, Operation operation) {
     Stream& stream = current().streams.at(handle);
+    if (stream.capture) return;
     for (const auto& [other_handle, other] : current().streams) {
         const bool take_turns = handle == DEFAULT_STREAM ? other.blocking : stream.blocking && !other_handle;
         if (take_turns && !other.queue.empty()) stream.queue.push_back({end_of(other_handle), nullptr});
@@ -145,18 +147,4 @@ API cuStreamWaitValue32_v2(Handle stream, Address address, uint32_t value, unsig
     if (flags || !address || !device_can_reach((void*)address)) return INVALID_VALUE;
     append(stream, {{}, nullptr, [=] { return __atomic_load_n((uint32_t*)address, __ATOMIC_ACQUIRE) >= value; }});
     return SUCCESS;
-}
-
-// Graphs are not emulated. A stream only remembers that a capture has begun, so that a caller's check can be tested.
-API cuStreamBeginCapture_v2(Handle stream, int) {
-    ENTER(CONTEXT);
-    TRY(check_stream(stream));
-    current().streams.at(stream).capturing = true;
-    return SUCCESS;
-}
-
-API cuStreamIsCapturing(Handle stream, int* status) {
-    ENTER(CONTEXT);
-    TRY(check_stream(stream));
-    return give(status, current().streams.at(stream).capturing);
 }

@@ -10,7 +10,7 @@ pub const FOLDER: &str = env!("OUT_DIR");
 pub fn install() {
     if std::env::var_os("PREDIS_TEST_GPU").is_none() {
         // SAFETY: the library is ours, and its initialisers touch only its own state.
-        let driver = unsafe { libloading::Library::new(format!("{FOLDER}/libcuda.so")) };
+        let driver = unsafe { libloading::Library::new(format!("{FOLDER}/libcuda.so.1")) };
         // Whoever opens a library of this name later gets the one that is loaded.
         std::mem::forget(driver.expect("the build script has made it"));
     }

@@ -5,11 +5,12 @@
 use super::symbols::{Declared, address};
 use crate::device::{Error, Handle};
 use cudarc::driver::sys::{self, CUresult};
+use memmap2::MmapRaw;
 use std::{
     ffi::{CStr, c_char, c_int, c_void},
     fmt,
     ptr::{null, null_mut},
-    sync::OnceLock,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -223,6 +224,26 @@ impl Pinned {
     pub(super) unsafe fn bytes(&mut self) -> &mut [u8] {
         // SAFETY: the driver has mapped so many bytes, and the caller keeps the device away.
         unsafe { std::slice::from_raw_parts_mut(self.start.cast(), self.bytes) }
+    }
+}
+
+/// A mapping of host memory that is pinned, so that kernels can access it.
+pub(super) struct Registered {
+    host: *mut c_void,
+    /// Its address in kernels.
+    pub(super) start: u64,
+    pub(super) mapping: Arc<MmapRaw>,
+}
+
+freed_by!(Registered, host, cuMemHostUnregister);
+
+impl Registered {
+    pub(super) fn new(mapping: Arc<MmapRaw>) -> Called<Registered> {
+        let host = mapping.as_mut_ptr().cast::<c_void>();
+        call!(cuMemHostRegister_v2(host, mapping.len(), sys::CU_MEMHOSTREGISTER_DEVICEMAP))?;
+        let mut registered = Registered { host, start: 0, mapping };
+        call!(cuMemHostGetDevicePointer_v2(&mut registered.start, host, 0))?;
+        Ok(registered)
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::driver::{Called, Event, Memory, Pinned, Stream};
 use super::launch::{Kernels, Launch, List, StagedIdQuery, StagedQuery, StagedScope, Table};
+use super::ring::RingMemory;
 use crate::batch::{Area, Batch, Size, Span};
 use crate::device::{Done, RingId};
 use crate::location::Rows;
@@ -107,7 +108,7 @@ struct Areas<'a> {
     staged: u64,
     attached: u64,
     output: u64,
-    rings: &'a BTreeMap<RingId, Memory>,
+    rings: &'a BTreeMap<RingId, RingMemory>,
 }
 
 impl Areas<'_> {
@@ -122,7 +123,7 @@ impl Areas<'_> {
     }
 
     fn ring(&self, ring: RingId) -> u64 {
-        self.rings[&ring].start
+        self.rings[&ring].start()
     }
 
     fn first_row(&self, rows: Rows) -> u64 {
@@ -204,12 +205,14 @@ impl Flight {
     pub(super) unsafe fn start(
         &mut self,
         batch: &Batch,
-        (kernels, table, rings): (&Kernels, Table, &BTreeMap<RingId, Memory>),
+        (kernels, table, rings): (&Kernels, Table, &BTreeMap<RingId, RingMemory>),
         behind: Option<&Flight>,
     ) -> Called {
         self.size = batch.size();
-        let (start, output) =
-            (self.input.start(batch.input_bytes()), self.output.start(batch.output_bytes()));
+        // A search reads its prefix and its partition table once for each key, which would cross the bus each time.
+        let has_tables = matches!(batch.search, Some(Search::Keys { .. } | Search::Ids(_)));
+        let start = if has_tables { self.input.device.start } else { self.input.start(batch.input_bytes()) };
+        let output = self.output.start(batch.output_bytes());
         // SAFETY: the last batch has landed.
         let mut input = Packer { bytes: unsafe { self.input.host.bytes() }, used: 0, start };
         let expiries: Vec<[u64; 2]> = batch.expiries.iter().map(|(at, ms)| [at.0.into(), *ms]).collect();

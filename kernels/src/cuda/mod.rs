@@ -7,6 +7,7 @@ mod flight;
 mod launch;
 mod nvml;
 mod probe;
+mod ring;
 mod symbols;
 
 pub use consumer::Consumer;
@@ -16,10 +17,17 @@ pub use probe::Unusable;
 use crate::batch::Batch;
 use crate::device::{About, Device, Done, Error, Handle, IN_FLIGHT, Layout, RingId};
 use crate::record::UNIT_BYTES;
-use driver::{Called, Context, Event, Memory};
+use driver::{Called, Context, Event, Memory, Registered};
 use flight::Flight;
 use launch::{Kernels, Table};
-use std::{collections::BTreeMap, sync::mpsc, thread, time::Duration};
+use memmap2::MmapRaw;
+use ring::RingMemory;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, mpsc},
+    thread,
+    time::Duration,
+};
 
 /// The driver shares whole blocks of this size: a smaller ring would show its neighbours to whoever opens it.
 const SHARED_BYTES: u64 = 2 << 20;
@@ -30,7 +38,7 @@ pub struct Cuda {
     kernels: Kernels,
     arena: Memory,
     buckets: Memory,
-    rings: BTreeMap<RingId, Memory>,
+    rings: BTreeMap<RingId, RingMemory>,
     events: BTreeMap<RingId, Event>,
     flights: Vec<Flight>,
     /// How many batches were submitted, and how many have landed.
@@ -109,9 +117,12 @@ impl Cuda {
         })
     }
 
-    /// What a ring holds.
+    /// Returns the contents of a ring in device memory.
     pub fn read_ring(&mut self, ring: RingId) -> Result<Option<Vec<u8>>, Error> {
-        self.idle("reading a ring", |cuda| cuda.rings.get(&ring).map(Memory::read).transpose())
+        self.idle("reading a ring", |cuda| match cuda.rings.get(&ring) {
+            Some(RingMemory::Device(memory)) => memory.read().map(Some),
+            _ => Ok(None),
+        })
     }
 
     /// Does something once the device has nothing else to do.
@@ -133,7 +144,7 @@ impl Device for Cuda {
         assert!(self.submitted - self.landed < IN_FLIGHT, "a flight is free");
         self.broken.clone().map_or(Ok(()), Err)?;
         let (layout, arena) = (&self.about.layout, self.arena.start);
-        batch.check(layout, |ring| Some(self.rings.get(&ring)?.bytes))?;
+        batch.check(layout, |ring| Some(self.rings.get(&ring)?.bytes()))?;
         let table = Table {
             arena,
             buckets: self.buckets.start,
@@ -169,7 +180,14 @@ impl Device for Cuda {
         self.idle(format!("allocating a ring of {bytes} bytes"), |cuda| {
             let memory = Memory::new(bytes.next_multiple_of(SHARED_BYTES))?;
             cuda.flights[0].stream.clear(&memory, memory.bytes)?;
-            memory.handle().inspect(|_| drop(cuda.rings.insert(ring, memory)))
+            memory.handle().inspect(|_| drop(cuda.rings.insert(ring, RingMemory::Device(memory))))
+        })
+    }
+
+    fn register_ring(&mut self, ring: RingId, mapping: Arc<MmapRaw>) -> Result<(), Error> {
+        self.idle(format!("pinning a ring of {} bytes", mapping.len()), |cuda| {
+            cuda.rings.insert(ring, RingMemory::Host(Registered::new(mapping)?));
+            Ok(())
         })
     }
 

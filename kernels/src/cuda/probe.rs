@@ -1,9 +1,9 @@
 //! Whether a GPU can be used, and if not, why in one line.
 
 use super::driver::{self, Context, Failed};
-use super::symbols::FUNCTIONS;
+use super::symbols::{self, FUNCTIONS};
 use crate::device::Error;
-use cudarc::driver::sys::{self, CUresult};
+use cudarc::driver::sys::CUresult;
 
 /// What the PTX is made for.
 const VERSION: i32 = 12_000;
@@ -53,12 +53,8 @@ impl From<Failed> for Unusable {
 
 /// The context of the GPU with this number, entered.
 pub(super) fn open(number: u32) -> Result<Context, Unusable> {
-    // SAFETY: loading runs the initialisers of the system's driver, and no symbol is used here.
-    let missing = unsafe {
-        let library = sys::is_culib_present().then(|| sys::culib()).ok_or(Unusable::NoDriver)?;
-        FUNCTIONS.split_whitespace().find(|name| library.get::<*const ()>(*name).is_err())
-    };
-    if let Some(function) = missing {
+    symbols::library().ok_or(Unusable::NoDriver)?;
+    if let Some(function) = FUNCTIONS.split_whitespace().find(|name| symbols::find(name).is_none()) {
         return Err(Unusable::OldDriver(format!("lacks {function}")));
     }
     let version = driver::version()?;

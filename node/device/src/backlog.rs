@@ -8,6 +8,7 @@
 use crate::counts::Counts;
 use crate::ticket::{Outcome, Ticket};
 use bytes::Bytes;
+use memmap2::MmapRaw;
 use predis_kernels::{Address, Batch, Error, IN_FLIGHT, Layout, RingId, Slots};
 use predis_types::Clock;
 use std::{collections::VecDeque, ops::Range, sync::Arc};
@@ -26,6 +27,7 @@ pub(crate) enum Job {
     Batch(Box<Batch>),
     /// Its output is the handle.
     OpenRing(RingId, u64),
+    RegisterRing(RingId, Arc<MmapRaw>),
     /// Its output is the handle.
     OpenEvent(RingId),
     CloseRing(RingId),

@@ -95,6 +95,7 @@ fn try_step(device: &mut dyn Device, backlog: &Mutex<Backlog>) -> Result<bool, E
         Some(Job::OpenRing(ring, bytes)) => {
             device.open_ring(ring, bytes).map(|handle| Bytes::copy_from_slice(&handle))
         }
+        Some(Job::RegisterRing(ring, mapping)) => device.register_ring(ring, mapping).map(|()| Bytes::new()),
         Some(Job::OpenEvent(ring)) => device.open_event(ring).map(|handle| Bytes::copy_from_slice(&handle)),
         Some(Job::CloseRing(ring)) => device.close_ring(ring).map(|()| Ok(Bytes::new()))?,
         None => match device.poll()? {

@@ -13,6 +13,7 @@ use rustix::fs::{
 use std::{
     io,
     os::unix::{ffi::OsStrExt, fs::FileExt},
+    sync::Arc,
 };
 use tempfile::NamedTempFile;
 
@@ -42,7 +43,7 @@ impl HostMemory {
             tokio::task::yield_now().await;
         }
         let handle = RingHandle { bytes: vec![0; size_of::<Handle>()].into(), descriptor: Some(file) };
-        Ok((HostMemory::Mapped(Mapping(map)), handle))
+        Ok((HostMemory::Mapped(Mapping(Arc::new(map))), handle))
     }
 
     pub(super) async fn file(bytes: u64) -> io::Result<(HostMemory, RingHandle)> {
@@ -95,7 +96,7 @@ impl HostMemory {
 }
 
 /// A mapped memfd. The consumer may write to it at any time, so no reference to its bytes is ever created.
-pub(super) struct Mapping(MmapRaw);
+pub(super) struct Mapping(pub(super) Arc<MmapRaw>);
 
 #[expect(unsafe_code, reason = "accesses memory that is shared with another process")]
 impl Mapping {

@@ -89,6 +89,8 @@ pub struct Ring {
     id: RingId,
     bytes: u64,
     memory: Memory,
+    /// The device whose kernels can access the ring, although it is in host memory.
+    registered_with: Option<Arc<DeviceQueue>>,
     has_event: AtomicBool,
     _reservation: Reservation,
 }
@@ -120,7 +122,14 @@ impl Rings {
             .map_err(|used| RingError::Full(counted, self.max_bytes - used))?;
         let _reservation = Reservation(self.clone(), counted);
         let id = RingId(self.next_id.fetch_add(1, Relaxed));
-        let ring = |memory| Ring { id, bytes, memory, has_event: AtomicBool::new(false), _reservation };
+        let ring = |memory| Ring {
+            id,
+            bytes,
+            memory,
+            registered_with: None,
+            has_event: AtomicBool::new(false),
+            _reservation,
+        };
         let (memory, handle) = match placement {
             Placement::Device(device) => {
                 // The ring exists before the wait, so that its memory is freed if this future is dropped.
@@ -156,6 +165,24 @@ impl Ring {
     /// Returns the device that holds the ring, or `None` if it is in host memory.
     pub fn device(&self) -> Option<&DeviceQueue> {
         if let Memory::Device(device) = &self.memory { Some(device) } else { None }
+    }
+
+    /// Returns the device that can copy strings to and from the ring by itself.
+    pub fn copying_device(&self) -> Option<&DeviceQueue> {
+        self.device().or(self.registered_with.as_deref())
+    }
+
+    /// Lets a device access a memfd directly, so that its strings are not copied on the host. Does nothing for other rings.
+    ///
+    /// # Errors
+    /// The memory cannot be pinned. The ring remains usable.
+    pub async fn register(&mut self, device: &Arc<DeviceQueue>) -> Result<(), RingError> {
+        let Memory::Host(HostMemory::Mapped(mapping)) = &self.memory else { return Ok(()) };
+        let ticket = device.push(Lane::Main, Job::RegisterRing(self.id, mapping.0.clone()), 0..0);
+        // This is set before the wait, so that the memory is released if this future is dropped.
+        self.registered_with = Some(device.clone());
+        device.redeem(ticket).await.inspect_err(|_| self.registered_with = None)?;
+        Ok(())
     }
 
     /// Returns `count` rows from `offset` on, or `None` if they reach beyond the ring.
@@ -221,7 +248,7 @@ impl Ring {
 
 impl Drop for Ring {
     fn drop(&mut self) {
-        if let Memory::Device(device) = &self.memory {
+        if let Some(device) = self.copying_device() {
             // This lane overtakes nothing, so all work on the ring comes first.
             device.push(Lane::Transfers, Job::CloseRing(self.id), 0..0);
         }

@@ -23,9 +23,9 @@ pub struct RowWriter<'r> {
     mapping: Option<&'r Mapping>,
     /// Short strings on their way from the host to a ring on the device.
     uploads: Box<Batch>,
-    /// The writes to a ring on the device that have been queued.
+    /// The device's writes to the ring that have been queued.
     queued: Ticket,
-    /// The strings that are being read from a device, for a ring on the host.
+    /// The strings that are being read from a device that cannot access the ring.
     downloads: Vec<(RingSlice, &'r DeviceQueue, Ticket)>,
     /// The strings in host memory that have yet to be written.
     deferred: Vec<(RingSlice, Bytes)>,
@@ -101,7 +101,6 @@ impl<'r> RowWriter<'r> {
                 self.queue_uploads(device);
                 self.queued
                     .append(deferred.into_iter().map(|(row, value)| device.write_ring(row, value)).collect());
-                device.redeem(std::mem::take(&mut self.queued)).await?;
             }
             Memory::Host(memory) => {
                 for (row, device, ticket) in std::mem::take(&mut self.downloads) {
@@ -116,6 +115,9 @@ impl<'r> RowWriter<'r> {
                 deferred.sort_unstable_by_key(|(row, _)| row.offset);
                 self.write_to_host(memory, &deferred).await?;
             }
+        }
+        if let Some(device) = self.ring.copying_device() {
+            device.redeem(std::mem::take(&mut self.queued)).await?;
         }
         Ok(())
     }
@@ -147,7 +149,7 @@ impl<'r> RowWriter<'r> {
     }
 
     fn write_from_device(&mut self, row: RingSlice, resident: Resident, device: &'r DeviceQueue) {
-        if self.ring.device().is_some() {
+        if self.ring.copying_device().is_some() {
             self.queued.append(device.copy_to_ring(resident, row));
         } else {
             self.downloads.push((row, device, device.fetch_start(resident, row.bytes)));

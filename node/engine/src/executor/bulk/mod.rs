@@ -4,7 +4,7 @@
 //! lookup.rs  by key: the device's table first, then the host for what the table may lack
 //! ids.rs     by id, in the device's table alone; what it may lack is returned, to be looked up by key
 //! table.rs   what both need to trust a search in the table, which runs without any partition's lock
-//! put.rs     stores rows of a ring on the device without copying them to the host
+//! put.rs     lets the device store rows of a ring, without a copy on the host
 //! ```
 
 mod ids;

@@ -1,4 +1,4 @@
-//! Stores rows of a ring on the device as strings, with a copy within the device.
+//! Stores rows of a ring as strings, with a copy that the device does by itself.
 
 use crate::executor::{Executor, Rejection, batch::Batch, operation::Operation};
 use crate::partitions::{Caller, SlotScope};
@@ -16,7 +16,7 @@ const MAX_OPERATION_BYTES: usize = 16 << 20;
 pub struct DevicePut<'a> {
     /// The client.
     pub caller: Caller,
-    /// The device that holds the ring.
+    /// The device that can access the ring.
     pub device: &'a DeviceQueue,
     /// The key of each row.
     pub keys: &'a Keys,

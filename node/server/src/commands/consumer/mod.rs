@@ -76,13 +76,18 @@ async fn open_ring(&Request { server, session, args, .. }: &Request<'_>) -> Resu
         return Err(Error::Syntax);
     }
     let bytes = parse_in_range(&args[1], "the ring size in bytes", 1..=1 << 40)?;
-    let (placement, location, bus_id) =
-        match server.context.engine.partitions.device().filter(|_| !wants_host) {
-            Some(device) => (Placement::Device(device), "cuda", device.about().bus_id.clone()),
-            None if takes_memfd => (Placement::Memfd, "memfd", String::new()),
-            None => (Placement::File, "host", String::new()),
-        };
-    let (ring, handle) = server.context.rings.open(bytes, placement).await?;
+    let device = server.context.engine.partitions.device();
+    let (placement, location, bus_id) = match device.filter(|_| !wants_host) {
+        Some(device) => (Placement::Device(device), "cuda", device.about().bus_id.clone()),
+        None if takes_memfd => (Placement::Memfd, "memfd", String::new()),
+        None => (Placement::File, "host", String::new()),
+    };
+    let (mut ring, handle) = server.context.rings.open(bytes, placement).await?;
+    if let Some(device) = device
+        && let Err(error) = ring.register(device).await
+    {
+        tracing::warn!(%error, "values are copied between the GPU and this ring through staging, which is slower");
+    }
     session.ring.store(Some(Arc::new(ring)));
     if let Some(descriptor) = handle.descriptor {
         descriptors.attach(descriptor);

@@ -1,6 +1,6 @@
 //! PREDIS.PUT and PREDIS.PUTIDS, which store rows of the ring as strings.
 //!
-//! Rows in GPU memory are copied within the GPU where possible. All others are read into host memory and written with MSET,
+//! Where possible, the GPU copies rows from the ring by itself. All others are read into host memory and written with MSET,
 //! on this node or on the key's primary. Each key is written atomically, and of two rows with the same key the later wins.
 
 use super::arguments::{Ids, parse_in_range, parse_keys, parse_rows};
@@ -70,7 +70,7 @@ impl Put<'_> {
         let all = (0..self.keys.count()).collect();
         let mut groups =
             server.context.engine.executor.group_by_partition(session.colocated_partition(), self.keys, all);
-        if let Some(device) = self.ring.device() {
+        if let Some(device) = self.ring.copying_device() {
             let mut copies = Ticket::default();
             let result = self.store_within_device(device, &mut groups, &mut copies).await;
             // The consumer may overwrite the rows after any reply, including an error.
