@@ -1,6 +1,5 @@
 """Large values and lookups by id in clusters, in host memory and on emulated GPUs."""
 
-import ctypes
 import importlib.util
 import os
 import random
@@ -20,19 +19,11 @@ from harness.tools import REPOSITORY, require_program
 from .local import PACKAGE, local_node, socket_of
 
 # The emulator shares device memory by opening the node's file descriptors.
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.root, pytest.mark.usefixtures("emulated_driver")]
 
 MIB = 1 << 20
 DEVICE = ["--device", "cuda:0", "--device-memory", "640mb"]
 RELEASE_0_1 = "39073d8"
-
-
-@pytest.fixture(autouse=True)
-def emulated_driver(emulator, monkeypatch):
-    monkeypatch.setenv("LD_LIBRARY_PATH", str(emulator))
-    # The loader of this process has already read that variable.
-    load = ctypes.CDLL
-    monkeypatch.setattr(ctypes, "CDLL", lambda name, **how: load(emulator / name if name == "libcuda.so.1" else name, **how))
 
 
 @pytest.fixture(scope="module")

@@ -1,10 +1,14 @@
 """`predis_local.nn.Embedding` and the package's other calls, with real PyTorch tensors on the CPU."""
 
 import copy
+import io
+import signal
+import threading
 
 import pytest
 
 import predis_local
+from harness import wait_until
 
 from .local import NEEDS_TORCH, local_node, socket_of
 
@@ -16,15 +20,18 @@ ROWS = 1000
 WIDTH = 24
 
 
-@pytest.fixture
-def node(lab):
-    return local_node(lab).start()
+@pytest.fixture(params=["host", pytest.param("device", marks=pytest.mark.root)])
+def node(lab, request):
+    if request.param == "host":
+        return local_node(lab).start()
+    request.getfixturevalue("emulated_driver")
+    return local_node(lab, "--device", "cuda:0", "--device-memory", "512mb").start()
 
 
 @pytest.fixture
 def cache(node):
     torch.manual_seed(1)
-    with predis_local.Client(socket_of(node)) as cache:
+    with predis_local.Client(socket_of(node), host=False) as cache:
         yield cache
 
 
@@ -118,9 +125,92 @@ def test_bfloat16_and_strided_tensors_come_back_unchanged(cache):
     assert torch.equal(transposed, blocks[0].transpose(1, 2))
 
 
-def test_a_lookup_by_id_returns_rows_and_a_mask(cache):
+def test_a_lookup_by_id_returns_rows_and_a_mask(node):
+    # A PyTorch without CUDA gets its results on the host by default. One with CUDA does not run on the emulator.
+    cache = predis_local.Client(socket_of(node), host=None if torch.version.cuda is None else True)
     rows = torch.randn(10, 8)
     cache.put_ids("row:", torch.arange(10, dtype=torch.int32), rows)
     found, missing = map(torch.from_dlpack, cache.lookup_ids("row:", torch.tensor([9, 10, 0]), 8, torch.float32))
     assert missing.tolist() == [False, True, False]
     assert torch.equal(found[~missing], rows[[9, 0]])
+
+
+def test_a_table_opens_only_with_its_own_type_and_size(node, cache):
+    weight = torch.randn(ROWS, WIDTH).half()
+    ids = torch.arange(3)
+    running = Embedding.from_pretrained(cache, "item:", weight)
+    for rows, width, dtype in [(ROWS, WIDTH, torch.bfloat16), (ROWS, WIDTH // 2, torch.float32), (ROWS + 1, WIDTH, torch.half)]:
+        with pytest.raises(predis_local.WrongTable, match="has 1000 rows of 24 float16"):
+            Embedding(cache, "item:", rows, width, dtype=dtype)
+    node.client.set("item:__table__", "[]")
+    with pytest.raises(predis_local.WrongTable, match="invalid"):
+        Embedding(cache, "item:", ROWS, WIDTH, dtype=torch.half)
+    node.client.delete("item:__table__")
+    assert torch.equal(Embedding(cache, "item:", ROWS + 1, WIDTH, dtype=torch.half)(ids), weight[ids])
+
+    Embedding.from_pretrained(cache, "item:", weight.bfloat16())
+    with pytest.raises(predis_local.WrongTable, match="has 1000 rows of 24 bfloat16"):
+        wait_until(lambda: running(ids) is None, "a running module has noticed the new table")
+
+
+def test_a_saved_model_loads_without_the_node_and_connects_when_it_is_used(node, cache):
+    weight = torch.randn(ROWS, WIDTH)
+    model = torch.nn.Sequential(Embedding.from_pretrained(cache, "item:", weight, load=lambda ids: weight[ids]))
+    with pytest.raises(AttributeError, match="its rows are in Predis"):
+        _ = model[0].weight
+    file = io.BytesIO()
+    with pytest.warns(UserWarning, match="set load again"):
+        torch.save(model, file)
+    node.stop()
+    loaded = torch.load(io.BytesIO(file.getvalue()), weights_only=False)
+    node.start()
+    assert torch.equal(loaded(torch.arange(ROWS)), weight)
+
+
+def test_forked_workers_of_a_data_loader_use_the_module(cache):
+    weight = torch.randn(ROWS, WIDTH)
+    cached = Embedding.from_pretrained(cache, "item:", weight)
+    options = {"num_workers": 2, "multiprocessing_context": "fork", "collate_fn": lambda ids: cached(torch.tensor(ids))}
+    assert torch.equal(torch.cat(list(torch.utils.data.DataLoader(range(ROWS), 50, **options))), weight)
+    assert torch.equal(cached(torch.arange(ROWS)), weight)
+
+
+def test_a_node_that_hangs_and_never_returns_is_bypassed_or_reported(node):
+    weight = torch.randn(ROWS, WIDTH)
+    ids = torch.tensor([[3, 1], [3, 2]])
+    strict = Embedding.from_pretrained(predis_local.Client(socket_of(node), timeout=3), "item:", weight)
+    loading = Embedding(strict.cache, "item:", ROWS, WIDTH, load=lambda ids: weight[ids])
+    node.process.send_signal(signal.SIGSTOP)
+    assert all(torch.equal(loading(given), weight[given]) for given in 100 * [ids, ids[0, 0]])
+    node.kill()
+    with pytest.raises(ConnectionError, match="no node at"):
+        strict(ids)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("ending", ["stop", "kill"])
+def test_a_language_model_generates_the_same_tokens_while_its_node_restarts(node, ending):
+    """A node that stops saves its rows, so the module needs `load` only if it is killed."""
+    transformers = pytest.importorskip("transformers", reason=NEEDS_TORCH)
+    model = transformers.AutoModelForCausalLM.from_pretrained("distilbert/distilgpt2").requires_grad_(False)
+    prompt = transformers.AutoTokenizer.from_pretrained("distilbert/distilgpt2")("A cache is", return_tensors="pt")
+
+    def generate():
+        return model.generate(**prompt, max_new_tokens=20, do_sample=False, pad_token_id=0).tolist()
+
+    expected = generate()
+    original = model.get_input_embeddings()
+    cache = predis_local.Client(socket_of(node))
+    model.set_input_embeddings(Embedding.from_pretrained(cache, "token:", original, load=original if ending == "kill" else None))
+    restart = threading.Timer(0.2, lambda: (getattr(node, ending)(), node.start()))
+    restart.start()
+    while restart.is_alive():
+        assert generate() == expected
+
+    def uses_the_node():
+        hits = node.client.info("stats")["keyspace_hits"]
+        assert generate() == expected
+        return node.client.info("stats")["keyspace_hits"] >= hits + 20
+
+    wait_until(uses_the_node, "the rows come from the node again")

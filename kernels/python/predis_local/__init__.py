@@ -5,8 +5,8 @@
 """
 
 from .client import Client
-from .errors import Error, MissingKeys, RingFull, WrongSize
+from .errors import Error, MissingKeys, RingFull, WrongSize, WrongTable
 from .ids import Rows
 from .tensor import DeviceTensor
 
-__all__ = ["Client", "DeviceTensor", "Error", "MissingKeys", "RingFull", "Rows", "WrongSize"]
+__all__ = ["Client", "DeviceTensor", "Error", "MissingKeys", "RingFull", "Rows", "WrongSize", "WrongTable"]

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import ctypes
 import math
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from types import SimpleNamespace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from numpy.typing import NDArray
+
+if TYPE_CHECKING:
+    from .copies import Copies
 
 DLPACK_CUDA = 2
 _HOST_DEVICE_TYPES = (1, 3)  # Ordinary and pinned host memory.
@@ -72,14 +74,25 @@ def _of_array(array: NDArray[Any]) -> Buffer:
     return Buffer(array.ctypes.data, array.shape, array.dtype, None, array)
 
 
-def _import_dlpack(tensor: Any, name: str, stream_on: Callable[[int], int]) -> NDArray[Any] | Buffer:
-    """Returns a view of a tensor in host memory, or the buffer of one on a GPU."""
+def _download(
+    copies: Copies, address: int, shape: tuple[int, ...], strides: tuple[int, ...], dtype: np.dtype[Any]
+) -> NDArray[Any]:
+    """Returns a read-only copy of a tensor on a GPU. The client has no kernels, so only NumPy can rearrange or convert it."""
+    reaches = [(size - 1) * stride for size, stride in zip(shape, strides)]
+    bytes_before = -sum(reach for reach in reaches if reach < 0)
+    span = np.empty(sum(map(abs, reaches)) + dtype.itemsize, np.uint8)
+    copies.download(_of_array(span), address - bytes_before)
+    span.flags.writeable = False
+    return np.ndarray(shape, dtype, span.data, bytes_before, strides)
+
+
+def _import_dlpack(tensor: Any, name: str, copies: Copies) -> NDArray[Any] | Buffer:
+    """Returns the buffer of a contiguous tensor on a GPU, and an array for any other tensor."""
     device_type, device = tensor.__dlpack_device__()
     if device_type in _HOST_DEVICE_TYPES:
         capsule = tensor.__dlpack__()
     elif device_type in _CUDA_DEVICE_TYPES:
-        # The tensor's library makes this stream wait for the work that produces the tensor.
-        capsule = tensor.__dlpack__(stream=stream_on(device))
+        capsule = copies.export(tensor, device)
     else:
         raise TypeError(f"{name} must be in host memory or on an NVIDIA GPU, got DLPack device type {int(device_type)}")
     described = described_by(capsule)
@@ -97,15 +110,15 @@ def _import_dlpack(tensor: Any, name: str, stream_on: Callable[[int], int]) -> N
         return np.asarray(SimpleNamespace(capsule=capsule, __array_interface__=interface))
     dense = [math.prod(shape[axis + 1 :]) * item_bytes for axis in range(len(shape))]
     if strides and 0 not in shape and any(size > 1 and got != wanted for size, got, wanted in zip(shape, strides, dense)):
-        raise ValueError(f"{name} on a GPU must be contiguous: call contiguous() on the tensor first")
+        return _download(copies, address, shape, strides, dtype)
     return Buffer(address, shape, dtype, device, capsule)
 
 
-def _import(value: Any, name: str, stream_on: Callable[[int], int]) -> NDArray[Any] | Buffer:
+def _import(value: Any, name: str, copies: Copies) -> NDArray[Any] | Buffer:
     if isinstance(value, np.ndarray):
         return value
     if hasattr(value, "__dlpack__"):
-        return _import_dlpack(value, name, stream_on)
+        return _import_dlpack(value, name, copies)
     try:
         return np.asarray(memoryview(value))
     except TypeError:
@@ -117,18 +130,18 @@ def _check_is_data(array: NDArray[Any], name: str) -> None:
         raise TypeError(f"{name} must hold numbers or bytes, got Python objects")
 
 
-def source_buffer(value: Any, name: str, stream_on: Callable[[int], int]) -> Buffer:
-    """Returns memory to read. `stream_on` returns the stream that will read a tensor on the given GPU."""
-    imported = _import(value, name, stream_on)
+def source_buffer(value: Any, name: str, copies: Copies) -> Buffer:
+    """Returns memory to read."""
+    imported = _import(value, name, copies)
     if isinstance(imported, Buffer):
         return imported
     _check_is_data(imported, name)
     return _of_array(np.asarray(imported, order="C"))
 
 
-def target_buffer(value: Any, name: str, stream_on: Callable[[int], int]) -> Buffer:
+def target_buffer(value: Any, name: str, copies: Copies) -> Buffer:
     """Like `source_buffer`, for memory to write."""
-    imported = _import(value, name, stream_on)
+    imported = _import(value, name, copies)
     if isinstance(imported, Buffer):
         return imported
     _check_is_data(imported, name)
@@ -137,15 +150,17 @@ def target_buffer(value: Any, name: str, stream_on: Callable[[int], int]) -> Buf
     return _of_array(imported)
 
 
-def ids_buffer(ids: Any, stream_on: Callable[[int], int]) -> Buffer:
-    """Like `source_buffer`, for int64 ids. On the host, other integer types and sequences are converted."""
+def ids_buffer(ids: Any, copies: Copies) -> Buffer:
+    """Like `source_buffer`, for int64 ids. Other integer types and sequences are converted."""
     if isinstance(ids, (str, bytes)):
         raise TypeError(f"ids must be integers, got {type(ids).__name__}")
-    imported = _import(ids, "ids", stream_on) if hasattr(ids, "__dlpack__") else np.asarray(ids)
+    imported = _import(ids, "ids", copies) if hasattr(ids, "__dlpack__") else np.asarray(ids)
     if isinstance(imported, Buffer):
-        if imported.dtype != np.int64:
-            raise TypeError(f"ids on a GPU must be int64, got {imported.dtype}")
-        return imported
+        if imported.dtype == np.int64:
+            return imported
+        on_host = np.empty(imported.shape, imported.dtype)
+        copies.download(_of_array(on_host), imported.address)
+        imported = on_host
     if imported.size and imported.dtype.kind not in "iu":
         raise TypeError(f"ids must be integers that fit int64, got {imported.dtype}")
     if imported.size and imported.dtype.kind == "u" and imported.max() > np.iinfo(np.int64).max:

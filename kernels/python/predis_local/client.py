@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import functools
 import math
+import multiprocessing.context
 import operator
 import os
 import threading
@@ -19,6 +20,7 @@ from .connection import Connection
 from .copies import Copies, OwnStreams
 from .cuda import Stream
 from .errors import Error, MissingKeys
+from .frameworks import reject_capture
 from .tensor import DeviceTensor, host_array
 
 # The node's bounds on one command; a larger batch is sent in parts.
@@ -117,11 +119,25 @@ def _close_streams(streams: OwnStreams, process: int) -> None:
         streams.close()
 
 
+_clients: weakref.WeakSet = weakref.WeakSet()
+
+
+def _reset_after_fork() -> None:
+    """Gives inherited clients their own connections and locks. CUDA does not work in a forked process."""
+    for client in list(_clients):
+        client.__setstate__({**client._options, "host": True})
+
+
+os.register_at_fork(after_in_child=_reset_after_fork)
+
+
 class Client:
     """A connection to the node's `unixsocket`, with a ring of `ring_bytes` for the results that are alive.
 
-    The ring lies on the node's GPU if it has one, unless `host` is set. Threads may share a client; processes may not.
-    By default the ring has 32 MiB, and grows for results that need more.
+    The ring lies on the node's GPU if this program can use that. `host=True` puts it in host memory, and `host=False` makes an
+    unusable GPU an error. By default the ring has 32 MiB, and grows for results that need more.
+
+    Threads may share a client. After a failure, in a forked process and after unpickling, the next call connects again.
 
     `stream` is the CUDA stream that produces a call's tensors and reads its result: a PyTorch or CuPy stream, or a handle.
     Without it, a call follows the current stream of its tensors' library, and any stream may read the result.
@@ -132,25 +148,57 @@ class Client:
         path,
         *,
         ring_bytes: int | None = None,
-        host: bool = False,
+        host: bool | None = None,
         username: str | None = None,
         token: str | None = None,
         timeout: float = 30.0,
     ):
         # A larger ring needs a new connection, perhaps after the working directory has changed.
         absolute = os.path.abspath(path)
-        connect = functools.partial(_connect, absolute if len(os.fsencode(absolute)) <= MAX_PATH_BYTES else path, timeout, username, token)
-        self._channel: Channel | None = Channel(connect, None if ring_bytes is None else operator.index(ring_bytes), host)
+        path = absolute if len(os.fsencode(absolute)) <= MAX_PATH_BYTES else os.fspath(path)
+        ring_bytes = None if ring_bytes is None else operator.index(ring_bytes)
+        self.__setstate__(dict(path=path, ring_bytes=ring_bytes, host=host, username=username, token=token, timeout=timeout))
+        self._connect()
+
+    def __getstate__(self) -> dict:
+        # A pickle may end up in a file, so only a child process gets the token.
+        is_for_child = multiprocessing.context.get_spawning_popen() is not None
+        return self._options if is_for_child else {**self._options, "token": None}
+
+    def __setstate__(self, options: dict) -> None:
+        self._options = options
+        connect = functools.partial(_connect, *(options[name] for name in ("path", "timeout", "username", "token")))
+        self._channel: Channel | None = Channel(connect, options["ring_bytes"], options["host"])
+        self._device: str | None = None
         self._own_streams = OwnStreams()
         weakref.finalize(self, _close_streams, self._own_streams, os.getpid()).atexit = False
-        number = self._channel.device
-        self.device = "cpu" if number is None else f"cuda:{number}"
         self._lock = threading.Lock()
+        _clients.add(self)
+
+    def __copy__(self) -> Client:
+        """Unlike a pickle, a copy keeps the token."""
+        return type(self)(**self._options)
+
+    def __deepcopy__(self, memo: dict) -> Client:
+        return self.__copy__()
+
+    @property
+    def device(self) -> str:
+        """Where the latest ring is: `cpu` or `cuda:N`."""
+        if self._device is None:
+            with self._lock:
+                self._connect()
+        return self._device
+
+    @property
+    def timeout(self) -> float:
+        """How many seconds a call waits for a reply."""
+        return self._options["timeout"]
 
     def lookup(self, keys, shape=None, dtype="uint8", *, stream=None) -> np.ndarray | DeviceTensor:
         """One row of `shape` for each key. Every key must hold exactly one; without `shape`, as much as the longest."""
         sizes, padded = _pack(keys)
-        rows, lengths = self._rows(sizes, padded, shape, _dtype(dtype), _stream(stream))
+        rows, lengths = self._rows(sizes, padded, shape, _dtype(dtype), stream)
         row_bytes = math.prod(rows.shape[1:]) * rows.dtype.itemsize
         if (lengths == row_bytes).all():
             return rows
@@ -165,11 +213,12 @@ class Client:
 
     def lookup_padded(self, keys, shape=None, dtype="uint8", *, stream=None) -> tuple[np.ndarray | DeviceTensor, np.ndarray]:
         """The rows, each cut or filled up with zeros, and each string's length in bytes: -1 where there is none."""
-        return self._rows(*_pack(keys), shape, _dtype(dtype), _stream(stream))
+        return self._rows(*_pack(keys), shape, _dtype(dtype), stream)
 
     def contains(self, keys) -> np.ndarray:
         """Whether each key holds a string."""
         with self._lock:
+            self._begin(None)
             return self._ask(*_pack(keys)) >= 0
 
     def lookup_into(self, keys, out, *, stream=None) -> np.ndarray:
@@ -209,6 +258,7 @@ class Client:
         """Results stay valid: the ring is freed with the last of them."""
         with self._lock:
             self._channel = None
+            _clients.discard(self)
 
     def __enter__(self) -> Client:
         return self
@@ -221,20 +271,28 @@ class Client:
             raise Error("the client is closed")
         return self._channel
 
-    def _begin(self, stream) -> tuple[Channel, Copies]:
+    def _connect(self) -> Channel:
         channel = self._open_channel()
-        channel.connection.finish()
-        return channel, Copies(channel.device, _stream(stream), self._own_streams)
+        channel.ensure_connected()
+        self._device = "cpu" if channel.device is None else f"cuda:{channel.device}"
+        return channel
 
-    def _rows(self, sizes: np.ndarray, padded: np.ndarray, shape, dtype: np.dtype, stream: Stream | None):
+    def _begin(self, stream) -> tuple[Channel, Copies]:
+        stream = _stream(stream)
+        reject_capture(None if stream is None else stream.handle)
+        channel = self._connect()
+        return channel, Copies(channel.device, stream, self._own_streams)
+
+    def _rows(self, sizes: np.ndarray, padded: np.ndarray, shape, dtype: np.dtype, stream):
         with self._lock:
+            channel, copies = self._begin(stream)
             if shape is None:
                 shape = math.ceil(self._ask(sizes, padded).max(initial=0) / dtype.itemsize)
             shape = _shape(shape)
             row_bytes = math.prod(shape) * dtype.itemsize
-            lease = self._open_channel().lease_result(len(sizes) * row_bytes, stream)
+            lease = channel.lease_result(len(sizes) * row_bytes, copies.stream)
             lengths = self._ask(sizes, padded, lease.offset, row_bytes)
-        tensor = host_array if self.device == "cpu" else DeviceTensor
+        tensor = host_array if lease.ring.memory.device is None else DeviceTensor
         return tensor(lease, (len(sizes), *shape), dtype), lengths
 
     def _ask(self, sizes: np.ndarray, padded: np.ndarray, offset: int = 0, row_bytes: int = 0) -> np.ndarray:

@@ -1,6 +1,7 @@
 """As much of RESP as the control socket needs."""
 
 import os
+import select
 import socket
 import sys
 import threading
@@ -67,6 +68,22 @@ class Connection:
     def is_own(self) -> bool:
         return self._process == os.getpid()
 
+    def has_ended(self) -> bool:
+        """Returns whether the node has closed the connection, and so has freed its ring."""
+        if not self.is_own():
+            return True
+        poller = select.poll()
+        poller.register(self._socket, select.POLLRDHUP)
+        return bool(poller.poll(0))
+
+    def is_usable(self) -> bool:
+        """Reads an outstanding reply, and returns whether another command can be sent."""
+        try:
+            self.finish()
+        except OSError:
+            return False
+        return not self.has_ended()
+
     def call(self, *words):
         return self.send(*words).result()
 
@@ -93,10 +110,10 @@ class Connection:
     def finish(self) -> None:
         """Reads the reply to the last command, unless that has been done."""
         if not self.is_own():
-            raise Error("a client belongs to the process that made it: make one in each worker")
+            raise Error("a result belongs to the process that asked for it")
         with self._lock:
             if self._is_waiting:
-                raise ConnectionError("an earlier call got no answer: make a new client")
+                raise ConnectionError("the node did not reply to this call")
             if self._unread is not None:
                 # Stays set when the call is interrupted: its late answer would be taken for the next one's.
                 self._is_waiting = True

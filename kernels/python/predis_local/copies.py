@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import ctypes
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from . import cuda
+from . import cuda, frameworks
 from .buffers import Buffer
 from .errors import Error
 
@@ -32,6 +32,11 @@ class OwnStreams:
             cuda.gpu(device).destroy_stream(handle)
 
 
+def _address_of(lease: Lease, other: Buffer) -> int:
+    """Returns the address of a lease for a copy to or from a buffer."""
+    return lease.address if other.device is None else lease.ring.memory.address_for(cuda.gpu(other.device)) + lease.offset
+
+
 class Copies:
     """The copies of one call. All that involve a GPU are queued on one stream."""
 
@@ -42,24 +47,32 @@ class Copies:
         # The GPU of the caller's tensors, once one of them is on a GPU.
         self._tensor_device: int | None = None
 
-    def stream_on(self, device: int) -> int:
-        """Returns the stream that will access a tensor of the caller on this GPU."""
+    def export(self, tensor: Any, device: int) -> object:
+        """Returns the DLPack capsule of a tensor on this GPU. Its library makes the call's stream wait for its contents."""
         if self._ring_device not in (None, device):
             raise Error(f"a tensor is on cuda:{device}, but the node's GPU is cuda:{self._ring_device}: pass host=True to Client")
         if self._tensor_device not in (None, device):
             raise ValueError(f"the tensors of one call must be on one GPU, got cuda:{self._tensor_device} and cuda:{device}")
-        if self._tensor_device is None and self.stream and cuda.gpu(device).is_capturing(self.stream.handle):
-            raise Error("a call to the node cannot be captured in a CUDA graph: make it before or after the graph")
         self._tensor_device = device
-        return self._handle(device)
+        stream = self._handle(device)
+        with frameworks.on_device_of(tensor, device):
+            capsule = tensor.__dlpack__(stream=stream)
+            # A stream that waits for a capturing one becomes part of its capture.
+            frameworks.reject_capture(stream)
+        return capsule
+
+    def download(self, target: Buffer, address: int) -> None:
+        """Fills a buffer on the host from an exported tensor, and waits for that."""
+        self._copy(target.address, None, address, self._tensor_device, target.size)
+        self.wait()
 
     def to_ring(self, lease: Lease, offset: int, source: Buffer) -> None:
         """Copies a buffer to `offset` within a lease."""
-        self._copy(lease.address + offset, self._ring_device, source.address, source.device, source.size)
+        self._copy(_address_of(lease, source) + offset, self._ring_device, source.address, source.device, source.size)
 
     def from_ring(self, lease: Lease, offset: int, target: Buffer) -> None:
         """Fills a buffer from `offset` within a lease."""
-        self._copy(target.address, target.device, lease.address + offset, self._ring_device, target.size)
+        self._copy(target.address, target.device, _address_of(lease, target) + offset, self._ring_device, target.size)
 
     def publish(self, lease: Lease) -> None:
         """Ensures that the node's next command sees what was copied to the ring."""

@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import functools
+import itertools
 import operator
+import os
 from collections.abc import Iterator
 from ctypes import byref, c_int, c_size_t, c_uint64, c_void_p
 from typing import Any
@@ -16,7 +18,10 @@ from .errors import Error
 LEGACY_STREAM = 1
 PER_THREAD_STREAM = 2
 
-_NOT_SUPPORTED = 801
+_INVALID_CONTEXT = 201
+_STREAM_CAPTURE_IMPLICIT = 906
+_CAPTURE_MODE_RELAXED = 2
+_HOST_REGISTER_PORTABLE = 1
 _LAZY_ENABLE_PEER_ACCESS = 1
 _STREAM_NON_BLOCKING = 1
 _EVENT_DISABLE_TIMING = 2
@@ -45,12 +50,20 @@ class Stream:
 
 
 @functools.cache
-def _driver() -> ctypes.CDLL:
+def _load() -> tuple[ctypes.CDLL, int]:
+    """Returns the driver, and the process that has initialized it."""
     try:
         driver = ctypes.CDLL("libcuda.so.1")
     except OSError as error:
         raise Error(f"the NVIDIA driver cannot be loaded: {error}") from None
     _check(driver, "cuInit", driver.cuInit(0))
+    return driver, os.getpid()
+
+
+def _driver() -> ctypes.CDLL:
+    driver, process = _load()
+    if process != os.getpid():
+        raise Error("CUDA cannot be used in a forked process")
     return driver
 
 
@@ -66,6 +79,57 @@ def _call(function: str, *arguments: Any) -> None:
     _check(driver, function, getattr(driver, function)(*arguments))
 
 
+@contextlib.contextmanager
+def _entered(context: c_void_p) -> Iterator[None]:
+    driver = _driver()
+    _check(driver, "cuCtxPushCurrent", driver.cuCtxPushCurrent_v2(context))
+    # In the default mode, a wait or an allocation invalidates the captures of other threads.
+    mode = c_int(_CAPTURE_MODE_RELAXED)
+    driver.cuThreadExchangeStreamCaptureMode(byref(mode))
+    try:
+        yield
+    finally:
+        driver.cuThreadExchangeStreamCaptureMode(byref(mode))
+        driver.cuCtxPopCurrent_v2(byref(c_void_p()))
+
+
+def _context_of(stream: int) -> c_void_p | None:
+    """Returns None if there is no usable driver, or for a default stream on a thread without a context."""
+    try:
+        driver = _driver()
+    except Error:
+        return None
+    context = c_void_p()
+    code = driver.cuStreamGetCtx(c_void_p(stream), byref(context))
+    if code == _INVALID_CONTEXT:
+        return None
+    _check(driver, "cuStreamGetCtx", code)
+    return context
+
+
+def has_current_context() -> bool:
+    """Returns whether this thread uses a GPU. It does not initialize the driver, so that forked processes still can."""
+    try:
+        driver = ctypes.CDLL("libcuda.so.1", mode=os.RTLD_NOLOAD)
+    except OSError:
+        return False
+    context = c_void_p()
+    return driver.cuCtxGetCurrent(byref(context)) == 0 and bool(context)
+
+
+def is_capturing(stream: int) -> bool:
+    """Returns whether work on a stream would become part of a CUDA graph, or would invalidate the capture of one."""
+    if (context := _context_of(stream)) is None:
+        return False
+    status = c_int()
+    with _entered(context):
+        code = _driver().cuStreamIsCapturing(c_void_p(stream), byref(status))
+    if code == _STREAM_CAPTURE_IMPLICIT:
+        return True
+    _check(_driver(), "cuStreamIsCapturing", code)
+    return status.value != 0
+
+
 class Gpu:
     """The primary context of a GPU, which PyTorch and CuPy use too. Streams and events are passed as handles."""
 
@@ -75,6 +139,21 @@ class Gpu:
         device = c_int()
         _call("cuDeviceGet", byref(device), number)
         _call("cuDevicePrimaryCtxRetain", byref(self._context), device)
+        self._moments = itertools.count(1)
+        # All work that was queued before this moment is complete.
+        self._drained_at = 0
+
+    def entered(self) -> contextlib.AbstractContextManager[None]:
+        """Makes this the thread's current GPU."""
+        return _entered(self._context)
+
+    def pin(self, address: int, size: int) -> None:
+        """Lets all GPUs copy to and from host memory directly. Such copies are still under way when their calls return."""
+        self._call("cuMemHostRegister_v2", c_void_p(address), c_size_t(size), _HOST_REGISTER_PORTABLE)
+
+    def unpin(self, address: int) -> None:
+        """Undoes `pin`."""
+        self._call("cuMemHostUnregister", c_void_p(address))
 
     def open_memory(self, handle: bytes) -> int:
         """Maps another process's allocation, and returns its address."""
@@ -102,12 +181,6 @@ class Gpu:
         """Frees a stream once its work is done."""
         self._call("cuStreamDestroy_v2", c_void_p(stream))
 
-    def is_capturing(self, stream: int) -> bool:
-        """Returns whether work on the stream is being captured into a CUDA graph."""
-        status = c_int()
-        self._call("cuStreamIsCapturing", c_void_p(stream), byref(status))
-        return status.value != 0
-
     def record(self, event: int, stream: int) -> None:
         """Makes an event stand for the work that is queued on a stream now."""
         self._call("cuEventRecord", c_void_p(event), c_void_p(stream))
@@ -118,27 +191,36 @@ class Gpu:
         self.record(event, stream)
         return event
 
-    def mark_all_streams(self) -> int | None:
-        """Like `mark`, for every stream of the process. Returns None if the driver is older than CUDA 12.5."""
-        driver = _driver()
-        if not hasattr(driver, "cuCtxRecordEvent"):
-            return None
-        event = self._create("cuEventCreate", _EVENT_DISABLE_TIMING)
-        with self._entered():
-            code = driver.cuCtxRecordEvent(self._context, c_void_p(event))
-        if code == _NOT_SUPPORTED:
-            self.destroy_event(event)
-            return None
-        _check(driver, "cuCtxRecordEvent", code)
-        return event
+    def mark_unless_capturing(self, stream: int) -> int | None:
+        """Like `mark`, for a stream that another thread may be capturing. Waiting for a captured event would invalidate that."""
+        with self.entered():
+            if is_capturing(stream):
+                return None
+            event = self.mark(stream)
+            if not is_capturing(stream):
+                return event
+        self.destroy_event(event)
+        return None
 
-    def wait(self, event: int | None) -> None:
-        """Blocks until an event is complete, and frees it. None stands for all work that is queued on any stream."""
-        if event is None:
-            self._call("cuCtxSynchronize")
-        else:
-            self._call("cuEventSynchronize", c_void_p(event))
-            self.destroy_event(event)
+    def wait(self, event: int) -> None:
+        """Blocks until an event is complete, and frees it."""
+        self._call("cuEventSynchronize", c_void_p(event))
+        self.destroy_event(event)
+
+    def now(self) -> int:
+        """Returns a moment for `drain`."""
+        return next(self._moments)
+
+    def drain(self, moment: int) -> None:
+        """Blocks until the work that any stream had at that moment is complete."""
+        if self._drained_at < moment:
+            began = self.now()
+            # cuCtxSynchronize and cuCtxRecordEvent would invalidate every capture. Freeing memory does not, and drivers wait for
+            # all streams then. CUDA does not guarantee that wait, so callers also use events wherever they know the stream.
+            address = c_uint64()
+            self._call("cuMemAlloc_v2", byref(address), c_size_t(1))
+            self._call("cuMemFree_v2", address)
+            self._drained_at = began
 
     def copy(self, target: int, source: int, size: int, direction: str, stream: int) -> None:
         """Queues a copy. `direction` is HtoD, DtoH or DtoD."""
@@ -149,16 +231,8 @@ class Gpu:
         self._call(function, byref(handle), argument)
         return handle.value or 0
 
-    @contextlib.contextmanager
-    def _entered(self) -> Iterator[None]:
-        _call("cuCtxPushCurrent_v2", self._context)
-        try:
-            yield
-        finally:
-            _call("cuCtxPopCurrent_v2", byref(c_void_p()))
-
     def _call(self, function: str, *arguments: Any) -> None:
-        with self._entered():
+        with self.entered():
             _call(function, *arguments)
 
 

@@ -17,5 +17,13 @@ class WrongSize(Error, ValueError):
     """The key of an id holds a string that is not exactly one row."""
 
 
+class WrongTable(WrongSize):
+    """A table was stored with another shape or type."""
+
+
+class GpuUnusable(Error):
+    """This process cannot open a ring on the node's GPU."""
+
+
 class RingFull(Error):
     """Tensors that are still alive leave no room for another."""

@@ -6,21 +6,34 @@ import os
 import weakref
 from collections.abc import Iterable
 
-from .cuda import PER_THREAD_STREAM, Gpu, Stream
+from .cuda import LEGACY_STREAM, PER_THREAD_STREAM, Gpu, Stream
+from .frameworks import current_streams
 
 
 class Readers:
-    """The stream on which a result is read, if it is known to be only one."""
+    """The streams on which a part of a ring is read."""
 
-    def __init__(self, stream: Stream | None) -> None:
+    def __init__(self, stream: Stream | None, is_result: bool) -> None:
+        self._stream_of_call = stream
+        # By handle. None stands for the streams on which no event can be recorded.
+        self.streams: dict[int | None, Stream | None] = {}
+        if not is_result:
+            self._keep(stream)
+
+    def add(self, device: int, handle: int | None) -> None:
+        """Notes that a library has taken a result for the stream with this handle, or has not named one."""
+        self._keep(self._stream_of_call)
+        if handle is None or handle not in self.streams:
+            # A bare handle is not kept, because its owner could destroy the stream before the fence is recorded.
+            for stream in (Stream(LEGACY_STREAM), *current_streams(device)):
+                if handle in (None, stream.handle):
+                    self._keep(stream)
+        if handle not in self.streams:
+            self._keep(None)
+
+    def _keep(self, stream: Stream | None) -> None:
         # The per-thread stream is a different one for whichever thread records the fence.
-        self.stream = None if stream is None or stream.handle == PER_THREAD_STREAM else stream
-
-    def add(self, handle: int) -> None:
-        """Notes that a library has taken the result for the stream with this handle."""
-        # Its owner could destroy another stream before the fence is recorded, so the handle is not kept.
-        if self.stream is not None and self.stream.handle != handle:
-            self.stream = None
+        self.streams[None if stream is None or stream.handle == PER_THREAD_STREAM else stream.handle] = stream
 
 
 def _destroy(gpu: Gpu, events: list[int | None], process: int) -> None:
@@ -35,15 +48,16 @@ class Fence:
 
     def __init__(self, gpu: Gpu, readers: Iterable[Readers]) -> None:
         self._gpu = gpu
-        streams = [one.stream for one in readers]
-        self._events: list[int | None]
-        if None in streams:
-            self._events = [gpu.mark_all_streams()]
-        else:
-            self._events = [gpu.mark(handle) for handle in {stream.handle for stream in streams if stream}]
+        self._moment = gpu.now()
+        handles = {handle for one in readers for handle in one.streams}
+        # None stands for all streams.
+        self._events = [None if handle is None else gpu.mark_unless_capturing(handle) for handle in handles]
         weakref.finalize(self, _destroy, gpu, self._events, os.getpid()).atexit = False
 
     def wait(self) -> None:
         """Blocks until that work is complete. Usually it has been for a whole round of the ring."""
+        if None in self._events:
+            self._gpu.drain(self._moment)
         while self._events:
-            self._gpu.wait(self._events.pop())
+            if (event := self._events.pop()) is not None:
+                self._gpu.wait(event)

@@ -105,19 +105,19 @@ class _Search:
 
 def lookup(channel: Channel, copies: Copies, prefix: bytes, ids: Any, shape: tuple[int, ...], dtype: np.dtype[Any]) -> Rows:
     """Implements `Client.lookup_ids`."""
-    search = _Search(channel, copies, prefix, ids_buffer(ids, copies.stream_on), math.prod(shape) * dtype.itemsize)
+    search = _Search(channel, copies, prefix, ids_buffer(ids, copies), math.prod(shape) * dtype.itemsize)
     return Rows(search.rows(shape, dtype), search.mask(), search.replies)
 
 
 def contains(channel: Channel, copies: Copies, prefix: bytes, ids: Any) -> Array:
     """Implements `Client.contains_ids`."""
-    return _Search(channel, copies, prefix, ids_buffer(ids, copies.stream_on), None).mask()
+    return _Search(channel, copies, prefix, ids_buffer(ids, copies), None).mask()
 
 
 def put(channel: Channel, copies: Copies, prefix: bytes, ids: Any, rows: Any, options: list[object]) -> None:
     """Implements `Client.put_ids`. `options` are the last arguments of the command."""
-    all_ids = ids_buffer(ids, copies.stream_on)
-    all_rows = source_buffer(rows, "rows", copies.stream_on)
+    all_ids = ids_buffer(ids, copies)
+    all_rows = source_buffer(rows, "rows", copies)
     if all_rows.shape[: len(all_ids.shape)] != all_ids.shape:
         raise ValueError(f"rows must have one row for each id: the shape {all_rows.shape} does not begin with {all_ids.shape}")
     count = math.prod(all_ids.shape)

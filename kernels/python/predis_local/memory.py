@@ -1,11 +1,12 @@
 """A ring's memory in this process: mapped from the host's, or opened on the GPU by CUDA IPC."""
 
+import contextlib
 import ctypes
 import mmap
 import os
 
 from . import cuda
-from .errors import Error
+from .errors import Error, GpuUnusable
 
 
 class HostMemory:
@@ -14,11 +15,28 @@ class HostMemory:
     def __init__(self, descriptor: int, size: int):
         try:
             self._map = mmap.mmap(descriptor, size)
+            # Only this second mapping is ever pinned. A caller's upload of a pinned result could outlast that result's lease.
+            self._map_for_gpu = mmap.mmap(descriptor, size)
         finally:
             os.close(descriptor)
         self.address = ctypes.addressof(ctypes.c_char.from_buffer(self._map))
+        self._address_for_gpu = ctypes.addressof(ctypes.c_char.from_buffer(self._map_for_gpu))
+        self._has_tried_pinning = False
+        self._pinned_by: "cuda.Gpu | None" = None
 
-    def close(self) -> None:
+    def address_for(self, gpu: cuda.Gpu) -> int:
+        """Returns the address for copies to and from a GPU. If it cannot be pinned, the driver copies through its own buffer."""
+        if not self._has_tried_pinning:
+            self._has_tried_pinning = True
+            with contextlib.suppress(Error):
+                gpu.pin(self._address_for_gpu, len(self._map))
+                self._pinned_by = gpu
+        return self._address_for_gpu
+
+    def close(self, has_node: bool) -> None:
+        if self._pinned_by is not None:
+            self._pinned_by.unpin(self._address_for_gpu)
+        self._map_for_gpu.close()
         self._map.close()
 
 
@@ -40,10 +58,14 @@ class DeviceMemory:
     def __init__(self, handle: bytes, bus_id: bytes):
         try:
             self.gpu = cuda.gpu_at(bus_id)
+            self.device, self.address = self.gpu.number, self.gpu.open_memory(handle)
         except Error as error:
-            raise Error(f"this program cannot use the node's GPU, {bus_id.decode()} ({error}): pass host=True") from None
-        self.device, self.address = self.gpu.number, self.gpu.open_memory(handle)
+            raise GpuUnusable(f"this program cannot use the node's GPU, {bus_id.decode()} ({error}): pass host=True") from None
         self.event: "int | None" = None
+
+    def address_for(self, gpu: cuda.Gpu) -> int:
+        """Returns the address for copies to and from a GPU."""
+        return self.address
 
     def download(self, address: int, to: int, size: int) -> None:
         # The default stream would wait for unrelated kernels.
@@ -54,9 +76,8 @@ class DeviceMemory:
         finally:
             self.gpu.destroy_stream(stream)
 
-    def close(self) -> None:
-        # Kernels may still read a result that was dropped.
-        self.gpu.wait(self.gpu.mark_all_streams())
-        if self.event is not None:
+    def close(self, has_node: bool) -> None:
+        # Any call on an event that its creator has destroyed is undefined.
+        if self.event is not None and has_node:
             self.gpu.destroy_event(self.event)
         self.gpu.close_memory(self.address)

@@ -50,11 +50,16 @@ def _open_memory(connection: Connection, size: int, host: bool) -> DeviceMemory 
     return HostMemory(open_ring_file(handle) if descriptor is None else descriptor, size)
 
 
-def _close(memory, connection: Connection) -> None:
+def _close(memory, connection: Connection, parts: list, fenced: list) -> None:
     if not connection.is_own():
         return
     try:
-        memory.close()
+        if memory.device is not None:
+            # Kernels may still read a result that was dropped.
+            Fence(memory.gpu, [part.readers for *_, part in parts if part.readers]).wait()
+            for fence in {part.fence for *_, part in parts + fenced if part.fence}:
+                fence.wait()
+        memory.close(has_node=not connection.has_ended())
     finally:
         connection.close()
 
@@ -71,7 +76,7 @@ class Ring:
         self._unfenced_bytes = 0
         # The free parts that kernels may still read, as in `_parts`.
         self._fenced: list = []
-        weakref.finalize(self, _close, self.memory, connection).atexit = False
+        weakref.finalize(self, _close, self.memory, connection, self._parts, self._fenced).atexit = False
 
     def event(self) -> int:
         """Returns the CUDA event that the node waits for before it uses the ring."""
@@ -99,11 +104,15 @@ class Ring:
         self._head = offset + size + -size % ALIGNMENT
         self._await_readers(offset, self._head)
         has_readers = self.memory.device is not None and (is_result or stream is not None)
-        lease = Lease(self, offset, Readers(stream) if has_readers else None)
+        lease = Lease(self, offset, Readers(stream, is_result) if has_readers else None)
         part = _Part(lease, self._dropped.append)
         part.start, part.end, part.readers, part.fence = offset, self._head, lease.readers, None
         bisect.insort(self._parts, (offset, self._head, part))
         return lease
+
+    def has_results(self) -> bool:
+        """Returns whether a lease would keep the ring alive."""
+        return any(part() is not None for *_, part in self._parts)
 
     def _room(self, size: int) -> int | None:
         offset = self._head
@@ -120,8 +129,8 @@ class Ring:
         # A part that was dropped just now has no fence yet, and stays until the next round.
         is_free = [part() is None and part.readers is None for *_, part in self._parts]
         freed = [entry for entry, free in zip(self._parts, is_free) if free and entry[2].fence]
-        self._parts = [entry for entry, free in zip(self._parts, is_free) if not free]
-        self._fenced = sorted(self._fenced + freed, key=lambda entry: entry[0])
+        self._parts[:] = [entry for entry, free in zip(self._parts, is_free) if not free]
+        self._fenced[:] = sorted(self._fenced + freed, key=lambda entry: entry[0])
         self._head = 0
         return self._room(size)
 

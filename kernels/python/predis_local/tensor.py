@@ -8,6 +8,7 @@ import numpy as np
 from .buffers import DLPACK_CUDA, described_by
 from .connection import Reply
 from .cuda import LEGACY_STREAM
+from .frameworks import reject_capture
 from .ring import Lease
 
 
@@ -31,12 +32,15 @@ class DeviceTensor:
         """Blocks until the node has written the rows, and raises its error if it has failed."""
         for reply in self._replies:
             reply.result()
+        if self._lease.ring.connection.has_ended():
+            raise ConnectionError("the connection has ended, and the node has freed this result: look it up again")
 
     @property
     def __cuda_array_interface__(self) -> dict:
+        reject_capture(None)
         self.wait()
         # This protocol does not say which stream will read.
-        self._lease.readers.stream = None
+        self._lease.readers.add(self.device, None)
         return _interface(0 if 0 in self.shape else self._lease.address + self._offset, self.shape, self.dtype)
 
     def __len__(self) -> int:
@@ -51,8 +55,10 @@ class DeviceTensor:
     def __dlpack__(self, *, stream=None, max_version=None, dl_device=None, copy=None):
         if copy or dl_device not in (None, self.__dlpack_device__()):
             raise BufferError("a result is handed over where it lies; numpy.asarray copies it to the host")
+        # DLPack uses -1 for an unknown stream.
+        reject_capture(None if stream == -1 else stream)
         self.wait()
-        self._lease.readers.add(LEGACY_STREAM if stream is None else stream)
+        self._lease.readers.add(self.device, LEGACY_STREAM if stream is None else stream)
         # NumPy makes the capsule and its deleter without reading the memory; only the device is left to correct.
         capsule = host_array(self._lease, self.shape, self.dtype, self._offset).__dlpack__()
         head = described_by(capsule)

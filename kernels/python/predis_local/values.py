@@ -108,7 +108,7 @@ def put(channel: Channel, copies: Copies, keys: PackedKeys, values: Any, options
         copies.publish(lease)
         channel.connection.call("PREDIS.PUT", lease.offset, step.row_bytes, *keys.arguments(step.first_key, step.count), *options)
 
-    runs = _runs(values, len(keys.lengths), "values", lambda value: source_buffer(value, "a value", copies.stream_on))
+    runs = _runs(values, len(keys.lengths), "values", lambda value: source_buffer(value, "a value", copies))
     _for_each_step(channel, copies, keys, runs, store)
 
 
@@ -138,6 +138,6 @@ def lookup_into(channel: Channel, copies: Copies, keys: PackedKeys, out: Any) ->
         if channel.device is None or copies.stream is None or any(run.buffer.device is None for _, run in step.runs):
             copies.wait()
 
-    runs = _runs(out, len(keys.lengths), "out", lambda value: target_buffer(value, "out", copies.stream_on))
+    runs = _runs(out, len(keys.lengths), "out", lambda value: target_buffer(value, "out", copies))
     _for_each_step(channel, copies, keys, runs, load)
     return lengths

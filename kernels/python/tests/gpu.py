@@ -1,17 +1,20 @@
 """Tensors and streams of a program on the GPU, made with the driver alone."""
 
+import contextlib
 import ctypes
 from ctypes import byref, c_size_t, c_uint64, c_void_p
 
 import numpy as np
 
+DEVICE = 0
+
 capsule_pointer = ctypes.PYFUNCTYPE(c_void_p, ctypes.py_object, ctypes.c_char_p)(("PyCapsule_GetPointer", ctypes.pythonapi))
 
 
 def call(function, *arguments):
-    """Calls the driver in the primary context of the first GPU."""
+    """Calls the driver in the primary context of the tests' GPU."""
     driver, context = ctypes.CDLL("libcuda.so.1"), c_void_p()
-    codes = [driver.cuInit(0), driver.cuDevicePrimaryCtxRetain(byref(context), 0), driver.cuCtxPushCurrent_v2(context)]
+    codes = [driver.cuInit(0), driver.cuDevicePrimaryCtxRetain(byref(context), DEVICE), driver.cuCtxPushCurrent_v2(context)]
     codes += [getattr(driver, function)(*arguments), driver.cuCtxPopCurrent_v2(byref(context))]
     assert not any(codes), (function, codes)
 
@@ -45,6 +48,15 @@ class Stream:
         call("cuStreamWaitEvent", c_void_p(other), event, 0)
         call("cuEventDestroy_v2", event)
 
+    @contextlib.contextmanager
+    def capturing(self):
+        """Captures the stream in PyTorch's default mode, and fails if the capture has been invalidated."""
+        call("cuStreamBeginCapture_v2", self._handle, 0)
+        try:
+            yield
+        finally:
+            call("cuStreamEndCapture", self._handle, byref(c_void_p()))
+
     def synchronize(self):
         call("cuStreamSynchronize", self._handle)
 
@@ -76,9 +88,14 @@ class Tensor:
         call("cuMemFree_v2", c_uint64(self.address))
 
     def __dlpack_device__(self):
-        return 2, 0
+        return 2, DEVICE
 
     def __dlpack__(self, *, stream):
+        current, own = c_void_p(), c_void_p()
+        ctypes.CDLL("libcuda.so.1").cuCtxGetCurrent(byref(current))
+        call("cuCtxGetCurrent", byref(own))
+        if current.value != own.value:
+            raise BufferError("like PyTorch, this exports a tensor only while its GPU is the current one")
         if stream != self.stream.cuda_stream:
             self.stream.make_wait(stream)
         view = self._view(self._like)

@@ -164,12 +164,19 @@ class HostIds(Ids):
 class DeviceIds(Ids):
     tensor = staticmethod(gpu.Tensor)
 
-    def test_ids_on_the_gpu_must_be_contiguous_int64(self):
+    def test_tensors_on_the_gpu_may_have_any_layout(self):
+        cache, whole = self.client(), np.arange(24).reshape(4, 6)
+        for view in (np.transpose, lambda it: it[:, -1], lambda it: it[::-1, 1::2], lambda it: it[1:, :2]):
+            cache.put(["value"], [gpu.Tensor(whole, view=view)])
+            self.assertEqual(self.store.get("value"), view(whole).tobytes())
+            self.assertRaisesRegex(ValueError, "contiguous", cache.lookup_into, ["value"], [gpu.Tensor(whole, view=view)])
+
+    def test_ids_on_the_gpu_may_be_any_integers(self):
         cache = self.client()
-        self.assertRaisesRegex(TypeError, "int64, got int32", cache.contains_ids, "k", gpu.Tensor(np.arange(4, dtype="i4")))
-        strided = gpu.Tensor(np.arange(4), view=lambda whole: whole[::2])
-        self.assertRaisesRegex(ValueError, "contiguous", cache.contains_ids, "k", strided)
+        self.assertRaisesRegex(TypeError, "got float32", cache.contains_ids, "k", gpu.Tensor(np.arange(4, dtype="f4")))
         self.store.set("k3", bytes(16))
+        for ids in (gpu.Tensor(np.array([1, 3], "i4")), gpu.Tensor(np.arange(4), view=lambda whole: whole[1::2])):
+            self.assertEqual(np.asarray(cache.contains_ids("k", ids)).tolist(), [False, True])
         sliced = gpu.Tensor(np.arange(4), view=lambda whole: whole[2:])
         self.assertEqual(np.asarray(cache.contains_ids("k", sliced)).tolist(), [False, True])
 

@@ -5,7 +5,9 @@ import functools
 import gc
 import os
 import pathlib
+import sys
 import time
+from types import SimpleNamespace
 from unittest import mock
 
 import numpy as np
@@ -111,8 +113,8 @@ class Streams(rig.OnDevice):
         self.pool.submit(go_round).result(rig.LIMIT_S)
 
     def test_a_dropped_result_is_not_overwritten_while_a_kernel_may_read_it(self):
-        for told in ("the reading stream", "another stream", "no stream", "no stream, with an old driver"):
-            with self.subTest(told), mock.patch.object(predis_local.cuda.Gpu, "mark_all_streams", self.marker(told)):
+        for told in ("the reading stream", "another stream", "no stream"):
+            with self.subTest(told):
                 cache, reader = self.client(2 * ROW), self.held_stream()
                 stream = {"the reading stream": reader, "another stream": gpu.Stream()}.get(told)
                 address, capsule = gpu.address_of(cache.lookup(["k1"], ROW, stream=stream), reader)
@@ -122,14 +124,23 @@ class Streams(rig.OnDevice):
                 self.finishes_only_after_release(reader, functools.partial(cache.lookup, ["k2", "k3"], ROW, stream=stream))
                 np.testing.assert_array_equal(copied.numpy(), ROWS[1])
 
-    def marker(self, told):
-        return (lambda _: None) if "old driver" in told else predis_local.cuda.Gpu.mark_all_streams
+    def test_a_reader_is_waited_for_although_its_stream_is_being_captured_by_now(self):
+        cache, reader = self.client(ROW), self.held_stream()
+        gpu.address_of(cache.lookup(["k1"], ROW, stream=reader), reader)
+        with reader.capturing():
+            self.finishes_only_after_release(reader, lambda: cache.lookup(["k2"], ROW))
 
-    def test_a_stream_that_is_being_captured_is_rejected(self):
-        stream = gpu.Stream()
-        ids = gpu.Tensor(np.array([1]), stream)
-        gpu.call("cuStreamBeginCapture_v2", gpu.c_void_p(stream.cuda_stream), 0)
-        self.assertRaisesRegex(predis_local.Error, "CUDA graph", self.client().contains_ids, "k", ids, stream=stream)
+    def test_the_current_stream_of_a_library_is_waited_for_with_an_event(self):
+        reader = gpu.Stream()
+        torch = SimpleNamespace(cuda=SimpleNamespace(is_initialized=lambda: True, current_stream=lambda _: reader))
+        self.addCleanup(reader.release)
+        cache = self.client(ROW)
+        for take in (lambda rows: gpu.address_of(rows, reader), lambda rows: rows.__cuda_array_interface__):
+            # CUDA does not guarantee that freeing memory waits.
+            with mock.patch.dict(sys.modules, torch=torch), mock.patch.object(predis_local.cuda.Gpu, "drain"):
+                reader.hold()
+                take(cache.lookup(["k1"], ROW))
+                self.finishes_only_after_release(reader, lambda: len(cache.lookup(["k2"], ROW)))
 
     def test_no_call_synchronizes_the_context(self):
         code = f"""if True:
@@ -139,7 +150,7 @@ class Streams(rig.OnDevice):
                     cache.put_ids("k", [99], cache.lookup([f"k{{id}}"], {ROW}))
                     assert cache.lookup_ids("k", [99], {ROW}).missing_count == 0
             print("done")"""
-        with mock.patch.dict(os.environ, CUDA_EMULATOR="fail=cuCtxSynchronize:999"):
+        with mock.patch.dict(os.environ, CUDA_EMULATOR="fail=cuCtxSynchronize:999,fail=cuCtxRecordEvent:999"):
             self.assertEqual(rig.python("-W", "error", "-c", code, self.node.path), "done\n")
         self.assertEqual(self.store.get("k99"), ROWS[19].tobytes())
 

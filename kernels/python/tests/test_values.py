@@ -2,6 +2,7 @@
 
 import random
 import threading
+import unittest
 
 import numpy as np
 import redis
@@ -173,3 +174,26 @@ class Limits(rig.OnDevice):
 
     def test_a_value_beyond_the_limit_is_rejected(self):
         self.assertRaisesRegex(predis_local.Error, "^OOM", self.client(64 * MIB).put, ["k"], [bytes(40 * MIB)])
+
+
+class HostRings(unittest.TestCase):
+    def round_trip(self, cache, size):
+        value, out = noise(size), np.zeros(size, np.uint8)
+        cache.put(["k"], [value])
+        cache.lookup_into(["k"], [out])
+        self.assertTrue(np.array_equal(out, value))
+
+    def test_clients_whose_values_fit_together_all_get_a_ring(self):
+        node = rig.Node(self.addCleanup, "--ring-memory", "160mb").ready()
+        caches = [predis_local.Client(node.path) for _ in range(4)]
+        for cache in caches:
+            self.round_trip(cache, 40 * MIB)
+        self.assertRaisesRegex(predis_local.RingFull, "ring_memory", self.round_trip, caches[0], 42 * MIB)
+        self.round_trip(caches[0], 40 * MIB)
+
+    def test_large_values_pass_through_staging_only_if_the_ring_cannot_be_pinned(self):
+        for faults in ("fail=cuMemcpyHtoDAsync:999,fail=cuMemcpyDtoHAsync:999", "fail=cuMemHostRegister:2"):
+            node = rig.Node(self.addCleanup, *rig.DEVICE, emulator=faults).ready()
+            self.round_trip(predis_local.Client(node.path, host=True), 5 * MIB)
+            self.assertEqual(node.info("tier_bytes_device"), 5 * MIB)
+            self.assertEqual("through staging" in node.log(), "Register" in faults)
