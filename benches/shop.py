@@ -24,6 +24,7 @@ from harness import Lab, wait_until  # type: ignore[import-not-found]
 
 SHOP = Path(__file__).resolve().parent.parent / "examples/shop"
 MEMORY = "128mb"
+EARLY_S = 360
 LAST_S = 60
 MIB = 1 << 20
 
@@ -95,9 +96,10 @@ def run(args: argparse.Namespace, seed: int, directory: Path, stack: ExitStack) 
             sys.exit((directory / "shop.log").read_text())
         whole = [json.loads(line) for line in shop.stdout]
         last = [interval for interval in whole if interval["at_s"] > args.duration - LAST_S + 1]
+        early = [interval for interval in whole if interval["at_s"] < EARLY_S + 1]
+        times = " | ".join(f"{1e3 * per_request(period, 'response_s'):.3f} ms" for period in (whole, early, last))
         print(
-            f"| {seed} | {cache.name} | {cache.resident_bytes() / MIB:.0f} MiB | {1e3 * per_request(whole, 'response_s'):.3f} ms"
-            f" | {1e3 * per_request(last, 'response_s'):.3f} ms | {per_request(last, 'hits'):.1%} |",
+            f"| {seed} | {cache.name} | {cache.resident_bytes() / MIB:.0f} MiB | {times} | {per_request(last, 'hits'):.1%} |",
             flush=True,
         )
     print((directory / "trainer.log").read_text(), file=sys.stderr)
@@ -109,10 +111,12 @@ def main() -> None:
     parser.add_argument("predis", type=Path)
     parser.add_argument("redis_server", type=Path)
     parser.add_argument("--runs", type=int, default=3)
-    parser.add_argument("--duration", type=int, default=360, metavar="SECONDS")
+    parser.add_argument("--duration", type=int, default=480, metavar="SECONDS")
     args = parser.parse_args()
-    print("| Run | Cache | Resident memory | Mean response time | In the last minute | Hit ratio then |")
-    print("|---|---|---:|---:|---:|---:|")
+    print(
+        "| Run | Cache | Resident memory | Mean response time | In the first six minutes | In the last minute | Hit ratio then |"
+    )
+    print("|---|---|---:|---:|---:|---:|---:|")
     for seed in range(1, args.runs + 1):
         with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
             run(args, seed, Path(directory), stack)
