@@ -41,6 +41,7 @@ class Stream:
         else:
             # PyTorch and CuPy have their own names for the handle.
             handle = getattr(stream, "cuda_stream", getattr(stream, "ptr", stream))
+        self.is_bare_handle = handle is stream
         try:
             self.handle: int = operator.index(handle) or LEGACY_STREAM
         except TypeError:

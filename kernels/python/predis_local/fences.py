@@ -31,6 +31,12 @@ class Readers:
         if handle not in self.streams:
             self._keep(None)
 
+    def forget_bare_handle(self) -> None:
+        """Stops using a stream that was passed as a handle, because that only has to outlive the client."""
+        stream = self._stream_of_call
+        if stream is not None and stream.is_bare_handle and self.streams.pop(stream.handle, None):
+            self._keep(None)
+
     def _keep(self, stream: Stream | None) -> None:
         # The per-thread stream is a different one for whichever thread records the fence.
         self.streams[None if stream is None or stream.handle == PER_THREAD_STREAM else stream.handle] = stream

@@ -56,7 +56,10 @@ def _close(memory, connection: Connection, parts: list, fenced: list) -> None:
     try:
         if memory.device is not None:
             # Kernels may still read a result that was dropped.
-            Fence(memory.gpu, [part.readers for *_, part in parts if part.readers]).wait()
+            unfenced = [part.readers for *_, part in parts if part.readers]
+            for readers in unfenced:
+                readers.forget_bare_handle()
+            Fence(memory.gpu, unfenced).wait()
             for fence in {part.fence for *_, part in parts + fenced if part.fence}:
                 fence.wait()
         memory.close(has_node=not connection.has_ended())

@@ -142,6 +142,15 @@ class Streams(rig.OnDevice):
                 take(cache.lookup(["k1"], ROW))
                 self.finishes_only_after_release(reader, lambda: len(cache.lookup(["k2"], ROW)))
 
+    def test_a_result_may_outlive_its_client_and_the_handle_of_its_stream(self):
+        stream = gpu.Stream()
+        with self.client() as cache:
+            taken = gpu.address_of(cache.lookup(["k1"], ROW, stream=stream.cuda_stream), stream)
+        gpu.call("cuStreamDestroy_v2", gpu.c_void_p(stream.cuda_stream))
+        with mock.patch.object(sys, "unraisablehook") as unraisable:
+            del taken
+        unraisable.assert_not_called()
+
     def test_no_call_synchronizes_the_context(self):
         code = f"""if True:
             import sys, predis_local
