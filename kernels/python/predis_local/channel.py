@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -11,6 +10,7 @@ from . import frameworks
 from .connection import Connection
 from .cuda import Stream
 from .errors import Error, GpuUnusable, RingFull
+from .outages import retry
 from .ring import Lease, Ring
 
 DEFAULT_RING_BYTES = 32 << 20
@@ -136,13 +136,10 @@ class Channel:
         self._current = ring
 
 
+def _lacks_ring_memory(error: Exception) -> bool:
+    return isinstance(error, Error) and "ring_memory" in str(error)
+
+
 def _after_release(attempt: Callable[[], Result]) -> Result:
     """Retries while the node may not yet have freed a ring that was just closed."""
-    deadline = time.monotonic() + _RELEASE_TIMEOUT_S
-    while True:
-        try:
-            return attempt()
-        except Error as error:
-            if "ring_memory" not in str(error) or time.monotonic() >= deadline:
-                raise
-        time.sleep(_RELEASE_POLL_S)
+    return retry(attempt, _RELEASE_TIMEOUT_S, _lacks_ring_memory, _RELEASE_POLL_S)

@@ -26,16 +26,21 @@ def _is_outage(error: Exception) -> bool:
     return isinstance(error, OSError) or str(error).startswith(_OUTAGE_ERRORS)
 
 
-def retry(operation: Callable[[], Result], timeout: float | None) -> Result:
-    """Repeats an idempotent operation while the node is unavailable, for up to `timeout` seconds."""
+def retry(
+    operation: Callable[[], Result],
+    timeout: float | None,
+    is_transient: Callable[[Exception], bool] = _is_outage,
+    interval_s: float = _RETRY_INTERVAL_S,
+) -> Result:
+    """Repeats an idempotent operation for up to `timeout` seconds, by default while the node is unavailable."""
     began = time.monotonic()
     while True:
         try:
             return operation()
         except (OSError, Error) as error:
-            if not _is_outage(error) or (timeout is not None and time.monotonic() - began >= timeout):
+            if not is_transient(error) or (timeout is not None and time.monotonic() - began >= timeout):
                 raise
-        time.sleep(_RETRY_INTERVAL_S)
+        time.sleep(interval_s)
 
 
 class Breaker:
