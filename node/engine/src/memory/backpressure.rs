@@ -92,6 +92,7 @@ impl Memory {
         let update_guard = self.tenants.lock_for_update();
         let highest = highest_utilization(lock(&self.utilization_reports).values());
         let table = self.tenants.load();
+        let limits: Vec<_> = table.ids().filter_map(|id| Some((id, table.pool(id)?.budget()))).collect();
         self.tenants.update_primary_caps(|id, PrimaryUsage { cap, used }| {
             let utilization = highest.get(&id).copied().unwrap_or(REPORT_THRESHOLD);
             // A reduction starts from the actual usage, because lowering a cap that is not reached would free nothing. Without
@@ -104,7 +105,7 @@ impl Memory {
             next_cap(base, utilization)
         });
         drop(update_guard);
-        self.rebalance();
+        self.rebalance_beside_writes(&limits);
     }
 }
 

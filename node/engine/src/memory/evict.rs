@@ -30,6 +30,9 @@ const STEPS_PER_YIELD: usize = 128;
 /// The number of steps per tenant in one round of background eviction. They take a few milliseconds.
 const BACKGROUND_STEPS: usize = 1_024;
 
+/// After this time without an eviction by a write, the periodic check takes over.
+const WRITE_PAUSE_US: u64 = 250_000;
+
 /// Returns the step limit for the eviction that follows a write of `written_bytes`.
 fn step_limit(written_bytes: usize) -> usize {
     BASE_STEP_LIMIT + written_bytes / BYTES_PER_EXTRA_STEP
@@ -114,6 +117,24 @@ impl Memory {
         self.tenants.rebalance();
         let table = self.tenants.load();
         if table.ids().filter_map(|tenant| table.pool(tenant)).any(|pool| pool.over() && pool.has_victims()) {
+            self.evict_all_tenants(STEPS_PER_YIELD);
+        }
+    }
+
+    /// Like [`Memory::rebalance`], for periodic calls. It starts no eviction for a tenant whose writes are evicting, unless its
+    /// limit has fallen below that in `previous_limits`. Such a tenant exceeds its limit during every write, and a second thread
+    /// would evict more keys than necessary, depending on timing.
+    pub(super) fn rebalance_beside_writes(&self, previous_limits: &[(TenantId, u64)]) {
+        self.tenants.rebalance();
+        let table = self.tenants.load();
+        let now_us = self.partitions.clock.mono_us();
+        let needs_eviction = |&(tenant, previous_limit): &(TenantId, u64)| {
+            let are_writes_evicting = table.last_eviction_us(tenant) > now_us.saturating_sub(WRITE_PAUSE_US);
+            table.pool(tenant).is_some_and(|pool| {
+                pool.over() && pool.has_victims() && (pool.budget() < previous_limit || !are_writes_evicting)
+            })
+        };
+        if previous_limits.iter().any(needs_eviction) {
             self.evict_all_tenants(STEPS_PER_YIELD);
         }
     }

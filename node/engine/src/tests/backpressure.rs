@@ -109,6 +109,21 @@ fn without_eviction_writes_resume_soon_after_an_overfull_replica_has_shrunk() {
 }
 
 #[test]
+fn the_periodic_check_leaves_eviction_to_writes_until_they_pause() {
+    let rig = Rig::with_memory(1, LITTLE);
+    for key in 0..1_500 {
+        assert_eq!(rig.call(&format!("SET {key} {:0200}", 0)), ok());
+    }
+    // This is the state between a write and its eviction.
+    rig.engine.memory.tenants.load().pool(TENANT).unwrap().hold(1_000);
+    rig.engine.memory.adjust_primary_caps();
+    assert!(all_used(&rig) > LITTLE);
+    rig.clock.advance_ms(1_250);
+    rig.engine.memory.adjust_primary_caps();
+    assert!(all_used(&rig) <= LITTLE);
+}
+
+#[test]
 fn a_tenants_total_budget_is_its_share_of_the_node() {
     let rig = Rig::with_memory(1, 1_000_000);
     let total_bytes = || rig.engine.memory.budget(TENANT).unwrap().total_bytes;
