@@ -179,15 +179,10 @@ async fn node(directory: &std::path::Path, proxy: &str) -> Node {
     node
 }
 
-/// Returns a loopback address whose port was free a moment ago.
-fn free_port() -> String {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn every_endpoint_gives_the_same_replies() {
     let directory = tempfile::tempdir().unwrap();
-    let proxy = free_port();
+    let proxy = crate::proxy::reserved_address();
     let node = node(directory.path(), &proxy).await;
 
     let mut resp = Connection::open(&node.addresses().resp).await;

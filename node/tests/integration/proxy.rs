@@ -13,6 +13,15 @@ use tokio::{
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Returns a free loopback address. A connection in TIME_WAIT keeps the system from giving its port to another test.
+pub(crate) fn reserved_address() -> String {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let _client = std::net::TcpStream::connect(address).unwrap();
+    drop(listener.accept().unwrap());
+    address.to_string()
+}
+
 /// A node and the address of its proxy endpoint.
 pub(crate) struct Member {
     pub(crate) node: Node,
@@ -22,7 +31,7 @@ pub(crate) struct Member {
 impl Member {
     pub(crate) async fn start(directory: &Path, name: &str, region: &str, start: Start) -> Member {
         let any = || "127.0.0.1:0".to_owned();
-        let proxy = std::net::TcpListener::bind(any()).unwrap().local_addr().unwrap().to_string();
+        let proxy = reserved_address();
         let config = NodeConfig {
             name: name.to_owned(),
             listen: any(),
