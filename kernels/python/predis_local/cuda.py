@@ -86,8 +86,8 @@ def _entered(context: c_void_p) -> Iterator[None]:
     _check(driver, "cuCtxPushCurrent", driver.cuCtxPushCurrent_v2(context))
     # In the default mode, a wait or an allocation invalidates the captures of other threads.
     mode = c_int(_CAPTURE_MODE_RELAXED)
-    driver.cuThreadExchangeStreamCaptureMode(byref(mode))
     try:
+        _call("cuThreadExchangeStreamCaptureMode", byref(mode))
         yield
     finally:
         driver.cuThreadExchangeStreamCaptureMode(byref(mode))
@@ -108,10 +108,16 @@ def _context_of(stream: int) -> c_void_p | None:
     return context
 
 
+@functools.cache
+def _loaded_driver() -> ctypes.CDLL:
+    """Raises OSError, which is not cached, until some library has loaded the driver."""
+    return ctypes.CDLL("libcuda.so.1", mode=os.RTLD_NOLOAD)
+
+
 def has_current_context() -> bool:
     """Returns whether this thread uses a GPU. It does not initialize the driver, so that forked processes still can."""
     try:
-        driver = ctypes.CDLL("libcuda.so.1", mode=os.RTLD_NOLOAD)
+        driver = _loaded_driver()
     except OSError:
         return False
     context = c_void_p()
