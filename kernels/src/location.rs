@@ -60,6 +60,7 @@ impl Rows {
     }
 
     /// Returns the bytes of the ring that `rows` occupy.
+    #[inline]
     pub fn slice(&self, rows: Range<usize>) -> RingSlice {
         RingSlice {
             ring: self.ring,
@@ -69,6 +70,7 @@ impl Rows {
     }
 
     /// Returns the bytes of the ring that one row occupies.
+    #[inline]
     pub fn row(&self, row: usize) -> RingSlice {
         self.slice(row..row + 1)
     }

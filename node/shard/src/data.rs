@@ -378,6 +378,7 @@ impl Entries for Data {
         Some((at, self.cost_of(at)))
     }
 
+    #[inline]
     fn set_rank(&mut self, at: Place, rank: Rank) {
         record::set_rank(self.arena.bytes_mut(at), rank);
     }

@@ -143,11 +143,13 @@ impl<'a> Entry<'a> {
     }
 
     /// Returns the expiry time, in milliseconds since the Unix epoch.
+    #[inline]
     pub(crate) fn expire_at_ms(&self) -> Option<u64> {
         self.record.expire_at_ms()
     }
 
     /// Returns true if the key has expired at `now_ms`.
+    #[inline]
     pub(crate) fn is_expired(&self, now_ms: u64) -> bool {
         self.expire_at_ms().is_some_and(|at| has_expired(at, now_ms))
     }

@@ -164,6 +164,7 @@ impl Keyspace {
     }
 
     /// Returns the hash of a key.
+    #[inline]
     pub(crate) fn hash(&self, key: &[u8]) -> u64 {
         self.data.hasher.hash(key)
     }

@@ -18,7 +18,7 @@ pub fn prefetch<T>(value: &T) {
 /// Prefetches the cache line that holds `address`. The address need not be valid.
 #[inline]
 #[allow(unsafe_code)]
-pub fn prefetch_address(address: usize) {
+pub(crate) fn prefetch_address(address: usize) {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
     // SAFETY: A prefetch does not access memory observably and never faults. Every x86-64 processor has the
     // instruction.
@@ -34,7 +34,7 @@ pub fn prefetch_address(address: usize) {
 /// the first. The addresses need not be valid.
 #[inline]
 #[allow(unsafe_code)]
-pub(crate) fn prefetch_range(start: usize, bytes: usize) {
+pub fn prefetch_range(start: usize, bytes: usize) {
     for address in (start & !(LINE_BYTES - 1)..start + bytes).step_by(LINE_BYTES) {
         #[cfg(all(target_arch = "x86_64", not(miri)))]
         // SAFETY: As in `prefetch_address`.

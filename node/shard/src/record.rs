@@ -209,16 +209,19 @@ impl<'a> Record<'a> {
         self.body + if self.has(EXPIRES) { EXPIRY_BYTES } else { 0 }
     }
 
+    #[inline]
     pub(crate) fn key(self) -> &'a [u8] {
         let at = self.key_at();
         &self.bytes[at..at + self.key]
     }
 
+    #[inline]
     pub(crate) fn payload(self) -> &'a [u8] {
         let at = self.key_at() + self.key;
         &self.bytes[at..at + self.payload]
     }
 
+    #[inline]
     pub(crate) fn expire_at_ms(self) -> Option<u64> {
         let at = if self.has(EXPIRES) { word(&self.bytes[self.body..]) } else { NEVER };
         Some(at).filter(|at| *at != NEVER)
@@ -272,6 +275,7 @@ pub(crate) fn kill(bytes: &mut [u8]) {
 }
 
 /// Changes a record's rank.
+#[inline]
 pub(crate) fn set_rank(bytes: &mut [u8], rank: Rank) {
     bytes[1..HEAD_BYTES].copy_from_slice(&rank.bits().to_le_bytes());
 }

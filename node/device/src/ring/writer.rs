@@ -65,11 +65,11 @@ impl<'r> RowWriter<'r> {
         is_searchable.then_some(self.rows)
     }
 
-    /// Prefetches the start of the row of the key at `index`. Prefetching all of it would delay the strings' own loads.
+    /// Prefetches the row of the key at `index`, because the processor reads a cache line before it writes to it.
     #[inline]
     pub fn prefetch(&self, index: usize) {
         if let Some(mapping) = self.mapping {
-            mapping.prefetch(self.row(index).offset);
+            mapping.prefetch(self.row(index));
         }
     }
 
