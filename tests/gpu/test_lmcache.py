@@ -190,11 +190,15 @@ def test_the_token_file_is_read_again_and_no_token_is_shown(lab):
     wrong_token = "predis_" + "a" * 43
     token_file = lab.directory / "lmcache.token"
 
-    def cannot_write(login):
+    def cannot_write(client):
         try:
-            return not node.connect(**login).set("probe", 1)
+            return not client.set("probe", 1)
         except (redis.AuthenticationError, redis.exceptions.NoPermissionError):
             return True
+
+    # Open connections, such as the adapter's, learn of a change slightly later than new ones.
+    as_second = node.connect(**second)
+    assert not cannot_write(as_second)
 
     with Server(lab, plugin(socket=socket_of(node), token_file=str(token_file))) as server, small_engine(server) as engine:
         assert token_file.name in server.adapter_status()["failure"]
@@ -206,11 +210,11 @@ def test_the_token_file_is_read_again_and_no_token_is_shown(lab):
 
         token_file.write_text(second["password"] + "\n")
         node.ctl("users", "remove", "first", *as_admin)
-        wait_until(lambda: cannot_write(first), "the user is removed")
+        wait_until(lambda: cannot_write(node.connect(**first)), "the user is removed")
         assert engine.round_trip(prompt(2)) == 4
 
         node.ctl("users", "update", "second", "--role", "read_only", *as_admin)
-        wait_until(lambda: cannot_write(second), "the user is read-only")
+        wait_until(lambda: cannot_write(as_second), "the user is read-only")
         assert engine.round_trip(prompt(3)) == 0
         assert server.log().count("failed: NOPERM") == 1
         assert engine.retrieve(prompt(2)) == 4
