@@ -1,6 +1,6 @@
 //! The command line.
 
-use crate::{hits, overhead, servers::Kind, trace::ValueSizes, workloads};
+use crate::{deployments::Layout, hits, overhead, servers::Kind, trace::ValueSizes, workloads};
 use std::path::PathBuf;
 
 /// Returns the text of `--help`.
@@ -17,7 +17,7 @@ Usage: cargo run --release -p predis-versus [-- OPTION...]
 
 Options:
   --only TABLE,...      The tables to measure, or `all` [default: cpu,overhead,hits]
-  --rows ROW,...        The rows of cpu, overhead and hits to measure. `get` selects every row that begins with `get-`
+  --rows ROW,...        The rows of cpu, setups, overhead and hits to measure. `get` selects every row that begins with `get-`
   --servers NAME,...    Any of predis, redis, valkey and memcached [default: all that are found]
   --trace FILE          A trace for the table `hits`, in a format that `predis replay` reads. May be repeated
   --value-size MIN-MAX  The range of value sizes in bytes, or one size, for traces without sizes [default: 4096-12288]
@@ -29,6 +29,8 @@ Options:
 
 Tables:
   cpu          CPU time per command under redis-benchmark. Rows:
+               {}
+  setups       CPU time, throughput and p99 with persistence, replicas, shards and a proxy. Rows:
                {}
   overhead     Memory per key, per blocked client and beyond a full budget. Rows:
                {}
@@ -43,9 +45,10 @@ Tables:
   rebalance    Latency while a fourth node joins a Predis cluster
   placement    How evenly Predis places partitions, and how many a join or a leave moves
 
-Programs are found on the PATH, or named by REDIS_SERVER, VALKEY_SERVER, MEMCACHED and REDIS_BENCHMARK.
+Programs are found on the PATH, or named by REDIS_SERVER, VALKEY_SERVER, MEMCACHED, NUTCRACKER and REDIS_BENCHMARK.
 Predis is the newer of target/dist/predis and target/release/predis, or named by PREDIS.",
         rows(Table::Cpu),
+        rows(Table::Setups),
         rows(Table::Overhead),
         rows(Table::Hits),
     )
@@ -55,6 +58,7 @@ Predis is the newer of target/dist/predis and target/release/predis, or named by
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Table {
     Cpu,
+    Setups,
     Overhead,
     Hits,
     Latency,
@@ -70,8 +74,9 @@ pub(crate) enum Table {
 
 impl Table {
     const DEFAULT: [Table; 3] = [Table::Cpu, Table::Overhead, Table::Hits];
-    const ALL: [Table; 12] = [
+    const ALL: [Table; 13] = [
         Table::Cpu,
+        Table::Setups,
         Table::Overhead,
         Table::Hits,
         Table::Latency,
@@ -89,6 +94,7 @@ impl Table {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Table::Cpu => "cpu",
+            Table::Setups => "setups",
             Table::Overhead => "overhead",
             Table::Hits => "hits",
             Table::Latency => "latency",
@@ -107,6 +113,7 @@ impl Table {
     fn rows(self) -> Vec<String> {
         match self {
             Table::Cpu => workloads::all().iter().map(|workload| workload.name()).collect(),
+            Table::Setups => Layout::ALL.map(|layout| layout.name().to_owned()).to_vec(),
             Table::Overhead => overhead::ROWS.map(overhead::Row::name).to_vec(),
             Table::Hits => hits::BUDGETS_MIB.map(hits::row_name).to_vec(),
             _ => Vec::new(),
@@ -190,7 +197,7 @@ impl Arguments {
         let known: Vec<String> = self.tables.iter().flat_map(|table| table.rows()).collect();
         for pattern in &self.rows {
             if known.is_empty() {
-                return Err("--rows applies only to the tables cpu, overhead and hits".to_owned());
+                return Err("--rows applies only to the tables cpu, setups, overhead and hits".to_owned());
             }
             if !known.iter().any(|row| names_row(pattern, row)) {
                 return Err(format!("--rows {pattern}: must be one of {}", known.join(", ")));

@@ -106,7 +106,7 @@ fn run_once(
     workload.prepare(&mut client, commands)?;
     stop::pause(SETTLE)?;
     let before_us = server.cpu_us()?;
-    let rate = benchmark.run(server.port, &workload.args(CONNECTIONS, commands, part))?;
+    let rate = benchmark.run(server.port, &workload.args(CONNECTIONS, commands, part))?.rate;
     let cpu_us = (server.cpu_us()? - before_us) / commands as f64;
     workload.verify(&mut client, part)?;
     Ok(Sample { cpu_us, rate })

@@ -12,6 +12,7 @@ mod client;
 mod cores;
 mod cpu;
 mod crowd;
+mod deployments;
 mod hits;
 mod latency;
 mod load;
@@ -25,6 +26,7 @@ mod redis_benchmark;
 mod report;
 mod requests;
 mod servers;
+mod setups;
 mod stop;
 mod threads;
 mod trace;
@@ -73,7 +75,10 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let mut tables = Vec::new();
     for &table in &arguments.tables {
         let obstacle = match (table, &benchmark) {
-            (Table::Cpu, Err(error)) => Some(error.to_string()),
+            (Table::Cpu | Table::Setups, Err(error)) => Some(error.to_string()),
+            (Table::Setups, _) if setups::programs(&setup).is_none() => {
+                Some("it needs Predis, and Valkey or Redis".to_owned())
+            }
             (Table::Hits, _) if traces.is_empty() => Some("it needs a trace; pass --trace FILE".to_owned()),
             (Table::Hits | Table::Rebalance, _) if setup.program(Kind::Predis).is_none() => {
                 Some("it needs Predis".to_owned())
@@ -93,13 +98,12 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     }
 
     println!("{}", setup.describe());
+    let benchmark = || benchmark.as_ref().ok().context("redis-benchmark is missing");
     for table in tables {
         eprintln!("{} ({} s so far):", table.name(), started.elapsed().as_secs());
         let result = match table {
-            Table::Cpu => {
-                let benchmark = benchmark.as_ref().ok().context("redis-benchmark is missing")?;
-                cpu::per_command(&setup, arguments, benchmark)?
-            }
+            Table::Cpu => cpu::per_command(&setup, arguments, benchmark()?)?,
+            Table::Setups => setups::measure(&setup, arguments, benchmark()?)?,
             Table::Overhead => overhead::measure(&setup, arguments)?,
             Table::Hits => hits::at_equal_memory(&setup, arguments, &traces)?,
             Table::Latency => latency::at_fixed_rate(&setup, arguments)?,

@@ -8,8 +8,8 @@ use crate::{
     requests::{CONNECTIONS, KEYS, Keys, Operation, Protocol, Requests, VALUE_BYTES},
     servers::{Kind, Server, Settings, Setup},
 };
-use anyhow::{Context, ensure};
-use std::{process::Command, thread};
+use anyhow::Context;
+use std::thread;
 
 /// The SETs per second.
 const RATE: usize = 2_000;
@@ -65,8 +65,5 @@ fn row(mode: &str, phase: &str, mut latencies_ns: Vec<u64>) -> Vec<Cell> {
 }
 
 fn ctl(program: &Program, node: &Server, line: &str) -> anyhow::Result<()> {
-    let addr = format!("127.0.0.1:{}", node.grpc_port);
-    let output = Command::new(&program.path).args(["ctl", "--addr", &addr]).args(line.split(' ')).output()?;
-    ensure!(output.status.success(), "predis ctl {line}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
+    node.ctl(program, &format!("--addr 127.0.0.1:{} {line}", node.grpc_port))
 }

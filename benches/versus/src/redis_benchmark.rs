@@ -22,6 +22,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The executable of `redis-benchmark`.
 pub(crate) struct RedisBenchmark(PathBuf);
 
+/// The result of one test.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Report {
+    /// Commands per second.
+    pub(crate) rate: f64,
+    /// Old versions report no latencies.
+    pub(crate) p99_ms: Option<f64>,
+}
+
 /// A process that is killed when it is dropped.
 struct Running(Child);
 
@@ -52,8 +61,8 @@ impl RedisBenchmark {
         Ok(String::from_utf8_lossy(&output.stdout).split_whitespace().take(2).collect::<Vec<_>>().join(" "))
     }
 
-    /// Runs one test on this thread's core, and returns its commands per second. Fails if the server replies with an error.
-    pub(crate) fn run(&self, port: u16, args: &[String]) -> anyhow::Result<f64> {
+    /// Runs one test on this thread's core. Fails if the server replies with an error.
+    pub(crate) fn run(&self, port: u16, args: &[String]) -> anyhow::Result<Report> {
         let mut log = tempfile::tempfile().context("cannot create a temporary file")?;
         let child = Command::new(&self.0)
             .args(["-h", "127.0.0.1", "-p", &port.to_string(), "--csv"])
@@ -76,18 +85,31 @@ impl RedisBenchmark {
         log.read_to_end(&mut output)?;
         let output = String::from_utf8_lossy(&output);
         ensure!(status.success(), "redis-benchmark ended with {status}:\n{output}");
-        rate(&output).with_context(|| format!("redis-benchmark reported no rate:\n{output}"))
+        report(&output).with_context(|| format!("redis-benchmark reported no rate:\n{output}"))
     }
 }
 
-/// Reads the commands per second from the CSV output. The first column is the command, which may contain commas.
-fn rate(output: &str) -> Option<f64> {
-    output.lines().find_map(|line| line.split("\",\"").nth(1)?.trim_end_matches('"').parse().ok())
+/// Reads the CSV output. The first column is the command, which may contain commas.
+fn report(output: &str) -> Option<Report> {
+    output.lines().find_map(|line| {
+        let column = |index| line.split("\",\"").nth(index)?.trim_end_matches('"').parse().ok();
+        Some(Report { rate: column(1)?, p99_ms: column(6) })
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::rate;
+    use super::*;
+
+    fn rate(output: &str) -> Option<f64> {
+        report(output).map(|report| report.rate)
+    }
+
+    #[test]
+    fn the_p99_is_the_seventh_column() {
+        let output = r#""SET","20525.98","30.737","0.352","27.423","71.551","86.975","87.807""#;
+        assert_eq!(report(output), Some(Report { rate: 20525.98, p99_ms: Some(86.975) }));
+    }
 
     #[test]
     fn the_rate_is_the_second_column_of_the_result() {

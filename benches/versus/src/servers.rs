@@ -2,12 +2,16 @@
 
 use crate::{arguments::Arguments, cores::Cores, programs::Program, stop};
 use anyhow::{Context, bail, ensure};
+use predis_types::lock;
 use std::{
+    collections::BTreeMap,
     env,
     fs::{self, File},
     io::{Read, Write},
     net::{TcpListener, TcpStream},
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 use tempfile::TempDir;
@@ -115,28 +119,59 @@ impl Setup {
 
     /// Starts a server, and waits until it is ready.
     pub(crate) fn start_with(&self, program: &Program, settings: Settings) -> anyhow::Result<Server> {
-        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let ports = free_ports()?;
-        let log = File::create(folder.path().join("log")).context("cannot write a log")?;
-        let mut command = self.command(program, settings, ports);
-        command.current_dir(folder.path()).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let child = self.cores.for_server(settings.threads.unwrap_or(1), || command.spawn())?;
-        let child = child.with_context(|| format!("cannot start {}", program.path.display()))?;
-        let mut server = Server {
-            kind: program.kind,
-            port: ports[0],
-            grpc_port: ports[1],
-            proxy_port: ports[3],
-            child,
-            folder,
-        };
-        server.wait_until_ready(ports[2])?;
+        let threads = settings.threads.unwrap_or(1);
+        let mut server = self.spawn(program.kind, &program.path, threads, |command, ports| {
+            self.configure(command, program, settings, ports);
+            Ok(())
+        })?;
+        server.wait_until_ready()?;
         Ok(server)
     }
 
-    /// Returns the command line of a server that listens only on loopback, and takes no snapshots.
-    fn command(&self, program: &Program, settings: Settings, ports: [u16; 4]) -> Command {
-        let mut command = Command::new(&program.path);
+    /// Starts a process in a temporary directory, on as many cores as it has `threads`. `configure` adds its arguments, given four
+    /// free ports, of which the first is for clients.
+    pub(crate) fn spawn(
+        &self,
+        kind: Kind,
+        path: &Path,
+        threads: usize,
+        configure: impl FnOnce(&mut Command, [u16; 4]) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Server> {
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let ports = free_ports()?;
+        let log = File::create(folder.path().join("log")).context("cannot write a log")?;
+        // Linux shares a core equally between sessions, so each server gets its own, as it would as a service.
+        let mut command = Command::new("setsid");
+        command
+            .arg(path)
+            .current_dir(folder.path())
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log);
+        // Every setting of Predis has a variable, which would replace its default unnoticed.
+        for (name, _) in env::vars_os() {
+            if name.as_encoded_bytes().starts_with(b"PREDIS_") {
+                command.env_remove(name);
+            }
+        }
+        configure(&mut command, ports)?;
+        let child = self.cores.for_server(threads, || command.spawn())?;
+        let child = child.with_context(|| format!("cannot run `setsid {}`", path.display()))?;
+        let [port, grpc_port, metrics_port, proxy_port] = ports;
+        Ok(Server {
+            kind,
+            port,
+            grpc_port,
+            proxy_port,
+            metrics_port,
+            child,
+            folder,
+            schedstats: Mutex::default(),
+        })
+    }
+
+    /// Adds the arguments of a server that listens only on loopback, and takes no snapshots.
+    fn configure(&self, command: &mut Command, program: &Program, settings: Settings, ports: [u16; 4]) {
         let port = ports[0].to_string();
         let threads = settings.threads.unwrap_or(1).to_string();
         match program.kind {
@@ -159,12 +194,6 @@ impl Setup {
                 command.args(["-m", "65536", "-c", "10000", "-I", "16m"]);
             }
             Kind::Predis => {
-                // Every setting has a variable, which would replace its default unnoticed.
-                for (name, _) in env::vars_os() {
-                    if name.as_encoded_bytes().starts_with(b"PREDIS_") {
-                        command.env_remove(name);
-                    }
-                }
                 let [listen, grpc, metrics, proxy] = ports.map(|port| format!("127.0.0.1:{port}"));
                 let budget = settings.budget.map(|budget| budget.size_bytes.to_string());
                 command.args(["server", "--data-dir", "data", "--proxy-listen", &proxy]);
@@ -183,7 +212,6 @@ impl Setup {
                 command.args(&self.predis_args);
             }
         }
-        command
     }
 }
 
@@ -191,31 +219,46 @@ impl Setup {
 pub(crate) struct Server {
     pub(crate) kind: Kind,
     pub(crate) port: u16,
-    /// Only Predis listens on these two.
+    /// A peer in a cluster uses this port for its cluster bus.
     pub(crate) grpc_port: u16,
+    /// Only Predis listens on these two.
     pub(crate) proxy_port: u16,
+    metrics_port: u16,
     child: Child,
     /// Holds the server's data and log.
     folder: TempDir,
+    /// The last contents of each thread's `schedstat`.
+    schedstats: Mutex<BTreeMap<PathBuf, String>>,
 }
 
 impl Server {
-    fn wait_until_ready(&mut self, metrics_port: u16) -> anyhow::Result<()> {
+    fn wait_until_ready(&mut self) -> anyhow::Result<()> {
         let started = Instant::now();
         loop {
             let is_ready = match self.kind {
-                Kind::Predis => reports_ready(metrics_port).unwrap_or(false),
+                Kind::Predis => reports_ready(self.metrics_port).unwrap_or(false),
                 _ => TcpStream::connect(("127.0.0.1", self.port)).is_ok(),
             };
             if is_ready {
                 return Ok(());
             }
             if self.child.try_wait()?.is_some() || started.elapsed() > READY_LIMIT {
-                let log = fs::read_to_string(self.folder.path().join("log")).unwrap_or_default();
-                bail!("{} did not start:\n{log}", self.kind.name());
+                bail!("{} did not start:\n{}", self.kind.name(), self.log());
             }
             stop::pause(POLL_INTERVAL)?;
         }
+    }
+
+    pub(crate) fn log(&self) -> String {
+        fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
+    }
+
+    /// Runs `predis ctl` in the server's directory.
+    pub(crate) fn ctl(&self, predis: &Program, line: &str) -> anyhow::Result<()> {
+        let output =
+            Command::new(&predis.path).arg("ctl").args(line.split(' ')).current_dir(&self.folder).output()?;
+        ensure!(output.status.success(), "predis ctl {line}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
     }
 
     /// Returns the CPU time of all threads, in microseconds.
@@ -228,14 +271,17 @@ impl Server {
         self.scheduled_us(1)
     }
 
-    /// Sums a column of `schedstat` over all threads.
+    /// Sums a column of `schedstat` over all threads. A thread that has ended counts with its last reading.
     fn scheduled_us(&self, column: usize) -> anyhow::Result<f64> {
-        let mut sum_ns = 0;
+        let mut readings = lock(&self.schedstats);
         for task in fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
-            // A thread may have ended meanwhile.
-            let text = fs::read_to_string(task?.path().join("schedstat")).unwrap_or_default();
-            sum_ns += text.split(' ').nth(column).and_then(|word| word.parse().ok()).unwrap_or(0u64);
+            let path = task?.path().join("schedstat");
+            if let Ok(text) = fs::read_to_string(&path) {
+                readings.insert(path, text);
+            }
         }
+        let sum_ns: u64 =
+            readings.values().filter_map(|text| text.split(' ').nth(column)?.parse::<u64>().ok()).sum();
         ensure!(sum_ns > 0, "this kernel does not report the CPU time of threads (schedstat)");
         Ok(sum_ns as f64 / 1e3)
     }
