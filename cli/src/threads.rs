@@ -12,8 +12,11 @@ use std::{env, future::pending, sync::Arc, thread, time::Duration};
 use tokio::runtime::{Builder, Runtime};
 use watch::Watch;
 
-/// The shortest sleep, which Linux draws out by its timer slack: to 50 microseconds.
-const NAP: Duration = Duration::from_nanos(1);
+/// Linux extends every sleep by this much.
+const TIMER_SLACK: Duration = Duration::from_micros(50);
+
+/// A sleep of zero would return at once.
+const SHORTEST_SLEEP: Duration = Duration::from_nanos(1);
 
 /// Starts threads of this name, which end with the runtime: one a core, but two at least, or as many as `TOKIO_WORKER_THREADS`
 /// says.
@@ -29,8 +32,8 @@ pub(crate) fn start(name: &str) -> anyhow::Result<Runtime> {
     builder.on_thread_park(move || {
         crate::allocator::collect_if_asked();
         parks.sleeps();
-        if predis_server::should_coalesce_wakeups() {
-            thread::sleep(NAP);
+        if let Some(delay) = predis_server::coalescing_delay() {
+            thread::sleep(delay.saturating_sub(TIMER_SLACK).max(SHORTEST_SLEEP));
         }
     });
     let runtime = builder.thread_name(name).enable_all().build().context("cannot start threads")?;

@@ -76,4 +76,4 @@ pub use session::{ListenerKind, Session};
 pub use subscribers::Subscribers;
 pub use tracking::Tracking;
 pub use transaction::{QUEUED_ARGS, WATCHED_KEYS};
-pub use wakeups::should_coalesce_wakeups;
+pub use wakeups::coalescing_delay;
