@@ -285,13 +285,8 @@ impl<'p> Pipeline<'p> {
             let planned =
                 requests.range(self.next..self.end.min(self.next + PREFETCH_GROUP)).try_for_each(|args| {
                     let (spec, slot) = dispatch::plan_on_keys(listener, identity, args)?;
-                    let partition = local_partition(&batch, spec, slot).ok_or_else(|| {
-                        Box::new(if spec.runs_script() {
-                            Plan::Unbatched(spec, Some(slot))
-                        } else {
-                            Plan::Keys(spec, slot)
-                        })
-                    })?;
+                    let partition = local_partition(&batch, spec, slot)
+                        .ok_or_else(|| Box::new(Plan::on_keys(spec, slot)))?;
                     let hash = if spec.runs_script() {
                         batch.hash(args[FIRST_SCRIPT_KEY])
                     } else {

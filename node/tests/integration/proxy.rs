@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use predis_meta::TenantPlacement;
 use predis_node::{BootstrapConfig, Node, NodeConfig, Profile, Start, boot, system};
 use predis_resp::{Reply, ReplyDecoder, encode_command};
-use predis_types::PartitionCount;
+use predis_types::{PartitionCount, Rng, SplitMix64};
 use std::{path::Path, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -232,4 +232,49 @@ async fn a_colocated_tenant_sees_the_same_server_on_every_node() {
     assert_eq!(client.info(fields).await, on_primary);
     assert_eq!(client.call("CONFIG RESETSTAT").await, Reply::ok());
     assert_eq!(client.info(["keyspace_hits"]).await, ["0"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mixed_pipelines_get_the_replies_of_one_server() {
+    let directory = tempfile::tempdir().unwrap();
+    let members = two_nodes(directory.path(), TenantPlacement::Spread).await;
+    let mut client = Client::connect(&members[0].proxy).await;
+    // Each key is in another partition. The large values are sent without a copy, and two of them end a local batch.
+    let keys = ["a", "b", "c", "d"];
+    let large = keys.map(|key| key.repeat(600_000));
+    for (key, value) in keys.iter().zip(&large) {
+        assert_eq!(client.call(&format!("SET {{{key}}}large {value}")).await, Reply::ok());
+    }
+    let mut counters = [0; 4];
+    let mut wrong_types = 0;
+    let mut rng = SplitMix64::new(1);
+    for _ in 0..200 {
+        let mut lines = Vec::new();
+        let mut expected = Vec::new();
+        for _ in 0..=rng.below(8) {
+            let index = rng.below(4) as usize;
+            let key = keys[index];
+            match rng.below(5) {
+                0 => {
+                    lines.push(format!("GET {{{key}}}large"));
+                    expected.push(Reply::Bulk(large[index].clone().into()));
+                }
+                1 => {
+                    wrong_types += 1;
+                    lines.push(format!("LPOP {{{key}}}large"));
+                    expected.push(Reply::error(
+                        "WRONGTYPE Operation against a key holding the wrong kind of value",
+                    ));
+                }
+                _ => {
+                    counters[index] += 1;
+                    lines.push(format!("INCR {key}"));
+                    expected.push(Reply::Integer(counters[index]));
+                }
+            }
+        }
+        let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
+        assert!(client.pipeline(&lines).await == expected, "{lines:?}");
+    }
+    assert_eq!(client.info(["errorstat_WRONGTYPE"]).await, [format!("count={wrong_types}")]);
 }

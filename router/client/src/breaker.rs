@@ -40,6 +40,11 @@ impl Breaker {
         Breaker { settings, failures: AtomicU32::new(0), phase: Mutex::new(Phase::Closed) }
     }
 
+    /// Returns true if the node has failed since its last reply.
+    pub(crate) fn has_failures(&self) -> bool {
+        self.failures.load(Relaxed) > 0
+    }
+
     /// Whether the node may be tried now; if not, when to ask again at the latest.
     pub(crate) fn admit(&self, now: Instant) -> Result<(), Instant> {
         if self.failures.load(Relaxed) < self.settings.failures {

@@ -1,14 +1,19 @@
 //! A command on its way: what it is, where it goes, and what its attempts have come to so far.
 
 use crate::{
+    connection::{Answer, Broken, Connection, End},
     error::{CallError, Setback},
+    upstream::Upstream,
     view::View,
 };
 use bytes::Bytes;
-use predis_resp::{CommandId, CommandSpec, FOR_EVER, Flag, lookup};
+use predis_resp::{CommandId, CommandSpec, FOR_EVER, Flag, Reply, lookup};
 use predis_types::{PartitionId, lock};
-use std::{sync::Mutex, time::Duration};
-use tokio::time::Instant;
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::{sync::oneshot, time::Instant};
 
 /// A blocking command that is sent within this time keeps the timeout that it was given.
 const PROMPT: Duration = Duration::from_millis(10);
@@ -94,6 +99,49 @@ pub(crate) enum Place {
     Any,
 }
 
+/// An attempt on a primary's shared connection that was made before its call began.
+pub(crate) struct FirstAttempt {
+    pub(crate) upstream: Arc<Upstream>,
+    pub(crate) connection: Arc<Connection>,
+    pub(crate) sent_at: Instant,
+    receiver: oneshot::Receiver<Answer>,
+    /// The failure or error reply, if it has already been taken from `receiver`.
+    failure: Option<Box<Answer>>,
+}
+
+impl FirstAttempt {
+    pub(crate) fn new(
+        upstream: Arc<Upstream>,
+        connection: Arc<Connection>,
+        receiver: oneshot::Receiver<Answer>,
+        sent_at: Instant,
+    ) -> FirstAttempt {
+        FirstAttempt { upstream, connection, sent_at, receiver, failure: None }
+    }
+
+    /// Waits for the reply. If there is none or it is an error, returns `None` and keeps that for [`FirstAttempt::outcome`].
+    pub(crate) async fn successful_reply(&mut self) -> Option<Reply> {
+        match self.outcome().await {
+            Ok(reply) if !reply.is_error() => {
+                self.upstream.succeeded();
+                Some(reply)
+            }
+            failure => {
+                self.failure = Some(Box::new(failure));
+                None
+            }
+        }
+    }
+
+    /// Waits for the outcome, and takes it. It is safe to cancel.
+    pub(crate) async fn outcome(&mut self) -> Answer {
+        match self.failure.take() {
+            Some(failure) => *failure,
+            None => (&mut self.receiver).await.unwrap_or(Err(Broken { sent: true, end: End::GaveUp })),
+        }
+    }
+}
+
 /// What one call has come to.
 pub(crate) struct Trail {
     /// When the call was made.
@@ -116,9 +164,9 @@ pub(crate) struct Trail {
 }
 
 impl Trail {
-    pub(crate) fn begin(call: &Call<'_>) -> Trail {
+    pub(crate) fn begin(call: &Call<'_>, began: Instant) -> Trail {
         Trail {
-            began: Instant::now(),
+            began,
             sent: false,
             attempts: 0,
             redirections: 0,
@@ -163,8 +211,8 @@ pub(crate) struct Deadline {
 }
 
 impl Deadline {
-    pub(crate) fn after(limit: Duration) -> Deadline {
-        Deadline { limit, at: Mutex::new(Some(Instant::now() + limit)) }
+    pub(crate) fn new(began: Instant, limit: Duration) -> Deadline {
+        Deadline { limit, at: Mutex::new(Some(began + limit)) }
     }
 
     /// Returns half of the time that the call was given.

@@ -354,7 +354,7 @@ impl Client {
         self.execute_within(args, &[], self.limit)
     }
 
-    async fn execute_within(
+    pub(crate) async fn execute_within(
         &self,
         args: &[&[u8]],
         owned: &[Bytes],

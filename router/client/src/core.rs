@@ -10,8 +10,8 @@
 //! What was never sent may always be tried again. Knows nothing of what commands mean beyond their row in the table.
 
 use crate::{
-    call::{Call, Deadline, Place, Trail},
-    connection::{Broken, Connection, End},
+    call::{Call, Deadline, FirstAttempt, Place, Trail},
+    connection::{Answer, Broken, Connection, End},
     error::{CallError, Setback},
     near::Near,
     redirect::{Told, told},
@@ -123,17 +123,29 @@ impl Core {
     }
 
     /// Carries a call out within `limit`, beyond the time that it may wait.
-    pub(crate) async fn call(
+    pub(crate) fn call<'a>(
+        &'a self,
+        place: Place,
+        call: &'a Call<'a>,
+        limit: Duration,
+    ) -> impl Future<Output = Result<Reply, CallError>> + Send + 'a {
+        self.continue_call(place, call, limit, None)
+    }
+
+    /// Like [`Core::call`], for a call whose first attempt may have been sent already.
+    pub(crate) async fn continue_call(
         &self,
         place: Place,
         call: &Call<'_>,
         limit: Duration,
+        first: Option<Box<FirstAttempt>>,
     ) -> Result<Reply, CallError> {
         self.budget.deposit();
-        let mut trail = Trail::begin(call);
-        let deadline = Deadline::after(limit + call.timeout().unwrap_or_default());
+        let began = first.as_ref().map_or_else(Instant::now, |first| first.sent_at);
+        let mut trail = Trail::begin(call, began);
+        let deadline = Deadline::new(began, limit + call.timeout().unwrap_or_default());
         {
-            let mut attempts = pin!(self.attempts(place, call, &deadline, &mut trail));
+            let mut attempts = pin!(self.attempts(place, call, &deadline, &mut trail, first));
             let mut until = deadline.earliest();
             loop {
                 if let Ok(result) = timeout_at(until, &mut attempts).await {
@@ -156,13 +168,14 @@ impl Core {
         call: &Call<'_>,
         deadline: &Deadline,
         trail: &mut Trail,
+        mut first: Option<Box<FirstAttempt>>,
     ) -> Result<Reply, CallError> {
         let turn = match place {
             Place::Any if call.spec.travel() == Travel::SameNode => self.fixed_turn,
             Place::Any => self.next_turn(),
             Place::Partition { .. } => 0,
         };
-        let mut redirected = None;
+        let mut redirected = first.as_ref().map(|first| first.upstream.clone());
         loop {
             // An application gets nil only from a node, which has then checked that there is nothing to return.
             if self.reach.is_proxy && trail.has_timed_out() {
@@ -181,7 +194,10 @@ impl Core {
                 wait(news, Instant::now() + LOOK_AGAIN).await;
                 continue;
             };
-            let outcome = self.attempt(&upstream, mode, place, call, deadline, trail).await.map(told);
+            let outcome = match first.take() {
+                Some(first) => finish_attempt(first, trail).await.map(told),
+                None => self.attempt(&upstream, mode, place, call, deadline, trail).await.map(told),
+            };
             // A read alternates between the replica and the primary until one of them serves it.
             trail.avoids_replica = mode == Mode::Replica;
             match outcome {
@@ -338,20 +354,11 @@ impl Core {
         let answer = if is_unbounded { deadline.suspend(answer).await } else { answer.await };
         let answer = answer.unwrap_or(Err(Broken { sent: true, end: End::GaveUp }));
         trail.sent = false;
-        match answer {
-            Ok(reply) => {
-                note(upstream, &connection, &reply);
-                if is_dedicated {
-                    upstream.take_back(connection.clone());
-                }
-                Ok(reply)
-            }
-            Err(Broken { sent: false, .. }) => Err(Failed::Unsent(lost())),
-            Err(Broken { end: End::Gone, .. }) => Err(Failed::Sent(lost(), End::Gone)),
-            Err(Broken { end: End::GaveUp, .. }) => {
-                Err(Failed::Sent(Setback::Silent { addr: upstream.addr.clone() }, End::GaveUp))
-            }
+        let reply = classify(upstream, &connection, answer)?;
+        if is_dedicated {
+            upstream.take_back(connection.clone());
         }
+        Ok(reply)
     }
 
     /// Resolves when a node has not served a place for a while. One that is cut off cannot say so to a call that waits there.
@@ -447,6 +454,25 @@ impl From<NoConnection> for Failed {
             NoConnection::Auth(line) => Failed::Auth(line),
         }
     }
+}
+
+async fn finish_attempt(mut attempt: Box<FirstAttempt>, trail: &mut Trail) -> Result<Reply, Failed> {
+    trail.sent = true;
+    let outcome = attempt.outcome().await;
+    trail.sent = false;
+    classify(&attempt.upstream, &attempt.connection, outcome)
+}
+
+/// Returns the reply of an attempt or the kind of its failure, and records what a reply says about the node.
+fn classify(upstream: &Upstream, connection: &Connection, outcome: Answer) -> Result<Reply, Failed> {
+    outcome.inspect(|reply| note(upstream, connection, reply)).map_err(|Broken { sent, end }| {
+        let addr = upstream.addr.clone();
+        match end {
+            _ if !sent => Failed::Unsent(Setback::Lost { addr }),
+            End::Gone => Failed::Sent(Setback::Lost { addr }, end),
+            End::GaveUp => Failed::Sent(Setback::Silent { addr }, end),
+        }
+    })
 }
 
 fn target(

@@ -59,6 +59,7 @@ mod subscriber;
 mod tls;
 mod trace;
 mod transaction;
+mod unordered;
 mod upstream;
 mod view;
 pub mod wait;
@@ -88,6 +89,7 @@ pub use subscriber::{Event, Message, Subscriber, Topic};
 pub use tls::{Tls, TlsError};
 pub use trace::traced;
 pub use transaction::Transaction;
+pub use unordered::RoutedCommand;
 pub use view::{BadView, View};
 
 /// The crates whose types appear in this crate's API, in the versions that it uses.

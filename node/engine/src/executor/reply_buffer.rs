@@ -9,6 +9,7 @@ use predis_device::{DeviceQueue, Ticket};
 use predis_resp::{Protocol, Reply, ReplyDecoder, ReplyLimits};
 use predis_shard::{Gap, LargeString, ReplyWriter, Resident};
 use predis_types::limits::MAX_BULK_BYTES;
+use std::ops::Range;
 
 const TOO_MUCH_FROM_DEVICE: &str = "ERR a command or transaction may read at most 512 MiB from the device";
 
@@ -44,6 +45,16 @@ impl ReplyBuffer {
         let start = self.bytes.len();
         self.long.extend(other.long.into_iter().map(|long| LargeString { at: start + long.at, ..long }));
         self.bytes.extend_from_slice(&other.bytes);
+    }
+
+    /// Like [`ReplyBuffer::append`], for the replies in a range of the other buffer's bytes.
+    #[inline]
+    pub fn append_range(&mut self, other: &ReplyBuffer, range: Range<usize>) {
+        let start = self.bytes.len();
+        for long in other.long.iter().filter(|long| range.contains(&long.at)) {
+            self.long.push(LargeString { at: start + long.at - range.start, bytes: long.bytes.clone() });
+        }
+        self.bytes.extend_from_slice(&other.bytes[range]);
     }
 
     /// Discards the reply that begins at byte `start`, and all later ones.

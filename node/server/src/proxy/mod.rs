@@ -11,14 +11,19 @@
 mod disconnect;
 mod failover;
 mod forward;
+mod local_batch;
 mod local_reads;
+mod replies;
+mod router;
+mod segment;
 mod shared_misses;
 mod upstream;
 
 pub(crate) use disconnect::disconnect_on_failover_error;
 pub use failover::Failovers;
-pub(crate) use forward::{execute_pipeline, forward, record_forwarded, retry_elsewhere};
+pub(crate) use forward::{execute_pipeline, forward, retry_elsewhere};
 pub(crate) use local_reads::{holds_replica, is_replica_read};
+pub(crate) use replies::record_forwarded;
 pub(crate) use upstream::{FAILURE_PREFIX, Upstream};
 
 use super::error::Error;

@@ -6,11 +6,13 @@ use crate::{error::Error, topology};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use predis_access::TenantState;
-use predis_client::{CallError, Client, Credentials, ExclusiveConnection, Parts, Settings, View};
+use predis_client::{
+    CallError, Client, Credentials, ExclusiveConnection, Parts, RoutedCommand, Settings, View,
+};
 use predis_engine::{OwnedCommand, SCRIPT_LIMIT_US};
 use predis_meta::Ack;
 use predis_raft::Published;
-use predis_resp::{CommandId, FOR_EVER, Reply};
+use predis_resp::{CommandId, CommandSpec, FOR_EVER, Reply};
 use predis_types::{Database, NodeId, SplitMix64};
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,8 +64,8 @@ impl Upstream {
     }
 
     /// Returns true if a command is safe to send again although it may already have been executed.
-    pub(super) fn may_repeat(&self, call: &OwnedCommand) -> bool {
-        self.0.view().may_repeat(call.spec, &call.args)
+    pub(super) fn may_repeat(&self, spec: &CommandSpec, args: &[impl AsRef<[u8]>]) -> bool {
+        self.0.view().may_repeat(spec, args)
     }
 
     /// Executes a command on the nodes that hold its keys. A failure to reach them is returned as an error reply.
@@ -83,6 +85,14 @@ impl Upstream {
         let args: Vec<&[Bytes]> = commands.iter().map(|command| &command.args[..]).collect();
         let results = self.0.call_in_order(&args, if has_script { SCRIPT_TIMEOUT } else { TIMEOUT }).await;
         results.into_iter().map(to_reply).collect()
+    }
+
+    /// Executes commands that may take effect in any order.
+    pub(super) async fn call_unordered(&self, commands: &[RoutedCommand<'_>]) -> Vec<Reply> {
+        if commands.is_empty() {
+            return Vec::new();
+        }
+        self.0.call_unordered(commands, TIMEOUT).await.into_iter().map(to_reply).collect()
     }
 
     /// Sends a command to one node, without retrying. Returns `None` if there is no reply within `timeout`.

@@ -85,6 +85,11 @@ impl Connection {
         }
     }
 
+    /// Like [`Connection::send`], but returns `None` if the connection is full or closed.
+    pub(crate) fn try_send(&self, command: Args<'_>, due: Instant) -> Option<oneshot::Receiver<Answer>> {
+        self.queue.push(command, due).ok().flatten()
+    }
+
     /// Sends commands next to each other; their answers come in the same order.
     pub(crate) async fn send_run(
         &self,

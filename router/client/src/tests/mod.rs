@@ -12,3 +12,4 @@ mod pipeline;
 mod redis_rs;
 mod rig;
 mod tls;
+mod unordered;

@@ -1,0 +1,116 @@
+//! Executes a segment's commands on this node's partitions as one batch, with prefetching and a single reply barrier.
+//!
+//! The batch ends at the first command that cannot run at once. That command and the later ones get no outcome here.
+
+use super::{
+    replies::{Outcome, suppressed_error},
+    router::Router,
+    segment::Entry,
+};
+use crate::{buffers, error::Error};
+use predis_client::RoutedCommand;
+use predis_engine::{Batch, Caller, KeyCommand, PREFETCH_GROUP, ReplyBarrier, ReplyBuffer, Suppressed};
+use predis_shard::{Request, Shard};
+use smallvec::SmallVec;
+use std::{collections::BTreeSet, ops::ControlFlow};
+
+/// The batch ends once its replies have this size, because a buffer's limit for reads from the device is meant for one command.
+const MAX_REPLY_BYTES: usize = 1 << 20;
+
+impl Router<'_> {
+    /// Executes local commands from the start of `segment`, and encodes their replies in `replies`.
+    pub(super) async fn execute_local_batch(&self, segment: &mut [Entry<'_>], replies: &mut ReplyBuffer) {
+        let Some(barrier) = self.run_batch(segment, replies) else { return };
+        self.record_batched_writes(segment);
+        let executor = &self.server.context.engine.executor;
+        let is_complete = !replies.has_device_reads() || executor.complete_device_reads(replies).await;
+        if executor.wait_for(barrier).await.suppressed != Suppressed::Nothing || !is_complete {
+            self.suppress_batch(segment);
+        }
+    }
+
+    /// Returns `None` if no batch was needed.
+    fn run_batch(&self, segment: &mut [Entry<'_>], replies: &mut ReplyBuffer) -> Option<ReplyBarrier> {
+        let context = &self.server.context;
+        let topology = context.topology.load();
+        let mut local: SmallVec<[&mut Entry<'_>; PREFETCH_GROUP]> = segment
+            .iter_mut()
+            .filter(|entry| topology.primary(entry.command.partition) == Some(context.node()))
+            .take_while(|entry| !entry.command.spec.runs_script())
+            .collect();
+        if local.is_empty() {
+            return None;
+        }
+        // A long command, or a wait for a commit, must overlap with the round trip to the other nodes.
+        let caller = Caller { may_block: false, ..self.caller };
+        let mut batch = context.engine.executor.batch(caller, context.clock.mono_us());
+        if batch.waits_for_commits() {
+            return None;
+        }
+        replies.bytes = buffers::acquire();
+        let _ =
+            local.chunks_mut(PREFETCH_GROUP).try_for_each(|group| self.run_group(&mut batch, group, replies));
+        Some(batch.finish())
+    }
+
+    fn run_group(
+        &self,
+        batch: &mut Batch<'_>,
+        group: &mut [&mut Entry<'_>],
+        replies: &mut ReplyBuffer,
+    ) -> ControlFlow<()> {
+        let keys: SmallVec<[_; PREFETCH_GROUP]> = group
+            .iter()
+            .map(|Entry { command, .. }| (command.partition, batch.hash_of(command.spec, command.args)))
+            .collect();
+        batch.prefetch(keys.iter().copied());
+        for (entry, (partition, hash)) in group.iter_mut().zip(keys) {
+            if let Err(exceeded) = self.identity.tenant_state.admit(self.now_us) {
+                entry.outcome = Some(Outcome::Rejected(Error::OverQuota(exceeded)));
+                continue;
+            }
+            let RoutedCommand { spec, args, .. } = entry.command;
+            let command = KeyCommand {
+                partition,
+                request: Request { command: spec, args, owned: &[], hash },
+                tracked_reader: self.caller.tracked_reader,
+                may_use_replica: false,
+            };
+            let start = replies.bytes.len();
+            if batch.execute(&command, replies).is_err() {
+                return ControlFlow::Break(());
+            }
+            entry.outcome = Some(Outcome::Batched(start..replies.bytes.len()));
+            if batch.must_end() || Shard::takes_long(spec.id) || replies.size_from(0) >= MAX_REPLY_BYTES {
+                return ControlFlow::Break(());
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn record_batched_writes(&self, segment: &[Entry<'_>]) {
+        let writes = segment.iter().filter(|entry| entry.is_batched() && entry.command.spec.may_write());
+        self.session.record_writes(writes.map(|entry| entry.command.partition));
+    }
+
+    /// Withdraws the batch's replies. A command that is safe to repeat is left to be executed again, and the others get errors.
+    #[cold]
+    fn suppress_batch(&self, segment: &mut [Entry<'_>]) {
+        // A later write may survive, and then a repeated command would run after it.
+        let mut written_later = BTreeSet::new();
+        for entry in segment.iter_mut().rev().filter(|entry| entry.is_batched()) {
+            let RoutedCommand { spec, args, partition } = entry.command;
+            let may_repeat = !written_later.contains(&partition) && self.upstream.may_repeat(spec, args);
+            entry.outcome = (!may_repeat).then(|| Outcome::Rejected(suppressed_error(spec)));
+            if spec.may_write() {
+                written_later.insert(partition);
+            }
+        }
+    }
+}
+
+impl Entry<'_> {
+    fn is_batched(&self) -> bool {
+        matches!(self.outcome, Some(Outcome::Batched(_)))
+    }
+}
