@@ -32,10 +32,15 @@ pub async fn run_switchovers(
                 moves.into_iter().flat_map(begin).collect()
             }
             () = node.engine.replicas.switchover_drained() => node.engine.replicas.poll_switchovers(),
-            () = next_tick(&*node.clock, POLL_INTERVAL) => node.engine.replicas.poll_switchovers(),
+            () = next_poll(&node) => node.engine.replicas.poll_switchovers(),
         };
         propose_switchovers(&node, actions).await;
     }
+}
+
+async fn next_poll(node: &NodeState) {
+    node.engine.replicas.wait_for_switchover().await;
+    next_tick(&*node.clock, POLL_INTERVAL).await;
 }
 
 /// Proposes the switchovers' promotions in batches, and reports each outcome to the engine, until it requests no more.

@@ -53,6 +53,12 @@ impl Exchange {
         }
     }
 
+    /// Returns the time until the next heartbeat is due.
+    pub(super) fn until_heartbeat(&self) -> Duration {
+        let elapsed_us = self.node.clock.mono_us().saturating_sub(self.last_heartbeat_us);
+        HEARTBEAT_INTERVAL.saturating_sub(Duration::from_micros(elapsed_us))
+    }
+
     /// Returns the partitions for the next message in sending order, each with whether it needs a heartbeat.
     pub(super) fn due(&mut self, changed: Vec<PartitionId>) -> Vec<(PartitionId, bool)> {
         let now_us = self.node.clock.mono_us();

@@ -74,7 +74,9 @@ struct Sender {
 impl Sender {
     async fn run(mut self) {
         let mut ticks = ReplicationQueue::ticks();
-        while let Some(changed) = self.exchange.queue.next(&mut ticks).await {
+        loop {
+            self.exchange.queue.wait_while_idle(self.exchange.until_heartbeat()).await;
+            let Some(changed) = self.exchange.queue.next(&mut ticks).await else { return };
             let due = self.exchange.due(changed);
             let max_bytes = self.window.bytes(self.max_message_bytes());
             let (outgoing, processed) =

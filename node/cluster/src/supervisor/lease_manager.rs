@@ -100,9 +100,13 @@ impl LeaseManager {
         inner
     }
 
-    /// Runs forever, and checks regularly whether this process or its machine was paused.
+    /// Runs forever, and checks regularly whether this process or its machine was paused while this member is the Raft leader.
     pub async fn detect_pauses(self: Arc<Self>) {
         loop {
+            let leadership = self.meta.leadership();
+            if !leadership.is_me && self.term().is_none() {
+                self.meta.leadership_changed(leadership).await;
+            }
             predis_server::cadence::next_tick(&*self.clock, PAUSE_CHECK_INTERVAL).await;
             drop(self.lock());
         }

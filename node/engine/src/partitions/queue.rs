@@ -56,6 +56,10 @@ impl PartitionSet {
         }
     }
 
+    fn is_empty(&self) -> bool {
+        self.0.iter().all(|word| word.load(Ordering::SeqCst) == 0)
+    }
+
     /// Removes all partitions from the set and appends them to `partitions`.
     fn drain_into(&self, partitions: &mut Vec<PartitionId>) {
         for (index, word) in (0u16..).zip(&self.0) {
@@ -80,6 +84,8 @@ pub struct ReplicationQueue {
     committed: PartitionSet,
     /// Wakes the sender.
     wake: Notify,
+    /// Ends [`ReplicationQueue::wait_while_idle`].
+    activity: Notify,
     /// One of [`IDLE`], [`PENDING`] and [`FLUSH_REQUESTED`].
     state: AtomicU8,
     closed: AtomicBool,
@@ -99,6 +105,7 @@ impl ReplicationQueue {
             lazy: PartitionSet::new(partition_count),
             committed: PartitionSet::new(partition_count),
             wake: Notify::new(),
+            activity: Notify::new(),
             state: AtomicU8::new(IDLE),
             closed: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
@@ -113,7 +120,7 @@ impl ReplicationQueue {
         if self.urgent.insert(partition)
             && self.state.compare_exchange(IDLE, PENDING, Ordering::SeqCst, Ordering::SeqCst).is_ok()
         {
-            self.wake.notify_one();
+            self.wake_sender();
         }
     }
 
@@ -122,19 +129,28 @@ impl ReplicationQueue {
         if self.state.load(Ordering::Relaxed) != FLUSH_REQUESTED
             && self.state.swap(FLUSH_REQUESTED, Ordering::SeqCst) != FLUSH_REQUESTED
         {
-            self.wake.notify_one();
+            self.wake_sender();
         }
     }
 
-    /// Marks a partition without waking the sender. The partition is sent with the next urgent one, or at the next tick.
+    fn wake_sender(&self) {
+        self.wake.notify_one();
+        self.activity.notify_one();
+    }
+
+    /// Marks a partition with low priority. The partition is sent with the next urgent one, or at the next tick.
     pub(crate) fn mark_lazily(&self, partition: PartitionId) {
-        self.lazy.insert(partition);
+        if self.lazy.insert(partition) {
+            self.activity.notify_one();
+        }
     }
 
     /// Records that a partition's commit position has advanced. The position is sent with the partition's next change, or
     /// on its own at the next tick.
     pub(crate) fn mark_committed(&self, partition: PartitionId) {
-        self.committed.insert(partition);
+        if self.committed.insert(partition) {
+            self.activity.notify_one();
+        }
     }
 
     /// Suspends the replica's acknowledgement timeout until `until_us`, in microseconds of the monotonic clock.
@@ -172,7 +188,7 @@ impl ReplicationQueue {
     /// Closes the queue permanently and wakes the sender, so that [`ReplicationQueue::next`] returns `None`.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::Release);
-        self.wake.notify_one();
+        self.wake_sender();
     }
 
     /// Returns true if the queue has been closed.
@@ -186,6 +202,22 @@ impl ReplicationQueue {
         let mut ticks = time::interval_at(Instant::now() + TICK_INTERVAL, TICK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks
+    }
+
+    /// Waits for at most `limit` while there is nothing to send. Call it before [`ReplicationQueue::next`] to skip empty ticks.
+    pub async fn wait_while_idle(&self, limit: Duration) {
+        let activity = async {
+            while self.is_idle() {
+                self.activity.notified().await;
+            }
+        };
+        let _ = time::timeout(limit, activity).await;
+    }
+
+    fn is_idle(&self) -> bool {
+        self.state.load(Ordering::SeqCst) == IDLE
+            && !self.is_closed()
+            && [&self.urgent, &self.lazy, &self.committed].into_iter().all(PartitionSet::is_empty)
     }
 
     /// Waits until a partition is marked or `ticks` fires, and returns the partitions to send, in ascending order. The list
@@ -295,5 +327,31 @@ mod tests {
         let sender = tokio::spawn(async move { sender_queue.next(&mut ReplicationQueue::ticks()).await });
         spawn_writers(queue, 0);
         assert_eq!(sender.await.unwrap(), Some([0, 1, 2].map(PartitionId).to_vec()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_sender_sleeps_until_any_kind_of_work_arrives() {
+        type Event = fn(&ReplicationQueue);
+        let events: [(Event, u128); 6] = [
+            (|queue| queue.mark(PartitionId(1)), 70),
+            (|queue| queue.mark_lazily(PartitionId(1)), 70),
+            (|queue| queue.mark_committed(PartitionId(1)), 70),
+            (ReplicationQueue::request_flush, 70),
+            (ReplicationQueue::close, 70),
+            (|_| {}, 200),
+        ];
+        for (event, expected_ms) in events {
+            let queue = ReplicationQueue::new(REPLICA, 130);
+            let began = Instant::now();
+            let later = async {
+                time::sleep(Duration::from_millis(70)).await;
+                event(&queue);
+            };
+            let waited = async {
+                queue.wait_while_idle(Duration::from_millis(200)).await;
+                began.elapsed().as_millis()
+            };
+            assert_eq!(tokio::join!(waited, later).0, expected_ms);
+        }
     }
 }

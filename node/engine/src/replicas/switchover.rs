@@ -146,6 +146,13 @@ impl Replicas {
         self.partitions.all().iter().any(|partition| partition.in_switchover.load(Relaxed))
     }
 
+    /// Waits until a switchover is in progress. Only one task may wait at a time.
+    pub async fn wait_for_switchover(&self) {
+        while !self.has_switchovers() {
+            self.replication.switching.notified().await;
+        }
+    }
+
     /// Reports the outcome of a [`SwitchoverAction`], and returns the actions that follow from it.
     pub fn report_outcome(
         &self,
@@ -199,6 +206,9 @@ impl Replicas {
         let mut locked = partition.lock();
         let tasks = transition(&mut locked, self.partitions.clock.mono_us());
         partition.refresh_switchover(&mut locked);
+        if locked.switchover.is_some() {
+            self.replication.switching.notify_one();
+        }
         drop(locked);
         partition.run_switchover_tasks(tasks)
     }

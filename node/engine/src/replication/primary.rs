@@ -110,6 +110,8 @@ pub struct Replication {
     pub(super) in_sync_checks: CheckSchedule,
     /// Wakes the task that drives switchovers when the in-sync replicas of a partition in a switchover have all its changes.
     pub(crate) drained: Notify,
+    /// Notified when a switchover begins or continues.
+    pub(crate) switching: Notify,
     /// Writes under quorum are rejected if a partition has fewer in-sync replicas than this, including the primary.
     min_in_sync: AtomicUsize,
     pub(super) backlog: BacklogLimits,
@@ -140,6 +142,7 @@ impl Replication {
             reply_received: Notify::new(),
             in_sync_checks: CheckSchedule::default(),
             drained: Notify::new(),
+            switching: Notify::new(),
             min_in_sync: AtomicUsize::new(1),
             backlog: BacklogLimits::new(config.keep_bytes),
             log_totals: Arc::default(),
