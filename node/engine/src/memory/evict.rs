@@ -121,7 +121,7 @@ impl Memory {
         }
     }
 
-    /// Like [`Memory::rebalance`], for periodic calls. It starts no eviction for a tenant whose writes are evicting, unless its
+    /// Like [`Memory::rebalance`], for periodic calls. A tenant whose writes are evicting is no reason to start eviction, unless its
     /// limit has fallen below that in `previous_limits`. Such a tenant exceeds its limit during every write, and a second thread
     /// would evict more keys than necessary, depending on timing.
     pub(super) fn rebalance_beside_writes(&self, previous_limits: &[(TenantId, u64)]) {

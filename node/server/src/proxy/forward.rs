@@ -48,8 +48,7 @@ pub(crate) async fn execute_pipeline(
         if let Plan::Keys(spec, _) | Plan::Unbatched(spec, _) = plan
             && let Some(partition) = connection.segment_partition(&plan)
         {
-            let command = RoutedCommand { spec, args, partition };
-            segment.push(Entry { request: index, command, outcome: None, nanos: None });
+            segment.push(Entry::new(index, RoutedCommand { spec, args, partition }));
             // PREDIS.TRACE and CLIENT CACHING apply to the next command only, so that command gets a segment of its own.
             if connection.trace.is_some() || connection.session.tracking_id().is_some() {
                 segment::execute(connection, requests, std::mem::take(&mut segment)).await?;

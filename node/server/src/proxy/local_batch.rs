@@ -17,20 +17,32 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 /// The batch ends once its replies have this size, because a buffer's limit for reads from the device is meant for one command.
 const MAX_REPLY_BYTES: usize = 1 << 20;
 
+/// A batch whose replies have not passed the reply barrier yet.
+pub(super) struct LocalBatch {
+    barrier: ReplyBarrier,
+    /// Whether it may have kept its thread for long.
+    has_ended_early: bool,
+}
+
 impl Router<'_> {
-    /// Executes local commands from the start of `segment`, and encodes their replies in `replies`.
-    pub(super) async fn execute_local_batch(&self, segment: &mut [Entry<'_>], replies: &mut ReplyBuffer) {
-        let Some(barrier) = self.run_batch(segment, replies) else { return };
-        self.record_batched_writes(segment);
+    /// Waits until the batch's replies are complete. Returns false if they must not be sent.
+    pub(super) async fn release_batch(&self, batch: Option<LocalBatch>, replies: &mut ReplyBuffer) -> bool {
+        let Some(LocalBatch { barrier, has_ended_early }) = batch else { return true };
         let executor = &self.server.context.engine.executor;
         let is_complete = !replies.has_device_reads() || executor.complete_device_reads(replies).await;
-        if executor.wait_for(barrier).await.suppressed != Suppressed::Nothing || !is_complete {
-            self.suppress_batch(segment);
+        let release = executor.wait_for(barrier).await;
+        if has_ended_early {
+            tokio::task::yield_now().await;
         }
+        is_complete && release.suppressed == Suppressed::Nothing
     }
 
-    /// Returns `None` if no batch was needed.
-    fn run_batch(&self, segment: &mut [Entry<'_>], replies: &mut ReplyBuffer) -> Option<ReplyBarrier> {
+    /// Executes local commands from the start of `segment`, and encodes their replies in `replies`.
+    pub(super) fn run_batch(
+        &self,
+        segment: &mut [Entry<'_>],
+        replies: &mut ReplyBuffer,
+    ) -> Option<LocalBatch> {
         let context = &self.server.context;
         let topology = context.topology.load();
         let mut local: SmallVec<[&mut Entry<'_>; PREFETCH_GROUP]> = segment
@@ -48,9 +60,11 @@ impl Router<'_> {
             return None;
         }
         replies.bytes = buffers::acquire();
-        let _ =
+        let flow =
             local.chunks_mut(PREFETCH_GROUP).try_for_each(|group| self.run_group(&mut batch, group, replies));
-        Some(batch.finish())
+        let writes = local.iter().filter(|entry| entry.is_batched() && entry.command.spec.may_write());
+        self.session.record_writes(writes.map(|entry| entry.command.partition));
+        Some(LocalBatch { barrier: batch.finish(), has_ended_early: flow.is_break() })
     }
 
     fn run_group(
@@ -69,6 +83,7 @@ impl Router<'_> {
                 entry.outcome = Some(Outcome::Rejected(Error::OverQuota(exceeded)));
                 continue;
             }
+            entry.is_charged = true;
             let RoutedCommand { spec, args, .. } = entry.command;
             let command = KeyCommand {
                 partition,
@@ -88,14 +103,9 @@ impl Router<'_> {
         ControlFlow::Continue(())
     }
 
-    fn record_batched_writes(&self, segment: &[Entry<'_>]) {
-        let writes = segment.iter().filter(|entry| entry.is_batched() && entry.command.spec.may_write());
-        self.session.record_writes(writes.map(|entry| entry.command.partition));
-    }
-
     /// Withdraws the batch's replies. A command that is safe to repeat is left to be executed again, and the others get errors.
     #[cold]
-    fn suppress_batch(&self, segment: &mut [Entry<'_>]) {
+    pub(super) fn suppress_batch(&self, segment: &mut [Entry<'_>]) {
         // A later write may survive, and then a repeated command would run after it.
         let mut written_later = BTreeSet::new();
         for entry in segment.iter_mut().rev().filter(|entry| entry.is_batched()) {
@@ -106,11 +116,5 @@ impl Router<'_> {
                 written_later.insert(partition);
             }
         }
-    }
-}
-
-impl Entry<'_> {
-    fn is_batched(&self) -> bool {
-        matches!(self.outcome, Some(Outcome::Batched(_)))
     }
 }

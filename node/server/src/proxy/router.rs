@@ -30,16 +30,18 @@ pub(super) struct Router<'a> {
 }
 
 impl Router<'_> {
-    /// Executes commands on one partition. Returns their outcomes, and the nanoseconds that each took if they are timed.
+    /// Executes commands on one partition. Returns their outcomes, and the nanoseconds that each took if they are timed. The
+    /// first `charged` commands have been charged to the rate limit already.
     pub(super) async fn execute(
         &self,
         partition: PartitionId,
         commands: Vec<OwnedCommand>,
+        charged: usize,
     ) -> (Vec<Outcome>, Option<u64>) {
         let outcomes = if self.reads_from_replicas {
             Box::pin(self.execute_with_replicas(partition, &commands)).await
         } else {
-            self.execute_on_primary(partition, &commands).await
+            self.execute_on_primary(partition, &commands, charged).await
         };
         let elapsed_us =
             self.is_timed.then(|| self.server.context.clock.mono_us().saturating_sub(self.now_us));
@@ -57,7 +59,7 @@ impl Router<'_> {
             .filter(|(_, read)| read.is_none())
             .map(|(command, _)| command.clone())
             .collect();
-        let mut from_primary = self.execute_on_primary(partition, &rest).await.into_iter();
+        let mut from_primary = self.execute_on_primary(partition, &rest, 0).await.into_iter();
         let outcomes = commands.iter().zip(reads).filter_map(|(command, read)| match read {
             Some(ReplicaRead::Own(reply)) => Some(self.complete_own_read(command, reply)),
             Some(ReplicaRead::Peer(reply)) => Some(Outcome::Forwarded(reply)),
@@ -79,12 +81,17 @@ impl Router<'_> {
     }
 
     /// Executes commands on one partition in order, on whichever node is its primary.
-    async fn execute_on_primary(&self, partition: PartitionId, commands: &[OwnedCommand]) -> Vec<Outcome> {
+    async fn execute_on_primary(
+        &self,
+        partition: PartitionId,
+        commands: &[OwnedCommand],
+        charged: usize,
+    ) -> Vec<Outcome> {
         let context = &self.server.context;
         let is_local = context.topology.load().primary(partition) == Some(context.node());
         // Scripts are only in a segment if the partition was on another node when they were planned.
         if is_local && !commands.iter().any(|command| command.spec.runs_script()) {
-            self.execute_locally(partition, commands).await
+            self.execute_locally(partition, commands, charged).await
         } else {
             if commands.iter().any(|command| command.spec.may_write()) {
                 self.server.record_forwarded_write(self.session, partition);
@@ -120,10 +127,16 @@ impl Router<'_> {
     }
 
     /// Executes commands on this node's engine, and forwards those that it can no longer serve.
-    async fn execute_locally(&self, partition: PartitionId, commands: &[OwnedCommand]) -> Vec<Outcome> {
+    async fn execute_locally(
+        &self,
+        partition: PartitionId,
+        commands: &[OwnedCommand],
+        charged: usize,
+    ) -> Vec<Outcome> {
         // Only local commands are charged to the rate limit here. Other nodes charge the commands that they execute.
         let gate = &self.identity.tenant_state;
-        let admitted = commands.iter().take_while(|_| gate.admit(self.now_us).is_ok()).count();
+        let admitted =
+            charged + commands[charged..].iter().take_while(|_| gate.admit(self.now_us).is_ok()).count();
         let (admitted, over_quota) = commands.split_at(admitted);
         let results = self.server.context.engine.executor.execute_all(self.caller, partition, admitted).await;
         let has_written = |(command, result): (&OwnedCommand, &Result<ReplyBuffer, Rejection>)| {

@@ -14,7 +14,7 @@ use crate::{buffers, connection::Connection, error::Error, pipeline::Requests};
 use futures_util::future::{join, join_all};
 use predis_client::RoutedCommand;
 use predis_engine::{OwnedCommand, ReplyBuffer};
-use std::io;
+use std::{io, pin::pin};
 
 /// One command of a segment.
 pub(super) struct Entry<'r> {
@@ -25,6 +25,22 @@ pub(super) struct Entry<'r> {
     pub(super) outcome: Option<Outcome>,
     /// How long it took, if that was measured apart from the other partitions.
     pub(super) nanos: Option<u64>,
+    /// Whether it has been charged to the tenant's rate limit.
+    pub(super) is_charged: bool,
+}
+
+impl<'r> Entry<'r> {
+    pub(super) fn new(request: usize, command: RoutedCommand<'r>) -> Entry<'r> {
+        Entry { request, command, outcome: None, nanos: None, is_charged: false }
+    }
+
+    pub(super) fn is_batched(&self) -> bool {
+        matches!(self.outcome, Some(Outcome::Batched(_)))
+    }
+
+    fn is_pending(&self) -> bool {
+        self.outcome.is_none()
+    }
 }
 
 /// The positions of a segment's remaining commands, by how they are executed.
@@ -66,11 +82,21 @@ pub(super) async fn execute<'r>(
     // Only a partition's own execution chooses replicas, is timed separately, and passes large arguments on without a copy.
     let may_combine = !router.reads_from_replicas && !router.is_timed && !requests.has_owned_args();
     let mut batched = ReplyBuffer::default();
-    if may_combine {
-        router.execute_local_batch(&mut segment, &mut batched).await;
+    let batch = may_combine.then(|| router.run_batch(&mut segment, &mut batched)).flatten();
+    // The batch's partitions continue only after its barrier, which decides whether its commands have to be repeated.
+    let groups = router.group(&segment, may_combine, Entry::is_batched);
+    let (is_released, ()) = {
+        let released = pin!(router.release_batch(batch, &mut batched));
+        let executed = pin!(router.execute_groups(requests, &mut segment, groups));
+        join(released, executed).await
+    };
+    if !is_released {
+        router.suppress_batch(&mut segment);
     }
-    let groups = router.group(&segment, may_combine);
-    router.execute_groups(requests, &mut segment, groups).await;
+    if segment.iter().any(Entry::is_pending) {
+        let groups = router.group(&segment, may_combine, |_| false);
+        router.execute_groups(requests, &mut segment, groups).await;
+    }
 
     let finish = |Entry { command, outcome, nanos, .. }| Finished {
         spec: command.spec,
@@ -86,15 +112,19 @@ pub(super) async fn execute<'r>(
 }
 
 impl Router<'_> {
-    fn group(&self, segment: &[Entry<'_>], may_combine: bool) -> Groups {
+    /// Groups the pending commands, except on the partitions that have a command for which `blocks` is true.
+    fn group<'r>(&self, segment: &[Entry<'r>], may_combine: bool, blocks: fn(&Entry<'r>) -> bool) -> Groups {
         let context = &self.server.context;
         let topology = context.topology.load();
         let partition_at = |position: &usize| segment[*position].command.partition;
         let mut remaining = Vec::with_capacity(segment.len());
-        remaining.extend((0..segment.len()).filter(|position| segment[*position].outcome.is_none()));
+        remaining.extend((0..segment.len()).filter(|at| segment[*at].is_pending() || blocks(&segment[*at])));
         remaining.sort_by_key(partition_at);
         let mut groups = Groups { unordered: Vec::with_capacity(remaining.len()), ..Groups::default() };
         for positions in remaining.chunk_by(|one, next| partition_at(one) == partition_at(next)) {
+            if positions.iter().any(|position| blocks(&segment[*position])) {
+                continue;
+            }
             let first = &segment[positions[0]].command;
             let is_remote = topology.primary(first.partition) != Some(context.node());
             if may_combine && is_remote && positions.len() == 1 && !first.spec.runs_script() {
@@ -122,10 +152,15 @@ impl Router<'_> {
                 OwnedCommand { spec: command.spec, args: requests.to_owned(*request) }
             };
             let partition = segment[positions[0]].command.partition;
-            partitions.push(Box::pin(self.execute(partition, positions.iter().map(owned).collect())));
+            let charged = positions.iter().take_while(|position| segment[**position].is_charged).count();
+            partitions.push(Box::pin(self.execute(
+                partition,
+                positions.iter().map(owned).collect(),
+                charged,
+            )));
         }
 
-        let forwarded = std::pin::pin!(self.upstream.call_unordered(&unordered));
+        let forwarded = pin!(self.upstream.call_unordered(&unordered));
         let (replies, executed) = join(with_trace(self.trace, forwarded), join_all(partitions)).await;
         for (position, reply) in groups.unordered.into_iter().zip(replies) {
             segment[position].outcome = Some(Outcome::Forwarded(reply));
