@@ -77,6 +77,11 @@ impl ReplyDecoder {
         result
     }
 
+    /// Returns true if no part of the next reply has been examined, so that the caller may take it from the buffer itself.
+    pub fn is_between_replies(&self) -> bool {
+        self.open.is_empty() && self.pending.is_none() && self.scanned == 0 && self.elements == 0
+    }
+
     /// How many bytes `buf` must have for the string that is arriving, if one is: so that room is made once.
     pub fn awaited_bytes(&self) -> usize {
         self.pending.map_or(0, |pending| pending.len + 2)

@@ -12,6 +12,11 @@ impl CommandSpec {
         self.shape(args.len(), reply, protocol)
     }
 
+    /// Returns true if [`CommandSpec::shape_for`] may change a string, an integer or an array of those.
+    pub fn reshapes_plain_replies(&self) -> bool {
+        self.group == Group::Json
+    }
+
     /// Like [`CommandSpec::shape_for`], for any command but those on JSON, whose shapes depend on their paths.
     pub fn shape(&self, arg_count: usize, reply: Reply, protocol: Protocol) -> Reply {
         use CommandId::*;

@@ -1,8 +1,9 @@
 //! A command on its way: what it is, where it goes, and what its attempts have come to so far.
 
 use crate::{
-    connection::{Answer, Broken, Connection, End},
+    connection::{Answer, Connection, PendingReply},
     error::{CallError, Setback},
+    relayed::Relayed,
     upstream::Upstream,
     view::View,
 };
@@ -13,7 +14,7 @@ use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
-use tokio::{sync::oneshot, time::Instant};
+use tokio::time::Instant;
 
 /// A blocking command that is sent within this time keeps the timeout that it was given.
 const PROMPT: Duration = Duration::from_millis(10);
@@ -104,7 +105,7 @@ pub(crate) struct FirstAttempt {
     pub(crate) upstream: Arc<Upstream>,
     pub(crate) connection: Arc<Connection>,
     pub(crate) sent_at: Instant,
-    receiver: oneshot::Receiver<Answer>,
+    receiver: PendingReply,
     /// The failure or error reply, if it has already been taken from `receiver`.
     failure: Option<Box<Answer>>,
 }
@@ -113,22 +114,22 @@ impl FirstAttempt {
     pub(crate) fn new(
         upstream: Arc<Upstream>,
         connection: Arc<Connection>,
-        receiver: oneshot::Receiver<Answer>,
+        receiver: PendingReply,
         sent_at: Instant,
     ) -> FirstAttempt {
         FirstAttempt { upstream, connection, sent_at, receiver, failure: None }
     }
 
     /// Waits for the reply. If there is none or it is an error, returns `None` and keeps that for [`FirstAttempt::outcome`].
-    pub(crate) async fn successful_reply(&mut self) -> Option<Reply> {
-        match self.outcome().await {
-            Ok(reply) if !reply.is_error() => {
+    pub(crate) async fn successful_reply(&mut self) -> Option<Relayed> {
+        match self.receiver.relayed().await {
+            failure @ (Ok(Relayed::Decoded(Reply::Error(_))) | Err(_)) => {
+                self.failure = Some(Box::new(failure.map(Relayed::into_reply)));
+                None
+            }
+            Ok(reply) => {
                 self.upstream.succeeded();
                 Some(reply)
-            }
-            failure => {
-                self.failure = Some(Box::new(failure));
-                None
             }
         }
     }
@@ -137,7 +138,7 @@ impl FirstAttempt {
     pub(crate) async fn outcome(&mut self) -> Answer {
         match self.failure.take() {
             Some(failure) => *failure,
-            None => (&mut self.receiver).await.unwrap_or(Err(Broken { sent: true, end: End::GaveUp })),
+            None => self.receiver.relayed().await.map(Relayed::into_reply),
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::{
     pipeline::Pipeline,
     plan::{Plan, plan},
     redirect::{Told, told},
+    relayed::Relayed,
     settings::{Config, Settings},
     streams::needs_pinning,
     tls::Tls,
@@ -309,19 +310,29 @@ impl Client {
         commands: &[&[Bytes]],
         limit: Duration,
     ) -> Vec<Result<Reply, CallError>> {
-        let core = self.core();
-        let limit = limit.min(FOR_EVER);
         let borrowed: Vec<Vec<&[u8]>> =
             commands.iter().map(|args| args.iter().map(AsRef::as_ref).collect()).collect();
+        let results = self.relay_in_order(&borrowed, limit).await;
+        results.into_iter().map(|result| result.map(Relayed::into_reply)).collect()
+    }
+
+    /// Like [`Client::call_in_order`], but borrows the arguments, and leaves a proxy's plain replies encoded.
+    pub async fn relay_in_order(
+        &self,
+        commands: &[Vec<&[u8]>],
+        limit: Duration,
+    ) -> Vec<Result<Relayed, CallError>> {
+        let core = self.core();
+        let limit = limit.min(FOR_EVER);
         if core.reach.is_proxy
             && core.reach.near.is_none()
-            && let Some(pipeline) = Pipeline::plan(core, &borrowed, limit)
+            && let Some(pipeline) = Pipeline::plan(core, commands, limit)
         {
             return pipeline.execute().await;
         }
         let mut results = Vec::with_capacity(commands.len());
-        for (args, owned) in borrowed.iter().zip(commands) {
-            results.push(self.execute_within(args, owned, limit).await);
+        for args in commands {
+            results.push(Box::pin(self.execute_within(args, &[], limit)).await.map(Relayed::Decoded));
         }
         results
     }

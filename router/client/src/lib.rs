@@ -50,6 +50,7 @@ mod plan;
 mod redirect;
 #[cfg(any(feature = "redis", test))]
 pub mod redis_rs;
+mod relayed;
 mod retry;
 mod routing;
 mod scan;
@@ -83,6 +84,7 @@ pub use predis_types::{
     ClusterId, Database, Epoch, NodeId, PartitionCount, PartitionId, Rng, Secret, Sequence, Slot, SplitMix64,
     TenantId, TraceParent, key_slot,
 };
+pub use relayed::{PlainReply, Relayed};
 pub use scan::Scan;
 pub use settings::{BreakerSettings, Config, NearSettings, ReadFrom, RetrySettings, Settings};
 pub use subscriber::{Event, Message, Subscriber, Topic};

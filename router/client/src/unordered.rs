@@ -11,6 +11,7 @@ use crate::{
     connection::Connection,
     error::CallError,
     plan::partition_place,
+    relayed::Relayed,
     upstream::Upstream,
 };
 use futures_util::future::join_all;
@@ -51,7 +52,7 @@ impl Client {
         &self,
         commands: &[RoutedCommand<'_>],
         limit: Duration,
-    ) -> Vec<Result<Reply, CallError>> {
+    ) -> Vec<Result<Relayed, CallError>> {
         let began = Instant::now();
         let mut attempts = self.send_at_once(commands, began);
         let mut results = Vec::with_capacity(commands.len());
@@ -70,7 +71,7 @@ impl Client {
             for (command, attempt) in commands.iter().zip(attempts).skip(results.len()) {
                 calls.push(self.finish(command, attempt, limit.min(FOR_EVER)));
             }
-            results.extend(join_all(calls).await);
+            results.extend(join_all(calls).await.into_iter().map(|result| result.map(Relayed::Decoded)));
         }
         results
     }

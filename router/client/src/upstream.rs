@@ -314,8 +314,9 @@ impl Upstream {
         let near = self.reach.near.clone().filter(|_| mode == Mode::Tracked);
         let source = near.as_ref().map(|_| Arc::new(Source::new(Instant::now())));
         let (heard, origin) = (near.clone(), source.clone());
+        let is_proxy = self.reach.is_proxy;
         let driver = tokio::spawn(async move {
-            let unanswered = drive(&mut link, &driven, silence_limit, heard.as_deref()).await;
+            let unanswered = drive(&mut link, &driven, silence_limit, heard.as_deref(), is_proxy).await;
             drop(link);
             if let Some(source) = origin {
                 source.end();

@@ -21,7 +21,7 @@ use crate::{
     routing::Location,
     transaction,
 };
-use predis_client::RoutedCommand;
+use predis_client::{Relayed, RoutedCommand};
 use predis_engine::{OwnedCommand, ReplyBuffer};
 use predis_resp::lookup;
 use predis_types::{PartitionId, key_slot};
@@ -129,14 +129,14 @@ pub(crate) async fn forward(connection: &mut Connection, command: OwnedCommand) 
         Ok(upstream) if is_local_read => {
             let caller = connection.session.caller();
             let reader = LocalReader { context: &connection.server.context, upstream: &upstream, caller };
-            Outcome::Forwarded(
+            Outcome::forwarded(
                 with_trace(connection.trace, Box::pin(reader.read_across_slots(&command))).await,
             )
         }
-        Ok(upstream) => Outcome::Forwarded(with_trace(connection.trace, upstream.call(&command.args)).await),
+        Ok(upstream) => Outcome::forwarded(with_trace(connection.trace, upstream.call(&command.args)).await),
         Err(error) => Outcome::Rejected(error),
     };
-    if let Outcome::Forwarded(reply) = &mut outcome {
+    if let Outcome::Forwarded(Relayed::Decoded(reply)) = &mut outcome {
         let Connection { server, session, .. } = &*connection;
         server.report_shared_misses(session.tenant(), &command, reply);
         let request = Request { server, session, spec: command.spec, args: &command.args };

@@ -7,6 +7,7 @@ use crate::{
     insight::{self, Executed},
 };
 use bytes::Bytes;
+use predis_client::Relayed;
 use predis_engine::{OwnedCommand, ReplyBuffer};
 use predis_resp::{CommandSpec, Flag, Reply};
 use predis_types::PartitionId;
@@ -30,9 +31,16 @@ pub(super) enum Outcome {
     /// This node executed the command, and encoded its reply.
     Local(Box<ReplyBuffer>),
     /// The command was forwarded, and this is the other node's reply or the proxy's own error.
-    Forwarded(Reply),
+    Forwarded(Relayed),
     /// The command was rejected on this node.
     Rejected(Error),
+}
+
+impl Outcome {
+    /// Returns the outcome of a forwarded command whose reply has been decoded.
+    pub(super) fn forwarded(reply: Reply) -> Outcome {
+        Outcome::Forwarded(Relayed::Decoded(reply))
+    }
 }
 
 impl Finished<'_> {
@@ -77,9 +85,7 @@ pub(super) async fn reply_all(
     record_all(connection, &finished, batched, nanos_each);
     for command in finished {
         buffer_reply(connection, command, batched, nanos_each);
-        if connection.is_output_full() {
-            connection.flush().await?;
-        }
+        connection.flush_if_full().await?;
     }
     Ok(())
 }
@@ -133,9 +139,12 @@ fn buffer_reply(connection: &mut Connection, command: Finished<'_>, batched: &Re
     match outcome {
         Outcome::Batched(range) => connection.output.append_range(batched, range),
         Outcome::Local(reply) => connection.output.append(*reply),
+        Outcome::Forwarded(Relayed::Plain(reply)) if !spec.reshapes_plain_replies() => {
+            connection.output.bytes.extend_from_slice(reply.as_bytes());
+        }
         Outcome::Forwarded(reply) => {
             let protocol = connection.session.protocol();
-            connection.output.push(&spec.shape_for(args, reply, protocol), protocol);
+            connection.output.push(&spec.shape_for(args, reply.into_reply(), protocol), protocol);
         }
         Outcome::Rejected(error) => {
             connection.buffer_rejection(Some(spec), error);

@@ -62,7 +62,7 @@ impl Router<'_> {
         let mut from_primary = self.execute_on_primary(partition, &rest, 0).await.into_iter();
         let outcomes = commands.iter().zip(reads).filter_map(|(command, read)| match read {
             Some(ReplicaRead::Own(reply)) => Some(self.complete_own_read(command, reply)),
-            Some(ReplicaRead::Peer(reply)) => Some(Outcome::Forwarded(reply)),
+            Some(ReplicaRead::Peer(reply)) => Some(Outcome::forwarded(reply)),
             None => from_primary.next(),
         });
         outcomes.collect()
@@ -100,19 +100,20 @@ impl Router<'_> {
         }
     }
 
+    /// Returns true if all members keep the order of commands that are forwarded together.
+    pub(super) fn may_pipeline(&self) -> bool {
+        self.server.context.meta.published().state.metadata_version() >= ORDERED_CONNECTION_VERSION
+    }
+
     /// Forwards commands on one partition to its primary.
     async fn execute_upstream(&self, commands: &[OwnedCommand]) -> Vec<Outcome> {
         self.server.cache_forwarded_scripts(self.caller.tenant, commands);
-        if commands.len() > 1
-            && self.server.context.meta.published().state.metadata_version() >= ORDERED_CONNECTION_VERSION
-        {
-            return self
-                .upstream
-                .call_pipelined(commands)
-                .await
-                .into_iter()
-                .map(Outcome::Forwarded)
-                .collect();
+        if commands.len() > 1 && self.may_pipeline() {
+            let has_script = commands.iter().any(|command| command.spec.runs_script());
+            let args: Vec<Vec<&[u8]>> =
+                commands.iter().map(|command| command.args.iter().map(AsRef::as_ref).collect()).collect();
+            let replies = self.upstream.call_pipelined(&args, has_script).await;
+            return replies.into_iter().map(Outcome::Forwarded).collect();
         }
         let mut outcomes = Vec::with_capacity(commands.len());
         for OwnedCommand { spec, args } in commands {
@@ -121,7 +122,7 @@ impl Router<'_> {
             } else {
                 self.upstream.call(args).await
             };
-            outcomes.push(Outcome::Forwarded(reply));
+            outcomes.push(Outcome::forwarded(reply));
         }
         outcomes
     }
@@ -163,7 +164,7 @@ impl Router<'_> {
                     Outcome::Rejected(suppressed_error(command.spec))
                 }
                 Err(Rejection::Interrupted) => Outcome::Rejected(Error::Unacknowledged),
-                Err(_) => Outcome::Forwarded(self.upstream.call(&command.args).await),
+                Err(_) => Outcome::forwarded(self.upstream.call(&command.args).await),
             });
         }
         outcomes

@@ -3,7 +3,8 @@
 //! ```text
 //! on this node's partitions ----------------> one batch, as far as nothing has to wait
 //! alone on a partition of another node -----> sent together, without an order
-//! all others -------------------------------> partition by partition
+//! several on a partition of another node ---> sent as a pipeline
+//! all others -------------------------------> copied, and executed partition by partition
 //! ```
 
 use super::{
@@ -47,6 +48,7 @@ impl<'r> Entry<'r> {
 #[derive(Default)]
 struct Groups {
     unordered: Vec<usize>,
+    pipelines: Vec<Vec<usize>>,
     by_partition: Vec<Vec<usize>>,
 }
 
@@ -95,7 +97,7 @@ pub(super) async fn execute<'r>(
     }
     if segment.iter().any(Entry::is_pending) {
         let groups = router.group(&segment, may_combine, |_| false);
-        router.execute_groups(requests, &mut segment, groups).await;
+        Box::pin(router.execute_groups(requests, &mut segment, groups)).await;
     }
 
     let finish = |Entry { command, outcome, nanos, .. }| Finished {
@@ -127,8 +129,12 @@ impl Router<'_> {
             }
             let first = &segment[positions[0]].command;
             let is_remote = topology.primary(first.partition) != Some(context.node());
-            if may_combine && is_remote && positions.len() == 1 && !first.spec.runs_script() {
+            let has_script = positions.iter().any(|position| segment[*position].command.spec.runs_script());
+            let may_borrow = may_combine && is_remote && !has_script;
+            if may_borrow && positions.len() == 1 {
                 groups.unordered.push(positions[0]);
+            } else if may_borrow && self.may_pipeline() {
+                groups.pipelines.push(positions.to_vec());
             } else {
                 groups.by_partition.push(positions.to_vec());
             }
@@ -137,13 +143,19 @@ impl Router<'_> {
     }
 
     async fn execute_groups(&self, requests: &Requests<'_>, segment: &mut [Entry<'_>], groups: Groups) {
-        let mut unordered = Vec::with_capacity(groups.unordered.len());
-        for &position in &groups.unordered {
-            let command = segment[position].command;
+        let forward = |position: &usize| {
+            let command = segment[*position].command;
             if command.spec.may_write() {
                 self.server.record_forwarded_write(self.session, command.partition);
             }
-            unordered.push(command);
+            command
+        };
+        let unordered: Vec<RoutedCommand<'_>> = groups.unordered.iter().map(forward).collect();
+        let mut pipelines = Vec::with_capacity(groups.pipelines.len());
+        for positions in &groups.pipelines {
+            let args: Vec<Vec<&[u8]>> =
+                positions.iter().map(|position| forward(position).args.to_vec()).collect();
+            pipelines.push(Box::pin(async move { self.upstream.call_pipelined(&args, false).await }));
         }
         let mut partitions = Vec::with_capacity(groups.by_partition.len());
         for positions in &groups.by_partition {
@@ -160,9 +172,11 @@ impl Router<'_> {
             )));
         }
 
-        let forwarded = pin!(self.upstream.call_unordered(&unordered));
-        let (replies, executed) = join(with_trace(self.trace, forwarded), join_all(partitions)).await;
-        for (position, reply) in groups.unordered.into_iter().zip(replies) {
+        let forwarded = pin!(join(self.upstream.call_unordered(&unordered), join_all(pipelines)));
+        let ((replies, pipelined), executed) =
+            join(with_trace(self.trace, forwarded), join_all(partitions)).await;
+        let pipelined = groups.pipelines.into_iter().flatten().zip(pipelined.into_iter().flatten());
+        for (position, reply) in groups.unordered.into_iter().zip(replies).chain(pipelined) {
             segment[position].outcome = Some(Outcome::Forwarded(reply));
         }
         for (positions, (outcomes, nanos)) in groups.by_partition.into_iter().zip(executed) {

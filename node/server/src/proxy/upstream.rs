@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use predis_access::TenantState;
 use predis_client::{
-    CallError, Client, Credentials, ExclusiveConnection, Parts, RoutedCommand, Settings, View,
+    CallError, Client, Credentials, ExclusiveConnection, Parts, Relayed, RoutedCommand, Settings, View,
 };
 use predis_engine::{OwnedCommand, SCRIPT_LIMIT_US};
 use predis_meta::Ack;
@@ -80,19 +80,18 @@ impl Upstream {
 
     /// Executes commands on one partition in order, in a single round trip unless some of them have to be retried. Every member
     /// must know [`predis_client::ORDERED_CONNECTION`].
-    pub(super) async fn call_pipelined(&self, commands: &[OwnedCommand]) -> Vec<Reply> {
-        let has_script = commands.iter().any(|command| command.spec.runs_script());
-        let args: Vec<&[Bytes]> = commands.iter().map(|command| &command.args[..]).collect();
-        let results = self.0.call_in_order(&args, if has_script { SCRIPT_TIMEOUT } else { TIMEOUT }).await;
-        results.into_iter().map(to_reply).collect()
+    pub(super) async fn call_pipelined(&self, commands: &[Vec<&[u8]>], has_script: bool) -> Vec<Relayed> {
+        let results =
+            self.0.relay_in_order(commands, if has_script { SCRIPT_TIMEOUT } else { TIMEOUT }).await;
+        results.into_iter().map(to_relayed).collect()
     }
 
     /// Executes commands that may take effect in any order.
-    pub(super) async fn call_unordered(&self, commands: &[RoutedCommand<'_>]) -> Vec<Reply> {
+    pub(super) async fn call_unordered(&self, commands: &[RoutedCommand<'_>]) -> Vec<Relayed> {
         if commands.is_empty() {
             return Vec::new();
         }
-        self.0.call_unordered(commands, TIMEOUT).await.into_iter().map(to_reply).collect()
+        self.0.call_unordered(commands, TIMEOUT).await.into_iter().map(to_relayed).collect()
     }
 
     /// Sends a command to one node, without retrying. Returns `None` if there is no reply within `timeout`.
@@ -146,6 +145,10 @@ impl Upstream {
 
 fn to_reply(result: Result<Reply, CallError>) -> Reply {
     result.unwrap_or_else(|error| Reply::error(error_line(error)))
+}
+
+fn to_relayed(result: Result<Relayed, CallError>) -> Relayed {
+    result.unwrap_or_else(|error| Relayed::Decoded(Reply::error(error_line(error))))
 }
 
 fn error_line(error: CallError) -> String {

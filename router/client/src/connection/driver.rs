@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, interval},
 };
 
-use crate::{near::Near, net::BoxedStream, upstream::Mode};
+use crate::{PlainReply, Relayed, near::Near, net::BoxedStream, upstream::Mode};
 
 /// Room made for each read, in bytes.
 const READ_BYTES: usize = 16 * 1024;
@@ -36,16 +36,17 @@ impl End {
 }
 
 /// Serves the queue over a connection until one of them ends; the queue is closed then. Whether calls were waiting.
-/// What the node says of its own accord is for the near cache, if there is one.
+/// What the node says of its own accord is for the near cache, if there is one. Plain replies stay encoded if `is_proxy`.
 pub(crate) async fn drive(
     link: &mut Link,
     queue: &Queue,
     silence_limit: Duration,
     near: Option<&Near>,
+    is_proxy: bool,
 ) -> bool {
     let (reader, writer) = split(&mut link.stream);
     let end = tokio::select! {
-        end = read(reader, &mut link.decoder, &mut link.input, link.mode, queue, near) => end,
+        end = read(reader, &mut link.decoder, &mut link.input, link.mode, queue, near, is_proxy) => end,
         end = write(writer, queue) => end,
         end = listen(queue, silence_limit) => end,
     };
@@ -95,12 +96,20 @@ async fn read(
     mode: Mode,
     queue: &Queue,
     near: Option<&Near>,
+    is_proxy: bool,
 ) -> End {
     let mut replies = Vec::new();
     let mut is_between_replies = true;
     loop {
         let is_long = decoder.awaited_bytes() >= LONG_BYTES && input.len() >= decoder.awaited_bytes();
         loop {
+            if is_proxy
+                && decoder.is_between_replies()
+                && let Some(plain) = PlainReply::split_from(input)
+            {
+                replies.push(Relayed::Plain(plain));
+                continue;
+            }
             match decoder.decode(input) {
                 // Answers nobody: a message of the node's own.
                 Ok(Some(Reply::Push(message))) => {
@@ -108,7 +117,7 @@ async fn read(
                         near.hear(&message);
                     }
                 }
-                Ok(Some(reply)) => replies.push(reply),
+                Ok(Some(reply)) => replies.push(Relayed::Decoded(reply)),
                 Ok(None) => break,
                 Err(error) => {
                     tracing::warn!(%error, "protocol error in a reply from a node");

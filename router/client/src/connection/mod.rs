@@ -15,12 +15,12 @@ mod queue;
 
 pub(crate) use driver::{End, drive};
 pub(crate) use handshake::{Greeting, HandshakeError, Link, shake_hands};
-pub(crate) use queue::{Answer, Broken, Queue};
+pub(crate) use queue::{Answer, Broken, PendingReply, Queue};
 
 use crate::near::Source;
 use queue::Args;
 use std::{sync::Arc, time::Duration};
-use tokio::{sync::oneshot, task::AbortHandle, time::Instant};
+use tokio::{task::AbortHandle, time::Instant};
 
 /// An open connection. Dropping it closes it.
 pub(crate) struct Connection {
@@ -70,11 +70,7 @@ impl Connection {
     }
 
     /// Sends a command, once there is room. `due` is when it should be answered at the latest.
-    pub(crate) async fn send(
-        &self,
-        command: Args<'_>,
-        due: Instant,
-    ) -> Result<oneshot::Receiver<Answer>, Closed> {
+    pub(crate) async fn send(&self, command: Args<'_>, due: Instant) -> Result<PendingReply, Closed> {
         loop {
             // Asked for before looking, so that no room made in between is missed.
             let room = self.queue.room();
@@ -86,7 +82,7 @@ impl Connection {
     }
 
     /// Like [`Connection::send`], but returns `None` if the connection is full or closed.
-    pub(crate) fn try_send(&self, command: Args<'_>, due: Instant) -> Option<oneshot::Receiver<Answer>> {
+    pub(crate) fn try_send(&self, command: Args<'_>, due: Instant) -> Option<PendingReply> {
         self.queue.push(command, due).ok().flatten()
     }
 
@@ -95,7 +91,7 @@ impl Connection {
         &self,
         commands: &[Vec<&[u8]>],
         due: Instant,
-    ) -> Result<Vec<oneshot::Receiver<Answer>>, Closed> {
+    ) -> Result<Vec<PendingReply>, Closed> {
         loop {
             let room = self.queue.room();
             match self.queue.push_run(commands, due)? {

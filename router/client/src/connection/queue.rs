@@ -4,12 +4,15 @@
 //! reach the call whose bytes came in its place. Knows nothing of sockets.
 
 use super::{Closed, End};
+use crate::Relayed;
 use bytes::{Bytes, BytesMut};
 use predis_resp::{LONG_BYTES, Reply, encode_array_len, encode_bulk, encode_bulk_head};
 use predis_types::lock;
 use std::{
     collections::VecDeque,
+    pin::Pin,
     sync::{Mutex, MutexGuard},
+    task::{Context, Poll},
     time::Duration,
 };
 use tokio::{
@@ -44,12 +47,30 @@ pub(crate) struct Broken {
     pub(crate) end: End,
 }
 
+/// The future of a queued command's decoded reply.
+pub(crate) struct PendingReply(oneshot::Receiver<Result<Relayed, Broken>>);
+
+impl PendingReply {
+    /// Waits for the reply without decoding it. It is safe to cancel.
+    pub(crate) async fn relayed(&mut self) -> Result<Relayed, Broken> {
+        (&mut self.0).await.unwrap_or(Err(Broken { sent: true, end: End::GaveUp }))
+    }
+}
+
+impl Future for PendingReply {
+    type Output = Result<Answer, oneshot::error::RecvError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0).poll(cx).map_ok(|result| result.map(Relayed::into_reply))
+    }
+}
+
 struct Waiting {
     /// Where the command ends in all that was ever to be sent.
     ends_at: u64,
     size_bytes: u64,
     due: Instant,
-    answer: oneshot::Sender<Answer>,
+    answer: oneshot::Sender<Result<Relayed, Broken>>,
 }
 
 struct Inner {
@@ -75,7 +96,7 @@ impl Inner {
         self.long.iter().map(Bytes::len).sum::<usize>() + self.unsent.len()
     }
 
-    fn put(&mut self, (args, owned): Args<'_>, due: Instant) -> oneshot::Receiver<Answer> {
+    fn put(&mut self, (args, owned): Args<'_>, due: Instant) -> PendingReply {
         let before = self.unsent_bytes();
         encode_array_len(args.len(), &mut self.unsent);
         for (at, arg) in args.iter().enumerate() {
@@ -96,7 +117,7 @@ impl Inner {
         }
         let (answer, receiver) = oneshot::channel();
         self.waiting.push_back(Waiting { ends_at: self.pushed, size_bytes, due, answer });
-        receiver
+        PendingReply(receiver)
     }
 }
 
@@ -131,11 +152,7 @@ impl Queue {
     }
 
     /// Puts a command in; `None` when there is no room yet.
-    pub(super) fn push(
-        &self,
-        command: Args<'_>,
-        due: Instant,
-    ) -> Result<Option<oneshot::Receiver<Answer>>, Closed> {
+    pub(super) fn push(&self, command: Args<'_>, due: Instant) -> Result<Option<PendingReply>, Closed> {
         let Some(mut inner) = self.enter()? else { return Ok(None) };
         if let Some(parent) = crate::trace::header() {
             // Nobody waits for its answer, which from an older node is an error.
@@ -152,7 +169,7 @@ impl Queue {
         &self,
         commands: &[Vec<&[u8]>],
         due: Instant,
-    ) -> Result<Option<Vec<oneshot::Receiver<Answer>>>, Closed> {
+    ) -> Result<Option<Vec<PendingReply>>, Closed> {
         let Some(mut inner) = self.enter()? else { return Ok(None) };
         let answers = commands.iter().map(|command| inner.put((command, &[]), due)).collect();
         self.leave(inner);
@@ -221,7 +238,7 @@ impl Queue {
     }
 
     /// The node was heard: it answered this. An error when it answers what nobody asked.
-    pub(super) fn heard(&self, replies: &mut Vec<Reply>) -> Result<(), Closed> {
+    pub(super) fn heard(&self, replies: &mut Vec<Relayed>) -> Result<(), Closed> {
         let mut inner = self.lock();
         inner.progress_at = Instant::now();
         if replies.is_empty() {

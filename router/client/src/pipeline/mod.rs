@@ -16,6 +16,7 @@ use crate::{
     command::Command,
     error::CallError,
     plan::{Plan, plan},
+    relayed::Relayed,
 };
 use futures_util::future::join_all;
 use predis_resp::Reply;
@@ -107,6 +108,6 @@ impl Client {
         let mut results: Vec<_> =
             positions.into_iter().zip(join_all(pipelines).await.into_iter().flatten()).collect();
         results.sort_unstable_by_key(|(position, _)| *position);
-        results.into_iter().map(|(_, result)| result).collect()
+        results.into_iter().map(|(_, result)| result.map(Relayed::into_reply)).collect()
     }
 }

@@ -16,6 +16,7 @@ use crate::{
     error::{CallError, Setback},
     plan::{Plan, plan},
     redirect::{Told, told},
+    relayed::Relayed,
     routing::Routing,
     upstream::{Mode, Upstream},
 };
@@ -36,7 +37,7 @@ pub(crate) struct Pipeline<'a> {
     /// The commands that have no result yet, in order.
     pending: VecDeque<Pending<'a>>,
     /// The results so far, by position.
-    results: Vec<Option<Result<Reply, CallError>>>,
+    results: Vec<Option<Result<Relayed, CallError>>>,
 }
 
 struct Pending<'a> {
@@ -48,7 +49,7 @@ struct Pending<'a> {
 /// What became of a command that was sent as part of a pipeline.
 enum Outcome {
     /// The command has its final reply.
-    Replied(Reply),
+    Replied(Relayed),
     /// The command was not executed.
     NotExecuted(Setback),
     /// The command may have been executed.
@@ -93,7 +94,7 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Executes the commands, and returns their results in order.
-    pub(crate) async fn execute(mut self) -> Vec<Result<Reply, CallError>> {
+    pub(crate) async fn execute(mut self) -> Vec<Result<Relayed, CallError>> {
         let mut is_serving = true;
         loop {
             let mut waiting_since = Instant::now();
@@ -119,7 +120,7 @@ impl<'a> Pipeline<'a> {
             let result = if limit.is_zero() {
                 Err(CallError::Deadline { limit: self.limit, last: None })
             } else {
-                self.core.call(place, &call, limit).await
+                Box::pin(self.core.call(place, &call, limit)).await.map(Relayed::Decoded)
             };
             is_serving = result.is_ok();
             if let Err(failure) = &result {
@@ -167,11 +168,19 @@ impl<'a> Pipeline<'a> {
 
         let mut outcomes = Vec::with_capacity(replies.len());
         let mut has_failed = false;
-        for (call, reply) in calls.into_iter().zip(replies) {
+        for (call, mut reply) in calls.into_iter().zip(replies) {
             self.core.budget.deposit();
-            let reply = timeout_at(*waiting_since + self.limit, reply).await.ok().and_then(Result::ok);
+            let reply = timeout_at(*waiting_since + self.limit, reply.relayed()).await;
             let outcome = match reply.unwrap_or(Err(Broken { sent: true, end: End::GaveUp })) {
-                Ok(reply) => {
+                Ok(plain @ Relayed::Plain(_)) => {
+                    *waiting_since = Instant::now();
+                    if !has_failed {
+                        upstream.succeeded();
+                    }
+                    self.core.record_write(call, self.partition, &routing);
+                    Outcome::Replied(plain)
+                }
+                Ok(Relayed::Decoded(reply)) => {
                     *waiting_since = Instant::now();
                     // The circuit breaker counts a pipeline's failure only once.
                     if !has_failed {
@@ -201,7 +210,7 @@ impl<'a> Pipeline<'a> {
         match told(reply) {
             Told::Reply(reply) => {
                 self.core.record_write(call, self.partition, routing);
-                Outcome::Replied(reply)
+                Outcome::Replied(Relayed::Decoded(reply))
             }
             Told::Later { line, may_have_run: true } => {
                 Outcome::Unknown { cause: rejected(line), may_repeat: self.is_idempotent(call) }

@@ -1,7 +1,7 @@
 //! Unordered commands of a proxy: they share a round trip, and each is retried like a single call.
 
 use super::rig::{Conversation, Rig, addr};
-use crate::{CallError, RoutedCommand, Setback};
+use crate::{CallError, Relayed, RoutedCommand, Setback};
 use predis_resp::{Reply, SHARED_CONNECTION, lookup};
 use predis_types::key_slot;
 use std::time::Duration;
@@ -20,7 +20,8 @@ fn start(rig: &Rig, lines: &[&'static str], limit: Duration) -> JoinHandle<Vec<R
             let partition = client.view().topology.partitions.partition_of(key_slot(args[1]));
             commands.push(RoutedCommand { spec: lookup(args).unwrap(), args, partition });
         }
-        client.call_unordered(&commands, limit).await
+        let results = client.call_unordered(&commands, limit).await;
+        results.into_iter().map(|result| result.map(Relayed::into_reply)).collect()
     })
 }
 
@@ -87,4 +88,15 @@ async fn a_silent_node_neither_blocks_other_retries_nor_extends_the_deadline() {
     let cause = Setback::Unanswered(limit);
     assert_eq!(results.await.unwrap(), [Err(CallError::Ambiguous { cause }), Ok(Reply::Integer(1))]);
     assert_eq!(began.elapsed(), limit);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rest_of_a_partial_reply_is_not_taken_for_a_plain_one() {
+    let (rig, _first, mut second) = connected().await;
+    let results = start(&rig, &["SMISMEMBER foo a b", "INCR {foo}2"], LIMIT);
+    second.answer("SMISMEMBER foo a b", "*2\r\n:0\r\n").await;
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    second.answer("INCR {foo}2", ":1\r\n:2\r\n").await;
+    let members = Reply::Array(vec![Reply::Integer(0), Reply::Integer(1)]);
+    assert_eq!(results.await.unwrap(), [Ok(members), Ok(Reply::Integer(2))]);
 }
