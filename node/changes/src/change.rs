@@ -76,6 +76,8 @@ impl ChangeEncoder {
     pub fn add(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         let (kind, fields) = fields_of(effect);
         let len = fields.iter().map(|field| field.len()).sum();
+        // A lone command starts with an empty buffer, which would otherwise be reallocated for each field.
+        self.bytes.reserve(message_len(message_len(len)).saturating_sub(owned.map_or(0, Bytes::len)));
         put_header(EFFECTS, message_len(len), &mut self.bytes);
         put_header(kind, len, &mut self.bytes);
         for (tag, field) in (1..).zip(fields) {

@@ -291,8 +291,12 @@ impl EntryStore for Changes {
     }
 
     fn copy(&self, from: usize, max_count: usize, max_bytes: usize) -> Changes {
-        let (at, mut from) = self.locate(from);
         let mut copied = Changes::default();
+        // Heartbeats copy nothing, and the chunks of an idle partition are not in the processor's cache.
+        if max_count == 0 || from >= self.count {
+            return copied;
+        }
+        let (at, mut from) = self.locate(from);
         for chunk in self.chunks().skip(at) {
             let fitting = chunk.fitting(from, max_bytes.saturating_sub(copied.size_bytes));
             let min_count = usize::from(copied.count == 0);

@@ -51,7 +51,7 @@ impl<'a> Field<'a> {
     }
 
     /// Appends the field to `out`. `tag` must be below 16, so that it is encoded in one byte.
-    #[inline]
+    #[inline(always)]
     pub fn put(self, tag: u8, out: &mut Vec<u8>) {
         match self {
             Field::Absent => {}
@@ -106,6 +106,11 @@ pub fn put_number(number: u64, out: &mut Vec<u8>) {
     if number < 0x80 {
         return out.push(number as u8);
     }
+    put_long_number(number, out);
+}
+
+#[inline(never)]
+fn put_long_number(number: u64, out: &mut Vec<u8>) {
     let last = number_len(number) - 1;
     out.extend((0..last + 1).map(|at| (number >> (7 * at)) as u8 | u8::from(at < last) << 7));
 }

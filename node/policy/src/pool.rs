@@ -217,11 +217,13 @@ impl Pool {
     }
 
     /// Whether entries must go until the budget is kept.
+    #[inline]
     pub fn over(&self) -> bool {
         self.over_with(0)
     }
 
     /// Whether entries must go before one of cost `incoming` fits.
+    #[inline]
     pub fn over_with(&self, incoming: u64) -> bool {
         self.used().saturating_add(incoming) > self.budget()
     }

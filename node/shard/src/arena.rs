@@ -474,10 +474,11 @@ impl Arena {
         }
     }
 
-    /// Whether dead records take more than they may.
+    /// Returns true if dead records take more than they may, and some are outside the open block, which is never compacted.
     #[inline]
     pub(crate) fn is_wasteful(&self) -> bool {
         self.dead_bytes * DEAD_SHARE > self.used_bytes + DEAD_SHARE * self.open_bytes as u64 / 4
+            && self.dead_by_block.get(self.open).is_none_or(|open_bytes| self.dead_bytes > *open_bytes as u64)
     }
 
     /// Copies what lives in one block to the end, so that the block is free; `moved` is told of each.

@@ -90,6 +90,7 @@ pub(crate) fn of_table(order: Order) -> u64 {
 
 impl Cost {
     /// The cost of an entry with these sizes in bytes.
+    #[inline]
     pub fn of(self, key_bytes: usize, value_bytes: usize, expires: bool) -> u64 {
         match self {
             Cost::Memory => {

@@ -40,6 +40,7 @@ impl<'a> Request<'a> {
     }
 
     /// Returns all keys of the request.
+    #[inline]
     pub fn keys(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let args = self.args;
         self.command.keys_of(args).map(move |index| args[index])

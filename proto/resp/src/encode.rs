@@ -2,23 +2,12 @@
 //!
 //! Knows nothing of which protocol a connection chose.
 
-use crate::number::{double_text, write_before};
+use crate::number::{TWO_DIGITS, double_text, write_before};
 use crate::{Aggregate, Protocol, Reply};
 use bytes::{BufMut, BytesMut};
 
 /// Room for a type byte, a length and two line ends.
 const FRAME_BYTES: usize = 32;
-
-/// The digits of each number below 100. Looking them up is cheaper than dividing.
-const TWO_DIGITS: [[u8; 2]; 100] = {
-    let mut digits = [[0; 2]; 100];
-    let mut number = 0;
-    while number < 100 {
-        digits[number as usize] = [b'0' + number / 10, b'0' + number % 10];
-        number += 1;
-    }
-    digits
-};
 
 impl Reply {
     /// Appends the reply to `out`.
@@ -124,6 +113,7 @@ fn put_bulk(kind: u8, bytes: &[u8], out: &mut BytesMut) {
             let [tens, ones] = TWO_DIGITS[len];
             out.extend_from_slice(&[kind, tens, ones, b'\r', b'\n']);
         }
+        len @ ..10 => out.extend_from_slice(&[kind, b'0' + len as u8, b'\r', b'\n']),
         len => put_len(kind, len, out),
     }
     out.extend_from_slice(bytes);

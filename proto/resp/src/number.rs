@@ -53,13 +53,14 @@ pub fn double_text(value: f64) -> String {
 #[inline]
 pub(crate) fn write_before(end: usize, value: i64, bytes: &mut [u8]) -> usize {
     let (mut start, mut rest) = (end, value.unsigned_abs());
-    loop {
+    while rest >= 10 {
+        start -= 2;
+        bytes[start..start + 2].copy_from_slice(&TWO_DIGITS[(rest % 100) as usize]);
+        rest /= 100;
+    }
+    if rest > 0 || start == end {
         start -= 1;
-        bytes[start] = b'0' + (rest % 10) as u8;
-        rest /= 10;
-        if rest == 0 {
-            break;
-        }
+        bytes[start] = b'0' + rest as u8;
     }
     if value < 0 {
         start -= 1;
@@ -67,6 +68,17 @@ pub(crate) fn write_before(end: usize, value: i64, bytes: &mut [u8]) -> usize {
     }
     start
 }
+
+/// The digits of each number below 100. Looking them up is cheaper than dividing.
+pub(crate) const TWO_DIGITS: [[u8; 2]; 100] = {
+    let mut digits = [[0; 2]; 100];
+    let mut number = 0;
+    while number < 100 {
+        digits[number as usize] = [b'0' + number / 10, b'0' + number % 10];
+        number += 1;
+    }
+    digits
+};
 
 /// An integer's decimal text, on the stack.
 #[derive(Clone, Copy, Debug)]

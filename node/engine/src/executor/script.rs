@@ -27,6 +27,7 @@ use predis_types::{
     lock, mix64,
     planted::{self, Bug},
 };
+use smallvec::SmallVec;
 use std::{
     pin::Pin,
     sync::{Arc, Weak, atomic::Ordering::Relaxed},
@@ -37,6 +38,9 @@ pub(super) const TIME_SLICE_US: u64 = 1_000;
 
 /// A script is terminated after this time, in microseconds, even if it has written.
 pub const SCRIPT_LIMIT_US: u64 = 30_000_000;
+
+/// The longest key whose hash is kept from one call to the next.
+const LAST_KEY_BYTES: usize = 64;
 
 /// The maximum number of idle VMs that are kept for reuse.
 const MAX_IDLE_VMS: usize = 16;
@@ -242,6 +246,8 @@ struct Calls {
     /// The slot of the declared keys, in which every key that the script uses must be. It is `None` if there are no keys, and for
     /// a colocated tenant, whose scripts may use any key.
     slot: Option<Slot>,
+    /// The last key that a call has used within `slot`.
+    last_key: LastKey,
     /// False for the read-only variants of EVAL and FCALL, and for a program with the `no-writes` flag.
     may_write: bool,
     /// Why the node rejected writes when the operation began, if it did.
@@ -255,6 +261,27 @@ struct Calls {
     /// When the clock was last read, in microseconds of the node's monotonic clock. One reading after each step both times
     /// a call and checks the time slice.
     now_us: u64,
+}
+
+/// A key with its hash. Scripts tend to use one key in several calls, and comparing it is cheaper than hashing it again.
+#[derive(Default)]
+struct LastKey {
+    bytes: SmallVec<[u8; LAST_KEY_BYTES]>,
+    hash: Option<u64>,
+}
+
+impl LastKey {
+    fn new(key: &[u8], hash: u64) -> LastKey {
+        if key.len() > LAST_KEY_BYTES {
+            LastKey::default()
+        } else {
+            LastKey { bytes: SmallVec::from_slice(key), hash: Some(hash) }
+        }
+    }
+
+    fn hash_of(&self, key: &[u8]) -> Option<u64> {
+        self.hash.filter(|_| self.bytes[..] == *key)
+    }
 }
 
 /// How a call that has passed its checks is executed.
@@ -410,6 +437,7 @@ impl Operation<'_> {
             command: spec,
             caller,
             slot: keys.first().filter(|_| !caller.is_colocated).map(|key| key_slot(key)),
+            last_key: LastKey::default(),
             may_write: spec.may_write() && program.flags.is_none_or(Flags::writes),
             read_only,
             // A program with flags was checked before the operation began, and a transaction that has written must finish.
@@ -735,9 +763,14 @@ impl Calls {
             return Ok(Dispatch::Executed);
         }
 
+        let only_key = args.get(1).filter(|_| spec.has_one_key());
+        let known_hash = only_key.and_then(|key| self.last_key.hash_of(key));
+        let request = match known_hash {
+            Some(hash) => Request { command: spec, args, owned: &[], hash },
+            None => operation.shard.request(spec, args),
+        };
         // A key in another slot could belong to another partition, which is not locked.
-        let request = operation.shard.request(spec, args);
-        if !self.caller.is_colocated {
+        if !self.caller.is_colocated && known_hash.is_none() {
             let is_local = request.keys().all(|key| Some(key_slot(key)) == self.slot);
             if (!is_local || ensure_patterns_in_slot(spec.id, args).is_err()) && host.coordinator().is_some()
             {
@@ -747,6 +780,9 @@ impl Calls {
                 host.observe(TransactionEvent::CrossSlot(self.command.id));
                 return Err(Reply::error(CROSS_SLOT));
             }
+        }
+        if let (Some(key), None) = (only_key, known_hash) {
+            self.last_key = LastKey::new(key, request.hash);
         }
         if !is_long_call && operation.runs_long(self.caller.database, &request) {
             return Ok(Dispatch::Long);

@@ -58,6 +58,16 @@ fn records_of_any_size_survive_compaction_in_both_kinds_of_block() {
 }
 
 #[test]
+fn dead_records_in_the_open_block_ask_for_no_compaction() {
+    let mut arena = Arena::with_narrow_blocks(3);
+    for key in 0..1000 {
+        let at = add(&mut arena, key, 20, None);
+        arena.kill(at);
+        assert!(!arena.is_wasteful(), "after {key} records");
+    }
+}
+
+#[test]
 fn expired_records_are_found_in_wide_blocks() {
     let mut arena = Arena::with_narrow_blocks(1);
     for key in 0..10_000 {

@@ -101,12 +101,15 @@ impl<'a> Fields<'a> {
     /// The fields of an ordered type that have these ranks. Of a value that begins with a score, only that may be there.
     pub(crate) fn range(self, ranks: Range<usize>) -> impl Iterator<Item = Pair<'a>> {
         let mut leaf = Pairs::default();
-        ranks.map_while(move |rank| {
-            leaf.next().or_else(|| {
-                leaf = self.from(rank);
-                leaf.next()
-            })
-        })
+        ranks.map_while(
+            #[inline(always)]
+            move |rank| {
+                leaf.next().or_else(|| {
+                    leaf = self.from(rank);
+                    leaf.next()
+                })
+            },
+        )
     }
 
     #[inline]

@@ -98,6 +98,7 @@ impl Executor {
         let now_us = self.partitions.clock.mono_us();
         let mut vm = self.acquire_vm(caller.tenant).map_err(Reply::error)?;
         let calls = Calls {
+            last_key: super::LastKey::default(),
             command: spec,
             caller,
             slot: None,

@@ -122,6 +122,9 @@ impl Options {
                 count = count.saturating_sub((gone + count) % batch);
             }
         }
+        if count == 0 {
+            return Ok(0);
+        }
         let ranks = all.start..all.start + count;
         let pending_edit = match self.references {
             Some(References::Delete) => forget_pending(stream, ranks.clone()),
@@ -229,11 +232,17 @@ fn add_entry(store: &mut Store<'_>, request: &Request<'_>) -> Result<Option<Id>,
     limits.ensure_fits(stream.0, STREAM, &edit.0)?;
     // A trim of this size may be rejected, which must happen before the entry is added.
     let max_removed = limits.change(STREAM).fields;
-    if stream.0.len() >= max_removed && trimmed(stream, request).is_some_and(|count| count >= max_removed) {
+    let field_count = stream.0.len();
+    if field_count >= max_removed && trimmed(stream, request).is_some_and(|count| count >= max_removed) {
         options.trim(store, request, head.added)?;
     }
+    // The fields include all entries, so a stream with few fields needs no search for its first entry.
+    let is_short = matches!(options.keep, Some(Keep::Last(len)) if field_count < len);
     store.commit_edit(request.key(), STREAM, &edit.0);
-    options.trim(store, request, added).map(|_| Some(id))
+    if !is_short {
+        options.trim(store, request, added)?;
+    }
+    Ok(Some(id))
 }
 
 /// Whether one more entry of this size would exceed `limit`.

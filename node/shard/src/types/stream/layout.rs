@@ -110,7 +110,8 @@ fn with_rest(mut bytes: Short, rest: &[u8]) -> Short {
 }
 
 fn tagged<'t>(tag: u8, texts: impl IntoIterator<Item = &'t [u8]>) -> Short {
-    let mut bytes = Short::from_slice(&[tag]);
+    let mut bytes = Short::new();
+    bytes.push(tag);
     for text in texts {
         put(text.len() as u64, &mut bytes);
         bytes.extend_from_slice(text);
