@@ -15,6 +15,7 @@
 
 mod append_log;
 mod backup;
+pub mod cadence;
 mod executor;
 mod export;
 mod indexes;
@@ -116,6 +117,8 @@ pub struct Engine {
     pub exports: Exports,
     /// Queues changes for the append-only log.
     pub log: Arc<AppendLog>,
+    /// Lets background tasks sleep while the node is idle.
+    pub activity: Arc<cadence::Activity>,
 }
 
 impl Engine {
@@ -188,6 +191,7 @@ impl Engine {
             backup: Backup::new(partitions.clone(), &replication),
             exports: Exports { partitions: partitions.clone(), memory: memory.clone() },
             log: partitions.log.clone(),
+            activity: partitions.activity.clone(),
             partitions,
             replication,
             memory,

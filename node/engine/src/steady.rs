@@ -130,7 +130,7 @@ impl SteadyTime {
     }
 
     /// Compares the wall clock with steady time, and accepts a new offset once it has been stable for long enough. Call it
-    /// several times per second.
+    /// every second or more often.
     pub fn poll_wall_clock(&self) {
         let now_us = self.clock.mono_us();
         let wall_ahead_ms = to_i64(self.clock.wall_ms()).saturating_sub(to_i64(self.at(now_us).steady_ms));
@@ -150,6 +150,11 @@ impl SteadyTime {
             Some(jump) => Some(jump),
             None => Some(WallClockJump { wall_ahead_ms, since_us: now_us }),
         };
+    }
+
+    /// Returns true if the wall clock has jumped, and has not settled yet.
+    pub fn is_wall_clock_settling(&self) -> bool {
+        lock(&self.pending_jump).is_some()
     }
 
     /// Synchronizes with `leader_ms`, the steady time in the leader's reply to a request that was sent at `sent_us` and

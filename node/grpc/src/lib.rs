@@ -228,7 +228,11 @@ async fn report_readiness(status: &Status, clock: &dyn Clock, reporter: &HealthR
         if reported.replace(health) != Some(health) {
             reporter.set_service_status("", health).await;
         }
-        predis_server::cadence::next_tick(clock, HEALTH_REPORT_INTERVAL).await;
+        let activity = status.running().map(|running| running.serving.engine.activity.clone());
+        match activity.filter(|_| health == ServingStatus::Serving) {
+            Some(activity) => activity.next_tick(HEALTH_REPORT_INTERVAL).await,
+            None => predis_engine::cadence::next_tick(clock, HEALTH_REPORT_INTERVAL).await,
+        }
     }
 }
 

@@ -30,6 +30,8 @@ pub struct FailureDetector {
     step_downs: StepDownAttempts,
     /// When each member last requested a lease while starting up, before its start was committed.
     starting_us: BTreeMap<NodeId, u64>,
+    /// The cluster's member, if it has only one.
+    sole_member: Option<NodeId>,
 }
 
 impl FailureDetector {
@@ -66,15 +68,21 @@ impl FailureDetector {
     }
 
     fn suspend_after(&mut self, gap_us: u64, now: u64) -> Option<u64> {
-        if gap_us <= self.config.lease_us / 4 {
+        if gap_us <= self.config.lease_us / 4 || self.is_alone_and_alive(now) {
             return None;
         }
         self.grantor.as_mut()?.suspend_detection(now);
         Some(gap_us)
     }
 
+    /// Returns true if this leader is the only member, and has renewed its lease recently. It cannot have missed a renewal then,
+    /// so it needs no regular checks for pauses or lost contact.
+    pub fn is_alone_and_alive(&self, now: u64) -> bool {
+        self.sole_member.is_some_and(|node| self.alive(node, now).is_some())
+    }
+
     /// Returns true if a ReadIndex round is due. Rounds run even without lease renewals, so that a long gap between two
-    /// successful ones always means lost contact with the majority.
+    /// successful ones means lost contact with the majority, if there are other members.
     pub fn needs_confirmation(&self, now: u64) -> bool {
         now.saturating_sub(self.confirmed_us) > self.config.lease_us / 8
     }
@@ -87,6 +95,7 @@ impl FailureDetector {
     /// Updates the lease records with the current members, and with the longest lease that an earlier leader may have granted.
     pub fn observe(&mut self, state: &ClusterState, longest_lease_us: u64, now: u64) {
         let Some(grantor) = &mut self.grantor else { return };
+        self.sole_member = state.nodes().keys().next().copied().filter(|_| state.nodes().len() == 1);
         grantor.wait_for_earlier_leases(longest_lease_us);
         grantor.retain_members(|node| state.node(node).is_some());
         for member in state.nodes().values() {

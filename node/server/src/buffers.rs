@@ -9,25 +9,32 @@ pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
 /// A buffer that has grown beyond this capacity is freed instead of pooled.
 const MAX_POOLED_BYTES: usize = 64 * 1024;
 
-/// The maximum number of buffers in each thread's pool.
-const MAX_POOLED_BUFFERS: usize = 8;
+/// The maximum number of buffers in each thread's pool. Clients that wait for a commit or for another node keep their buffers,
+/// and return many at once.
+const MAX_POOLED_BUFFERS: usize = 64;
+
+/// A buffer that has grown is pooled only while there are fewer buffers than this.
+const MAX_GROWN_BUFFERS: usize = 8;
 
 thread_local! {
     static POOL: RefCell<Vec<BytesMut>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Returns an empty buffer from this thread's pool, or allocates one.
+#[inline]
 pub(crate) fn acquire() -> BytesMut {
     let pooled = POOL.with_borrow_mut(Vec::pop);
     pooled.unwrap_or_else(|| BytesMut::with_capacity(BUFFER_BYTES))
 }
 
 /// Clears a buffer and returns it to this thread's pool. Frees it if it is too small, too large or the pool is full.
+#[inline]
 pub(crate) fn release(mut buffer: BytesMut) {
     buffer.clear();
     if (BUFFER_BYTES..=MAX_POOLED_BYTES).contains(&buffer.capacity()) {
         POOL.with_borrow_mut(|pool| {
-            if pool.len() < MAX_POOLED_BUFFERS {
+            let limit = if buffer.capacity() > BUFFER_BYTES { MAX_GROWN_BUFFERS } else { MAX_POOLED_BUFFERS };
+            if pool.len() < limit {
                 pool.push(buffer);
             }
         });

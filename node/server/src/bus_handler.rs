@@ -35,7 +35,10 @@ impl Server {
         let mut reply = NoteAnswer::default();
         match (message.topic(), message.args.first()) {
             // Pub/Sub.
-            (Topic::Publish | Topic::Notify, _) => reply.counts.push(channels.deliver(message)),
+            (Topic::Publish | Topic::Notify, _) => {
+                context.engine.activity.record();
+                reply.counts.push(channels.deliver(message));
+            }
             (Topic::Gap, _) => channels.report_gap(),
             (Topic::Channels | Topic::Subscribers | Topic::Patterns, _) => reply = channels.inspect(message),
             (Topic::SubscriptionChanges | Topic::AllSubscriptions, _) => {

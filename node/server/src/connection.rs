@@ -43,7 +43,7 @@ use std::{
     io,
     pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
-    task::{Poll, Waker, ready},
+    task::{Poll, Waker},
     time::Duration,
 };
 use tokio::{io::AsyncWriteExt, task::yield_now};
@@ -204,7 +204,8 @@ impl Connection {
                 }
             }
             if executed == 0 && protocol_error.is_none() {
-                match self.read_request().await {
+                let read = if is_idle { self.read(None).await } else { self.read_request().await };
+                match read {
                     Some(()) => continue,
                     // The client may be in the middle of sending, and should still get the replies that were written before.
                     None if self.session.is_stopping() && !self.session.is_killed() => return End::Graceful,
@@ -220,7 +221,12 @@ impl Connection {
             if self.session.has_unannounced_subscriptions.load(Relaxed) {
                 Box::pin(self.wait_until_announced()).await;
             }
-            if self.flush_with_pushes().await.is_err() {
+            let flushed = if self.session.may_have_pushes() {
+                self.flush_with_pushes().await
+            } else {
+                self.flush().await
+            };
+            if flushed.is_err() {
                 return End::Aborted;
             }
             if self.session.is_closing() || self.session.is_stopping() {
@@ -373,7 +379,7 @@ impl Connection {
             return self.read(None).await;
         };
         self.session.buffered.arguments.fetch_add((input_bytes - self.input.len()) as u64, Relaxed);
-        let read = self.read_large_argument(len).await;
+        let read = Box::pin(self.read_large_argument(len)).await;
         if read.is_none() {
             // The part that was read is gone, so no server can continue this connection.
             self.session.close_after_replies();
@@ -424,16 +430,20 @@ impl Connection {
         }
 
         let Connection { session, socket, input, .. } = self;
-        let read = poll_fn(|cx| match session.poll_signal(cx) {
-            Poll::Ready(Signal::Killed | Signal::Stop) => Poll::Ready(None),
-            Poll::Ready(Signal::Push) => Poll::Ready(Some(0)),
-            Poll::Pending => {
-                let read = ready!(match &mut argument {
+        let read = poll_fn(|cx| {
+            let mut signal = session.take_signal();
+            if signal.is_pending() {
+                let polled = match &mut argument {
                     Some(argument) => socket.poll_read(argument, cx),
                     None => socket.poll_fill(input, is_idle, cx),
-                });
-                Poll::Ready(read.ok().filter(|bytes| *bytes > 0))
+                };
+                if let Poll::Ready(read) = polled {
+                    return Poll::Ready(read.ok().filter(|bytes| *bytes > 0));
+                }
+                // Only a task that has to wait registers for signals.
+                signal = session.poll_signal(cx);
             }
+            signal.map(|signal| (signal == Signal::Push).then_some(0))
         });
         let read_bytes = read.await?;
         self.session.clear_stall();
@@ -446,6 +456,7 @@ impl Connection {
         buffered.query_free.store((self.input.capacity() - self.input.len()) as u64, Relaxed);
         let now_us = self.record_read(read_bytes);
         self.received_us = Some(now_us);
+        self.server.context.engine.activity.record_at(now_us);
         wakeups::record_read(self.session.id, now_us);
         Some(())
     }
@@ -580,34 +591,54 @@ impl Connection {
         if self.output.bytes.is_empty() && self.output.long.is_empty() {
             return Ok(());
         }
-        let bytes = std::mem::take(&mut self.output.bytes);
-        let long = std::mem::take(&mut self.output.long);
-        if !self.discards_replies && self.write_replies(&bytes, long).await.is_err() {
-            if self.session.is_killed() {
-                return Err(io::ErrorKind::ConnectionAborted.into());
+        // Most replies fit into the socket at once, and need none of the state of a write that waits.
+        let mut written = 0;
+        if self.output.long.is_empty() && !self.discards_replies {
+            let Connection { socket, output, .. } = self;
+            let mut parts = [&output.bytes[..], &[], &[]];
+            let polled = poll_fn(|cx| Poll::Ready(socket.poll_write_all(&mut parts, cx))).await;
+            written = output.bytes.len() - parts[0].len();
+            if let Poll::Ready(result) = polled {
+                buffers::release(std::mem::take(&mut output.bytes));
+                return self.finish_flush(result, written);
             }
-            self.discards_replies = true;
-            self.session.buffered.output.store(0, Relaxed);
-            self.session.buffered.set_shared_strings(&[]);
         }
-        buffers::release(bytes);
+        Box::pin(self.flush_from(written)).await
+    }
+
+    /// Writes the encoded replies after their first `written` bytes, with each large string inserted at its offset.
+    async fn flush_from(&mut self, written: usize) -> io::Result<()> {
+        let encoded = std::mem::take(&mut self.output.bytes);
+        let long = std::mem::take(&mut self.output.long);
+        if !self.discards_replies {
+            let total_bytes = encoded.len() + long.iter().map(|long| long.bytes.len()).sum::<usize>();
+            self.session.buffered.output.store(total_bytes as u64, Relaxed);
+            let result = if long.is_empty() {
+                self.write([&encoded[written..], &[], &[]]).await
+            } else {
+                self.write_with_large_strings(&encoded, &long).await
+            };
+            self.finish_flush(result, total_bytes)?;
+        }
+        buffers::release(encoded);
         Ok(())
     }
 
-    /// Writes encoded replies, with each large string inserted at its offset.
-    async fn write_replies(&mut self, encoded: &[u8], long: Vec<LargeString>) -> io::Result<()> {
-        let total_bytes = encoded.len() + long.iter().map(|long| long.bytes.len()).sum::<usize>();
-        self.session.buffered.output.store(total_bytes as u64, Relaxed);
-        if long.is_empty() {
-            self.write([encoded, &[], &[]]).await?;
+    /// Records the result of writing `total_bytes` of replies. Fails if the write has failed because the connection was killed.
+    #[inline]
+    fn finish_flush(&mut self, result: io::Result<()>, total_bytes: usize) -> io::Result<()> {
+        if result.is_ok() {
+            self.session.record_bytes_written(total_bytes);
+            let stats = self.server.stats.stripe(self.session.id);
+            stats.net_out.fetch_add(total_bytes as u64, Relaxed);
+            stats.writes.fetch_add(1, Relaxed);
+        } else if self.session.is_killed() {
+            return Err(io::ErrorKind::ConnectionAborted.into());
         } else {
-            Box::pin(self.write_with_large_strings(encoded, &long)).await?;
+            self.discards_replies = true;
+            self.session.buffered.set_shared_strings(&[]);
         }
         self.session.buffered.output.store(0, Relaxed);
-        self.session.record_bytes_written(total_bytes);
-        let stats = self.server.stats.stripe(self.session.id);
-        stats.net_out.fetch_add(total_bytes as u64, Relaxed);
-        stats.writes.fetch_add(1, Relaxed);
         Ok(())
     }
 

@@ -18,7 +18,6 @@ pub mod append_log;
 mod blocking;
 mod buffers;
 mod bus_handler;
-pub mod cadence;
 mod channels;
 mod client_limits;
 mod clients;

@@ -146,18 +146,21 @@ struct Waiting {
 }
 
 impl<'p> Pipeline<'p> {
+    #[inline]
     fn new(connection: &'p mut Connection, requests: &'p Requests<'p>, range: Range<usize>) -> Pipeline<'p> {
         Pipeline {
             connection,
             requests,
             next: range.start,
             end: range.end,
-            buffered: SmallVec::with_capacity(range.len()),
+            buffered: if range.len() > 1 { SmallVec::with_capacity(range.len()) } else { SmallVec::new() },
         }
     }
 
     /// Executes the requests batch by batch, and returns the index of the first one that was not executed. That is before the
     /// end if the connection is closing, has deferred a request or has become restricted, and may be at the proxy.
+    ///
+    /// Every connection's task has room for this future, so the rarer waits in it are boxed.
     async fn run(&mut self) -> io::Result<usize> {
         if self.connection.output.bytes.capacity() == 0 {
             self.connection.output.bytes = buffers::acquire();
@@ -190,7 +193,10 @@ impl<'p> Pipeline<'p> {
                 reason = BatchEnd::Full;
             }
             let ran_long = barrier.ran_long;
-            let release = self.wait_for(barrier).await;
+            let release = match self.try_release(&barrier) {
+                Some(release) => release,
+                None => Box::pin(self.wait_for(barrier)).await,
+            };
 
             // The proxy hides a failover by retrying at the new primary. A long command is not retried, because it may be why
             // this node lost its lease.
@@ -210,18 +216,18 @@ impl<'p> Pipeline<'p> {
                 BatchEnd::Done => return Ok(self.next),
                 _ if ordered::is_halted(self.connection) => return Ok(self.next),
                 BatchEnd::Full | BatchEnd::Paused(_) => {
-                    self.connection.flush_if_full().await?;
+                    Box::pin(self.connection.flush_if_full()).await?;
                     yield_now().await;
                 }
                 BatchEnd::OverQuota(spec, partition, error) => {
-                    self.reject_next(Some(spec), partition, error).await?
+                    Box::pin(self.reject_next(Some(spec), partition, error)).await?
                 }
                 BatchEnd::Wait(_) if is_proxy => return self.forward_remaining().await,
                 BatchEnd::Other(plan) if is_proxy && self.connection.segment_partition(&plan).is_some() => {
                     return self.forward_remaining().await;
                 }
                 BatchEnd::Wait(partition) => {
-                    self.wait_for_partition(partition, &mut waiting).await?;
+                    Box::pin(self.wait_for_partition(partition, &mut waiting)).await?;
                     if ordered::is_halted(self.connection) {
                         return Ok(self.next);
                     }
@@ -415,8 +421,16 @@ impl<'p> Pipeline<'p> {
         }
     }
 
-    /// Waits until the batch's replies are complete and have passed the reply barrier.
+    /// Passes the reply barrier, if nothing has to be waited for.
     #[inline]
+    fn try_release(&self, barrier: &ReplyBarrier) -> Option<Release> {
+        if self.connection.output.has_device_reads() {
+            return None;
+        }
+        self.connection.server.context.engine.executor.try_release(barrier)
+    }
+
+    /// Waits until the batch's replies are complete and have passed the reply barrier.
     async fn wait_for(&mut self, barrier: ReplyBarrier) -> Release {
         let connection = &mut *self.connection;
         let executor = &connection.server.context.engine.executor;

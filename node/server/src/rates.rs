@@ -13,8 +13,8 @@ pub struct Totals {
     pub net_out_bytes: u64,
 }
 
-/// The number of samples that are kept. At ten samples per second, they span about the same time as in Redis.
-const MAX_SAMPLES: usize = 16;
+/// The time that the samples span, in microseconds, which is about the same as in Redis. Two samples are kept in any case.
+const WINDOW_US: u64 = 1_550_000;
 
 /// The totals at one moment.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub(crate) struct Rates {
 impl Rates {
     /// Records the totals at `now_us`, in microseconds of a monotonic clock.
     pub(crate) fn sample(&mut self, now_us: u64, totals: Totals) {
-        if self.samples.len() == MAX_SAMPLES {
+        while self.samples.len() > 1 && self.samples[0].at_us + WINDOW_US < now_us {
             self.samples.pop_front();
         }
         self.samples.push_back(Sample { at_us: now_us, totals });
@@ -74,6 +74,14 @@ mod tests {
             rates.sample(step * 100_000, Totals { commands, net_in_bytes: step, net_out_bytes: 0 });
         }
         assert_eq!(rates.per_second(), Totals { commands: 200, net_in_bytes: 10, net_out_bytes: 0 });
-        assert_eq!(rates.samples.len(), MAX_SAMPLES);
+        assert_eq!(rates.samples.len(), 16);
+    }
+
+    #[test]
+    fn the_sparse_samples_of_an_idle_node_do_not_dilute_a_rate() {
+        let mut rates = Rates::default();
+        (0..20).for_each(|second| rates.sample(second * 1_000_000, Totals::default()));
+        rates.sample(20_000_000, Totals { commands: 500, ..Totals::default() });
+        assert_eq!(rates.per_second().commands, 500);
     }
 }

@@ -3,7 +3,6 @@
 use crate::{
     NodeContext,
     access::auth,
-    cadence,
     client_limits::ClientLimits,
     clients::Clients,
     collector::Collector,
@@ -327,13 +326,17 @@ impl Server {
 
     /// The periodic housekeeping task: samples rates, expires time-limited state, and closes connections that have timed out.
     async fn run_housekeeping(self: Arc<Self>) {
+        let activity = &self.context.engine.activity;
         loop {
-            cadence::next_tick(&*self.context.clock, TICK).await;
+            activity.next_tick(TICK).await;
             let now_us = self.context.clock.mono_us();
             self.stats.sample(now_us);
             self.collector.expire(now_us);
             self.context.tracking.remote.expire(now_us);
-            self.expire_pauses();
+            if self.pauses.is_any() {
+                activity.record_at(now_us);
+                self.expire_pauses();
+            }
             self.proxy.refresh_settings();
             self.follow_rollout();
             self.enforce_min_replicas();

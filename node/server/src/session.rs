@@ -672,7 +672,13 @@ impl Session {
     /// it buffers any reply. See [`PushQueue::take_piece`].
     #[inline]
     pub(crate) fn take_pushes(&self, output: &mut ReplyBuffer) -> bool {
-        self.has_ever_pushed.load(Relaxed) && lock(&self.pushes).take_piece(output)
+        self.may_have_pushes() && lock(&self.pushes).take_piece(output)
+    }
+
+    /// Returns false if no push message has ever been queued for the client.
+    #[inline]
+    pub(crate) fn may_have_pushes(&self) -> bool {
+        self.has_ever_pushed.load(Relaxed)
     }
 
     /// Frees the queued pushes of a connection that was killed or has ended.
@@ -749,7 +755,7 @@ impl Session {
     /// Counts `count` commands from the client, the last of which was `last`.
     pub(crate) fn record_commands(&self, last: CommandId, count: u64) {
         self.last_command.store(last as u64, Relaxed);
-        self.commands.fetch_add(count, Relaxed);
+        add_unshared(&self.commands, count);
     }
 
     /// Sets the number of commands that are queued for EXEC. `None` means that the client is not in a transaction.
@@ -764,13 +770,13 @@ impl Session {
 
     /// Counts bytes received from the client, and restarts the idle timer.
     pub(crate) fn record_bytes_read(&self, bytes: usize, now_us: u64) {
-        self.net_in.fetch_add(bytes as u64, Relaxed);
+        add_unshared(&self.net_in, bytes as u64);
         self.last_active_us.store(now_us, Relaxed);
     }
 
     /// Counts bytes sent to the client.
     pub(crate) fn record_bytes_written(&self, bytes: usize) {
-        self.net_out.fetch_add(bytes as u64, Relaxed);
+        add_unshared(&self.net_out, bytes as u64);
     }
 
     /// Suspends the idle timer while the client waits for a reply, however long that takes.
@@ -897,6 +903,12 @@ impl Session {
     pub(crate) fn poll_signal(&self, cx: &mut Context<'_>) -> Poll<Signal> {
         // Register the waker before reading the flags, so that a signal raised in between is not lost.
         self.waker.register(cx.waker());
+        self.take_signal()
+    }
+
+    /// Like [`Session::poll_signal`], but a later signal does not wake the task.
+    #[inline]
+    pub(crate) fn take_signal(&self) -> Poll<Signal> {
         if self.is_killed() {
             Poll::Ready(Signal::Killed)
         } else if self.is_stopping() {
@@ -908,6 +920,12 @@ impl Session {
             Poll::Pending
         }
     }
+}
+
+/// Adds to a counter that only the connection's own task changes, which is cheaper than an atomic addition.
+#[inline]
+fn add_unshared(counter: &AtomicU64, amount: u64) {
+    counter.store(counter.load(Relaxed).wrapping_add(amount), Relaxed);
 }
 
 #[cfg(test)]

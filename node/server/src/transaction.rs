@@ -243,7 +243,8 @@ pub(crate) async fn enqueue(connection: &mut Connection, args: &[&[u8]]) -> io::
             connection.complete(spec, Ok(Reply::ok())).await?;
         }
         Plan::Transaction(spec) if spec.id == Exec => {
-            exec(connection, spec).await?;
+            // Unboxed, this future would be allocated and copied for every queued command too.
+            Box::pin(exec(connection, spec)).await?;
             insight::monitor(connection, spec, args);
         }
         Plan::Rejected { spec, error } => abort(connection, spec, error).await?,

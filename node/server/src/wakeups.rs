@@ -4,7 +4,7 @@
 //! Parking and waking a thread costs more than executing a request. This module only measures each thread's load; the
 //! code that owns the runtime's threads does the sleeping.
 
-use std::{cell::Cell, time::Duration};
+use std::{cell::RefCell, time::Duration};
 
 /// The length of the window in which reads are counted, in microseconds.
 const WINDOW_US: u64 = 4_000;
@@ -47,33 +47,33 @@ impl Load {
 }
 
 thread_local! {
-    static LOAD: Cell<Load> = Cell::default();
+    static LOAD: RefCell<Load> = RefCell::default();
 }
 
 /// Records that the current thread has read from a client's socket.
 pub(crate) fn record_read(client_id: u64, now_us: u64) {
-    let mut load = LOAD.get();
-    let elapsed_us = now_us.wrapping_sub(load.window_start_us);
-    if elapsed_us >= WINDOW_US {
-        load = Load {
-            window_start_us: now_us,
-            reads: 0,
-            connections: 0,
-            delay_us: load.next_delay_us(elapsed_us),
-            active_connections: load.connections.count_ones().into(),
-            ..load
-        };
-    }
-    load.reads += 1;
-    load.reads_since_park += 1;
-    load.connections |= 1 << (client_id % 64);
-    LOAD.set(load);
+    LOAD.with_borrow_mut(|load| {
+        let elapsed_us = now_us.wrapping_sub(load.window_start_us);
+        if elapsed_us >= WINDOW_US {
+            *load = Load {
+                window_start_us: now_us,
+                reads: 0,
+                connections: 0,
+                delay_us: load.next_delay_us(elapsed_us),
+                active_connections: load.connections.count_ones().into(),
+                ..*load
+            };
+        }
+        load.reads += 1;
+        load.reads_since_park += 1;
+        load.connections |= 1 << (client_id % 64);
+    });
 }
 
 /// Returns how long the current thread should sleep to let requests accumulate. Call it once each time the thread is about
 /// to park. A delay that has gathered no request is not repeated.
 pub fn coalescing_delay() -> Option<Duration> {
-    let load = LOAD.replace(Load { reads_since_park: 0, ..LOAD.get() });
+    let load = LOAD.with_borrow_mut(|load| std::mem::replace(load, Load { reads_since_park: 0, ..*load }));
     // A thread that has found requests from half of its connections is saturated, so others are waiting by now.
     let has_spare_time = (1..load.active_connections / 2).contains(&load.reads_since_park);
     (has_spare_time && load.delay_us > 0).then(|| Duration::from_micros(load.delay_us))

@@ -90,6 +90,9 @@ impl Status {
     /// Records that the node is about to stop.
     pub fn set_retiring(&self) {
         self.retiring.store(true, Ordering::Relaxed);
+        if let Some(running) = self.running() {
+            running.serving.engine.activity.record();
+        }
     }
 
     /// Returns true if the node is about to stop, and so will not rejoin the cluster.
@@ -148,7 +151,11 @@ impl Status {
         let state = self.meta.published().state;
         readiness::unwritable_reason(&state).map_or(Ok(()), Err)?;
         let now_us = running.serving.clock.mono_us();
-        lock(&self.startup).waits_for(&readiness::unreplicated(&state), now_us).map_or(Ok(()), Err)
+        let mut startup = lock(&self.startup);
+        if startup.is_over() {
+            return Ok(());
+        }
+        startup.waits_for(&readiness::unreplicated(&state), now_us).map_or(Ok(()), Err)
     }
 
     /// Takes the snapshot that must succeed before a standalone node may stop.

@@ -1,7 +1,6 @@
 //! Keeps the engine's memory limit in line with the node's settings, and caps primaries so that they fit on smaller replicas.
 
 use crate::NodeState;
-use predis_server::cadence::next_tick;
 use std::{sync::Arc, time::Duration};
 
 /// How often the primaries' memory cap is adjusted: rarely enough that the replicas' usage reports reflect the last adjustment.
@@ -24,7 +23,7 @@ pub async fn budget(node: Arc<NodeState>) -> String {
     let mut memory_setting = node.tunables.watch_memory_bytes();
     let follows_device =
         node.tunables.host_memory_bytes().is_some() && node.engine.partitions.device().is_some();
-    let mut check = Box::pin(next_tick(&*node.clock, CHECK_INTERVAL));
+    let mut check = Box::pin(node.engine.activity.next_tick(CHECK_INTERVAL));
     loop {
         let bytes = limit_bytes(&node, *memory_setting.borrow_and_update());
         if node.engine.memory.limit_bytes() != bytes {
@@ -39,9 +38,9 @@ pub async fn budget(node: Arc<NodeState>) -> String {
                 node.engine.memory.adjust_primary_caps();
                 node.engine.replication.trim_backlogs(node.tunables.host_limit_bytes());
                 node.transfers.drop_abandoned();
-                check.set(next_tick(&*node.clock, CHECK_INTERVAL));
+                check.set(node.engine.activity.next_tick(CHECK_INTERVAL));
             }
-            () = next_tick(&*node.clock, DEVICE_INTERVAL), if follows_device => {}
+            () = node.engine.activity.next_tick(DEVICE_INTERVAL), if follows_device => {}
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use super::switchover::propose_switchovers;
 use crate::NodeState;
-use predis_server::cadence::next_tick;
+use predis_engine::cadence::IDLE_INTERVAL;
 use predis_settings::BUSY_TIMEOUT;
 use std::{
     collections::BTreeSet,
@@ -28,6 +28,9 @@ pub async fn watch_busy(node: Arc<NodeState>) -> String {
         let now_us = node.clock.mono_us();
         let timeout_us = timeout_us(&node);
         node.scanned_us.store(now_us, Relaxed);
+        if !overdue.is_empty() {
+            node.engine.activity.record_at(now_us);
+        }
         overdue.retain(|(_, since_us)| now_us.saturating_sub(*since_us) >= timeout_us);
         for (id, _) in overdue.iter().filter(|busy| !logged.contains(*busy)) {
             tracing::warn!(
@@ -41,13 +44,14 @@ pub async fn watch_busy(node: Arc<NodeState>) -> String {
         )
         .await;
         logged = overdue.into_iter().collect();
-        next_tick(&*node.clock, SCAN_INTERVAL).await;
+        node.engine.activity.next_tick(SCAN_INTERVAL).await;
     }
 }
 
 /// Returns true if no scan has acquired every partition's lock within `busy-timeout`, which means that the data plane is stuck.
 pub(super) fn is_stuck(node: &NodeState) -> bool {
-    // The gap between two scans also includes the scan interval, and possibly a failover proposal.
-    let allowed_us = timeout_us(node) + (SCAN_INTERVAL + node.propose_limit).as_micros() as u64;
+    // The gap between two scans also includes the scan interval, and possibly a failover proposal or an idle wait.
+    let allowed_us =
+        timeout_us(node) + (SCAN_INTERVAL + node.propose_limit.max(2 * IDLE_INTERVAL)).as_micros() as u64;
     node.clock.mono_us().saturating_sub(node.scanned_us.load(Relaxed)) > allowed_us
 }

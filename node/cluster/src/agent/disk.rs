@@ -3,7 +3,6 @@
 use crate::NodeState;
 use predis_engine::ReadOnlyReason;
 use predis_meta::{Action, DISK_HEALTH_VERSION, node_actor};
-use predis_server::cadence::next_tick;
 use predis_types::{
     Replica,
     planted::{self, Bug},
@@ -45,11 +44,11 @@ pub fn check_metadata_disk(node: &NodeState) {
 /// Records in the cluster metadata whether this node's disk is failing, until the task is cancelled.
 pub async fn watch_disk(node: Arc<NodeState>) -> String {
     let Replica { node: id, incarnation } = node.identity;
-    let mut last_matched_at = Instant::now();
+    let mut changed_at: Option<Instant> = None;
     let mut return_delay = SHORTEST_RETURN_DELAY;
     let mut returned_at: Option<Instant> = None;
     loop {
-        next_tick(&*node.clock, CHECK_INTERVAL).await;
+        node.engine.activity.next_tick(CHECK_INTERVAL).await;
         // Retry the deferred metadata writes. The result is ignored, because `error()` reports a failure until this succeeds.
         let _ = node.meta.disk().flush().await;
         check_metadata_disk(&node);
@@ -58,12 +57,19 @@ pub async fn watch_disk(node: Arc<NodeState>) -> String {
         let can_move_partitions = state.nodes().len() > 1
             && state.metadata_version() >= DISK_HEALTH_VERSION
             && !planted::active(Bug::BadDiskKeepsPartitions);
-        let problem = disk_problem(&node).filter(|_| can_move_partitions);
+        let problem = disk_problem(&node);
+        if problem.is_some() {
+            node.engine.activity.record();
+        }
+        let problem = problem.filter(|_| can_move_partitions);
         let failing = problem.is_some();
         if state.node(id).is_none_or(|member| member.disk_failing == failing) {
-            last_matched_at = Instant::now();
+            changed_at = None;
+            continue;
         }
-        if last_matched_at.elapsed() < if failing { FAILING_AFTER } else { return_delay } {
+        // The change may have happened up to one interval before it was seen.
+        let changed_for = changed_at.get_or_insert_with(Instant::now).elapsed() + CHECK_INTERVAL;
+        if changed_for < if failing { FAILING_AFTER } else { return_delay } {
             continue;
         }
         match node.propose(&node_actor(id), Action::SetDiskFailing { node: id, incarnation, failing }).await {

@@ -1,10 +1,10 @@
 //! The active expiry cycle. Each cycle does a bounded amount of work, and the next one runs when more keys are due.
 
 use crate::NodeState;
-use predis_server::cadence::next_tick;
+use predis_engine::cadence::IDLE_INTERVAL;
 use std::{sync::Arc, time::Duration};
 
-/// The interval between cycles while no key is known to be due. It bounds how long an expired key goes unnoticed.
+/// The interval between the cycles of an active node while no key is known to be due.
 const MAX_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The interval while more keys are due than one cycle removes.
@@ -17,7 +17,13 @@ pub async fn expire(node: Arc<NodeState>) -> String {
         let cycle = node.engine.memory.run_expiry_cycle().await;
         let now_ms = node.time.now_ms();
         let due = cycle.next_due_ms.map(|at| Duration::from_millis(at.saturating_sub(now_ms)));
-        let soon = due.filter(|due| *due < MAX_INTERVAL).map(|due| tokio::time::sleep(due.max(MIN_INTERVAL)));
-        soon.unwrap_or_else(|| next_tick(&*node.clock, MAX_INTERVAL)).await;
+        // An idle node's next cycle would come too late.
+        if due.is_some_and(|due| due < 2 * IDLE_INTERVAL) || node.time.is_wall_clock_settling() {
+            node.engine.activity.record();
+        }
+        match due.filter(|due| *due < MAX_INTERVAL) {
+            Some(due) => tokio::time::sleep(due.max(MIN_INTERVAL)).await,
+            None => node.engine.activity.next_tick(MAX_INTERVAL).await,
+        }
     }
 }

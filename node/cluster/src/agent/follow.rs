@@ -60,6 +60,7 @@ pub fn apply(node: &NodeState, published: &Published) {
 
 /// Like [`apply`], but skips the partitions that are unchanged since `previous`, because usually only a few change at a time.
 fn apply_since(node: &NodeState, published: &Published, previous: Option<&Published>) {
+    node.engine.activity.record();
     node.failovers.observe(published);
     node.engine.replicas.begin_update(published.index);
     node.access.update(published);

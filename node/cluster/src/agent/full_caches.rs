@@ -14,7 +14,6 @@ use predis_meta::{Action, ClusterState, FULL_CACHE_VERSION, Member, node_actor};
 use predis_proto::node::{
     MetricsRequest, TenantUtilization, UtilizationReply, UtilizationRequest, node_client::NodeClient,
 };
-use predis_server::cadence::next_tick;
 use predis_types::TenantId;
 use std::{
     cmp::Reverse,
@@ -47,7 +46,7 @@ pub async fn track_full_caches(node: Arc<NodeState>) -> String {
     };
     loop {
         tracker.check().await;
-        next_tick(&*node.clock, CHECK_INTERVAL).await;
+        node.engine.activity.next_tick(CHECK_INTERVAL).await;
     }
 }
 

@@ -1,7 +1,6 @@
 //! Keeps the search indexes up to date, so that a search finds little left to do.
 
 use crate::NodeState;
-use predis_server::cadence::next_tick;
 use std::{sync::Arc, time::Duration};
 
 /// How often idle indexes look for changed keys.
@@ -15,6 +14,6 @@ pub async fn index(node: Arc<NodeState>) -> String {
         while indexes.maintain().await {
             tokio::task::yield_now().await;
         }
-        next_tick(&*node.clock, INTERVAL).await;
+        node.engine.activity.next_tick(INTERVAL).await;
     }
 }

@@ -3,7 +3,6 @@
 
 use crate::NodeState;
 use predis_meta::Action;
-use predis_server::cadence::next_tick;
 use predis_settings::DRIFT_THRESHOLDS;
 use predis_types::planted::{self, Bug};
 use std::{sync::Arc, time::Duration};
@@ -25,14 +24,14 @@ pub async fn learn(node: Arc<NodeState>) -> String {
                 DRIFT_THRESHOLDS.stored(&state).and_then(|text| text.parse().ok()).unwrap_or_default(),
             );
         }
-        next_tick(&*node.clock, LEARN_INTERVAL).await;
+        node.engine.activity.next_tick(LEARN_INTERVAL).await;
     }
 }
 
 /// Ends expired A/B tests of eviction models while this node is the Raft leader, in case `predis trainer` is not running.
 pub async fn end_experiments(node: Arc<NodeState>) -> String {
     loop {
-        next_tick(&*node.clock, EXPERIMENT_CHECK_INTERVAL).await;
+        node.engine.activity.next_tick(EXPERIMENT_CHECK_INTERVAL).await;
         let state = node.meta.published().state;
         let now_ms = node.clock.wall_ms();
         let expired = state

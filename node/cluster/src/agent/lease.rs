@@ -45,6 +45,7 @@ pub async fn hold_lease(agent: LeaseAgent) -> LeaseDenial {
         }
         // While Raft waits for disk space, the node cannot follow the metadata, so its partitions have to fail over.
         if is_stuck || node.meta.disk().is_stalled() {
+            node.engine.activity.record();
             tokio::time::sleep(Duration::from_micros(agent.config.renew_every_us / 4)).await;
             continue;
         }
@@ -57,7 +58,12 @@ pub async fn hold_lease(agent: LeaseAgent) -> LeaseDenial {
             tokio::time::sleep(Duration::from_micros(wait_us.max(1))).await;
             continue;
         };
-        match agent.send_renewal(renewal, &mut last_reply).await {
+        let result = agent.send_renewal(renewal, &mut last_reply).await;
+        // Background tasks, such as the health report, have to notice promptly if the lease expires.
+        if !matches!(result, Some(RenewalResult::Granted { .. })) {
+            node.engine.activity.record();
+        }
+        match result {
             Some(RenewalResult::Granted { lease_us, moves }) => {
                 holder.granted(renewal.seq, node.clock.mono_us(), lease_us);
                 node.lease.set(holder.expires_at());

@@ -6,11 +6,11 @@
 use super::follow::min_in_sync;
 use crate::NodeState;
 use predis_engine::SwitchoverAction;
+use predis_engine::cadence::next_tick;
 use predis_leader::placement::Move;
 use predis_meta::{Action, PlacementChange, PlacementKind, limits::CHANGES_PER_COMMAND, node_actor};
 use predis_raft::ProposeError;
 use predis_replica::{Promotion, PromotionOutcome};
-use predis_server::cadence::next_tick;
 use predis_types::{NodeId, Replica};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;

@@ -61,9 +61,8 @@ impl Exchange {
 
     /// Returns the partitions for the next message in sending order, each with whether it needs a heartbeat.
     pub(super) fn due(&mut self, changed: Vec<PartitionId>) -> Vec<(PartitionId, bool)> {
-        let now_us = self.node.clock.mono_us();
-        if now_us.saturating_sub(self.last_heartbeat_us) >= HEARTBEAT_INTERVAL.as_micros() as u64 {
-            self.last_heartbeat_us = now_us;
+        if self.until_heartbeat().is_zero() {
+            self.last_heartbeat_us = self.node.clock.mono_us();
             self.schedule
                 .queue_heartbeats(self.node.engine.replication.partitions_replicated_to(self.queue.to));
         }

@@ -6,6 +6,7 @@
 use super::read_index::ReadIndexBatcher;
 use crate::Profile;
 use crate::links;
+use predis_engine::cadence::{IDLE_INTERVAL, next_tick};
 use predis_leader::{
     clocks::{ClockMonitor, SendTime},
     failure_detector::{FailureDetector, denial_to_send},
@@ -91,13 +92,24 @@ impl LeaseManager {
     /// Locks the state, and checks whether this process was paused, so that no caller mistakes that for other nodes' failure.
     fn lock(&self) -> MutexGuard<'_, Inner> {
         let mut inner = lock(&self.inner);
-        if let Some(pause_us) = inner.detector.record_awake(self.clock.mono_us()) {
+        if let Some(pause_us) = inner.detector.record_awake(self.clock.mono_us())
+            && !self.may_have_slept(pause_us)
+        {
             tracing::warn!(
                 still_ms = pause_us / 1000,
                 "the Raft leader was paused: failure detection is suspended for one lease period"
             );
         }
         inner
+    }
+
+    /// Returns true if [`LeaseManager::next_check`] may explain a gap, which then deserves no warning.
+    fn may_have_slept(&self, gap_us: u64) -> bool {
+        self.is_sole_member() && Duration::from_micros(gap_us) < IDLE_INTERVAL * 3 / 2
+    }
+
+    fn is_sole_member(&self) -> bool {
+        self.meta.published().state.nodes().len() == 1 && self.meta.members().1.len() == 1
     }
 
     /// Runs forever, and checks regularly whether this process or its machine was paused while this member is the Raft leader.
@@ -107,8 +119,27 @@ impl LeaseManager {
             if !leadership.is_me && self.term().is_none() {
                 self.meta.leadership_changed(leadership).await;
             }
-            predis_server::cadence::next_tick(&*self.clock, PAUSE_CHECK_INTERVAL).await;
+            self.next_check(PAUSE_CHECK_INTERVAL, self.meta.published().index).await;
             drop(self.lock());
+        }
+    }
+
+    /// Waits for the next multiple of `period`. A healthy leader without other members has no failure to detect, so it waits for
+    /// up to [`IDLE_INTERVAL`], unless the leadership changes or the metadata moves on from Raft index `index`.
+    pub(super) async fn next_check(&self, period: Duration, index: u64) {
+        let leadership = self.meta.leadership();
+        let is_alone = self.lock().detector.is_alone_and_alive(self.clock.mono_us())
+            && self.is_sole_member()
+            && self.term() == Some(leadership.term);
+        if !is_alone {
+            return next_tick(&*self.clock, period).await;
+        }
+        let mut published = self.meta.watch();
+        tokio::select! {
+            biased;
+            Ok(_) = published.wait_for(|published| published.index != index) => {}
+            _ = self.meta.leadership_changed(leadership) => {}
+            () = next_tick(&*self.clock, IDLE_INTERVAL) => {}
         }
     }
 
@@ -191,7 +222,9 @@ impl LeaseManager {
             return false;
         }
         let mut inner = self.lock();
-        if let Some(gap_us) = inner.detector.record_confirmation(began, self.clock.mono_us()) {
+        if let Some(gap_us) = inner.detector.record_confirmation(began, self.clock.mono_us())
+            && !self.may_have_slept(gap_us)
+        {
             tracing::warn!(
                 silent_ms = gap_us / 1000,
                 "the Raft leader lost contact with the majority: failure detection is suspended for one \

@@ -25,6 +25,7 @@ pub use rollout::drive_rollouts;
 pub use survey::query_positions;
 
 use crate::Profile;
+use predis_engine::cadence::next_tick;
 use predis_io::Worker;
 use predis_leader::{
     Settings,
@@ -141,7 +142,12 @@ impl Supervisor {
                     () = self.tick() => {}
                     () = leases.keep_confirming(), if spans_regions => {}
                 }
-                predis_server::cadence::next_tick(&*self.clock, self.profile.supervise).await;
+                let index = self.meta.published().index;
+                if self.settled == Some((index, u64::MAX)) {
+                    self.leases.next_check(self.profile.supervise, index).await;
+                } else {
+                    next_tick(&*self.clock, self.profile.supervise).await;
+                }
             } else {
                 // Nothing to do until leadership changes.
                 self.meta.leadership_changed(leadership).await;

@@ -106,6 +106,31 @@ impl ReplyBarrier {
 }
 
 impl Executor {
+    /// Returns what [`Executor::wait_for`] would, if the barrier depends only on the lease.
+    #[inline]
+    pub fn try_release(&self, barrier: &ReplyBarrier) -> Option<Release> {
+        let ReplyBarrier {
+            eviction: None,
+            write_delay: None,
+            flushed: None,
+            observations,
+            needs_lease,
+            ran_long: _,
+        } = barrier
+        else {
+            return None;
+        };
+        observations.is_empty().then(|| self.check_lease(*needs_lease))
+    }
+
+    /// Suppresses all replies if they need the lease and it has expired.
+    #[inline]
+    fn check_lease(&self, needs_lease: bool) -> Release {
+        let at_us = self.partitions.clock.mono_us();
+        let may_reply = !needs_lease || self.partitions.lease.is_valid_at(at_us);
+        Release { suppressed: if may_reply { Suppressed::Nothing } else { Suppressed::All }, at_us }
+    }
+
     /// Waits until the replies of a batch may be sent, or it is certain that some of them never may.
     pub async fn wait_for(&self, barrier: ReplyBarrier) -> Release {
         if let Some(eviction) = barrier.eviction {
@@ -122,11 +147,9 @@ impl Executor {
         if let Some(tenant) = barrier.flushed {
             Box::pin(self.partitions.flushes.persist(tenant, None)).await;
         }
-        let now_us = self.partitions.clock.mono_us();
-        let may_reply = !barrier.needs_lease || self.partitions.lease.is_valid_at(now_us);
-        if barrier.observations.is_empty() || !may_reply {
-            let suppressed = if may_reply { Suppressed::Nothing } else { Suppressed::All };
-            return Release { suppressed, at_us: now_us };
+        let release = self.check_lease(barrier.needs_lease);
+        if barrier.observations.is_empty() || release.suppressed == Suppressed::All {
+            return release;
         }
 
         let mut lost = BTreeSet::new();

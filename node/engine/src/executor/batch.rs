@@ -77,7 +77,9 @@ pub(super) enum Outcome<R> {
 
 impl Executor {
     /// Starts a batch for a client. `now_us` is the current time on the node's monotonic clock.
+    #[inline]
     pub fn batch(&self, caller: Caller, now_us: u64) -> Batch<'_> {
+        self.partitions.activity.record_at(now_us);
         // The version is read first, so that a concurrent change makes the table look stale and never current.
         let tenants_version = self.memory.tenants.version();
         let tenants = self.memory.tenants.load();
@@ -232,16 +234,19 @@ impl<'e> Batch<'e> {
 
     /// Returns true if the batch must be finished before the next command: either keys have to be evicted for what it wrote, or
     /// it has kept its thread for long enough.
+    #[inline]
     pub fn must_end(&self) -> bool {
         self.barrier.eviction.is_some() || self.should_yield()
     }
 
     /// Returns true if the batch has done so much work that other tasks on this thread should run next.
+    #[inline]
     pub(super) fn should_yield(&self) -> bool {
         self.effects.elements_visited > MAX_BATCH_WORK || self.barrier.ran_long
     }
 
     /// Finishes the batch. Its replies may be sent only after [`Executor::wait_for`] has passed the returned barrier.
+    #[inline]
     pub fn finish(&mut self) -> ReplyBarrier {
         if self.effects.has_flushed_all {
             self.barrier.flushed = Some(self.caller.tenant);

@@ -80,7 +80,8 @@ impl Executor {
                 };
                 batch.run(id, writes, scope, take_or_register, || 0)
             };
-            let reply = self.run_one(caller, id, attempt).await?;
+            // The steps before and after the wait are boxed, so that their state takes no memory during it.
+            let reply = Box::pin(self.run_one(caller, id, attempt)).await?;
             let Some((registration, mut woken)) = registered else { return Ok(Some(reply)) };
 
             let epoch = registration.epoch;
@@ -98,8 +99,7 @@ impl Executor {
             drop(registration);
             match reply.or_else(|| woken.try_recv().ok()) {
                 Some(reply) => {
-                    return self
-                        .wait_for_woken(caller.tenant, partition, epoch, writes)
+                    return Box::pin(self.wait_for_woken(caller.tenant, partition, epoch, writes))
                         .await
                         .map(|()| Some(reply));
                 }

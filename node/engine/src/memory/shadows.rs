@@ -115,7 +115,7 @@ impl Memory {
     }
 
     /// Lets the `learned` policies train if they are due, replays sampled requests in the shadow caches, and sets or clears
-    /// fallback policies according to the results. `thresholds` configures drift detection. Call it ten times a second.
+    /// fallback policies according to the results. `thresholds` configures drift detection. Call it ten times a second under load.
     pub fn learn(&self, thresholds: Thresholds) {
         let table = self.tenants.load();
         let now_ms = self.partitions.now().steady.steady_ms;

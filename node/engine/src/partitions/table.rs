@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     append_log::{AppendLog, ReadOnlyReason, WriteGate},
+    cadence::Activity,
     lease::Lease,
     steady::SteadyTime,
 };
@@ -45,6 +46,8 @@ pub struct Partitions {
     pub tuning: Arc<Tuning>,
     /// The append-only log, which all incarnations share.
     pub(crate) log: Arc<AppendLog>,
+    /// Whether the node is idle, which all incarnations share.
+    pub(crate) activity: Arc<Activity>,
     /// The flushes that have to reach the disk.
     pub flushes: Flushes,
     /// The sizes of the buffers for changes.
@@ -82,6 +85,8 @@ impl Partitions {
             previous.map_or_else(Arc::default, |previous| previous.prefetch_directory.clone());
         let tuning = previous.map_or_else(Arc::default, |previous| previous.tuning.clone());
         Partitions {
+            activity: previous
+                .map_or_else(|| Arc::new(Activity::new(clock.clone())), |previous| previous.activity.clone()),
             count,
             hasher,
             all,

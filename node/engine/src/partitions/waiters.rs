@@ -46,7 +46,8 @@ impl Waiter {
 /// The blocked commands of one partition.
 #[derive(Default)]
 pub(crate) struct Waiters {
-    by_id: BTreeMap<u64, Waiter>,
+    /// The waiters are boxed, because most partitions have fewer than a node of the tree has room for.
+    by_id: BTreeMap<u64, Box<Waiter>>,
     by_key: BTreeSet<IndexEntry>,
     last_id: u64,
 }
@@ -60,7 +61,7 @@ impl Waiters {
     pub(crate) fn add(&mut self, waiter: Waiter) -> u64 {
         self.last_id += 1;
         self.by_key.extend(waiter.index_entries(self.last_id));
-        self.by_id.insert(self.last_id, waiter);
+        self.by_id.insert(self.last_id, Box::new(waiter));
         self.last_id
     }
 
@@ -69,7 +70,7 @@ impl Waiters {
         for entry in waiter.index_entries(id) {
             self.by_key.remove(&entry);
         }
-        Some(waiter)
+        Some(*waiter)
     }
 
     /// Drops all waiters, which makes their clients retry. The ID counter is kept, so that a client that removes its old
@@ -89,7 +90,7 @@ impl Waiters {
     pub(crate) fn next(&self, tenant: TenantId, key: &Bytes, after_id: u64) -> Option<(u64, &Waiter)> {
         let bound = |waiter_id| IndexEntry { tenant, key: key.clone(), waiter_id };
         let id = self.by_key.range(bound(after_id + 1)..bound(u64::MAX)).next()?.waiter_id;
-        Some((id, self.by_id.get(&id)?))
+        Some((id, self.by_id.get(&id)?.as_ref()))
     }
 
     /// Returns the number of distinct keys that a tenant's clients wait for, counting only commands that `filter` accepts.

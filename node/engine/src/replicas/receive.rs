@@ -74,6 +74,9 @@ impl Replicas {
         let Some(state) = replica.as_replica_mut() else { return ReplicaReply::OtherEpoch(owner.epoch) };
         let before = BeforePart { last: state.stream.last(), was_blank: state.is_blank() };
         let received = state.stream.receive(&part);
+        if received.page || !received.apply.is_empty() {
+            self.partitions.activity.record_at(now.mono_us);
+        }
         let mut garbage = if received.starts_full_sync { self.begin_full_sync(replica) } else { Vec::new() };
 
         // During a full sync, the changes apply only to the keys of earlier pages, so the cursor is read before it advances.

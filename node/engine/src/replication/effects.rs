@@ -136,6 +136,7 @@ pub(crate) struct EffectBuffer {
 
 impl EffectBuffer {
     /// Creates an empty buffer that keeps effects in the given forms.
+    #[inline]
     pub(crate) fn new(forms: EffectForms) -> EffectBuffer {
         EffectBuffer {
             counts: [0; KIND_NAMES.len()],

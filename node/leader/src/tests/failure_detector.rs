@@ -62,6 +62,19 @@ fn a_pause_suspends_detection_for_one_lease() {
 }
 
 #[test]
+fn a_gap_is_no_pause_for_a_sole_member_that_has_renewed_its_lease() {
+    let (three_nodes, mut detector) = elected();
+    detector.observe(&Fixture::new(1, &[""]).state, LEASE_US, 0);
+    renew(&mut detector, 1, 900_000);
+    assert_eq!(detector.record_awake(1_000_000), None);
+    assert_eq!(detector.record_awake(3_000_000), Some(2_000_000));
+    assert!(detector.declare_dead(3_000_000).is_empty());
+    renew(&mut detector, 1, 3_900_000);
+    detector.observe(&three_nodes.state, LEASE_US, 3_900_000);
+    assert_eq!(detector.record_awake(4_000_000), Some(1_000_000));
+}
+
+#[test]
 fn lost_contact_with_the_majority_suspends_detection_for_one_lease() {
     let (_, mut detector) = elected();
     assert!(!detector.needs_confirmation(125_000) && detector.needs_confirmation(125_001));

@@ -103,7 +103,11 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
         // If no compaction can help, writers continue in small steps until the disk is nearly full.
         log.set_quota(Some(compactor.sizes(survey).await.quota_bytes().max(SIGNIFICANT_BYTES)));
         log.update_status(|status| status.is_compacting = false);
-        let _ = timeout(CHECK_INTERVAL, log.signals.compaction.notified()).await;
+        tokio::select! {
+            biased;
+            () = log.signals.compaction.notified() => {}
+            () = compactor.shared.activity.sleep(CHECK_INTERVAL) => {}
+        }
     }
 }
 

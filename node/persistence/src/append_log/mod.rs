@@ -26,7 +26,7 @@ pub use acknowledge::receive_durably;
 pub(crate) use superseded::to_restore;
 
 use crate::{LatestIncarnation, NodeStorage, retain_replicas};
-use predis_engine::{AppendLog, LogFault};
+use predis_engine::{AppendLog, LogFault, cadence::Activity};
 use predis_io::Directory;
 use predis_log::{LOCATION_FILE, Manifest, ReadError};
 use predis_types::{Clock, lock};
@@ -63,6 +63,7 @@ struct Shared {
     latest: LatestIncarnation,
     clock: Arc<dyn Clock>,
     log: Arc<AppendLog>,
+    activity: Arc<Activity>,
     /// `None` while the node has no log, and after the log has been closed or has failed.
     writer: Mutex<Option<Writer>>,
     /// Held while sealed segments are read or deleted. It is taken before `writer`.
@@ -109,6 +110,7 @@ impl LogService {
                 latest: self.latest.clone(),
                 clock: serving.clock.clone(),
                 log: serving.engine.log.clone(),
+                activity: serving.engine.activity.clone(),
                 writer: Mutex::default(),
                 old_segments: Mutex::default(),
             })

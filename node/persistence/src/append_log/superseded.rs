@@ -31,7 +31,7 @@ fn only_on_disk(serving: &NodeStorage, is_selected: impl Fn(&PartitionState) -> 
 /// the partition has moved to other nodes. Ends only when an fsync fails.
 pub(super) async fn run(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        shared.activity.sleep(CHECK_INTERVAL).await;
         let serving = shared.serving().await;
         // Drop nothing without a lease, because the node may get its partitions back when it rejoins.
         if !serving.lease.is_valid() {

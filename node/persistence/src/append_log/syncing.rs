@@ -23,7 +23,11 @@ const MAX_GROUP_COMMIT_YIELDS: usize = 16;
 pub(super) async fn write_records(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
     let log = &shared.log;
     loop {
-        let is_idle = timeout(POLL_INTERVAL, log.signals.records.notified()).await.is_err();
+        let is_idle = tokio::select! {
+            biased;
+            () = log.signals.records.notified() => false,
+            () = shared.activity.sleep(POLL_INTERVAL) => true,
+        };
         if log.syncs_before_commit() {
             wait_for_group_commit(log).await;
         }

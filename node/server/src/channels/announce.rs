@@ -12,7 +12,6 @@
 
 use super::{Channels, SubscriptionKind};
 use crate::{
-    cadence,
     cluster_bus::{Scope, bus_message},
     context::NodeContext,
     session::Session,
@@ -210,7 +209,7 @@ pub(crate) async fn repair_announcements(context: Arc<NodeContext>) {
             biased;
             Ok(()) = peers.changed() => is_settled = false,
             () = channels.announcer.needs_repair.notified() => is_settled = false,
-            () = cadence::next_tick(&*context.clock, REPAIR_INTERVAL) => {}
+            () = predis_engine::cadence::next_tick(&*context.clock, REPAIR_INTERVAL) => {}
         }
     }
 }

@@ -98,6 +98,7 @@ impl Socket {
     }
 
     /// Writes all parts, with one system call if possible. Each part is shortened to the bytes that remain to be written.
+    #[inline]
     pub(super) fn poll_write_all(
         &mut self,
         parts: &mut [&[u8]; 3],

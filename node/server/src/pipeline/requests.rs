@@ -5,6 +5,9 @@ use predis_resp::{ProtocolError, Read, RequestDecoder};
 use smallvec::SmallVec;
 use std::ops::Range;
 
+/// Room for more arguments would come from the heap for medium sizes, which takes a lock.
+const MAX_RESERVED_ARGS: usize = 192;
+
 /// Consecutive requests of one connection.
 pub(crate) struct Requests<'b> {
     /// The arguments of all requests, one request after the other.
@@ -28,7 +31,7 @@ impl<'b> Requests<'b> {
     /// Decodes up to `max_requests` complete requests from the start of `input`.
     pub(crate) fn decode(decoder: &mut RequestDecoder, input: &'b [u8], max_requests: usize) -> Decoded<'b> {
         // A typical argument takes about eight bytes on the wire, and a typical request has up to four.
-        let expected_args = input.len().min(4096).div_ceil(8);
+        let expected_args = input.len().div_ceil(8).min(MAX_RESERVED_ARGS);
         let mut args = Vec::with_capacity(expected_args);
         let mut bounds = SmallVec::with_capacity(if expected_args > 32 { expected_args / 4 } else { 0 });
         bounds.push(0);

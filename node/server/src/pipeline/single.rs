@@ -152,7 +152,8 @@ async fn execute_unbatched(
         return Ok(());
     }
     let unit = Unit { location, watched: Vec::new(), commands: vec![command], node_commands: Vec::new() };
-    transaction::execute_unit(connection, spec, unit).await
+    // Unboxed, this future would be allocated and copied for every PING, PUBLISH or BLPOP too.
+    Box::pin(transaction::execute_unit(connection, spec, unit)).await
 }
 
 /// Executes a command that needs no partition, such as PING, INFO or CLIENT LIST, and buffers its reply.

@@ -29,8 +29,12 @@ impl Router<'_> {
     pub(super) async fn release_batch(&self, batch: Option<LocalBatch>, replies: &mut ReplyBuffer) -> bool {
         let Some(LocalBatch { barrier, has_ended_early }) = batch else { return true };
         let executor = &self.server.context.engine.executor;
-        let is_complete = !replies.has_device_reads() || executor.complete_device_reads(replies).await;
-        let release = executor.wait_for(barrier).await;
+        let is_complete =
+            !replies.has_device_reads() || Box::pin(executor.complete_device_reads(replies)).await;
+        let release = match executor.try_release(&barrier) {
+            Some(release) => release,
+            None => Box::pin(executor.wait_for(barrier)).await,
+        };
         if has_ended_early {
             tokio::task::yield_now().await;
         }

@@ -31,7 +31,12 @@ impl Server {
 
     /// Starts or stops rejecting writes, according to the current number of replicas.
     pub(crate) fn enforce_min_replicas(&self) {
-        let shortage = self.good_and_required_replicas().filter(|(good, required)| good < required);
+        let replicas = self.good_and_required_replicas();
+        if replicas.is_some() {
+            // The count must be current when the next write arrives.
+            self.context.engine.activity.record();
+        }
+        let shortage = replicas.filter(|(good, required)| good < required);
         if !self
             .context
             .engine
