@@ -202,14 +202,9 @@ impl Evictor {
             self.moved(pool, (hash, cost), (rank, now));
         }
         if pool.sample().has(hash) {
-            pool.sample().see_with(|| Seen {
-                hash,
-                deed,
-                cost: cost(),
-                expire_at_ms: None,
-                miss_cost: miss_cost(),
-                rank: now,
-            });
+            let cost = cost();
+            let miss_cost = miss_cost();
+            pool.sample().see(Seen { hash, deed, cost, expire_at_ms: None, miss_cost, rank: now });
         }
         now
     }

@@ -105,12 +105,6 @@ impl Sample {
         self.count.store(seen.len(), Relaxed);
     }
 
-    /// Like [`Sample::see`], but makes the record only if there is room for it. One hot key can fill the sample.
-    #[inline]
-    pub(crate) fn see_with(&self, record: impl FnOnce() -> Seen) {
-        if self.count.load(Relaxed) < MOST { self.see(record()) } else { self.count_drop() }
-    }
-
     fn count_drop(&self) {
         self.dropped.fetch_add(1, Relaxed);
     }

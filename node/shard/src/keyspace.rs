@@ -345,7 +345,7 @@ impl Keyspace {
     /// Ends an operation: drops the strings fetched from the device, publishes the eviction candidates and the addresses
     /// to prefetch, and reclaims the memory of dead records. Call this after every change, once no place is in use,
     /// because records may move.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn finish_operation(&mut self, pool: &Pool, partition: usize) {
         if let Some(tiered) = &mut self.data.tiered {
             tiered.end_step();
