@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! .ci/instructions                          # the shard and the request parser
-//! .ci/instructions target/dist/predis       # also whole server processes
+//! .ci/instructions target/release/predis    # also whole server processes
 //! .ci/instructions --only zadd              # one command
 //! PREDIS_BLESS=1 .ci/instructions           # records new figures after an intended change
 //! ```
@@ -25,6 +25,9 @@ use std::process::ExitCode;
 
 /// What a step may take above its figure.
 const TOLERANCE: f64 = 0.05;
+
+/// Marks the figures for the binary of `cargo xtask dist`. Where it has none, that of a release build applies.
+const DIST_PREFIX: &str = "dist_";
 
 /// The argument with which this program runs itself under valgrind. The name of one step follows it.
 const STEPS: &str = "--steps";
@@ -83,7 +86,13 @@ fn run(options: &Options) -> anyhow::Result<bool> {
     println!("{version}");
     let mut counted = count::steps(options)?;
     if let Some(predis) = &options.predis {
-        counted.extend(server::count(predis, options)?);
+        let is_dist = predis.parent().is_some_and(|directory| directory.ends_with("dist"));
+        let prefix = if is_dist { DIST_PREFIX } else { "" };
+        counted.extend(
+            server::count(predis, options)?
+                .into_iter()
+                .map(|(name, count)| (format!("{prefix}{name}"), count)),
+        );
     }
     let mut figures = figures::read()?;
     if std::env::var_os("PREDIS_BLESS").is_some() {
@@ -93,7 +102,7 @@ fn run(options: &Options) -> anyhow::Result<bool> {
     let mut good = true;
     println!("| step | instructions | figure | difference |\n|---|---:|---:|---:|");
     for (step, instructions) in &counted {
-        let Some(figure) = figures.get(step) else {
+        let Some(figure) = figures.get(step).or_else(|| figures.get(step.strip_prefix(DIST_PREFIX)?)) else {
             println!("| {step} | {instructions:.0} | none | |");
             good = false;
             continue;

@@ -16,7 +16,7 @@ use predis_types::SplitMix64;
 use std::{
     fs,
     io::{Read, Write},
-    net::{TcpListener, TcpStream},
+    net::{SocketAddr, TcpListener, TcpStream},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread::sleep,
@@ -32,6 +32,9 @@ const FILL_DEPTH: usize = 64;
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const IDLE: Duration = Duration::from_secs(2);
 
+/// Without any request, the node would slow its timers down.
+const IDLE_PINGS: u32 = 2;
+
 /// The maximum number of idle periods that are measured for one command.
 const IDLE_ROUNDS: usize = 5;
 
@@ -41,6 +44,8 @@ enum Traffic {
     Get,
     /// Overwrites keys.
     Set,
+    /// Reads keys at the proxy endpoint. Half of them are on a second node, which is not counted.
+    ProxyGet,
     Other(Workload),
 }
 
@@ -54,13 +59,14 @@ struct Case {
 
 impl Traffic {
     fn all() -> impl Iterator<Item = Traffic> {
-        [Traffic::Get, Traffic::Set].into_iter().chain(Workload::ALL.map(Traffic::Other))
+        [Traffic::Get, Traffic::Set, Traffic::ProxyGet].into_iter().chain(Workload::ALL.map(Traffic::Other))
     }
 
     fn name(self) -> &'static str {
         match self {
             Traffic::Get => "get",
             Traffic::Set => "set",
+            Traffic::ProxyGet => "proxy_get",
             Traffic::Other(workload) => workload.name(),
         }
     }
@@ -73,7 +79,7 @@ impl Traffic {
             Traffic::Other(Workload::Evalsha) => {
                 &[Case { depth: 1, commands: 8_000 }, Case { depth: 16, commands: 16_000 }]
             }
-            Traffic::Other(_) => &[Case { depth: 16, commands: 32_000 }],
+            Traffic::ProxyGet | Traffic::Other(_) => &[Case { depth: 16, commands: 32_000 }],
         }
     }
 
@@ -84,7 +90,7 @@ impl Traffic {
 
     fn fill(self, rng: &mut SplitMix64) -> Vec<workloads::Command> {
         match self {
-            Traffic::Get | Traffic::Set => Traffic::Set.draw(KEYS, rng),
+            Traffic::Get | Traffic::Set | Traffic::ProxyGet => Traffic::Set.draw(KEYS, rng),
             Traffic::Other(workload) => workload.fill(rng),
         }
     }
@@ -93,7 +99,7 @@ impl Traffic {
         let value = "v".repeat(VALUE_BYTES);
         let key = |index: usize| format!("key:{:08}", index % KEYS);
         let commands = (0..count).map(|index| match self {
-            Traffic::Get => command(&["GET", &key(index)]),
+            Traffic::Get | Traffic::ProxyGet => command(&["GET", &key(index)]),
             Traffic::Set => command(&["SET", &key(index), &value]),
             Traffic::Other(workload) => workload.draw(rng),
         });
@@ -102,7 +108,9 @@ impl Traffic {
 
     fn expects(self, reply: &Reply) -> bool {
         match self {
-            Traffic::Get => matches!(reply, Reply::Bulk(value) if value[..] == [b'v'; VALUE_BYTES]),
+            Traffic::Get | Traffic::ProxyGet => {
+                matches!(reply, Reply::Bulk(value) if value[..] == [b'v'; VALUE_BYTES])
+            }
             Traffic::Set => *reply == Reply::ok(),
             Traffic::Other(workload) => workload.expects(reply),
         }
@@ -135,8 +143,11 @@ fn count_traffic(
     cases: &[Case],
     options: &Options,
 ) -> anyhow::Result<Figures> {
-    let mut server = Server::start(predis)?;
+    let mut server = Server::start(predis, traffic)?;
     let mut client = server.connect()?;
+    if matches!(traffic, Traffic::ProxyGet) {
+        server.add_peer(predis)?;
+    }
     let mut rng = SplitMix64::new(1);
     let succeeded = |reply: &Reply| !reply.is_error();
     if matches!(traffic, Traffic::Other(Workload::Evalsha)) {
@@ -148,7 +159,10 @@ fn count_traffic(
     let mut idle_rates = Vec::new();
     for _ in 0..options.rounds.min(IDLE_ROUNDS) {
         let idle = server.measure(|| {
-            sleep(IDLE);
+            for _ in 0..IDLE_PINGS {
+                exchange(&mut client, &[command(&["PING"])], 1, succeeded)?;
+                sleep(IDLE / IDLE_PINGS);
+            }
             Ok(())
         })?;
         idle_rates.push(idle.instructions / idle.time.as_secs_f64());
@@ -209,6 +223,16 @@ fn exchange(
     Ok(())
 }
 
+/// Returns true if the node with this cluster port is the primary of any slot.
+fn serves_slots(addr: SocketAddr) -> bool {
+    // A node's line has eight fields before its slots.
+    let has_own_slots = |line: &str| line.contains("myself") && line.split_whitespace().count() > 8;
+    let lists_slots = |reply: &Reply| matches!(reply, Reply::Bulk(text) if String::from_utf8_lossy(text).lines().any(has_own_slots));
+    TcpStream::connect(addr).is_ok_and(|mut client| {
+        exchange(&mut client, &[command(&["CLUSTER", "NODES"])], 1, lists_slots).is_ok()
+    })
+}
+
 /// What a server executed during one measurement.
 struct Measurement {
     instructions: f64,
@@ -221,32 +245,67 @@ struct Server {
     process: Child,
     folder: Folder,
     port: u16,
+    grpc: SocketAddr,
+    /// A second node, which runs without callgrind.
+    peer: Option<Child>,
     dumps: usize,
+}
+
+/// Adds the arguments of a node, and returns the addresses of its cluster port, gRPC, metrics and proxy endpoint.
+fn add_node_args(command: &mut Command, data_dir: &Path) -> anyhow::Result<[SocketAddr; 4]> {
+    command.args(["server", "--memory", "1gb", "--data-dir"]).arg(data_dir);
+    // The listeners stay open until all exist, so that the ports differ.
+    let mut listeners = Vec::new();
+    let mut addrs = [SocketAddr::from(([127, 0, 0, 1], 0)); 4];
+    for (flag, addr) in ["--listen", "--grpc", "--metrics", "--proxy-listen"].into_iter().zip(&mut addrs) {
+        let listener = TcpListener::bind(*addr)?;
+        *addr = listener.local_addr()?;
+        listeners.push(listener);
+        command.args([flag, &addr.to_string()]);
+    }
+    Ok(addrs)
 }
 
 impl Server {
     /// Starts a server that is not instrumented yet.
-    fn start(predis: &Path) -> anyhow::Result<Server> {
+    fn start(predis: &Path, traffic: Traffic) -> anyhow::Result<Server> {
         let folder = Folder::create()?;
-        // The listeners stay open until all three exist, so that the ports differ.
-        let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0"));
-        let addrs =
-            listeners.into_iter().map(|listener| listener?.local_addr()).collect::<Result<Vec<_>, _>>()?;
         let mut command = folder.command();
         // Without fair scheduling, a busy worker can starve the thread that renews the lease.
-        command.arg("--fair-sched=yes");
-        command
-            .arg(predis)
-            .args(["server", "--bootstrap", "--memory", "1gb", "--data-dir"])
-            .arg(folder.path().join("data"));
+        command.arg("--fair-sched=yes").arg(predis);
+        let [mut listen, grpc, _, proxy] = add_node_args(&mut command, &folder.path().join("data"))?;
         // A long round trip makes leases long, so that the slowed-down node keeps its own.
-        command.args(["--round-trip-ms", "500"]);
-        for (flag, addr) in ["--listen", "--grpc", "--metrics"].into_iter().zip(&addrs) {
-            command.args([flag, &addr.to_string()]);
+        command.args(["--bootstrap", "--round-trip-ms", "500"]);
+        if matches!(traffic, Traffic::ProxyGet) {
+            command.args(["--replication-factor", "1"]);
+            listen = proxy;
         }
         let log = fs::File::create(folder.path().join("log"))?;
         let process = command.stdout(Stdio::null()).stderr(log).spawn().context("cannot start valgrind")?;
-        Ok(Server { process, folder, port: addrs[0].port(), dumps: 0 })
+        Ok(Server { process, folder, port: listen.port(), grpc, peer: None, dumps: 0 })
+    }
+
+    /// Joins a second node, and waits until it has its share of the partitions.
+    fn add_peer(&mut self, predis: &Path) -> anyhow::Result<()> {
+        let mut command = Command::new(predis);
+        let [listen, ..] = add_node_args(&mut command, &self.folder.path().join("peer"))?;
+        command.args(["--join", &self.grpc.to_string()]).stdout(Stdio::null()).stderr(Stdio::null());
+        self.peer = Some(command.spawn()?);
+        let deadline = Instant::now() + START_TIMEOUT;
+        // The cluster is also settled before it begins to move partitions to the node.
+        while !serves_slots(listen) {
+            ensure!(Instant::now() < deadline, "the second node did not get any slots");
+            sleep(Duration::from_millis(500));
+        }
+        let wait = Command::new(predis)
+            .args(["ctl", "--addr", &self.grpc.to_string(), "cluster", "wait"])
+            .output()?;
+        ensure!(
+            wait.status.success(),
+            "the cluster did not settle: {}",
+            String::from_utf8_lossy(&wait.stderr)
+        );
+        Ok(())
     }
 
     /// Waits until the server serves all slots, and returns a connection to it.
@@ -300,8 +359,10 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        for process in self.peer.iter_mut().chain([&mut self.process]) {
+            // The process may have exited already.
+            let _ = process.kill();
+            let _ = process.wait();
+        }
     }
 }
