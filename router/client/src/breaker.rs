@@ -63,7 +63,7 @@ impl Breaker {
 
     /// The node answered; whether that ends its being left alone.
     pub(crate) fn success(&self) -> bool {
-        if self.failures.load(Relaxed) == 0 {
+        if !self.has_failures() {
             return false;
         }
         let mut phase = self.phase();

@@ -312,7 +312,7 @@ impl Client {
     ) -> Vec<Result<Reply, CallError>> {
         let borrowed: Vec<Vec<&[u8]>> =
             commands.iter().map(|args| args.iter().map(AsRef::as_ref).collect()).collect();
-        let results = self.relay_in_order(&borrowed, limit).await;
+        let results = self.execute_in_order(&borrowed, commands, limit).await;
         results.into_iter().map(|result| result.map(Relayed::into_reply)).collect()
     }
 
@@ -320,6 +320,16 @@ impl Client {
     pub async fn relay_in_order(
         &self,
         commands: &[Vec<&[u8]>],
+        limit: Duration,
+    ) -> Vec<Result<Relayed, CallError>> {
+        self.execute_in_order(commands, &[], limit).await
+    }
+
+    /// `owned` is empty, or has the same commands. Their long arguments are then shared instead of copied.
+    async fn execute_in_order(
+        &self,
+        commands: &[Vec<&[u8]>],
+        owned: &[&[Bytes]],
         limit: Duration,
     ) -> Vec<Result<Relayed, CallError>> {
         let core = self.core();
@@ -331,8 +341,9 @@ impl Client {
             return pipeline.execute().await;
         }
         let mut results = Vec::with_capacity(commands.len());
-        for args in commands {
-            results.push(Box::pin(self.execute_within(args, &[], limit)).await.map(Relayed::Decoded));
+        for (index, args) in commands.iter().enumerate() {
+            let owned = owned.get(index).copied().unwrap_or_default();
+            results.push(Box::pin(self.execute_within(args, owned, limit)).await.map(Relayed::Decoded));
         }
         results
     }

@@ -46,8 +46,8 @@ impl RoutedCommand<'_> {
 }
 
 impl Client {
-    /// Executes commands concurrently, and returns the result of each as [`Client::call_raw`] does. They may take effect in any
-    /// order. For a client [of a proxy](Client::for_proxy), this costs much less than separate calls.
+    /// Executes commands concurrently, and returns the result of each as [`Client::relay_in_order`] does. They may take effect in
+    /// any order. For a client [of a proxy](Client::for_proxy), this costs much less than separate calls.
     pub async fn call_unordered(
         &self,
         commands: &[RoutedCommand<'_>],
