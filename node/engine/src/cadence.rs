@@ -50,6 +50,13 @@ impl Activity {
         }
     }
 
+    /// Keeps the node active if its next idle tick could come too late for work that is due after `delay`.
+    pub fn expect_work_in(&self, delay: Duration) {
+        if delay < 2 * IDLE_INTERVAL {
+            self.record();
+        }
+    }
+
     #[cold]
     fn extend(&self, now_us: u64) {
         self.until_us.fetch_max(now_us + LINGER_US + EXTENSION_US, Ordering::SeqCst);

@@ -695,7 +695,7 @@ impl Session {
 
     /// Returns the size of the push messages that have not been moved to the connection's output yet.
     fn queued_push_bytes(&self) -> u64 {
-        if self.has_ever_pushed.load(Relaxed) { lock(&self.pushes).size_bytes() as u64 } else { 0 }
+        if self.may_have_pushes() { lock(&self.pushes).size_bytes() as u64 } else { 0 }
     }
 
     /// Sets the limit on queued Pub/Sub messages, in bytes. 0 is no limit.

@@ -1,7 +1,6 @@
 //! The active expiry cycle. Each cycle does a bounded amount of work, and the next one runs when more keys are due.
 
 use crate::NodeState;
-use predis_engine::cadence::IDLE_INTERVAL;
 use std::{sync::Arc, time::Duration};
 
 /// The interval between the cycles of an active node while no key is known to be due.
@@ -17,8 +16,10 @@ pub async fn expire(node: Arc<NodeState>) -> String {
         let cycle = node.engine.memory.run_expiry_cycle().await;
         let now_ms = node.time.now_ms();
         let due = cycle.next_due_ms.map(|at| Duration::from_millis(at.saturating_sub(now_ms)));
-        // An idle node's next cycle would come too late.
-        if due.is_some_and(|due| due < 2 * IDLE_INTERVAL) || node.time.is_wall_clock_settling() {
+        if let Some(due) = due {
+            node.engine.activity.expect_work_in(due);
+        }
+        if node.time.is_wall_clock_settling() {
             node.engine.activity.record();
         }
         match due.filter(|due| *due < MAX_INTERVAL) {

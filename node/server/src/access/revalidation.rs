@@ -1,7 +1,6 @@
 //! Applies changes of users to the clients that are connected.
 
 use crate::{Server, Session};
-use predis_engine::cadence::IDLE_INTERVAL;
 use predis_types::lock;
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -47,12 +46,9 @@ impl Server {
                 }
                 continue;
             };
-            // An idle node's next check would come too late for a token that is about to expire.
-            if identity
-                .expires_at_ms
-                .is_some_and(|expires_ms| expires_ms < now_ms + 2 * IDLE_INTERVAL.as_millis() as u64)
-            {
-                self.context.engine.activity.record();
+            if let Some(expires_ms) = identity.expires_at_ms {
+                let remaining = Duration::from_millis(expires_ms.saturating_sub(now_ms));
+                self.context.engine.activity.expect_work_in(remaining);
             }
             if has_changed || identity.expires_at_ms.is_some_and(|expires_ms| now_ms >= expires_ms) {
                 self.revalidate(client);
