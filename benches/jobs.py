@@ -64,9 +64,8 @@ class Deployment:
     def totals(self) -> tuple[int, float]:
         """Waits for the end of a batch, and returns the jobs and the server's microseconds of CPU time until then."""
         before = self.jobs()
-        while (jobs := self.jobs()) == before:
-            assert self.application.process.poll() is None, "the application has exited"
-            time.sleep(POLL_INTERVAL_S)
+        wait_until(lambda: self.jobs() > before, "a batch has finished", interval=POLL_INTERVAL_S)
+        jobs = self.jobs()
         threads = Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")
         return jobs, sum(int(path.read_text().split()[0]) for path in threads) / 1000
 
