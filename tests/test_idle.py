@@ -5,21 +5,25 @@ from pathlib import Path
 
 import pytest
 
-from harness import Cluster, wait_until
+from harness import Cluster, assert_stays, wait_until
+from regions.clusters import filled
 
 # A node counts as idle after about two seconds.
 UNTIL_IDLE_S = 3
 WINDOW_S = 3
 
 
-def wakeups(node):
-    """Returns how often the threads of the data plane have gone to sleep. Reading that does not wake the node."""
+def data_plane_total(node, file, field):
+    """Sums a counter of the kernel over the threads of the data plane. Reading it does not wake the node."""
     total = 0
-    for path in Path(f"/proc/{node.process.pid}/task").glob("*/status"):
-        status = dict(line.split(":", 1) for line in path.read_text().splitlines())
-        if status["Name"].strip() == "predis":
-            total += int(status["voluntary_ctxt_switches"])
+    for thread in Path(f"/proc/{node.process.pid}/task").iterdir():
+        if (thread / "comm").read_text().strip() == "predis":
+            total += int(dict(line.split(":", 1) for line in (thread / file).read_text().splitlines())[field])
     return total
+
+
+def wakeups(node):
+    return data_plane_total(node, "status", "voluntary_ctxt_switches")
 
 
 def wakeups_during(node, action):
@@ -59,3 +63,39 @@ def test_an_idle_sole_member_survives_a_pause_and_lets_a_node_join(lab):
     assert "declaring the node dead" not in first.log()
     cluster = Cluster([first, lab.node("server", join=first).start()]).settle()
     assert cluster.keys_on(cluster[1])
+
+
+def sent_bytes(node):
+    """Returns what the data plane has written with `writev` and `write`. Replies to clients use `send`, and do not count."""
+    return data_plane_total(node, "io", "wchar")
+
+
+def assert_uses_keepalives(primary, replica):
+    def sent_during(action):
+        before = sent_bytes(primary)
+        for _ in range(10 * WINDOW_S):
+            action()
+            time.sleep(0.1)
+        return sent_bytes(primary) - before
+
+    # With a change in each interval, every partition gets its own heartbeats.
+    active = sent_during(lambda: primary.client.incr("counter"))
+    wait_until(lambda: 0 < sent_during(lambda: None) < active / 4, "the primary sends keepalives", timeout=30)
+
+    def is_fresh():
+        return max(replica.samples("predis_replica_staleness_seconds")) < 2
+
+    assert_stays(is_fresh, "keepalives bound the staleness", seconds=6)
+    with primary.paused():
+        wait_until(lambda: not is_fresh(), "the replica is stale without them")
+
+
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_an_idle_replica_gets_keepalives(lab, appendonly):
+    primary, replica = lab.cluster("--appendonly", appendonly, mode="standalone", size=2)
+    assert_uses_keepalives(primary, replica)
+
+
+def test_an_idle_replica_in_another_region_gets_keepalives(lab):
+    regions = filled(lab, {"eu": 1, "us": 1})
+    assert_uses_keepalives(regions["eu"][0], regions["us"][0])

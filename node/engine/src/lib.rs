@@ -56,9 +56,9 @@ pub use replicas::{
     Assignment, LogLoader, LogSurvey, ReplicaPosition, Replicas, SavedReplica, SnapshotStep, SwitchoverAction,
 };
 pub use replication::{
-    AckCount, ChangePosition, EffectCounts, EffectSink, FullSyncProgress, InSyncAction, Page,
-    PartitionUpdate, RemoteMessage, ReplicaReply, Replication, ReplicationCounts, ReplicationProgress,
-    SyncCount,
+    AckCount, ChangePosition, EffectCounts, EffectSink, FullSyncProgress, HeartbeatRound, Heartbeats,
+    InSyncAction, Page, PartitionUpdate, RemoteMessage, ReplicaReply, Replication, ReplicationCounts,
+    ReplicationProgress, SyncCount,
 };
 
 pub use predis_shard::Request;

@@ -42,6 +42,11 @@ pub struct ReplicateRequest {
     /// Bytes that the receiver ignores. The sender measures the bandwidth of the link with them.
     #[prost(bytes = "bytes", tag = "11")]
     pub padding: ::prost::bytes::Bytes,
+    /// Identifies a period in which none of the partitions that the sender replicates to the receiver changes. It increases
+    /// with each such period. If there are parts, they are the heartbeats of all those partitions. Otherwise the request is
+    /// a keepalive, which states that those heartbeats are still accurate.
+    #[prost(uint64, optional, tag = "12")]
+    pub quiet_period: ::core::option::Option<u64>,
 }
 /// Consecutive bytes of an encoded ReplicateRequest. A transfer can continue on another stream. If the receiver lacks
 /// the bytes before the segment, it fails with NOT_FOUND.
@@ -176,6 +181,9 @@ pub struct ReplicateReply {
     /// True if the receiver is in another region than the sender, and accepts segments.
     #[prost(bool, tag = "6")]
     pub takes_segments: bool,
+    /// The request's `quiet_period`, if the receiver needs only keepalives for as long as it lasts.
+    #[prost(uint64, optional, tag = "7")]
+    pub quiet_period: ::core::option::Option<u64>,
 }
 /// The usage of one tenant's replica memory.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -4,14 +4,14 @@
 use super::{schedule::Schedule, wire};
 use crate::NodeState;
 use bytes::Bytes;
-use predis_engine::{PartitionUpdate, ReplicationQueue};
+use predis_engine::{HeartbeatRound, Heartbeats, PartitionUpdate, ReplicationQueue};
 use predis_proto::replica::{ReplicateReply, ReplicateRequest};
 use predis_replica::EntryStore;
 use predis_types::{Epoch, PartitionId, Sequence, TenantId};
 use std::{sync::Arc, time::Duration};
 
-/// How often replicas get a heartbeat for each partition, even one without changes. They use it to bound how stale they are.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+/// How often replicas get heartbeats or a keepalive, in microseconds. They use those to bound how stale they are.
+const HEARTBEAT_INTERVAL_US: u64 = 200_000;
 
 /// The delay before the next message after a failed send.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -34,7 +34,10 @@ pub(super) struct Exchange {
     pub(super) node: Arc<NodeState>,
     pub(super) queue: Arc<ReplicationQueue>,
     pub(super) schedule: Schedule,
-    last_heartbeat_us: u64,
+    heartbeats: Heartbeats,
+    /// The round of heartbeats that begins with the message being built, if any.
+    round: Option<HeartbeatRound>,
+    next_round_us: u64,
     /// When the replica sent its last reply, on its own clock, or 0 before the first. The next request echoes it.
     last_reply_us: u64,
     /// How many fsyncs this node had requested of its replicas at the last message. If the count grows, the next asks for one.
@@ -47,7 +50,9 @@ impl Exchange {
             node,
             queue,
             schedule: Schedule::default(),
-            last_heartbeat_us: 0,
+            heartbeats: Heartbeats::default(),
+            round: None,
+            next_round_us: 0,
             last_reply_us: 0,
             sync_requests: 0,
         }
@@ -55,23 +60,34 @@ impl Exchange {
 
     /// Returns the time until the next heartbeat is due.
     pub(super) fn until_heartbeat(&self) -> Duration {
-        let elapsed_us = self.node.clock.mono_us().saturating_sub(self.last_heartbeat_us);
-        HEARTBEAT_INTERVAL.saturating_sub(Duration::from_micros(elapsed_us))
+        Duration::from_micros(self.next_round_us.saturating_sub(self.node.clock.mono_us()))
     }
 
-    /// Returns the partitions for the next message in sending order, each with whether it needs a heartbeat.
+    /// Returns the partitions for the next message in sending order, each with whether it needs a heartbeat. No reply may be
+    /// handled between this call and [`Exchange::request`].
     pub(super) fn due(&mut self, changed: Vec<PartitionId>) -> Vec<(PartitionId, bool)> {
-        if self.until_heartbeat().is_zero() {
-            self.last_heartbeat_us = self.node.clock.mono_us();
-            self.schedule
-                .queue_heartbeats(self.node.engine.replication.partitions_replicated_to(self.queue.to));
+        let now_us = self.node.clock.mono_us();
+        self.round = None;
+        if now_us >= self.next_round_us {
+            // Rounds are aligned, so that the senders of all replicas share one wake-up.
+            self.next_round_us = (now_us + 1).next_multiple_of(HEARTBEAT_INTERVAL_US);
+            self.round = Some(self.heartbeats.next_round(&self.node.engine.replication, &self.queue));
+        }
+        if let Some(HeartbeatRound::Full(partitions)) = &self.round {
+            self.schedule.queue_heartbeats(partitions);
         }
         self.schedule.due(changed)
+    }
+
+    /// Returns true if the message being built has to be sent even without parts.
+    pub(super) fn is_keepalive_due(&self) -> bool {
+        self.round == Some(HeartbeatRound::Keepalive)
     }
 
     /// Encodes `updates`, which must have been built after the last reply was handled. If the last one has a large value, it is
     /// returned separately as consecutive buffers, so that the value is not copied.
     pub(super) fn request(&mut self, mut updates: Vec<PartitionUpdate>) -> (ReplicateRequest, Vec<Bytes>) {
+        let quiet_period = self.round.take().and_then(|round| self.heartbeats.period_for(&round, &updates));
         // A large value fills its message, so only the last partition's update can contain one.
         let long_part = updates
             .pop_if(|last| last.part.entries.payloads().largest_bytes() > 0)
@@ -85,6 +101,7 @@ impl Exchange {
             parts: wire::encode_parts(updates),
             answered_us: self.last_reply_us,
             wants_sync: std::mem::replace(&mut self.sync_requests, sync_requests) != sync_requests,
+            quiet_period,
             ..Default::default()
         };
         (request, long_part.unwrap_or_default())
@@ -98,6 +115,7 @@ impl Exchange {
         }
         let engine = &self.node.engine;
         self.last_reply_us = reply.at_us;
+        self.heartbeats.record_reply(reply.quiet_period);
         self.queue.set_stopping(reply.stopping);
         let full = reply.full.iter().map(|full| (TenantId(full.tenant), full.permille));
         engine.memory.record_replica_utilization(&self.queue, full.collect());
@@ -118,7 +136,8 @@ impl Exchange {
     }
 
     /// Tells the engine that the parts `sent` may or may not have arrived.
-    pub(super) fn handle_failure(&self, sent: &[SentPart], reason: &str) {
+    pub(super) fn handle_failure(&mut self, sent: &[SentPart], reason: &str) {
+        self.heartbeats.record_reply(None);
         tracing::debug!(to = %self.queue.to.node, reason, "cannot send changes to a replica");
         // A lost heartbeat needs no recovery, because it carries no changes.
         for part in sent.iter().filter(|part| !part.is_heartbeat) {

@@ -2,11 +2,11 @@
 
 use super::wire;
 use crate::NodeState;
-use predis_engine::ReplicaReply;
+use predis_engine::{ChangePosition, PartitionUpdate, ReplicaReply};
 use predis_persistence::append_log::receive_durably;
 use predis_proto::replica::{
-    CopiesReply, CopiesRequest, Copying, Full, ReplicateReply, ReplicateRequest, SurveyReply, SurveyRequest,
-    Survivor,
+    Ack, CopiesReply, CopiesRequest, Copying, Full, ReplicateReply, ReplicateRequest, SurveyReply,
+    SurveyRequest, Survivor,
 };
 use predis_types::{PartitionId, Replica};
 use std::{sync::atomic::Ordering, time::Duration};
@@ -30,6 +30,7 @@ pub async fn receive(node: &NodeState, mut request: ReplicateRequest) -> Result<
     let updates: Option<Vec<_>> = request.parts.iter().map(wire::decode_part).collect();
     let updates = updates.ok_or_else(|| Status::invalid_argument("parts: a part cannot be decoded"))?;
     let partitions: Vec<PartitionId> = updates.iter().map(|update| update.partition).collect();
+    let heartbeats = if request.quiet_period.is_some() { last_changes(&updates) } else { Vec::new() };
     let replies =
         receive_durably(node, &partitions, || node.engine.replicas.receive(from, updates, sent_after_us))
             .await?;
@@ -37,14 +38,22 @@ pub async fn receive(node: &NodeState, mut request: ReplicateRequest) -> Result<
     if request.wants_sync {
         log.request_sync();
     }
+    let is_logging = log.is_active();
     let encode = |(partition, reply)| {
         let mut ack = wire::encode_ack(partition, reply);
-        if log.is_active() && matches!(reply, ReplicaReply::Ack(_)) {
+        if is_logging && matches!(reply, ReplicaReply::Ack(_)) {
             ack.synced = log.synced(partition).map(|synced| synced.0.min(ack.matched));
         }
         ack
     };
-    let acks = partitions.into_iter().zip(replies).map(encode).collect();
+    let acks: Vec<Ack> = partitions.into_iter().zip(replies).map(encode).collect();
+    let quiet_period = request.quiet_period.filter(|period| {
+        if heartbeats.is_empty() {
+            return node.engine.replicas.receive_keepalive(from, *period, request.answered_us);
+        }
+        acks.iter().all(|ack| is_final(ack, is_logging))
+            && node.engine.replicas.accept_quiet_period(from, *period, &heartbeats, is_logging)
+    });
     let full = node.engine.memory.replica_utilization().into_iter();
     let full = full.map(|(tenant, permille)| Full { tenant: tenant.0, permille }).collect();
     let stopping = node.stopping.load(Ordering::Relaxed);
@@ -56,7 +65,21 @@ pub async fn receive(node: &NodeState, mut request: ReplicateRequest) -> Result<
         stopping,
         takes_pieces: true,
         takes_segments,
+        quiet_period,
     })
+}
+
+/// Returns the position of the primary's last change in each partition.
+fn last_changes(updates: &[PartitionUpdate]) -> Vec<(PartitionId, ChangePosition)> {
+    let last_change = |PartitionUpdate { partition, part, .. }: &PartitionUpdate| {
+        (*partition, ChangePosition { epoch: part.epoch, sequence: part.last })
+    };
+    updates.iter().map(last_change).collect()
+}
+
+/// Returns true if a later heartbeat would get the same acknowledgement. Nothing else tells the primary of an fsync.
+fn is_final(ack: &Ack, is_logging: bool) -> bool {
+    matches!(wire::decode_ack(ack), ReplicaReply::Ack(_)) && (!is_logging || ack.synced == Some(ack.matched))
 }
 
 /// Returns the positions of this node's replicas, for a failover. The node first applies the caller's metadata, so from then on

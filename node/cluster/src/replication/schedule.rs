@@ -16,7 +16,7 @@ pub(super) struct Schedule {
 
 impl Schedule {
     /// Schedules a heartbeat for each partition, so that it is sent even if it has no changes.
-    pub(super) fn queue_heartbeats(&mut self, partitions: Vec<PartitionId>) {
+    pub(super) fn queue_heartbeats(&mut self, partitions: &[PartitionId]) {
         self.heartbeats.extend(partitions);
     }
 
@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn skipped_partitions_come_first_and_all_get_a_heartbeat() {
         let mut schedule = Schedule::default();
-        schedule.queue_heartbeats(ids(0..10));
+        schedule.queue_heartbeats(&ids(0..10));
         let mut sent = Vec::new();
         // Partition 2 always has more changes than fit into a message.
         for _ in 0..6 {

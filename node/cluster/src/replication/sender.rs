@@ -82,7 +82,7 @@ impl Sender {
             let (outgoing, processed) =
                 self.exchange.node.engine.replication.build_message(&self.exchange.queue, &due, max_bytes);
             self.exchange.schedule.mark_sent(&due, processed);
-            if outgoing.is_empty() {
+            if outgoing.is_empty() && !self.exchange.is_keepalive_due() {
                 continue;
             }
             let sent: Vec<SentPart> = outgoing.iter().map(SentPart::of).collect();

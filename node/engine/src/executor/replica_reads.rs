@@ -85,7 +85,7 @@ impl Executor {
         let now_us = self.partitions.clock.mono_us();
         match &locked.replica.as_ref()?.role {
             ReplicaRole::Replica(ReplicaState { stream, freshness, .. }) => {
-                freshness.stale_us(stream, now_us)
+                freshness.get().stale_us(stream, now_us)
             }
             // No other node could be the primary while the lease was valid, so the data was current until the lease expired.
             // The data may be read only if every replica has it too.

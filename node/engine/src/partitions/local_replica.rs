@@ -4,8 +4,8 @@
 //! This file only holds state. The replication protocol's decisions are made in `predis_replica`.
 
 use super::{
-    capture::ChangeCapture, log_usage::LogUsage, queue::ReplicationQueue, throttle::WriteThrottle,
-    timestamp::Timestamp,
+    capture::ChangeCapture, freshness::FreshnessTracker, log_usage::LogUsage, queue::ReplicationQueue,
+    throttle::WriteThrottle, timestamp::Timestamp,
 };
 use crate::append_log::LogStream;
 use predis_changes::Changes;
@@ -128,7 +128,7 @@ pub(crate) struct ReplicaState {
     /// The receiving side of the replication stream.
     pub(crate) stream: ReplicaStream<Changes>,
     /// Tracks how stale the replica's data may be.
-    pub(crate) freshness: Freshness,
+    pub(crate) freshness: FreshnessTracker,
     /// The position from which a full sync in progress has delivered no keys yet, or `None` if no full sync is in progress.
     pub(crate) cursor: Option<Cursor>,
     /// How many times the partition had lost its data and restarted when this replica was created.
@@ -155,7 +155,7 @@ impl ReplicaState {
     pub(crate) fn complete(stream: ReplicaStream<Changes>, freshness: Freshness, lost: u64) -> ReplicaState {
         ReplicaState {
             stream,
-            freshness,
+            freshness: FreshnessTracker::new(freshness),
             cursor: None,
             lost,
             admission: Admission::Done,

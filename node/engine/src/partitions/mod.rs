@@ -8,6 +8,7 @@ mod caller;
 mod capture;
 mod checkout;
 mod flushes;
+mod freshness;
 mod local_replica;
 mod log_usage;
 mod partition;
@@ -27,6 +28,7 @@ pub use table::Partitions;
 
 pub(super) use capture::{ChangeCapture, ReaderKind};
 pub(super) use checkout::Checkout;
+pub(super) use freshness::KeepaliveTime;
 pub(super) use local_replica::{
     Admission, LocalReplica, PageId, Pools, PrimaryState, ReplicaRole, ReplicaState,
 };

@@ -107,7 +107,7 @@ impl LockedPartition {
                 epoch: replica.stream.epoch(),
                 lost: replica.lost,
                 is_complete: replica.stream.is_complete(),
-                clean: replica.freshness.is_clean(&replica.stream),
+                clean: replica.freshness.get().is_clean(&replica.stream),
                 role: Role::Replica,
             },
         })
@@ -131,6 +131,15 @@ impl LockedPartition {
             .into_iter()
             .flat_map(|primary| &primary.queues)
             .for_each(|queue| queue.request_flush());
+    }
+
+    /// Stops the keepalives that cover this partition. Call it before anything, other than the end of the lease, can take the
+    /// primary role or a replica's queue away.
+    pub(crate) fn end_quiet_periods(&self) {
+        self.primary()
+            .into_iter()
+            .flat_map(|primary| &primary.queues)
+            .for_each(|queue| queue.record_activity());
     }
 
     /// Returns true if the local replica is the primary and every in-sync replica has all of its changes.

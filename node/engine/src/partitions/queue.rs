@@ -88,6 +88,8 @@ pub struct ReplicationQueue {
     activity: Notify,
     /// One of [`IDLE`], [`PENDING`] and [`FLUSH_REQUESTED`].
     state: AtomicU8,
+    /// Whether a quiet period has ended for a reason that the sets above do not show.
+    was_active: AtomicBool,
     closed: AtomicBool,
     /// Whether the replica's node has reported that it is shutting down.
     stopping: AtomicBool,
@@ -107,6 +109,7 @@ impl ReplicationQueue {
             wake: Notify::new(),
             activity: Notify::new(),
             state: AtomicU8::new(IDLE),
+            was_active: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             overloaded: AtomicBool::new(false),
@@ -215,9 +218,21 @@ impl ReplicationQueue {
     }
 
     fn is_idle(&self) -> bool {
-        self.state.load(Ordering::SeqCst) == IDLE
-            && !self.is_closed()
-            && [&self.urgent, &self.lazy, &self.committed].into_iter().all(PartitionSet::is_empty)
+        self.state.load(Ordering::SeqCst) == IDLE && !self.is_closed() && !self.has_marks()
+    }
+
+    fn has_marks(&self) -> bool {
+        ![&self.urgent, &self.lazy, &self.committed].into_iter().all(PartitionSet::is_empty)
+    }
+
+    /// Ends the quiet period with the replica, without waking the sender.
+    pub(crate) fn record_activity(&self) {
+        self.was_active.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns true if a partition has been marked, or activity recorded, since the last call. Only the sender may call it.
+    pub(crate) fn take_activity(&self) -> bool {
+        self.was_active.swap(false, Ordering::SeqCst) || self.has_marks() || self.is_closed()
     }
 
     /// Waits until a partition is marked or `ticks` fires, and returns the partitions to send, in ascending order. The list
@@ -254,6 +269,9 @@ impl ReplicationQueue {
         }
         if is_tick {
             self.committed.drain_into(&mut partitions);
+        }
+        if !partitions.is_empty() {
+            self.record_activity();
         }
         partitions.sort_unstable();
         partitions.dedup();

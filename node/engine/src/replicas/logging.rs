@@ -56,7 +56,7 @@ impl LocalReplica {
     fn committed(&self) -> Sequence {
         match &self.role {
             ReplicaRole::Primary(primary) => primary.stream.committed(),
-            ReplicaRole::Replica(state) => state.freshness.committed().min(state.stream.applied()),
+            ReplicaRole::Replica(state) => state.freshness.get().committed().min(state.stream.applied()),
         }
     }
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `update.rs` | creates, promotes, demotes and drops replicas when the cluster metadata changes |
 //! | `receive.rs` | applies the replication messages that primaries send |
+//! | `keepalives.rs` | bounds the staleness of replicas whose primary has nothing to send |
 //! | `switchover.rs` | transfers the primary role to another node |
 //! | `retained.rs` | keeps replicas across incarnations |
 //! | `retained_reads.rs` | lets READONLY clients read them meanwhile |
@@ -16,6 +17,7 @@
 //! freeing its memory can take a while. It must be cleared before its successor is installed: the tenants' pools have to
 //! forget its eviction candidates before another shard publishes candidates for the same partition.
 
+mod keepalives;
 mod log_loader;
 mod logging;
 mod persistence;
@@ -37,8 +39,9 @@ use crate::{
     partitions::{Partitions, PrimaryState, ReplicaRole, ReplicaState},
     replication::Replication,
 };
+use keepalives::QuietPeriod;
 use predis_replica::SwitchoverConfig;
-use predis_types::{Epoch, PartitionId, Sequence};
+use predis_types::{Epoch, NodeId, PartitionId, Sequence};
 use retained::Retained;
 use std::{
     collections::BTreeMap,
@@ -63,6 +66,7 @@ pub struct Replicas {
     retained: Arc<Mutex<BTreeMap<PartitionId, Retained>>>,
     /// The executor's access to retained replicas.
     pub(crate) retained_reads: Arc<RetainedReads>,
+    quiet_periods: Mutex<BTreeMap<NodeId, QuietPeriod>>,
 }
 
 /// The position of a complete replica in its partition's replication stream.
@@ -95,6 +99,7 @@ impl Replicas {
             update_lock: Mutex::new(()),
             retained: previous.map(|previous| previous.retained.clone()).unwrap_or_default(),
             retained_reads: Arc::default(),
+            quiet_periods: Mutex::default(),
         }
     }
 

@@ -139,7 +139,7 @@ impl Replicas {
             ReplicaRole::Replica(state) => SavedReplica {
                 last: state.stream.last(),
                 last_epoch: Some(state.stream.last_epoch()),
-                committed: state.freshness.committed(),
+                committed: state.freshness.get().committed(),
                 ..common
             },
         };
@@ -177,6 +177,7 @@ impl Replicas {
     /// retained. Returns the keys of the replica that is not kept, which the caller drops after unlocking the partition.
     pub(super) fn retain(&self, id: PartitionId, locked: &mut LockedPartition) -> Vec<Discarded> {
         let saved = self.describe(locked).filter(|_| !planted::active(Bug::ReplicasDiscarded));
+        locked.end_quiet_periods();
         let Some(mut replica) = locked.replica.take() else { return Vec::new() };
         self.memory.collect_counters(&mut replica);
         let mut retained = lock(&self.retained);
@@ -312,7 +313,8 @@ impl Replicas {
         let epoch = follow.epoch();
         let (promoted, uncommitted, _) =
             follow.promote(self.partitions.identity, epoch, Members::default(), 0);
-        replica.role = ReplicaRole::Replica(ReplicaState::complete(promoted.demote(epoch), freshness, lost));
+        replica.role =
+            ReplicaRole::Replica(ReplicaState::complete(promoted.demote(epoch), freshness.get(), lost));
         self.apply_all(id, &mut replica, &uncommitted, 0);
         replica
     }
@@ -328,11 +330,15 @@ impl Replicas {
         let mut retained = lock(&self.retained);
         let Retained { saved, replica, is_loaded } = retained.get(&id)?;
         let state = replica.as_replica()?;
-        if !(*is_loaded && saved.can_continue_log(lost) && state.freshness.may_follow(&state.stream, probe)) {
+        if !(*is_loaded
+            && saved.can_continue_log(lost)
+            && state.freshness.get().may_follow(&state.stream, probe))
+        {
             return None;
         }
         let mut replica = retained.remove(&id)?.replica;
         if let ReplicaRole::Replica(ReplicaState { stream: follow, freshness, .. }) = replica.role {
+            let freshness = freshness.get();
             let committed = freshness.committed().min(follow.applied());
             // A replica that served reads while it was retained must not stop until it has caught up.
             let freshness = if self.retained_reads.is_enabled() {

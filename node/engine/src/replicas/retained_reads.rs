@@ -75,6 +75,6 @@ impl Retained {
             return None;
         }
         let state = self.replica.as_replica()?;
-        state.freshness.stale_us(&state.stream, now_us)
+        state.freshness.get().stale_us(&state.stream, now_us)
     }
 }

@@ -207,6 +207,7 @@ impl Replicas {
         let tasks = transition(&mut locked, self.partitions.clock.mono_us());
         partition.refresh_switchover(&mut locked);
         if locked.switchover.is_some() {
+            locked.end_quiet_periods();
             self.replication.switching.notify_one();
         }
         drop(locked);

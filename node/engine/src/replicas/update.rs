@@ -90,6 +90,7 @@ impl Replicas {
     /// Brings the local replica of one partition in line with the partition's new owner and members.
     fn update_partition(&self, partition: &Partition, owner: Ownership, members: Members) {
         let mut locked = partition.lock();
+        locked.end_quiet_periods();
         // If a retained replica is better than the current one, decide as if there were no current one. The partition then
         // starts from the retained replica.
         let current = locked
@@ -275,9 +276,11 @@ impl Replicas {
             }
             // A replica that has received nothing has to pass admission control again with the new primary.
             ReplicaRole::Replica(state) if state.is_blank() => {
-                (state.stream.into_epoch(epoch), state.freshness, Admission::Pending)
+                (state.stream.into_epoch(epoch), state.freshness.get(), Admission::Pending)
             }
-            ReplicaRole::Replica(state) => (state.stream.into_epoch(epoch), state.freshness, Admission::Done),
+            ReplicaRole::Replica(state) => {
+                (state.stream.into_epoch(epoch), state.freshness.get(), Admission::Done)
+            }
         };
         let freshness = freshness.into_next_epoch(follow.applied());
         let state = ReplicaState { admission, ..ReplicaState::complete(follow, freshness, members.lost) };

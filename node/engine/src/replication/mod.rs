@@ -6,6 +6,7 @@
 //! primary.rs        Replication::deliver appends them to the log as one change, and marks each replica's queue
 //! flow_control.rs   the writer waits if a backup, a snapshot or a replica is far behind
 //! messages.rs       a sender task builds the next message for its replica, and passes the replica's reply back
+//! heartbeats.rs     while nothing changes, one keepalive replaces the heartbeats of all partitions
 //! remote.rs         messages to another region carry changes first, and pages in the space that is left
 //! in_sync.rs        replies and timeouts determine which replicas should be in the in-sync set
 //! durability.rs     under `appendfsync always`, commits also wait for the append-only log
@@ -17,6 +18,7 @@ mod backlog;
 mod durability;
 mod effects;
 mod flow_control;
+mod heartbeats;
 mod in_sync;
 mod messages;
 mod primary;
@@ -25,6 +27,7 @@ mod remote;
 
 pub use durability::SyncCount;
 pub use effects::{EffectCounts, EffectSink};
+pub use heartbeats::{HeartbeatRound, Heartbeats};
 pub use in_sync::InSyncAction;
 pub use messages::{Page, PartitionUpdate, ReplicaReply};
 pub use primary::{

@@ -317,15 +317,6 @@ impl Replication {
         lock(&self.queues).values().for_each(|queue| queue.request_flush());
     }
 
-    /// Returns the partitions that this node replicates to `replica`.
-    pub fn partitions_replicated_to(&self, replica: Replica) -> Vec<PartitionId> {
-        let replicated = self.partitions.all().iter().filter(|partition| {
-            let locked = partition.lock();
-            locked.primary().is_some_and(|primary| primary.queues.iter().any(|queue| queue.to == replica))
-        });
-        replicated.map(|partition| partition.id).collect()
-    }
-
     /// Returns the replication counters.
     pub fn counts(&self) -> &ReplicationCounts {
         &self.counts

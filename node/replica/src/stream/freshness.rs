@@ -55,6 +55,12 @@ impl Freshness {
         Freshness { committed: applied, awaited: None, ..self }
     }
 
+    /// Adds the knowledge that the replica has applied everything that a serving primary had at `at`, on the replica's clock.
+    #[must_use]
+    pub fn confirmed_at(self, at: u64) -> Freshness {
+        Freshness { current_at: self.current_at.max(Some(at)), ..self }
+    }
+
     /// Updates the staleness bound after a replication message was fully applied. `made_after` is a time on this replica's clock,
     /// in microseconds, after which a serving primary built the message, or `None` if no such time is known.
     pub fn record_part<R: EntryStore>(

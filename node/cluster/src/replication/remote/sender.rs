@@ -5,24 +5,39 @@ use crate::replication::{
     connection::{client, next_reply},
     exchange::{Exchange, RETRY_DELAY, SentPart},
 };
-use futures_util::{
-    StreamExt,
-    stream::{self, BoxStream},
-};
+use futures_util::{future::BoxFuture, stream};
 use predis_engine::{PartitionUpdate, ReplicationQueue};
 use predis_proto::replica::{ReplicateReply, ReplicateRequest};
 use predis_raft::{CallError, Channels};
 use predis_types::PartitionId;
 use std::{sync::Arc, time::Duration};
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, Interval},
+};
 use tonic::Code;
+
+/// Resolves to the result of [`ReplicationQueue::next`], and the timer for the next call.
+type NextChanges = BoxFuture<'static, (Option<Vec<PartitionId>>, Interval)>;
+
+/// Waits for partitions that have something to send, but at most until the queue's first tick after `idle_for`.
+fn next_changes(queue: Arc<ReplicationQueue>, mut ticks: Interval, idle_for: Duration) -> NextChanges {
+    let deadline = Instant::now() + idle_for;
+    Box::pin(async move {
+        let limit = deadline.saturating_duration_since(Instant::now());
+        if !limit.is_zero() {
+            queue.wait_while_idle(limit).await;
+        }
+        (queue.next(&mut ticks).await, ticks)
+    })
+}
 
 /// The sender for one replica in another region.
 pub(in crate::replication) struct RemoteSender {
     exchange: Exchange,
     channels: Arc<Channels>,
-    /// The partitions that have something to send. As a stream, the wait for them survives being interrupted by a reply.
-    changed: BoxStream<'static, Vec<PartitionId>>,
+    /// The wait is stored, so that it survives being interrupted by a reply.
+    changed: NextChanges,
     link: Link<Vec<SentPart>>,
     load: LinkLoad,
     last_transfer: u64,
@@ -31,21 +46,10 @@ pub(in crate::replication) struct RemoteSender {
 impl RemoteSender {
     /// Continues an exchange in which no message is in flight.
     pub(in crate::replication) fn new(exchange: Exchange, channels: Arc<Channels>) -> RemoteSender {
-        let state = (exchange.queue.clone(), ReplicationQueue::ticks());
-        let changed = stream::unfold(state, |(queue, mut ticks)| async move {
-            let changed = ReplicationQueue::next(&queue, &mut ticks).await?;
-            Some((changed, (queue, ticks)))
-        });
+        let changed = next_changes(exchange.queue.clone(), ReplicationQueue::ticks(), Duration::ZERO);
         let now = Instant::now();
         let link = Link::new(exchange.node.round_trip, now);
-        RemoteSender {
-            exchange,
-            channels,
-            changed: changed.boxed(),
-            link,
-            load: LinkLoad::new(now),
-            last_transfer: 0,
-        }
+        RemoteSender { exchange, channels, changed, link, load: LinkLoad::new(now), last_transfer: 0 }
     }
 
     /// Sends changes until the replica's queue is closed.
@@ -87,7 +91,7 @@ impl RemoteSender {
                 // If the stream has closed, reading the reply returns the reason.
                 let _ = segments.send(segment);
             }
-            // An idle link has room, so the queue's next tick ends the wait.
+            // An idle link has room, so the next heartbeat ends the wait.
             let timeout = self.link.deadline().map_or(Duration::MAX, |at| at.saturating_duration_since(now));
             let has_room = self.link.has_room();
             tokio::select! {
@@ -95,17 +99,24 @@ impl RemoteSender {
                 reply = channels.wait_for_reply(addr, timeout, next_reply(&mut replies)) => {
                     self.handle_reply(addr, &reply?);
                 }
-                changed = self.changed.next(), if has_room => match changed {
-                    Some(changed) => self.build_message(changed),
-                    None => break,
-                },
+                (changed, ticks) = &mut self.changed, if has_room => {
+                    let Some(changed) = changed else { break };
+                    self.build_message(changed);
+                    self.changed = next_changes(self.exchange.queue.clone(), ticks, self.idle_limit());
+                }
             }
         }
         Ok(())
     }
 
+    /// Returns how long the sender may sleep without changes. An overloaded link is measured with padding at every tick.
+    fn idle_limit(&self) -> Duration {
+        if self.load.is_overloaded() { Duration::ZERO } else { self.exchange.until_heartbeat() }
+    }
+
     fn build_message(&mut self, changed: Vec<PartitionId>) {
         let due = self.exchange.due(changed);
+        let is_keepalive_due = self.exchange.is_keepalive_due();
         let max_bytes = self.link.message_bytes();
         let Exchange { node, queue, schedule, .. } = &mut self.exchange;
         let could_begin_syncs = self.load.may_begin_syncs();
@@ -129,7 +140,7 @@ impl RemoteSender {
 
         let size_bytes: usize = message.updates.iter().map(PartitionUpdate::size_bytes).sum();
         let padding_bytes = self.load.take_padding(max_bytes.saturating_sub(size_bytes));
-        if message.updates.is_empty() && padding_bytes == 0 {
+        if message.updates.is_empty() && padding_bytes == 0 && !is_keepalive_due {
             return;
         }
         // The clock keeps the ids increasing if another sender takes over for the same replica.

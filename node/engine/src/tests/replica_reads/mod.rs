@@ -1,5 +1,7 @@
 //! Reads from replicas: which clients may use them, which data they return, and how stale that data may be.
 
+mod keepalives;
+
 use super::*;
 use crate::{ReplicaReadiness, ReplicaReply, ReplicationQueue};
 use predis_resp::{Protocol, ReplyDecoder, ReplyLimits};
@@ -38,14 +40,7 @@ impl Pair {
 
     /// One call, with a beat; false when there is nothing to tell.
     fn call(&self) -> bool {
-        let due: Vec<_> = self
-            .primary
-            .engine
-            .replication
-            .partitions_replicated_to(OTHER)
-            .into_iter()
-            .map(|id| (id, true))
-            .collect();
+        let due = [(PARTITION, true)];
         let (told, _) = self.primary.engine.replication.build_message(&self.queue(), &due, 1000);
         let Some(told) = told.into_iter().next() else { return false };
         let epoch = told.part.epoch;
