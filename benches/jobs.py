@@ -59,13 +59,13 @@ class Deployment:
     def jobs(self) -> int:
         """Returns the number of jobs in the batches that have finished."""
         self.application.assert_undisturbed()
+        assert self.application.process.poll() is None, "the application has exited"
         return BATCH * int(self.application.rounds().count(OK))
 
     def totals(self) -> tuple[int, float]:
         """Waits for the end of a batch, and returns the jobs and the server's microseconds of CPU time until then."""
         before = self.jobs()
-        wait_until(lambda: self.jobs() > before, "a batch has finished", interval=POLL_INTERVAL_S)
-        jobs = self.jobs()
+        jobs = before + wait_until(lambda: self.jobs() - before, "a batch has finished", interval=POLL_INTERVAL_S)
         threads = Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")
         return jobs, sum(int(path.read_text().split()[0]) for path in threads) / 1000
 
