@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from durability import logs
 from harness import Cluster, assert_stays, wait_until
 from regions.clusters import filled
 
@@ -70,17 +71,21 @@ def sent_bytes(node):
     return data_plane_total(node, "io", "wchar")
 
 
-def assert_uses_keepalives(primary, replica):
-    def sent_during(action):
-        before = sent_bytes(primary)
-        for _ in range(10 * WINDOW_S):
-            action()
-            time.sleep(0.1)
-        return sent_bytes(primary) - before
+def sent_during(node, action=lambda: None):
+    before = sent_bytes(node)
+    for _ in range(10 * WINDOW_S):
+        action()
+        time.sleep(0.1)
+    return sent_bytes(node) - before
 
+
+def wait_for_keepalives(primary, heartbeat_bytes):
+    wait_until(lambda: 0 < sent_during(primary) < heartbeat_bytes / 4, "the primary sends keepalives", timeout=30)
+
+
+def assert_uses_keepalives(primary, replica):
     # With a change in each interval, every partition gets its own heartbeats.
-    active = sent_during(lambda: primary.client.incr("counter"))
-    wait_until(lambda: 0 < sent_during(lambda: None) < active / 4, "the primary sends keepalives", timeout=30)
+    wait_for_keepalives(primary, sent_during(primary, lambda: primary.client.incr("counter")))
 
     def is_fresh():
         return max(replica.samples("predis_replica_staleness_seconds")) < 2
@@ -94,6 +99,21 @@ def assert_uses_keepalives(primary, replica):
 def test_an_idle_replica_gets_keepalives(lab, appendonly):
     primary, replica = lab.cluster("--appendonly", appendonly, mode="standalone", size=2)
     assert_uses_keepalives(primary, replica)
+
+
+def test_keepalives_begin_only_when_the_replica_has_synced_its_log(lab):
+    """A keepalive has no acknowledgements, so WAITAOF would not learn of a later sync."""
+    primary, _ = cluster = logs.enable_log(lab.cluster(size=2), "no")
+    client, key = primary.connect(port=primary.cluster_port), cluster.keys_on(primary)[0]
+    # After this sync, `appendfsync no` leaves the next write unsynced for 30 s.
+    client.set(key, "synced")
+    assert client.waitaof(1, 1, 30_000) == [1, 1]
+    client.set(key, "unsynced")
+    time.sleep(UNTIL_IDLE_S)
+    # The smallest of several windows leaves out the full round that is sent every 5 s in any case.
+    heartbeat_bytes = min(sent_during(primary) for _ in range(3))
+    assert client.waitaof(1, 1, 30_000) == [1, 1]
+    wait_for_keepalives(primary, heartbeat_bytes)
 
 
 def test_an_idle_replica_in_another_region_gets_keepalives(lab):
