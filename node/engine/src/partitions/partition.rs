@@ -7,6 +7,7 @@
 
 use super::checkout::CheckoutRecord;
 use super::local_replica::{LocalReplica, PrimaryState, ReplicaRole};
+use super::queue::ReplicationQueue;
 use super::slot_locks::SlotLocks;
 use super::waiters::Waiters;
 use crate::threads::block_in_place;
@@ -124,22 +125,21 @@ impl LockedPartition {
         primary.filter(|primary| primary.stream.epoch() == epoch)
     }
 
+    /// Returns the queues of the partition's replicas. There are none unless the local replica is the primary.
+    fn queues(&self) -> impl Iterator<Item = &ReplicationQueue> {
+        self.primary().into_iter().flat_map(|primary| &primary.queues).map(|queue| &**queue)
+    }
+
     /// Has pending changes sent to the partition's replicas without delay. Call it before waiting for their
     /// acknowledgements.
     pub(crate) fn request_flush(&self) {
-        self.primary()
-            .into_iter()
-            .flat_map(|primary| &primary.queues)
-            .for_each(|queue| queue.request_flush());
+        self.queues().for_each(ReplicationQueue::request_flush);
     }
 
     /// Stops the keepalives that cover this partition. Call it before anything, other than the end of the lease, can take the
     /// primary role or a replica's queue away.
     pub(crate) fn end_quiet_periods(&self) {
-        self.primary()
-            .into_iter()
-            .flat_map(|primary| &primary.queues)
-            .for_each(|queue| queue.record_activity());
+        self.queues().for_each(ReplicationQueue::record_activity);
     }
 
     /// Returns true if the local replica is the primary and every in-sync replica has all of its changes.
