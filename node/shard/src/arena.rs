@@ -19,7 +19,7 @@ pub(crate) use addresses::BlockAddresses;
 use predis_policy::Rank;
 use thin_vec::ThinVec;
 
-use crate::machine::{CacheLines, prefetch_address};
+use crate::machine::{CacheLines, prefetch_address, prefetch_range};
 use crate::min_tree::MinTree;
 use crate::record::{self, Parts, Record, UNIT_BYTES};
 
@@ -48,8 +48,9 @@ const NARROW_BLOCKS: usize = MAX_BLOCKS / 2;
 const WIDE_BYTES: usize = 1 << 20;
 const WIDE_RECORDS: usize = 1 << OFFSET_BITS;
 
-/// Dead records may take this part of what all take, besides a quarter of the open block.
-const DEAD_SHARE: u64 = 10;
+/// One in this many bytes may belong to dead records, plus a quarter of the open block. The slack that `cost.rs` charges has to
+/// cover both them and the gaps between blocks. A higher number makes compaction copy more.
+const DEAD_SHARE: u64 = 14;
 
 /// How many blocks are looked at for the one with most dead records.
 const COMPARED: usize = 32;
@@ -397,12 +398,32 @@ impl Arena {
             }
             None => self.add_wide(number, parts),
         };
+        self.note_added(at, size_bytes, parts.expire_at_ms);
+        at
+    }
+
+    /// Adds a copy of a record. If the open block has memory for it, the record is not encoded again.
+    #[inline]
+    fn add_copy(&mut self, record: Record<'_>) -> Place {
+        let bytes = record.as_bytes();
+        let fits = |block: &&mut Vec<u8>| block.len() + bytes.len() <= block.capacity().min(self.open_bytes);
+        let Some(block) = self.blocks.get_mut(self.open).filter(fits) else {
+            return self.add(&record.parts());
+        };
+        let at = Place::new(self.open, block.len() / UNIT_BYTES);
+        block.extend_from_slice(bytes);
+        self.note_added(at, bytes.len(), record.expire_at_ms());
+        at
+    }
+
+    /// Accounts for a record that has just been written.
+    #[inline]
+    fn note_added(&mut self, at: Place, size_bytes: usize, expire_at_ms: Option<u64>) {
         self.used_bytes += size_bytes as u64;
         self.last_bytes = size_bytes;
-        if parts.expire_at_ms.is_some() {
-            self.note_expiry(at, parts.expire_at_ms);
+        if expire_at_ms.is_some() {
+            self.note_expiry(at, expire_at_ms);
         }
-        at
     }
 
     /// Appends a record to a wide block.
@@ -422,7 +443,7 @@ impl Arena {
 
     /// Writes a record once more, with something changed; the old one stays.
     pub(crate) fn add_changed(&mut self, at: Place, change: impl FnOnce(&mut Parts<'_>)) -> Place {
-        let bytes = self.bytes(at)[..self.record(at).size_bytes()].to_vec();
+        let bytes = self.record(at).as_bytes().to_vec();
         let mut parts = Record::new(&bytes).parts();
         change(&mut parts);
         self.add(&parts)
@@ -481,8 +502,8 @@ impl Arena {
             && self.dead_by_block.get(self.open).is_none_or(|open_bytes| self.dead_bytes > *open_bytes as u64)
     }
 
-    /// Copies what lives in one block to the end, so that the block is free; `moved` is told of each.
-    pub(crate) fn empty_one(&mut self, mut moved: impl FnMut(&Arena, Place, Place)) {
+    /// Frees one block by moving its live records. Calls `moved` with the key, the old place and the new place of each.
+    pub(crate) fn empty_one(&mut self, mut moved: impl FnMut(&[u8], Place, Place)) {
         let count = self.dead_by_block.len();
         let ahead = (0..count.min(COMPARED)).map(|step| (self.hand + step) % count);
         // By share rather than by bytes, or else small blocks would stay, and keep the free memory between them in pieces.
@@ -493,10 +514,11 @@ impl Arena {
         self.hand = (self.hand + COMPARED) % count.max(1);
         let Some(number) = most.filter(|number| self.dead_by_block[*number] > 0) else { return };
         let bytes = std::mem::take(self.block_mut(number));
+        // Each record's length tells where the next one begins, so their cache misses would not overlap otherwise.
+        prefetch_range(bytes.as_ptr().addr(), bytes.len().min(BLOCK_BYTES));
         for (from, record) in records(number, &bytes, self.is_wide(number)) {
             if !record.is_dead() {
-                let to = self.add(&record.parts());
-                moved(self, from, to);
+                moved(record.key(), from, self.add_copy(record));
             }
         }
         self.vacate(number, bytes.len());

@@ -27,6 +27,9 @@ use crate::value::overwrite;
 /// The maximum number of arena blocks that one call to [`Data::compact`] empties.
 const MAX_COMPACTED_BLOCKS: usize = 2;
 
+/// Most arena blocks have no more live records than this.
+const USUAL_BLOCK_RECORDS: usize = 192;
+
 /// The entries of a keyspace, without accounting or statistics.
 pub(crate) struct Data {
     pub(crate) hasher: KeyHasher,
@@ -254,9 +257,16 @@ impl Data {
                 return;
             }
             let Data { index, arena, hasher, .. } = self;
-            arena.empty_one(|arena, from, to| {
-                index.replace(hasher.hash(arena.record(to).key()), from.bits(), to.bits());
+            // The index is updated afterwards, so that its cache misses overlap with the copying.
+            let mut moves = Vec::with_capacity(USUAL_BLOCK_RECORDS);
+            arena.empty_one(|key, from, to| {
+                let hash = hasher.hash(key);
+                index.prefetch(hash);
+                moves.push((hash, from, to));
             });
+            for (hash, from, to) in moves {
+                index.replace(hash, from.bits(), to.bits());
+            }
         }
     }
 

@@ -244,6 +244,12 @@ impl<'a> Record<'a> {
         (self.payload_end() + usize::from(self.has(HAS_MISS_COST))).next_multiple_of(UNIT_BYTES)
     }
 
+    /// Returns the encoded record, including its padding.
+    #[inline]
+    pub(crate) fn as_bytes(self) -> &'a [u8] {
+        &self.bytes[..self.size_bytes()]
+    }
+
     /// Returns the size without the miss cost. Budgets charge this, so a key takes the same of them on every node.
     pub(crate) fn charged_bytes(self) -> usize {
         self.payload_end().next_multiple_of(UNIT_BYTES)

@@ -1,10 +1,11 @@
-//! Addressing across narrow and wide blocks. A low `max_narrow` stands in for the first 8 GiB.
+//! Compaction, and addressing across narrow and wide blocks. A low `max_narrow` stands in for the first 8 GiB.
 
 use std::collections::BTreeMap;
 
 use predis_types::{Rng, SplitMix64};
 
 use super::*;
+use crate::cost;
 use crate::record::Form;
 
 fn add(arena: &mut Arena, key: u32, payload_bytes: usize, expire_at_ms: Option<u64>) -> Place {
@@ -19,8 +20,12 @@ fn add(arena: &mut Arena, key: u32, payload_bytes: usize, expire_at_ms: Option<u
     })
 }
 
+fn decode_key(key: &[u8]) -> u32 {
+    u32::from_le_bytes(key.try_into().unwrap())
+}
+
 fn key_at(arena: &Arena, at: Place) -> u32 {
-    u32::from_le_bytes(arena.record(at).key().try_into().unwrap())
+    decode_key(arena.record(at).key())
 }
 
 #[test]
@@ -41,8 +46,8 @@ fn records_of_any_size_survive_compaction_in_both_kinds_of_block() {
             arena.kill(at);
         }
         if arena.is_wasteful() {
-            arena.empty_one(|arena, from, to| {
-                let (at, _) = model.get_mut(&key_at(arena, to)).unwrap();
+            arena.empty_one(|key, from, to| {
+                let (at, _) = model.get_mut(&decode_key(key)).unwrap();
                 assert_eq!(std::mem::replace(at, to), from);
                 moved_from_wide += usize::from(from.block() >= 3);
             });
@@ -55,6 +60,38 @@ fn records_of_any_size_survive_compaction_in_both_kinds_of_block() {
     }
     let live_bytes: usize = model.values().map(|(at, _)| arena.record(*at).size_bytes()).sum();
     assert_eq!(arena.used_bytes - arena.dead_bytes, live_bytes as u64);
+}
+
+#[test]
+fn the_charge_for_records_covers_their_memory_under_random_replacement() {
+    const RECORDS: u32 = 2000;
+    let mut arena = Arena::default();
+    let mut rng = SplitMix64::new(1);
+    let mut places: Vec<Place> = (0..RECORDS).map(|key| add(&mut arena, key, 1000, None)).collect();
+    let charged_bytes = u64::from(RECORDS) * cost::of_record(arena.record(places[0]).size_bytes());
+    for _ in 0..5 * RECORDS {
+        let key = rng.below(RECORDS.into()) as usize;
+        arena.kill(places[key]);
+        places[key] = add(&mut arena, key as u32, 1000, None);
+        if arena.is_wasteful() {
+            arena.empty_one(|key, _, to| places[decode_key(key) as usize] = to);
+        }
+        // The charge also has to cover the index and the eviction policy.
+        assert!(arena.allocated_bytes() as u64 <= charged_bytes - u64::from(RECORDS) * cost::of_record(0));
+    }
+}
+
+#[test]
+fn moved_records_still_expire() {
+    let mut arena = Arena::default();
+    let first = add(&mut arena, 0, 10, None);
+    for key in 1..1000 {
+        add(&mut arena, key, 10, (key == 2).then_some(5));
+    }
+    arena.kill(first);
+    let mut moved = BTreeMap::new();
+    arena.empty_one(|key, _, to| assert!(moved.insert(decode_key(key), to).is_none()));
+    assert_eq!(arena.due(10, usize::MAX, |at| at < 10), [moved[&2]]);
 }
 
 #[test]
