@@ -19,6 +19,11 @@ def type_command(prompt, line):
     return outputs.nth(count).locator("pre").inner_text()
 
 
+def redis_cli(port, line):
+    command = [require_program("redis-cli"), "--no-raw", "-p", str(port)]
+    return subprocess.check_output(command, input=line, text=True).rstrip("\n")
+
+
 @pytest.fixture(scope="module")
 def cluster(module_lab):
     cluster = small_cluster(module_lab)
@@ -50,15 +55,20 @@ def prompt(ops, browser):
         "SMEMBERS missing",
         "DBSIZE",
         "KEYS user:2999*",
-        "RENAME user:1 user:2",
         "INCR list",
         "GET",
         "EVAL \"return {1, {'a', {}}, redis.status_reply('fine')}\" 0",
     ],
 )
 def test_a_reply_is_printed_as_by_redis_cli(cluster, ops, line):
-    command = [require_program("redis-cli"), "--no-raw", "-p", str(cluster[0].port)]
-    assert execute(ops.api, line) == subprocess.check_output(command, input=line, text=True).rstrip("\n")
+    assert execute(ops.api, line) == redis_cli(cluster[0].port, line)
+
+
+def test_a_command_that_needs_slot_locks_is_rejected_as_on_a_cluster_port(cluster, ops):
+    line = "RENAME user:1 user:2"
+    reply = execute(ops.api, line)
+    assert reply.startswith("(error) CROSSSLOT")
+    assert reply == redis_cli(cluster[0].cluster_port, line)
 
 
 def test_keys_says_that_it_has_stopped_early(ops):
