@@ -64,7 +64,7 @@ pub(crate) struct Keyspace {
     databases: databases::Databases,
     pub(crate) counters: Counters,
     /// Set if other threads prefetch the keys.
-    publisher: Option<Box<Publisher>>,
+    publisher: Option<Publisher>,
     /// The snapshots and the feed in Redis's formats. They must be told of every change before it is made.
     pub(crate) exports: Option<Box<Exports>>,
 }
@@ -89,7 +89,7 @@ impl Keyspace {
         kind: PolicyKind,
         tiered: Option<Box<Tiered>>,
         reclaimer: Option<Reclaimer>,
-        publisher: Option<Box<Publisher>>,
+        publisher: Option<Publisher>,
     ) -> Self {
         let mut data = Data::new(hasher, (cost, declared_sizes));
         data.tiered = tiered;

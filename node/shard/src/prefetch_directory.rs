@@ -11,6 +11,7 @@
 //! The command itself goes through the keyspace's own tables, so a reader prefetches the entries of those too.
 
 use std::mem::{swap, take};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use predis_types::{PartitionId, TenantId};
@@ -106,8 +107,8 @@ fn position_of(views: &[View], tenant: TenantId) -> usize {
 }
 
 /// Returns the position of the tenant's view with this id.
-fn find(views: &[View], tenant: TenantId, id: u64) -> Option<usize> {
-    (position_of(views, tenant)..views.len()).find(|position| views[*position].id == id)
+fn find(views: &[View], tenant: TenantId, id: NonZeroU64) -> Option<usize> {
+    (position_of(views, tenant)..views.len()).find(|position| views[*position].id == id.get())
 }
 
 /// A key whose index bucket is being fetched, and whose record can be prefetched once the bucket has arrived.
@@ -141,22 +142,27 @@ impl PendingRecord<'_> {
     }
 }
 
+/// Where the keyspaces of one shard publish their views.
+pub(crate) struct Destination {
+    pub(crate) directory: Arc<dyn SharedDirectory>,
+    pub(crate) partition: PartitionId,
+}
+
 /// A keyspace's connection to a directory. Dropping it removes the keyspace's view.
+///
+/// Every keyspace has one, so it is kept small enough to need no allocation of its own.
 pub(crate) struct Publisher {
-    directory: Arc<dyn SharedDirectory>,
-    partition: PartitionId,
+    destination: Arc<Destination>,
     tenant: TenantId,
-    /// The id and the depth of the view, if there is one.
-    published: Option<(u64, u32)>,
+    /// The id of the view, if there is one.
+    view_id: Option<NonZeroU64>,
+    /// The depth of that view.
+    view_depth: u32,
 }
 
 impl Publisher {
-    pub(crate) fn new(
-        directory: Arc<dyn SharedDirectory>,
-        partition: PartitionId,
-        tenant: TenantId,
-    ) -> Publisher {
-        Publisher { directory, partition, tenant, published: None }
+    pub(crate) fn new(destination: Arc<Destination>, tenant: TenantId) -> Publisher {
+        Publisher { destination, tenant, view_id: None, view_depth: 0 }
     }
 
     /// Returns true if `data` has changed in a way that its view does not see by itself.
@@ -169,21 +175,21 @@ impl Publisher {
     #[cold]
     pub(crate) fn publish(&mut self, data: &mut Data, hot_fields: HotFields) {
         let rebuilt = data.index.take_rebuilt();
-        if data.index.len() < MIN_KEYS && self.published.is_none() {
+        if data.index.len() < MIN_KEYS && self.view_id.is_none() {
             return;
         }
         let mut blocks = data.arena.share_addresses();
         let index = &data.index;
         let depth = index.depth();
         let tables = index.table_addresses();
-        if let Some((id, _)) = self.published.filter(|(_, old_depth)| *old_depth == depth) {
+        if let Some(id) = self.view_id.filter(|_| self.view_depth == depth) {
             let prefixes = rebuilt
                 .iter()
                 .flat_map(|hashes| top_bits(*hashes.start(), depth)..=top_bits(*hashes.end(), depth));
             let mut segments: Vec<_> =
                 prefixes.map(|prefix| (prefix, SegmentView::of(index, prefix))).collect();
-            self.directory.update(&mut |directory| {
-                let views = &mut directory.by_partition[usize::from(self.partition.0)];
+            self.destination.directory.update(&mut |directory| {
+                let views = &mut directory.by_partition[usize::from(self.destination.partition.0)];
                 let Some(position) = find(views, self.tenant, id) else { return };
                 // Swapping leaves the old memory to be freed after the lock has been released.
                 let view = &mut views[position];
@@ -198,23 +204,24 @@ impl Publisher {
         let mut segments: Box<[_]> =
             (0..index.prefixes()).map(|prefix| SegmentView::of(index, prefix)).collect();
         self.withdraw();
-        self.directory.update(&mut |directory| {
+        self.destination.directory.update(&mut |directory| {
             directory.last_id += 1;
             let id = directory.last_id;
             let segments = take(&mut segments);
             let view =
                 View { tenant: self.tenant, depth, segments, tables, blocks: blocks.clone(), hot_fields, id };
-            directory.insert(usize::from(self.partition.0), view);
-            self.published = Some((id, depth));
+            directory.insert(usize::from(self.destination.partition.0), view);
+            self.view_id = NonZeroU64::new(id);
+            self.view_depth = depth;
         });
     }
 
     /// Removes the view, which releases its references to the buckets.
     pub(crate) fn withdraw(&mut self) {
-        let Some((id, _)) = self.published.take() else { return };
+        let Some(id) = self.view_id.take() else { return };
         let mut removed = None;
-        self.directory.update(&mut |directory| {
-            let views = &mut directory.by_partition[usize::from(self.partition.0)];
+        self.destination.directory.update(&mut |directory| {
+            let views = &mut directory.by_partition[usize::from(self.destination.partition.0)];
             removed = find(views, self.tenant, id).map(|position| views.remove(position));
         });
         // Dropping a large view takes long, so the lock is released first.

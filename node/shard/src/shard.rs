@@ -19,7 +19,7 @@ use crate::expiring::NEVER;
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::keyspace::Keyspace;
 use crate::keyspaces::Keyspaces;
-use crate::prefetch_directory::{Publisher, SharedDirectory};
+use crate::prefetch_directory::{Destination, Publisher, SharedDirectory};
 use crate::reclaim::Reclaimer;
 use crate::reply_writer::ReplyWriter;
 use crate::request::Request;
@@ -58,7 +58,7 @@ pub struct Shard {
     no_expiry_before_ms: u64,
     pub(crate) tenants: Keyspaces,
     tier: Option<Arc<dyn Tier>>,
-    prefetch_directory: Option<Arc<dyn SharedDirectory>>,
+    prefetch_destination: Option<Arc<Destination>>,
     pub(crate) tuning: Arc<Tuning>,
     reclaimer: Option<Reclaimer>,
     /// Whether a keyspace may have exports.
@@ -78,7 +78,7 @@ impl Shard {
             no_expiry_before_ms: NEVER,
             tenants: Keyspaces::default(),
             tier: None,
-            prefetch_directory: None,
+            prefetch_destination: None,
             tuning: Arc::default(),
             reclaimer: None,
             has_exports: false,
@@ -102,8 +102,8 @@ impl Shard {
 
     /// Sets the directory through which other threads prefetch the shard's keys. The shard must be empty.
     #[must_use]
-    pub fn with_prefetch_directory(mut self, prefetch_directory: Arc<dyn SharedDirectory>) -> Self {
-        self.prefetch_directory = Some(prefetch_directory);
+    pub fn with_prefetch_directory(mut self, directory: Arc<dyn SharedDirectory>) -> Self {
+        self.prefetch_destination = Some(Arc::new(Destination { directory, partition: self.partition }));
         self
     }
 
@@ -185,10 +185,8 @@ impl Shard {
     #[cold]
     fn new_keyspace(&self, cx: &Context<'_>) -> Box<Keyspace> {
         let tiered = self.tier.clone().map(|tier| Tiered::new(tier, cx.tenant, self.partition));
-        let publisher = self
-            .prefetch_directory
-            .clone()
-            .map(|directory| Publisher::new(directory, self.partition, cx.tenant));
+        let publisher =
+            self.prefetch_destination.clone().map(|destination| Publisher::new(destination, cx.tenant));
         Box::new(Keyspace::new(
             self.hasher,
             self.cost,
@@ -196,7 +194,7 @@ impl Shard {
             cx.pool.kind(),
             tiered,
             self.reclaimer,
-            publisher.map(Box::new),
+            publisher,
         ))
     }
 
