@@ -297,11 +297,17 @@ impl Arena {
             || self.dead_by_block.len() - self.vacant.len() - self.vacant_wide.len() < USABLE_BLOCKS
     }
 
+    /// Returns true if the open block is narrow and takes a record of this size. It may have to grow first.
+    #[inline]
+    fn fits_open_block(&self, size_bytes: usize) -> bool {
+        let open = self.blocks.get(self.open).map_or(BLOCK_BYTES, Vec::len);
+        size_bytes <= SHARED_BYTES && open + size_bytes <= self.open_bytes
+    }
+
     /// A block that has room for a record.
     #[inline]
     fn block_for(&mut self, size_bytes: usize) -> usize {
-        let open = self.blocks.get(self.open).map_or(BLOCK_BYTES, Vec::len);
-        if size_bytes <= SHARED_BYTES && open + size_bytes <= self.open_bytes {
+        if self.fits_open_block(size_bytes) {
             return self.open;
         }
         self.other_block_for(size_bytes)
@@ -406,10 +412,11 @@ impl Arena {
     #[inline]
     fn add_copy(&mut self, record: Record<'_>) -> Place {
         let bytes = record.as_bytes();
-        let fits = |block: &&mut Vec<u8>| block.len() + bytes.len() <= block.capacity().min(self.open_bytes);
-        let Some(block) = self.blocks.get_mut(self.open).filter(fits) else {
+        let has_memory = |block: &Vec<u8>| block.len() + bytes.len() <= block.capacity();
+        if !self.fits_open_block(bytes.len()) || !has_memory(&self.blocks[self.open]) {
             return self.add(&record.parts());
-        };
+        }
+        let block = &mut self.blocks[self.open];
         let at = Place::new(self.open, block.len() / UNIT_BYTES);
         block.extend_from_slice(bytes);
         self.note_added(at, bytes.len(), record.expire_at_ms());

@@ -252,19 +252,20 @@ impl Data {
 
     /// Reclaims some of the memory of dead records. Live records may move, which invalidates their places.
     pub(crate) fn compact(&mut self) {
+        // The index is updated after each block, so that its cache misses overlap with the copying.
+        let mut moves = Vec::new();
         for _ in 0..MAX_COMPACTED_BLOCKS {
             if !self.arena.is_wasteful() {
                 return;
             }
             let Data { index, arena, hasher, .. } = self;
-            // The index is updated afterwards, so that its cache misses overlap with the copying.
-            let mut moves = Vec::with_capacity(USUAL_BLOCK_RECORDS);
+            moves.reserve(USUAL_BLOCK_RECORDS);
             arena.empty_one(|key, from, to| {
                 let hash = hasher.hash(key);
                 index.prefetch(hash);
                 moves.push((hash, from, to));
             });
-            for (hash, from, to) in moves {
+            for (hash, from, to) in moves.drain(..) {
                 index.replace(hash, from.bits(), to.bits());
             }
         }
