@@ -59,7 +59,7 @@ class Deployment:
     def jobs(self) -> int:
         """Returns the number of jobs in the batches that have finished."""
         self.application.assert_undisturbed()
-        assert self.application.process.poll() is None, "the application has exited"
+        self.application.assert_running()
         return BATCH * int(self.application.rounds().count(OK))
 
     def totals(self) -> tuple[int, float]:

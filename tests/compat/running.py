@@ -88,6 +88,9 @@ class Program:
     def worker_restarts(self):
         return self.log().splitlines().count("worker exited")
 
+    def assert_running(self):
+        assert self.process.poll() is None, "the program has exited"
+
     def assert_undisturbed(self):
         failures = set(self.rounds()) - {OK}
         assert not failures, failures
@@ -101,7 +104,7 @@ class Program:
             rounds = self.rounds()[first:]
             wrong = [outcome for outcome in rounds if outcome.startswith("round wrong")]
             assert not wrong, wrong[0]
-            assert self.process.poll() is None, "the program has exited"
+            self.assert_running()
             return rounds[-GOOD_ROUNDS:] == [OK] * GOOD_ROUNDS
 
         wait_until(has_succeeded, f"{GOOD_ROUNDS} rounds in a row succeed", timeout=6 * JOB_TIMEOUT_S)
