@@ -143,6 +143,33 @@ def test_nothing_is_evicted_to_replace_a_running_node_in_its_first_quarantine(la
     assert stable_key_count(cluster[0]) > 0.97 * keys
 
 
+def test_nothing_is_evicted_for_a_quarantine_after_a_crash_of_all_nodes(lab):
+    cluster, _ = full_cache(lab)
+    cluster[0].ctl("config", "set", "appendonly", "yes")
+    kill(cluster[0], cluster[1])
+    cluster[0].start()
+    cluster.settle()
+    keys = stable_key_count(cluster[0])
+    cluster.crash()
+    for node in cluster:
+        node.spawn()
+    wait_until(lambda: "quarantined" in cluster[1].ctl("cluster", "status"), "the first node is quarantined")
+    cluster[0].wait_ready()
+    cluster.settle()
+    assert stable_key_count(cluster[0]) > 0.97 * keys
+
+
+def test_a_full_cache_regains_its_replicas_after_a_crash_of_all_nodes_without_eviction(lab):
+    cluster, _ = full_cache(lab)
+    cluster[0].ctl("config", "set", "appendonly", "yes")
+    cluster[0].ctl("config", "set", "evict-for-moves", "no")
+    keys = stable_key_count(cluster[0])
+    cluster.crash()
+    cluster.start().settle()
+    assert under_replicated(cluster[0]) == 0
+    assert stable_key_count(cluster[0]) > 0.97 * keys
+
+
 def test_a_cleanly_stopped_node_gets_time_to_restart(lab):
     cluster, keys = full_cache(lab)
     cluster[2].stop()

@@ -54,13 +54,15 @@ fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now
         .is_some_and(|rollout| !rollout.is_over() && rollout.terms.to == Labels::of(state, node).group);
     // Replicas in other regions never join an in-sync set, so the metadata does not show which of them are missing.
     let is_remote = regions::is_remote_node(state, node);
-    let needs_all = !is_draining && (is_rollout_target || is_remote || is_regaining_its_share(state, node));
     let is_short = is_under_replicated(state);
     // Finding quarantined nodes reads the whole audit log, so it is skipped unless a tenant is full enough to evict keys.
     let awaits_quarantined = state.tenants().values().any(|tenant| tenant.full_cache)
         && quarantined_nodes(state, damping, now_ms)
             .keys()
             .any(|id| state.node(*id).is_some_and(Member::is_up));
+    // During a quarantine, a node is assigned more than its share, and gives the surplus back afterwards.
+    let is_regaining = !awaits_quarantined && is_regaining_its_share(state, node);
+    let needs_all = !is_draining && (is_rollout_target || is_remote || is_regaining);
     let wait_us = |partition: &PartitionState| {
         if !is_short(partition) {
             needs_all.then_some(0)

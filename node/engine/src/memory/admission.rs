@@ -173,13 +173,15 @@ impl Memory {
         for &(tenant, bytes) in sizes {
             // A tenant with an unlimited budget always fits.
             let Some(split) = table.budget_split(tenant) else { continue };
+            let replaced = replaced_bytes(tenant);
             let used = (split.primaries + split.replicas + admission.outstanding_bytes(tenant))
-                .saturating_sub(replaced_bytes(tenant));
+                .saturating_sub(replaced);
             let free = split.total.saturating_sub(used);
             let divisor =
                 if table.can_evict(tenant) { OVERSHOOT_DIVISOR } else { NOEVICTION_OVERSHOOT_DIVISOR };
             let overshoot = if used == 0 { split.total / divisor } else { 0 };
-            if bytes <= free.saturating_add(overshoot) {
+            // A full node is slightly over its budget, but can still afford a sync that frees as much as it takes.
+            if bytes <= replaced || bytes <= free.saturating_add(overshoot) {
                 continue;
             }
             admission.blocked = Some(BlockedPeriod { since_us, last_us: now_us });

@@ -22,6 +22,17 @@ fn syncs_under_way_count_against_the_budget() {
     assert_eq!(rig.engine.memory.stats(TENANT).keys, 30);
 }
 
+#[test]
+fn a_node_over_its_budget_admits_a_sync_that_replaces_as_much() {
+    let rig = Rig::with_memory(4, 100_000);
+    assert!(fits(&rig, 0, 101_000));
+    let replaces_5000 =
+        |bytes| rig.engine.memory.reserve_for_sync(PartitionId(1), &[(TENANT, bytes)], |_| 5_000);
+    assert!(!replaces_5000(5_001));
+    assert!(replaces_5000(5_000));
+    assert_eq!(rig.engine.memory.evicting_syncs(TENANT), 0);
+}
+
 /// Requires the sync of partition 0 after `wait_s`.
 fn when_full(wait_s: u64, allows_rebalancing: bool) -> MoveEviction {
     MoveEviction::WhenFull { required: [(PartitionId(0), wait_s * 1_000_000)].into(), allows_rebalancing }
