@@ -1,10 +1,12 @@
 """What each layout survives. `LAYOUTS` has one entry for each row of the table in docs/concepts/regions.md."""
 
+import json
 from dataclasses import dataclass
 
 import pytest
 
 from harness import assert_stays, missing_keys, wait_until
+from harness.nodes import address
 
 from .clusters import KEYS, ONE_VOTER_EACH, filled
 
@@ -92,6 +94,20 @@ def test_the_majority_of_two_regions_moves_with_the_home(lab):
     regions["us"].wait_sees(regions["eu"], "down")
     regions["us"].wait_serving()
     regions["us"].wait_for_keys(KEYS)
+
+
+def test_the_status_is_available_while_the_leadership_moves(lab):
+    regions = filled(lab, round_trip_ms=100)
+    regions["eu"].wait_leading(ONE_VOTER_EACH)
+    leader = next(node for node in regions["eu"] if regions["eu"].member(node)["role"] == "leader")
+    leader.ctl("config", "set", "home-region", "us")
+
+    def has_moved():
+        result = leader.run("ctl", "--addr", address(leader.grpc_port), "cluster", "status", "--json")
+        assert result.returncode == 0, result.stderr
+        return any((node["role"], node["region"]) == ("leader", "us") for node in json.loads(result.stdout)["nodes"])
+
+    wait_until(has_moved, "the new home leads", interval=0)
 
 
 @pytest.mark.parametrize("cut", ["both-ways", "to-the-leader", "from-the-leader"])
