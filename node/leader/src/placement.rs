@@ -46,7 +46,8 @@ pub struct Plan {
 pub struct Planner {
     /// The target nodes of partitions that are still moving, so that the next plan continues those moves.
     goals: BTreeMap<PartitionId, Vec<NodeId>>,
-    /// Each partition's assigned nodes from before one went down. They are reassigned when it returns, as it still has the data.
+    /// Each partition's assigned nodes from before one went down or was quarantined. They are reassigned when it returns, as it
+    /// may still have the data, and because another assignment may not fit on full nodes.
     displaced: BTreeMap<PartitionId, Vec<NodeId>>,
     /// The nodes that have renewed their leases recently. With `None`, all count as alive.
     pub alive: Option<BTreeSet<Replica>>,
@@ -69,19 +70,24 @@ impl Planner {
             && !self.quarantined.contains_key(&member.id)
     }
 
-    /// Remembers the assigned nodes of each partition that has one down, and moves the partition back to them once all are up.
+    /// Returns true if a member is down or quarantined, and so is expected to take its partitions back.
+    fn is_absent(&self, member: &Member) -> bool {
+        !member.is_up() || self.quarantined.contains_key(&member.id)
+    }
+
+    /// Remembers the assigned nodes of each partition that has one absent, and moves the partition back to them once none is.
     fn track_displaced(&mut self, state: &ClusterState, replication_factor: u8) {
         for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
             let assigned = self.goals.get(&id).unwrap_or(&partition.replicas);
-            let is_down = |node: &NodeId| state.node(*node).is_some_and(|member| !member.is_up());
-            if assigned.len() >= replication_factor.into() && assigned.iter().any(is_down) {
+            let is_absent = |node: &NodeId| state.node(*node).is_some_and(|member| self.is_absent(member));
+            if assigned.len() >= replication_factor.into() && assigned.iter().any(is_absent) {
                 self.displaced.entry(id).or_insert_with(|| assigned.clone());
             }
         }
         for (id, assigned) in std::mem::take(&mut self.displaced) {
             let members: Option<Vec<&Member>> = assigned.iter().map(|node| state.node(*node)).collect();
             match members {
-                Some(members) if members.iter().any(|member| !member.is_up()) => {
+                Some(members) if members.iter().any(|member| self.is_absent(member)) => {
                     _ = self.displaced.insert(id, assigned)
                 }
                 Some(members) if members.iter().all(|member| self.is_eligible(member)) => {

@@ -54,3 +54,24 @@ fn a_quarantined_node_holds_no_replicas_unless_it_is_needed() {
     fixture.boot(2, "");
     assert!(assigned(&mut fixture, 3) > 0 && assigned(&mut fixture, 2) > 0);
 }
+
+#[test]
+fn a_node_regains_its_own_partitions_after_a_quarantine() {
+    let mut fixture = Fixture::new(2, &["", "", ""]);
+    let placement = |fixture: &mut Fixture| -> Vec<BTreeSet<NodeId>> {
+        fixture.planner.quarantined = quarantined_nodes(&fixture.state, &Damping::default(), fixture.now_ms);
+        fixture.settle();
+        fixture
+            .state
+            .partitions()
+            .iter()
+            .map(|partition| partition.replicas.iter().copied().collect())
+            .collect()
+    };
+    let before = placement(&mut fixture);
+    fixture.boot(3, "");
+    fixture.boot(3, "");
+    assert!(placement(&mut fixture).iter().all(|assigned| !assigned.contains(&NodeId(3))));
+    fixture.now_ms += Damping::default().max_ms;
+    assert_eq!(placement(&mut fixture), before);
+}
