@@ -95,6 +95,20 @@ def test_the_probe_logs_in_to_a_closed_cluster(lab):
     assert "NOAUTH" not in metrics
 
 
+def test_a_librarys_probe_for_an_optional_feature_does_not_count(lab):
+    blue = lab.cluster(size=1)
+    (green,) = add_green(lab, blue, size=1)
+    fill(blue[0].client, KEYS)
+
+    def probe():
+        with pytest.raises(redis.ResponseError, match="unknown subcommand"):
+            green.client.execute_command("client", "maint_notifications", "on")
+
+    with repeating(reader(blue[0].client, Counter()), probe, interval=0.005):
+        status = run_rollout(blue[0], "--step", "50%", "--every", "3s")
+    assert status["last"]["phase"] == "done", status["last"]["reason"]
+
+
 def test_errors_that_the_application_had_before_do_not_count(lab, cluster):
     add_green(lab, cluster)
     fill(cluster[0].client, KEYS)

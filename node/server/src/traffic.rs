@@ -90,6 +90,12 @@ impl Server {
     }
 }
 
+/// Returns true if an error only says that a CLIENT subcommand does not exist. Libraries try optional ones on every new connection,
+/// and a rollout makes them open connections to the new nodes.
+fn is_feature_probe(message: &str) -> bool {
+    message.starts_with("ERR unknown subcommand ") && message.ends_with("Try CLIENT HELP.")
+}
+
 impl Connection {
     /// Returns true if successful commands on this connection are counted.
     #[inline]
@@ -131,7 +137,10 @@ impl Connection {
         // A transaction that the node rejected counts by the reason for that.
         let message = message.strip_prefix("EXECABORT Transaction discarded because of: ").unwrap_or(message);
         let code = message.split(' ').next().unwrap_or_default();
-        if HARMLESS_ERRORS.contains(&code) || self.session.is_from_proxy.load(Relaxed) {
+        if HARMLESS_ERRORS.contains(&code)
+            || is_feature_probe(message)
+            || self.session.is_from_proxy.load(Relaxed)
+        {
             return;
         }
         let is_outage = OUTAGE_ERRORS.contains(&code) || message.starts_with(crate::proxy::FAILURE_PREFIX);
