@@ -12,10 +12,7 @@ use predis_meta::{Action, ClusterState, MetaCommand, Outcome, ROLE_RENEWAL_VERSI
 use predis_raft::{ProposeError, Published};
 use predis_types::Replica;
 use std::sync::Arc;
-use tokio::{
-    sync::Mutex,
-    time::{Instant, timeout_at},
-};
+use tokio::sync::Mutex;
 use tonic::Status;
 
 /// The maximum number of attempts at a change that conflicts with concurrent changes.
@@ -27,24 +24,6 @@ pub(super) struct Admin {
     pub(super) shared: Shared,
     /// Serializes this node's admin changes, from the read until the proposal completes.
     change_lock: Arc<Mutex<()>>,
-}
-
-impl Shared {
-    /// Performs a linearizable read of the metadata. It waits briefly for an election, so that an operator does not take a
-    /// transfer of leadership for the loss of the majority.
-    pub(super) async fn read_metadata(&self) -> Result<Published, ProposeError> {
-        let deadline = Instant::now() + self.timeout / 2;
-        loop {
-            let seen = self.meta.leadership();
-            let result = self.meta.read(self.timeout).await;
-            if result.is_ok()
-                || Instant::now() >= deadline
-                || timeout_at(deadline, self.meta.leadership_changed(seen)).await.is_err()
-            {
-                return result;
-            }
-        }
-    }
 }
 
 impl Admin {
@@ -62,7 +41,8 @@ impl Admin {
 
     /// Performs a linearizable read of the metadata, and checks that the caller is still authorized.
     pub(super) async fn read_for(&self, permit: &Permit) -> Result<Published, Status> {
-        let published = self.shared.read_metadata().await.map_err(|error| codes::from_error(&error))?;
+        let read = self.shared.meta.read_after_election(self.shared.timeout).await;
+        let published = read.map_err(|error| codes::from_error(&error))?;
         self.shared.access.update(&published);
         permit.revalidate(&self.shared.access)?;
         if published.state.cluster().is_none() {

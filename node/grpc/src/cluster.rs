@@ -56,7 +56,7 @@ impl cluster_server::Cluster for Cluster {
         let (published, report) = if request.get_ref().stale {
             (shared.meta.published(), HeardReply::default())
         } else {
-            let read = shared.read_metadata().await.map_err(|error| {
+            let read = shared.meta.read_after_election(shared.timeout).await.map_err(|error| {
                 let hint = recover::hint_without_majority(&shared.meta.published().state, shared.node);
                 let hint = hint.map_or_else(String::new, |hint| format!("; {hint}"));
                 Status::unavailable(format!("{error}; use --stale to read this node's local metadata{hint}"))

@@ -326,6 +326,25 @@ impl MetaRaft {
         tokio::time::timeout(timeout, work).await.map_err(elapsed)?
     }
 
+    /// Like [`MetaRaft::read`], but waits up to half of `timeout` for an election to end. It is for users' requests, which are not
+    /// retried, and which would otherwise report a transfer of leadership as the loss of the majority.
+    ///
+    /// # Errors
+    /// Returns `Unavailable` if no leader confirms its leadership in time.
+    pub async fn read_after_election(&self, timeout: Duration) -> Result<Published, ProposeError> {
+        let deadline = Instant::now() + timeout / 2;
+        loop {
+            let seen = self.leadership();
+            let result = self.read(timeout).await;
+            if result.is_ok()
+                || Instant::now() >= deadline
+                || tokio::time::timeout_at(deadline, self.leadership_changed(seen)).await.is_err()
+            {
+                return result;
+            }
+        }
+    }
+
     /// Confirms this member's leadership with a majority, in a round of heartbeats that starts after the call. Then waits until
     /// it has applied everything that was committed before that round.
     ///

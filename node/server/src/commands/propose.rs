@@ -36,8 +36,8 @@ impl Request<'_> {
         let turn = self.server.proposal_lock.lock().await;
         let mut retries = 0..MAX_RETRIES;
         loop {
-            let current =
-                context.meta.read(context.propose_limit).await.map_err(|error| self.failure(&error))?;
+            let read = context.meta.read_after_election(context.propose_limit).await;
+            let current = read.map_err(|error| self.failure(&error))?;
             let Some(action) = build_action(&current.state)? else { return Ok(false) };
             // Authorize against the metadata that was just read: the user may have been removed or demoted by a change
             // that this node has not applied yet.
