@@ -5,7 +5,7 @@ use predis_proto::node::{self, Reads, VitalsReply, VitalsRequest, node_client::N
 use predis_raft::MetaRaft;
 use predis_resp::CommandId;
 use predis_rollout::{PartitionTraffic, Traffic, Vitals};
-use predis_server::{stats::BUCKETS, traffic::HARMLESS_ERRORS};
+use predis_server::stats::BUCKETS;
 use predis_shard::Shard;
 use predis_types::{NodeId, Secret};
 use std::time::Duration;
@@ -18,12 +18,6 @@ pub fn collect(Running { server, serving }: &Running) -> VitalsReply {
         latency.iter_mut().zip(stats.latency(*id).buckets).for_each(|(sum, count)| *sum += count);
     }
     let rejected: u64 = CommandId::ALL.iter().map(|id| stats.command(*id).rejected).sum();
-    let errors: u64 = stats
-        .errors()
-        .iter()
-        .filter(|(code, _)| !HARMLESS_ERRORS.contains(code))
-        .map(|(_, count)| count)
-        .sum();
     let reads = serving.engine.memory.counters().into_iter().map(|(id, counters)| Reads {
         partition: id.0.into(),
         keys: counters.hits + counters.misses,
@@ -31,7 +25,7 @@ pub fn collect(Running { server, serving }: &Running) -> VitalsReply {
     });
     VitalsReply {
         calls: stats.commands_processed() + rejected + stats.connections_rejected(),
-        errors: errors + stats.connections_rejected(),
+        errors: stats.health_errors() + stats.connections_rejected(),
         latency,
         reads: reads.collect(),
         traffic: Some(encode(server.traffic())),

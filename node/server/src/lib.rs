@@ -57,7 +57,7 @@ mod subscribers;
 pub mod tiers;
 pub mod topology;
 mod tracking;
-pub mod traffic;
+mod traffic;
 mod transaction;
 pub mod tunables;
 mod wakeups;

@@ -16,7 +16,7 @@ use crate::cross_slot_stats::CrossSlotStats;
 use crate::histogram::Histogram;
 use crate::memory_marks::MemoryMarks;
 use crate::rates::Rates;
-use crate::traffic::TrafficCounters;
+use crate::traffic::{TrafficCounters, is_harmless};
 use arc_swap::ArcSwapOption;
 use predis_resp::CommandId;
 use predis_types::lock;
@@ -65,6 +65,11 @@ const OTHER_INDEX: usize = ERROR_CODES.len() - 1;
 /// The number of custom error codes that each stripe counts by name. It is limited because scripts can invent codes.
 const MAX_CUSTOM_CODES: usize = 32;
 
+/// Returns the code of an error reply, which is its first word.
+pub(crate) fn error_code(message: &str) -> &str {
+    message.split(' ').next().unwrap_or_default()
+}
+
 /// The statistics of one command, as INFO commandstats reports them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommandTotals {
@@ -106,6 +111,8 @@ pub(crate) struct Stripe {
     errors: [AtomicU64; ERROR_CODES.len()],
     /// The counts of custom error codes. These errors are also counted under `OTHER` in `errors`.
     custom_errors: Mutex<BTreeMap<String, u64>>,
+    /// The errors that count against the node's health in a rollout.
+    health_errors: AtomicU64,
     /// The number of bytes received from clients.
     pub(crate) net_in: AtomicU64,
     /// The number of bytes sent to clients.
@@ -127,6 +134,7 @@ impl Stripe {
             commands: array::from_fn(|_| CommandCounters::new()),
             errors: Default::default(),
             custom_errors: Mutex::default(),
+            health_errors: AtomicU64::new(0),
             net_in: AtomicU64::new(0),
             net_out: AtomicU64::new(0),
             reads: AtomicU64::new(0),
@@ -160,9 +168,12 @@ impl Stripe {
         message.inspect(|message| self.record_error(message));
     }
 
-    /// Counts an error under its code, which is its first word, without attributing it to a command.
+    /// Counts an error under its code, without attributing it to a command.
     pub(crate) fn record_error(&self, message: &str) {
-        let code = message.split(' ').next().unwrap_or_default();
+        if !is_harmless(message) {
+            self.health_errors.fetch_add(1, Relaxed);
+        }
+        let code = error_code(message);
         let index = ERROR_CODES.iter().position(|known| *known == code).unwrap_or(OTHER_INDEX);
         self.errors[index].fetch_add(1, Relaxed);
         // A custom code becomes part of an INFO field name, so only short identifiers are counted by name.
@@ -184,6 +195,7 @@ impl Stripe {
             [nanos, failed, rejected, cross_slot].into_iter().chain(latency.counts())
         });
         of_commands.chain(&self.errors).chain([
+            &self.health_errors,
             &self.net_in,
             &self.net_out,
             &self.reads,
@@ -350,6 +362,11 @@ impl<'s> Counts<'s> {
         Latency::new(buckets, self.sum(|stripe| &stripe.commands[index].nanos))
     }
 
+    /// Returns the number of errors that count against the node's health in a rollout.
+    pub fn health_errors(&self) -> u64 {
+        self.sum(|stripe| &stripe.health_errors)
+    }
+
     /// Returns the count of each error code that has occurred, in a fixed order. Custom codes are combined as `OTHER`.
     pub fn errors(&self) -> Vec<(&'static str, u64)> {
         let counted = ERROR_CODES
@@ -460,6 +477,15 @@ mod tests {
         stats.reset();
         assert_eq!((stats.since_reset().error_replies(), stats.since_reset().commands_processed()), (0, 0));
         assert_eq!(stats.since_reset().command(CommandId::Get), CommandTotals::default());
+    }
+
+    #[test]
+    fn redirects_and_feature_probes_are_not_health_errors() {
+        let stats = Stats::default();
+        stats.stripe(1).record_error("MOVED 1 a:1");
+        stats.stripe(1).record_error("ERR unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP.");
+        stats.stripe(2).record_error("ERR syntax error");
+        assert_eq!((stats.cumulative().error_replies(), stats.cumulative().health_errors()), (3, 1));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! always counted, because the gate needs to know which of them an application causes anyway. Successful commands are counted only
 //! during a rollout.
 
-use crate::{Server, access::auth, connection::Connection, routing::Location};
+use crate::{Server, access::auth, connection::Connection, routing::Location, stats::error_code};
 use predis_engine::OwnedCommand;
 use predis_rollout::{PartitionTraffic, Rollout, SLOW_BUCKETS, Traffic, slow_bucket};
 use predis_types::{PartitionCount, PartitionId, Secret, key_slot};
@@ -15,7 +15,7 @@ use std::sync::{
 };
 
 /// The error codes that say nothing about a node's health: redirects, and mistakes that only a client can make.
-pub const HARMLESS_ERRORS: [&str; 5] = ["MOVED", "WOULDBLOCK", "CROSSSLOT", "WRONGTYPE", "EXECABORT"];
+const HARMLESS_ERRORS: [&str; 5] = ["MOVED", "WOULDBLOCK", "CROSSSLOT", "WRONGTYPE", "EXECABORT"];
 
 /// The error codes that mean that a partition is not served.
 const OUTAGE_ERRORS: [&str; 6] = ["AMBIGUOUS", "CLUSTERDOWN", "LOADING", "MISCONF", "NOREPLICAS", "TRYAGAIN"];
@@ -90,6 +90,11 @@ impl Server {
     }
 }
 
+/// Returns true if an error reply says nothing about a node's health.
+pub(crate) fn is_harmless(message: &str) -> bool {
+    HARMLESS_ERRORS.contains(&error_code(message)) || is_feature_probe(message)
+}
+
 /// Returns true if an error only says that a CLIENT subcommand does not exist. Libraries try optional ones on every new connection,
 /// and a rollout makes them open connections to the new nodes.
 fn is_feature_probe(message: &str) -> bool {
@@ -136,14 +141,11 @@ impl Connection {
     pub(crate) fn count_error(&self, message: &str, is_rejection: bool) {
         // A transaction that the node rejected counts by the reason for that.
         let message = message.strip_prefix("EXECABORT Transaction discarded because of: ").unwrap_or(message);
-        let code = message.split(' ').next().unwrap_or_default();
-        if HARMLESS_ERRORS.contains(&code)
-            || is_feature_probe(message)
-            || self.session.is_from_proxy.load(Relaxed)
-        {
+        if is_harmless(message) || self.session.is_from_proxy.load(Relaxed) {
             return;
         }
-        let is_outage = OUTAGE_ERRORS.contains(&code) || message.starts_with(crate::proxy::FAILURE_PREFIX);
+        let is_outage =
+            OUTAGE_ERRORS.contains(&error_code(message)) || message.starts_with(crate::proxy::FAILURE_PREFIX);
         let unrouted = self.route.is_empty().then_some(&self.server.stats.traffic.unrouted);
         for counters in self.route.iter().map(|partition| self.counters(*partition)).chain(unrouted) {
             if is_outage { &counters.outages } else { &counters.errors }.fetch_add(1, Relaxed);
