@@ -61,8 +61,8 @@ fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now
             .keys()
             .any(|id| state.node(*id).is_some_and(Member::is_up));
     // During a quarantine, a node is assigned more than its share, and gives the surplus back afterwards.
-    let is_regaining = !awaits_quarantined && is_regaining_its_share(state, node);
-    let needs_all = !is_draining && (is_rollout_target || is_remote || is_regaining);
+    let is_regaining = || !awaits_quarantined && is_regaining_its_share(state, node);
+    let needs_all = !is_draining && (is_rollout_target || is_remote || is_regaining());
     let wait_us = |partition: &PartitionState| {
         if !is_short(partition) {
             needs_all.then_some(0)

@@ -63,11 +63,7 @@ impl Planner {
     fn is_eligible(&self, member: &Member) -> bool {
         // A stopping node that is not allowed to save its keys must move its partitions to other nodes.
         let must_drain = member.stopping && !self.settings.may_save;
-        member.is_up()
-            && member.mode == Mode::Active
-            && !must_drain
-            && !member.disk_failing
-            && !self.quarantined.contains_key(&member.id)
+        !self.is_absent(member) && member.mode == Mode::Active && !must_drain && !member.disk_failing
     }
 
     /// Returns true if a member is down or quarantined, and so is expected to take its partitions back.
