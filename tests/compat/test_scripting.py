@@ -129,3 +129,16 @@ def test_script_load_fails_at_the_limit_and_loses_no_script(cluster):
     assert [second.evalsha(digest, 0) for digest in digests] == list(range(67))
     first.script_flush()
     assert second.script_load(large_script(67))
+
+
+@pytest.mark.parametrize("mode", ["standalone", "server"])
+def test_allow_oom_admits_a_write_that_exceeds_the_whole_budget(lab, mode):
+    client = lab.cluster(size=1, mode=mode)[0].client
+    client.config_set("maxmemory-policy", "noeviction")
+    client.config_set("maxmemory", "1mb")
+    value = "v" * 2_000_000
+    for shebang in ("", "#!lua\n"):
+        with pytest.raises(redis.OutOfMemoryError):
+            client.eval(shebang + CALL, 1, "key", "SET", "key", value)
+    client.eval("#!lua flags=allow-oom\n" + CALL, 1, "key", "SET", "key", value)
+    assert client.strlen("key") == len(value)

@@ -238,6 +238,28 @@ struct RunningScript {
     slice_end_us: u64,
 }
 
+/// How a script's first write is checked against the tenant's memory budget.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MemoryCheck {
+    /// It is checked like any other command.
+    Full,
+    /// It is rejected only if it could never fit, because the script has already been [admitted](Operation::admits_program).
+    SizeOnly,
+    /// It is always allowed.
+    None,
+}
+
+impl MemoryCheck {
+    /// Returns the check for a program that declares these flags.
+    fn of(flags: Option<Flags>) -> MemoryCheck {
+        match flags {
+            None => MemoryCheck::Full,
+            Some(flags) if flags.allows_oom() => MemoryCheck::None,
+            Some(_) => MemoryCheck::SizeOnly,
+        }
+    }
+}
+
 /// What the calls of one script depend on.
 struct Calls {
     /// The command of the EVAL or FCALL family that started the script.
@@ -252,8 +274,7 @@ struct Calls {
     may_write: bool,
     /// Why the node rejected writes when the operation began, if it did.
     read_only: Option<ReadOnlyReason>,
-    /// Whether the script's first write is rejected if memory is full.
-    first_write_needs_memory: bool,
+    memory_check: MemoryCheck,
     has_written: bool,
     has_published: bool,
     /// The latest error that a call returned. It is not reported as caught yet, because it may become the script's reply.
@@ -440,8 +461,12 @@ impl Operation<'_> {
             last_key: LastKey::default(),
             may_write: spec.may_write() && program.flags.is_none_or(Flags::writes),
             read_only,
-            // A program with flags was checked before the operation began, and a transaction that has written must finish.
-            first_write_needs_memory: program.flags.is_none() && !self.effects.has_written(),
+            // A transaction that has written must finish.
+            memory_check: if self.effects.has_written() {
+                MemoryCheck::None
+            } else {
+                MemoryCheck::of(program.flags)
+            },
             has_written: false,
             has_published: false,
             last_error: None,
@@ -695,13 +720,13 @@ impl Calls {
     /// Returns true if the memory budget allows a write. Every write after the first is allowed, so that a script does not
     /// fail halfway.
     fn admits_write(&self, operation: &mut Operation<'_>, request: &Request<'_>) -> bool {
-        if self.has_written {
-            true
-        } else if self.first_write_needs_memory {
-            operation.admits(request)
-        } else {
-            operation.effects.has_written()
-                || operation.shard.admits_together(&operation.cx, &[*request], operation.effects)
+        match self.memory_check {
+            _ if self.has_written => true,
+            MemoryCheck::Full => operation.admits(request),
+            MemoryCheck::SizeOnly => {
+                operation.shard.admits_together(&operation.cx, &[*request], operation.effects)
+            }
+            MemoryCheck::None => true,
         }
     }
 

@@ -5,8 +5,9 @@
 //! reservation of the partition becomes a lock on its slot, so nobody else sees the state in between.
 
 use super::{
-    Calls, FIRST_SCRIPT_KEY, NOT_ALLOWED, PausedScript, RunningScript, TIME_SLICE_US, TransactionEvent,
-    TransactionHost, ensure, long_script, publishes, termination, to_owned, unknown_command_error,
+    Calls, FIRST_SCRIPT_KEY, MemoryCheck, NOT_ALLOWED, PausedScript, RunningScript, TIME_SLICE_US,
+    TransactionEvent, TransactionHost, ensure, long_script, publishes, termination, to_owned,
+    unknown_command_error,
 };
 use crate::{
     executor::{
@@ -105,7 +106,7 @@ impl Executor {
             may_write: spec.may_write() && program.flags.is_none_or(Flags::writes),
             // Each node rejects writes for itself.
             read_only: None,
-            first_write_needs_memory: program.flags.is_none(),
+            memory_check: MemoryCheck::of(program.flags),
             has_written: false,
             has_published: false,
             last_error: None,
@@ -160,7 +161,7 @@ impl CoordinatedScript {
 
     /// Returns true if the script's first write is rejected when memory is full.
     pub fn first_write_needs_memory(&self) -> bool {
-        self.calls.first_write_needs_memory
+        self.calls.memory_check == MemoryCheck::Full
     }
 
     /// Runs the script until it needs the server, for one time slice at most.
