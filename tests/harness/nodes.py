@@ -66,8 +66,8 @@ class Process:
     def wait_ready(self):
         return self.wait_while_running(self.is_ready, "is ready")
 
-    def wait_while_running(self, condition, description):
-        wait_until(lambda: not self.is_running() or condition(), f"{self.name} {description}")
+    def wait_while_running(self, condition, description, **options):
+        wait_until(lambda: not self.is_running() or condition(), f"{self.name} {description}", **options)
         assert self.is_running(), f"{self.name} exited with status {self.process.returncode}"
         return self
 

@@ -96,7 +96,7 @@ def test_ops_serves_a_large_history_within_100_mb(lab, browser):
     up = Up(lab, size=len(NODES))
     # Real nodes are on other machines. Here, fifty of them would take the cores that the browser needs.
     up.launcher = ["nice", "-n", "19"]
-    wait_until(up.spawn().is_ready, "the nodes have started", 600)
+    up.spawn().wait_while_running(up.is_ready, "has started the nodes", timeout=600)
     names = series_names(NODES)
     ops = Ops(lab, up, every=None)
     write_history(ops.state_path, names)
