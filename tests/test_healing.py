@@ -56,6 +56,14 @@ def kill(victim, survivor):
     survivor.wait_ready()
 
 
+def upgrade(lab, cluster):
+    for node in cluster:
+        node.stop()
+        node.binary = lab.binary
+        node.start()
+        cluster.settle()
+
+
 def assert_heals(node, keys):
     wait_until(lambda: under_replicated(node) == 0, "all partitions have their replicas")
     assert 0.62 * keys < stable_key_count(node) < 0.70 * keys, "two nodes hold two thirds of the keys"
@@ -203,11 +211,16 @@ def test_an_idle_full_cache_passes_an_image_upgrade(lab, request, release):
 
 def test_an_idle_full_cache_heals_after_a_rolling_upgrade(lab, old_predis):
     cluster, keys = full_cache(lab, binary=old_predis)
-    for node in cluster:
-        node.stop()
-        node.binary = lab.binary
-        node.start()
-        cluster.settle()
+    upgrade(lab, cluster)
     wait_until(lambda: is_full_cache(cluster[0]), "the metadata records the full cache")
     kill(cluster[2], cluster[0])
     assert_heals(cluster[0], keys)
+
+
+def test_a_cache_that_shrank_before_an_upgrade_is_still_a_full_cache(lab, old_predis):
+    cluster, keys = full_cache(lab, binary=old_predis)
+    client = cluster[0].client
+    # The previous release sometimes evicts this much when the first node stops.
+    client.delete(*client.keys()[: keys // 3])
+    upgrade(lab, cluster)
+    wait_until(lambda: is_full_cache(cluster[0]), "the metadata records the full cache")

@@ -28,9 +28,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// cache that shrank to fit on two of three nodes must still count as full when the third returns, so that full syncs may evict.
 const LOW_PERMILLE: u32 = 600;
 
-/// The memory use, in thousandths, at which a tenant that has evicted keys counts as full while members run an older release.
-const HIGH_PERMILLE: u32 = 900;
-
 /// How often full caches are inferred from the members' metrics during an upgrade, in microseconds. Metrics are costly to render,
 /// so they are fetched rarely and from only a few members.
 const INFERENCE_INTERVAL_US: u64 = 5_000_000;
@@ -147,7 +144,8 @@ impl Tracker<'_> {
                 .iter()
                 .filter_map(|page| exported_permille(page, &tenant.name))
                 .fold(local_permille(node, tenant.id), u32::max);
-            if has_evicted && highest >= HIGH_PERMILLE {
+            // The tenant need not be near its budget, because older members may have shrunk it while this node was stopped.
+            if has_evicted && highest >= LOW_PERMILLE {
                 self.unrecorded.insert(tenant.id);
             } else if is_complete && highest < LOW_PERMILLE {
                 self.unrecorded.remove(&tenant.id);
