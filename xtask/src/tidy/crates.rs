@@ -660,7 +660,7 @@ pub(crate) fn check(packages: &[Package], files: &[File], root: &str) -> Vec<Vio
         // The feature unification crate has no code. It may list any dependency, and any crate's tests may link it.
         let is_unification = |dependency: &&Dependency| {
             package.name == FEATURES
-                || dependency.name == FEATURES && (dependency.kind.is_some() || package.name == "predis")
+                || dependency.name == FEATURES && dependency.kind.as_deref() == Some("dev")
         };
         for dependency in package.dependencies.iter().filter(|dependency| !is_unification(dependency)) {
             if let Some(message) = refuse(row, &dependency.name) {
