@@ -14,6 +14,7 @@ use predis_ctl::{
 };
 use predis_learn::export::{Counts, Export, ExportError, Folder, Limits, Spool};
 use predis_node::system::SystemClock;
+use predis_runtime::threads;
 use predis_types::parse_size;
 use serde_json::json;
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -84,7 +85,7 @@ pub(crate) fn run(args: &CollectArgs) -> Result<(), Failure> {
         waiting_bytes: WAITING_BYTES,
     };
     let spool = Spool::new(folder, *key_file::secret(&key)?, limits);
-    let runtime = crate::threads::start("collect").map_err(Failure::failed)?;
+    let runtime = threads::start("collect").map_err(Failure::failed)?;
     let Counts { files, written, dropped } = runtime.block_on(async {
         let mut signals = Signals::install().map_err(Failure::failed)?;
         let export =

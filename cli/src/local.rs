@@ -2,12 +2,12 @@
 //! process of its own.
 
 use crate::server::{boot_failure, profile};
-use crate::threads;
 use anyhow::anyhow;
 use predis_cli_common::failure::Failure;
 use predis_node::{
     Io, Node, NodeConfig, Start, config::DEFAULT_QUERY_BUFFER_BYTES, is_settled, system::SystemClock,
 };
+use predis_runtime::{allocator, threads};
 use predis_types::Clock;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -77,10 +77,10 @@ impl LocalNode {
     /// Boots a node on threads of its own, which have its name.
     pub(crate) fn boot(mut config: NodeConfig, io: Io) -> Result<LocalNode, Failure> {
         config.access = crate::server::access::with_internal_token()?;
-        let began_small = crate::allocator::begin_small();
+        let began_small = allocator::begin_small();
         let runtime = threads::start(&config.name).map_err(Failure::failed)?;
         let node = runtime.block_on(predis_node::boot(config, io)).map_err(boot_failure)?;
-        runtime.spawn(crate::allocator::tend(node.status().clone(), began_small));
+        runtime.spawn(allocator::tend(node.status().clone(), began_small));
         Ok(LocalNode { runtime, node })
     }
 

@@ -1,6 +1,5 @@
 //! The entry point of `predis`: parses the arguments, runs the subcommand, and maps a failure to an exit status.
 
-mod allocator;
 mod append_log;
 mod certs;
 mod collect;
@@ -16,7 +15,6 @@ mod ops;
 mod redis_cli;
 mod server;
 mod standalone;
-mod threads;
 mod trainer;
 mod up;
 
@@ -24,6 +22,7 @@ use std::{ffi::OsString, process::ExitCode};
 
 use clap::Parser;
 use predis_cli_common::output;
+use predis_runtime::allocator;
 
 fn main() -> ExitCode {
     allocator::configure();

@@ -12,6 +12,7 @@ use predis_ctl::{
 };
 use predis_learn::{Terms, Trainer};
 use predis_node::system::SystemClock;
+use predis_runtime::threads;
 use std::{sync::Arc, time::Duration};
 
 /// The interval at which the trainer polls the nodes' shadow caches.
@@ -71,7 +72,7 @@ pub(crate) fn run(args: &TrainerArgs) -> Result<(), Failure> {
     };
     let members = args.cluster.members()?.with_seeds(&args.seeds);
     let trainer = Trainer::new(members, args.key.read()?.to_vec(), Arc::new(SystemClock), terms);
-    let runtime = crate::threads::start("trainer").map_err(Failure::failed)?;
+    let runtime = threads::start("trainer").map_err(Failure::failed)?;
     runtime.block_on(async {
         let mut signals = Signals::install().map_err(Failure::failed)?;
         tracing::info!("training");

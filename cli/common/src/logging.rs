@@ -28,6 +28,7 @@ pub const DEFAULT: &str = "info,openraft=off";
 /// The former and the current name of each log target that has moved. A filter may use either, so a level for `predis_node`
 /// applies to all of these crates.
 const MOVED_TARGETS: &[(&str, &str)] = &[
+    ("predis::allocator", "predis_runtime::allocator"),
     ("predis_node::access", "predis_access"),
     ("predis_node::agent", "predis_cluster::agent"),
     ("predis_node::agent::hand_over", "predis_cluster::agent::switchover"),

@@ -11,6 +11,7 @@ use predis_cli_common::output;
 use predis_cli_common::stop::Signals;
 use predis_ctl::{members::ClusterArgs, time::parse_duration};
 use predis_ops::{Config, ConsoleOptions, ConsoleTls, HostName, Ops};
+use predis_runtime::allocator;
 use std::{
     io::ErrorKind,
     net::{IpAddr, Ipv4Addr},
@@ -150,8 +151,8 @@ pub(crate) fn run(args: &OpsArgs) -> Result<(), Failure> {
         None => logging::init(logging::Format::Text)?,
     }
     // Huge pages that are only partly used would add about 30 MB.
-    crate::allocator::begin_small();
-    crate::allocator::purge_promptly();
+    allocator::begin_small();
+    allocator::purge_promptly();
     let options = args.console.options()?;
     let poll_interval = args.every.max(MIN_POLL_INTERVAL);
     let mut cluster = args.cluster.watched()?;

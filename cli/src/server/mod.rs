@@ -15,7 +15,6 @@ pub(crate) use predis_types::parse_size;
 pub(crate) use settings::{log_format, profile, tls};
 
 use crate::config::{Flags, Resolved, Sources, Variables};
-use crate::threads;
 use admin_token::AdminTokenError;
 use anyhow::anyhow;
 use clap::Args;
@@ -27,6 +26,7 @@ use predis_node::{
     BootError, ExitReason, IDENTITY_FILE, Node, NodeConfig, Start,
     system::{DataDirError, Orphaned},
 };
+use predis_runtime::{allocator, threads};
 use reload::Reload;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -66,7 +66,7 @@ impl ServerArgs {
 /// Runs a node until a signal or a failure ends it.
 pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
     let sources = args.sources();
-    let began_small = crate::allocator::begin_small();
+    let began_small = allocator::begin_small();
     let resolved = sources.resolve().map_err(Failure::usage)?;
     crate::image::leave_root_for_server(&resolved.file.data_dir)?;
     let filter = logging::filter(&resolved.file.log).map_err(Failure::usage)?;
@@ -104,7 +104,7 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
         control::publish_directories(&node, data_dir);
         let addrs = node.addresses();
         tracing::info!(resp = addrs.resp, grpc = addrs.grpc, metrics = addrs.metrics, "listening");
-        tokio::spawn(crate::allocator::tend(node.status().clone(), began_small));
+        tokio::spawn(allocator::tend(node.status().clone(), began_small));
         tokio::spawn(founding::compare(&node, &resolved));
         let drain_limit = Duration::from_secs(resolved.file.drain_timeout.into());
         serve(node, signals, hangups, Reload::new(sources, resolved, refilter), drain_limit).await

@@ -18,7 +18,6 @@ mod settings;
 pub(crate) use settings::PROTECTED_MODE_VARIABLE;
 
 use crate::server::{self, founding};
-use crate::threads;
 use anyhow::{Context, anyhow};
 use clap::Args;
 use directories::Storage;
@@ -31,6 +30,7 @@ use predis_cli_common::{
 };
 use predis_node::{ExitReason, Node, NodeConfig, Status};
 use predis_redis_conf::Arguments;
+use predis_runtime::{allocator, threads};
 use predis_server::standalone::redis_primary;
 use process::Process;
 use settings::Settings;
@@ -98,7 +98,7 @@ pub(crate) fn run(StandaloneArgs { args }: StandaloneArgs) -> Result<(), Failure
             .context("cannot read standard input")
             .map_err(Failure::usage)?;
     }
-    let began_small = crate::allocator::begin_small();
+    let began_small = allocator::begin_small();
     let settings = Settings::read(arguments, &stdin)?;
     crate::image::leave_root_for_server(&settings.dir)?;
     if process::must_detach(&settings.conf) {
@@ -153,7 +153,7 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
     };
     server::control::publish_directories(&node, &settings.node.file.data_dir);
     record_addresses(&node, &settings, storage);
-    tokio::spawn(crate::allocator::tend(node.status().clone(), began_small));
+    tokio::spawn(allocator::tend(node.status().clone(), began_small));
     tokio::spawn(founding::compare(&node, &settings.node));
     let standalone = node.standalone().expect("the node was booted in standalone mode").clone();
     let mut log_level = standalone.watch_settings();

@@ -6,11 +6,11 @@
 //! ```
 //! A method that is not in the table is rejected. Each service checks which objects a tenant-scoped request may access.
 
-use super::Caller;
 use futures_util::future::{Either, Ready, ready};
 use http::{HeaderMap, header::AUTHORIZATION};
 use predis_access::{Access, Denial, DenialReason, Identity};
 use predis_resp::Role;
+use predis_transport::Caller;
 use predis_types::TenantId;
 use std::{
     convert::Infallible,

@@ -1,4 +1,5 @@
-//! The gRPC server. One port serves Raft, membership and leases, replication, the admin API, health checks and reflection.
+//! The gRPC services. One port serves Raft, membership and leases, replication, the admin API, health checks and reflection.
+//! Its HTTP/2 server and the replication service are in [`predis_transport`].
 //!
 //! Each service converts between its protobuf messages and the domain types. `guard.rs` authorizes every admin call.
 
@@ -10,22 +11,18 @@ mod change;
 mod cluster;
 mod codes;
 mod config;
-mod data_plane;
 mod events;
 mod full_syncs;
 mod gate;
 mod gather;
 mod guard;
 mod majority;
-mod members_only;
 mod membership;
 mod models;
 mod recover;
-mod replica;
 mod rollouts;
 mod tenants;
 mod topology;
-mod traced;
 mod users;
 mod view;
 
@@ -37,9 +34,9 @@ pub use membership::{join_request, join_through};
 
 use guard::Guarded;
 use predis_access::Access;
-use predis_cluster::{replication::receive_window_bytes, supervisor::LeaseManager};
+use predis_cluster::supervisor::LeaseManager;
 use predis_engine::steady::SteadyTime;
-use predis_io::{Incoming, Listener, Peer};
+use predis_io::Listener;
 use predis_leader::damping::Damping;
 use predis_proto::{
     DESCRIPTORS,
@@ -51,43 +48,23 @@ use predis_proto::{
     node::node_server::NodeServer,
     replica::replica_server::ReplicaServer,
 };
-use predis_raft::{Accepted, MetaRaft};
+use predis_raft::MetaRaft;
 use predis_status::{Status, http::Pages};
+use predis_transport::{MembersOnly, Replication, Transport};
 use predis_types::{Clock, NodeId, limits::MAX_MESSAGE_BYTES};
-use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::sync::watch;
+use tonic::service::Routes;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 /// The name of the Raft service, whose type is defined in `predis-raft`.
 const RAFT_SERVICE: &str = "predis.raft.v1.Raft";
 
-/// The name of the service that handles joins and lease renewals.
-const NODE_SERVICE: &str = predis_proto::node::node_server::SERVICE_NAME;
-
-/// The name of the replication service.
-const REPLICA_SERVICE: &str = predis_proto::replica::replica_server::SERVICE_NAME;
-
 /// The maximum size of an admin API request. The `Backup` service has a higher limit.
 const MAX_REQUEST_BYTES: usize = 4 << 20;
 
-/// The maximum number of concurrent calls on one connection.
-const MAX_CONCURRENT_CALLS: u32 = 256;
-
-/// The interval and timeout of HTTP/2 pings. Closing an unresponsive connection releases its resources, such as a backup's
-/// partition reader.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
-
 /// How often the node's readiness is reported to the health service.
 const HEALTH_REPORT_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The remote end of a connection. It is stored in the extensions of every request.
-#[derive(Clone, Copy, Debug)]
-pub struct Caller {
-    /// The remote address.
-    pub addr: SocketAddr,
-    /// The kind of peer, according to its TLS certificate.
-    pub peer: Peer,
-}
 
 /// The state that all services share.
 #[derive(Clone)]
@@ -135,10 +112,6 @@ pub async fn serve(
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     let generated = "the descriptors were generated with the services";
-    let incoming = futures_util::stream::unfold(listener, |mut listener| async {
-        let accepted = accept(listener.as_mut()).await;
-        Some((Ok::<_, io::Error>(accepted), listener))
-    });
     let access = shared.access.clone();
     let clock = shared.clock.clone();
     let admin = change::Admin::new(shared.clone());
@@ -152,29 +125,10 @@ pub async fn serve(
     let rollouts = RolloutsServer::new(rollouts::Rollouts(admin.clone()));
     let backup = BackupServer::new(backup::Backup::new(admin, stop.clone()));
     let audit = AuditServer::new(audit::Audit(shared.clone()));
-    let replica = ReplicaServer::new(replica::Replication { shared: shared.clone(), stop: stop.clone() })
-        .max_decoding_message_size(MAX_MESSAGE_BYTES)
-        .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let status = shared.status.clone();
-    // HTTP/2's default window would limit a connection to a megabyte in each round trip.
-    let window_bytes =
-        (shared.round_trip_ms > 0).then(|| receive_window_bytes(status.tunables().memory_bytes()));
-    let server = tonic::transport::Server::builder()
-        .layer(tower::layer::layer_fn(|service| data_plane::OnDataPlane {
-            service,
-            data_runtime: data_runtime.clone(),
-        }))
-        .layer(tower::layer::layer_fn(|service| traced::Traced(service, status.clone())))
-        .initial_stream_window_size(window_bytes)
-        .initial_connection_window_size(window_bytes)
-        .max_concurrent_streams(MAX_CONCURRENT_CALLS)
-        .http2_keepalive_interval(Some(KEEP_ALIVE))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE))
-        .add_service(shared.for_members(RAFT_SERVICE, shared.meta.service()))
-        .add_service(
-            shared.for_members(NODE_SERVICE, NodeServer::new(membership::Membership(shared.clone()))),
-        )
-        .add_service(shared.for_members(REPLICA_SERVICE, replica))
+    let members = MembersOnly { is_enforced: shared.members_only, access: access.clone() };
+    let routes = Routes::new(members.restrict(shared.meta.service()))
+        .add_service(members.restrict(NodeServer::new(membership::Membership(shared.clone()))))
         .add_service(Guarded::new(&access, cluster.max_decoding_message_size(MAX_REQUEST_BYTES)))
         .add_service(Guarded::new(&access, topology.max_decoding_message_size(MAX_REQUEST_BYTES)))
         .add_service(Guarded::new(&access, tenants.max_decoding_message_size(MAX_REQUEST_BYTES)))
@@ -187,14 +141,16 @@ pub async fn serve(
         .add_service(Guarded::new(&access, backup.max_decoding_message_size(MAX_MESSAGE_BYTES)))
         .add_service(health)
         .add_service(reflection().build_v1().expect(generated))
-        .add_service(reflection().build_v1alpha().expect(generated))
-        .serve_with_incoming_shutdown(Box::pin(incoming), async move {
-            let mut stop = stop;
-            // If the sender was dropped, the node has stopped too.
-            let _ = stop.wait_for(|stop| *stop).await;
-        });
+        .add_service(reflection().build_v1alpha().expect(generated));
+    let transport = Transport {
+        replication: Replication { meta: shared.meta, status: status.clone(), stop },
+        routes,
+        members,
+        round_trip_ms: shared.round_trip_ms,
+        data_runtime,
+    };
     tokio::select! {
-        served = server => served,
+        served = transport.serve(listener) => served,
         never = report_readiness(&status, &*clock, &reporter) => match never {},
     }
 }
@@ -204,7 +160,7 @@ async fn register_services(reporter: &HealthReporter) {
     reporter.set_service_status("", ServingStatus::NotServing).await;
     reporter.set_serving::<NodeServer<membership::Membership>>().await;
     reporter.set_service_status(RAFT_SERVICE, ServingStatus::Serving).await;
-    reporter.set_serving::<ReplicaServer<replica::Replication>>().await;
+    reporter.set_serving::<ReplicaServer<Replication>>().await;
     reporter.set_serving::<ClusterServer<cluster::Cluster>>().await;
     reporter.set_serving::<TopologyServer<topology::Topology>>().await;
     reporter.set_serving::<TenantsServer<tenants::Tenants>>().await;
@@ -232,21 +188,6 @@ async fn report_readiness(status: &Status, clock: &dyn Clock, reporter: &HealthR
         match activity.filter(|_| health == ServingStatus::Serving) {
             Some(activity) => activity.next_tick(HEALTH_REPORT_INTERVAL).await,
             None => predis_engine::cadence::next_tick(clock, HEALTH_REPORT_INTERVAL).await,
-        }
-    }
-}
-
-/// Accepts the next connection. An error is either transient or a lack of file descriptors, so it is retried after a pause.
-async fn accept(listener: &mut dyn Listener) -> Accepted<Caller> {
-    loop {
-        match listener.accept().await {
-            Ok(Incoming { stream, addr, peer, .. }) => {
-                return Accepted { stream, info: Caller { addr, peer } };
-            }
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a gRPC connection");
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
         }
     }
 }

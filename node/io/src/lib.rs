@@ -7,6 +7,7 @@ mod connector;
 pub mod directory;
 pub mod disk;
 mod listener;
+pub mod system;
 mod text_file;
 
 pub use connector::{BoxedStream, CallFaults, Connector, RpcInterceptor, Stream};

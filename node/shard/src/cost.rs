@@ -18,7 +18,7 @@ const EVICTION_BYTES: u64 = 13;
 const SLACK_SHARE: u64 = 10;
 
 /// A node packs values up to this size next to each other, each in a multiple of [`PACKED_UNIT_BYTES`]. See
-/// `cli/src/allocator/heap.rs`.
+/// `cli/runtime/src/allocator/heap.rs`.
 const MAX_PACKED_BYTES: u64 = 1 << 20;
 const PACKED_UNIT_BYTES: u64 = 64;
 

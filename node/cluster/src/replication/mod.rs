@@ -3,7 +3,7 @@
 //! ```text
 //! sender     one task per replica: build_message -> Replica.Converse -> handle_replies or handle_send_failure
 //! in_sync    check_in_sync_sets -> Raft -> new metadata, or in_sync_change_failed
-//! receiver   node/grpc/src/replica.rs -> receive -> the engine applies the changes
+//! receiver   node/transport/src/replica.rs -> receive -> the engine applies the changes
 //! ```
 //! Within a region, only one message is in flight to each replica, so the changes that arrive in the meantime are batched into
 //! the next. For a replica in another region, `remote` takes over after the first reply, and keeps several in flight.

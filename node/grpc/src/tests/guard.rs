@@ -1,10 +1,7 @@
 //! Tests of authorization: every admin method with every role, tenant isolation, tokens and the denial log.
 
 use super::{Rig, START_MS, as_user, new_token, token};
-use crate::{
-    Caller,
-    guard::{Guarded, METHODS, Method, Scope},
-};
+use crate::guard::{Guarded, METHODS, Method, Scope};
 use predis_access::{DenialEntry, DenialReason};
 use predis_io::Peer;
 use predis_meta::{Action, MetaCommand};
@@ -13,6 +10,7 @@ use predis_proto::admin::{
     UpdateUserRequest, WatchRequest, WhoAmIReply, WhoAmIRequest,
 };
 use predis_resp::Role;
+use predis_transport::Caller;
 use predis_types::{Incarnation, NodeId};
 use std::{
     collections::BTreeSet,

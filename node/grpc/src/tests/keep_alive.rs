@@ -1,8 +1,9 @@
 //! Tests that keep-alive pings detect a caller that disappears without closing its connection.
 
 use super::Rig;
-use crate::{KEEP_ALIVE, serve};
+use crate::serve;
 use predis_io::{Incoming, Listener, Pending};
+use predis_transport::KEEP_ALIVE;
 use std::{io, net::SocketAddr};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},

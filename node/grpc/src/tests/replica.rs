@@ -1,18 +1,21 @@
 //! Tests of the replication stream on a node that is not serving keys.
 
 use super::{Rig, as_user};
-use crate::replica::Replication;
 use futures_util::{StreamExt, stream};
 use predis_proto::replica::{
     ReplicateReply, ReplicateRequest, replica_client::ReplicaClient, replica_server::ReplicaServer,
 };
+use predis_transport::Replication;
 use tonic::{Code, Status, Streaming};
 
 impl Rig {
     /// Opens a stream that sends the given number of messages and then stays idle.
     async fn converse(&self, messages: usize) -> Result<Streaming<ReplicateReply>, Status> {
-        let service =
-            ReplicaServer::new(Replication { shared: self.shared.clone(), stop: self.stop.subscribe() });
+        let service = ReplicaServer::new(Replication {
+            meta: self.shared.meta.clone(),
+            status: self.shared.status.clone(),
+            stop: self.stop.subscribe(),
+        });
         let messages = stream::iter(vec![ReplicateRequest::default(); messages]).chain(stream::pending());
         ReplicaClient::new(service).converse(as_user("", messages)).await.map(tonic::Response::into_inner)
     }

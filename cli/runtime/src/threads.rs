@@ -20,7 +20,7 @@ const SHORTEST_SLEEP: Duration = Duration::from_nanos(1);
 
 /// Starts threads of this name, which end with the runtime: one a core, but two at least, or as many as `TOKIO_WORKER_THREADS`
 /// says.
-pub(crate) fn start(name: &str) -> anyhow::Result<Runtime> {
+pub fn start(name: &str) -> anyhow::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
     let one_core = thread::available_parallelism().is_ok_and(|cores| cores.get() == 1);
     if one_core && env::var_os("TOKIO_WORKER_THREADS").is_none() {

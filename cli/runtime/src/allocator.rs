@@ -12,7 +12,8 @@ use libmimalloc_sys::{
     mi_collect, mi_option_get, mi_option_max_segment_reclaim, mi_option_set, mi_option_set_default,
     mi_option_t,
 };
-use predis_node::Status;
+use predis_io::Pending;
+use predis_status::Status;
 use predis_types::lock;
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 use std::{
@@ -69,7 +70,7 @@ const OPTION_ARENA_PURGE_MULTIPLIER: mi_option_t = 24;
 
 /// Configures mimalloc. Call it on the main thread, before that allocates much or starts other threads.
 #[allow(unsafe_code, reason = "the allocator has no safe function for it")]
-pub(crate) fn configure() {
+pub fn configure() {
     heap::deny_huge_pages_to_first_segments();
     // SAFETY: no other thread reads the options yet, and the allocator works with any value of these two.
     unsafe {
@@ -80,13 +81,13 @@ pub(crate) fn configure() {
 
 /// Makes mimalloc return free pages promptly, for a process that does not run [`tend`]. Call it before other threads start.
 #[allow(unsafe_code, reason = "the allocator has no safe function for it")]
-pub(crate) fn purge_promptly() {
+pub fn purge_promptly() {
     // SAFETY: no other thread reads the option yet, and the allocator works with any value of it.
     unsafe { mi_option_set_default(OPTION_PURGE_DELAY, SHORT_PURGE_DELAY_MS) }
 }
 
 /// Has the system give no huge pages, unless another node of the process has done so; whether it would have given some.
-pub(crate) fn begin_small() -> bool {
+pub fn begin_small() -> bool {
     static BEGAN_SMALL: LazyLock<bool> = LazyLock::new(|| {
         transparent_huge_pages_are_disabled() == Ok(false) && disable_transparent_huge_pages(true).is_ok()
     });
@@ -95,45 +96,48 @@ pub(crate) fn begin_small() -> bool {
 
 /// Enables the heap for medium sizes, and returns memory to the system whenever keys have shrunk or a burst of large values has
 /// ended. Allows huge pages once the keys grow.
-pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
-    ALLOCATOR.enable();
-    // Startup frees many temporary allocations, whose pages can be returned now.
-    collect_everywhere().await;
-    // From how many bytes of keys on huge pages are allowed again.
-    let mut huge_from = began_small.then_some(HUGE_FROM_BYTES);
-    // What keys took at most since memory was last collected, and since it was last defragmented.
-    let (mut most, mut fullest) = (0, 0);
-    let mut burst = Burst::default();
-    loop {
-        sleep(LOOK).await;
-        if burst.has_ended(ALLOCATOR.take_large_freed_bytes()) {
-            collect_everywhere().await;
+pub fn tend(status: Arc<Status>, began_small: bool) -> Pending<'static, ()> {
+    Box::pin(async move {
+        ALLOCATOR.enable();
+        // Startup frees many temporary allocations, whose pages can be returned now.
+        collect_everywhere().await;
+        // From how many bytes of keys on huge pages are allowed again.
+        let mut huge_from = began_small.then_some(HUGE_FROM_BYTES);
+        // What keys took at most since memory was last collected, and since it was last defragmented.
+        let (mut most, mut fullest) = (0, 0);
+        let mut burst = Burst::default();
+        loop {
+            sleep(LOOK).await;
+            if burst.has_ended(ALLOCATOR.take_large_freed_bytes()) {
+                collect_everywhere().await;
+            }
+            if ALLOCATOR.has_surplus() {
+                release_heap().await;
+            }
+            let mut used = status.used_bytes();
+            let is_small =
+                status.tunables().memory_bytes().is_some_and(|bytes| bytes < HUGE_FROM_BUDGET_BYTES);
+            if huge_from.take_if(|from| used >= *from && !is_small).is_some() {
+                allow_huge_pages(true);
+            }
+            (most, fullest) = (used.max(most), used.max(fullest));
+            if most - used <= SHRUNK_BYTES.max(most / 8) {
+                continue;
+            }
+            used = collect_until_calm(&status).await;
+            if used < fullest - fullest / 4 {
+                defragment(&status).await;
+                fullest = used;
+                collect_until_calm(&status).await;
+            }
+            most = used;
+            if began_small {
+                // The system would fill up what is left to huge pages, and so take much of it again.
+                allow_huge_pages(false);
+                huge_from = Some(used + HUGE_FROM_BYTES.max(used / 8));
+            }
         }
-        if ALLOCATOR.has_surplus() {
-            release_heap().await;
-        }
-        let mut used = status.used_bytes();
-        let is_small = status.tunables().memory_bytes().is_some_and(|bytes| bytes < HUGE_FROM_BUDGET_BYTES);
-        if huge_from.take_if(|from| used >= *from && !is_small).is_some() {
-            allow_huge_pages(true);
-        }
-        (most, fullest) = (used.max(most), used.max(fullest));
-        if most - used <= SHRUNK_BYTES.max(most / 8) {
-            continue;
-        }
-        used = collect_until_calm(&status).await;
-        if used < fullest - fullest / 4 {
-            defragment(&status).await;
-            fullest = used;
-            collect_until_calm(&status).await;
-        }
-        most = used;
-        if began_small {
-            // The system would fill up what is left to huge pages, and so take much of it again.
-            allow_huge_pages(false);
-            huge_from = Some(used + HUGE_FROM_BYTES.max(used / 8));
-        }
-    }
+    })
 }
 
 /// Says whether the process may get further huge pages; those that it has stay.

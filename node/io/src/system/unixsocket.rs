@@ -1,6 +1,6 @@
 //! The Unix socket, for local programs that run as the same user as the node.
 
-use predis_io::{DescriptorSlot, Incoming, Listener, Pending, SharedListener};
+use crate::{DescriptorSlot, Incoming, Listener, Pending, SharedListener};
 use rustix::fs::{Mode, fchmod};
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use std::{

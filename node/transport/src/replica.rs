@@ -1,26 +1,30 @@
 //! The node-to-node `Replica` service, which passes replication calls to [`predis_cluster::replication`] while the node serves.
 
-use super::Shared;
 use futures_util::{Stream, StreamExt, stream};
 use predis_cluster::{NodeState, replication};
 use predis_proto::replica::{
     CopiesReply, CopiesRequest, RelayReply, RelayRequest, ReplicateReply, ReplicateRequest, SavedReply,
     SavedRequest, SurveyReply, SurveyRequest, replica_server::Replica,
 };
+use predis_raft::MetaRaft;
 use std::{pin::Pin, sync::Arc};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
+/// The replication service of a node.
 #[derive(Clone)]
-pub(super) struct Replication {
-    pub(super) shared: Shared,
+pub struct Replication {
+    /// The Raft member, which knows the callers that a majority recovery has excluded.
+    pub meta: MetaRaft,
+    /// Provides the node's state while it is serving.
+    pub status: Arc<predis_status::Status>,
     /// Becomes true when the node stops, which ends the service's streams.
-    pub(super) stop: watch::Receiver<bool>,
+    pub stop: watch::Receiver<bool>,
 }
 
 impl Replication {
     fn serving(&self) -> Result<Arc<NodeState>, Status> {
-        let running = self.shared.status.running();
+        let running = self.status.running();
         running
             .map(|running| running.serving.clone())
             .ok_or_else(|| Status::unavailable("this node is not serving"))
@@ -28,7 +32,6 @@ impl Replication {
 
     fn running_in(&self, cluster: &str) -> Result<Arc<predis_cluster::Running>, Status> {
         let running = self
-            .shared
             .status
             .running()
             .filter(|running| running.serving.topology.load().cluster.to_string() == cluster);
@@ -40,7 +43,7 @@ impl Replication {
         caller: &Request<()>,
         message: ReplicateRequest,
     ) -> Result<ReplicateReply, Status> {
-        self.shared.meta.check_generation(caller)?;
+        self.meta.check_generation(caller)?;
         replication::receive(&*self.serving()?, message).await
     }
 }
@@ -88,19 +91,19 @@ impl Replica for Replication {
     }
 
     async fn survey(&self, request: Request<SurveyRequest>) -> Result<Response<SurveyReply>, Status> {
-        self.shared.meta.check_generation(&request)?;
+        self.meta.check_generation(&request)?;
         replication::survey(&*self.serving()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayReply>, Status> {
-        self.shared.meta.check_generation(&request)?;
+        self.meta.check_generation(&request)?;
         let running = self.running_in(&request.get_ref().cluster)?;
         let replies = running.server.handle_bus_call(request.get_ref()).await;
         Ok(Response::new(RelayReply { answers: replies }))
     }
 
     async fn saved(&self, request: Request<SavedRequest>) -> Result<Response<SavedReply>, Status> {
-        self.shared.meta.check_generation(&request)?;
+        self.meta.check_generation(&request)?;
         let running = self.running_in(&request.get_ref().cluster)?;
         Ok(Response::new(predis_persistence::saving::report(&running.serving, request.get_ref()).await))
     }

@@ -1,0 +1,118 @@
+//! TCP listeners and connections, with keepalive probes and without Nagle's algorithm.
+
+use super::BACKLOG;
+use crate::{Binder, BoxedStream, Connector, Incoming, Listener, Pending};
+use rustix::net::sockopt;
+use std::{io, net::SocketAddr, time::Duration};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+/// The idle time after which TCP keepalive probes start. As with Redis's `tcp-keepalive`, three probes are sent, at intervals
+/// of a third of that time.
+const KEEPALIVE: Duration = Duration::from_secs(300);
+const KEEPALIVE_PROBES: u32 = 3;
+
+/// The idle time for connections to other nodes. A forwarded blocking command sends nothing else that would reveal a dead one.
+const OUTGOING_KEEPALIVE: Duration = Duration::from_secs(9);
+
+/// The longest idle time that Linux accepts for TCP keepalive.
+const MAX_KEEPALIVE: Duration = Duration::from_secs(32_767);
+
+/// Kernel TCP.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Tcp;
+
+struct TcpAcceptor(TcpListener);
+
+impl Listener for TcpAcceptor {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+
+    fn accept(&mut self) -> Pending<'_, io::Result<Incoming>> {
+        Box::pin(async {
+            let (stream, peer) = self.0.accept().await?;
+            stream.set_nodelay(true)?;
+            Ok(Incoming { local_addr: stream.local_addr().ok(), ..Incoming::plain(Box::new(stream), peer) })
+        })
+    }
+
+    fn set_keepalive(&self, idle: Option<Duration>) -> io::Result<()> {
+        // Accepted connections inherit these options from the listener.
+        match idle {
+            Some(idle) => enable_keepalive(&self.0, idle.min(MAX_KEEPALIVE)),
+            None => Ok(sockopt::set_socket_keepalive(&self.0, false)?),
+        }
+    }
+}
+
+fn enable_keepalive(socket: &impl std::os::fd::AsFd, idle: Duration) -> io::Result<()> {
+    sockopt::set_socket_keepalive(socket, true)?;
+    sockopt::set_tcp_keepidle(socket, idle)?;
+    sockopt::set_tcp_keepintvl(socket, (idle / KEEPALIVE_PROBES).max(Duration::from_secs(1)))?;
+    Ok(sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?)
+}
+
+/// Listens on the first usable address that `host:port` resolves to. With `is_one_family`, an IPv6 socket does not accept IPv4.
+async fn listen(addr: &str, is_one_family: bool) -> io::Result<Box<dyn Listener>> {
+    let mut last_error = io::ErrorKind::AddrNotAvailable.into();
+    for addr in tokio::net::lookup_host(addr).await? {
+        let bound = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+        let bound = bound.and_then(|socket| {
+            // This lets a restarted node bind while the previous process's connections are still in TIME_WAIT.
+            socket.set_reuseaddr(true)?;
+            if is_one_family && addr.is_ipv6() {
+                sockopt::set_ipv6_v6only(&socket, true)?;
+            }
+            socket.bind(addr)?;
+            socket.listen(BACKLOG)
+        });
+        match bound {
+            Ok(listener) => {
+                let listener = TcpAcceptor(listener);
+                listener.set_keepalive(Some(KEEPALIVE))?;
+                return Ok(Box::new(listener));
+            }
+            Err(error) => last_error = error,
+        }
+    }
+    Err(last_error)
+}
+
+impl Binder for Tcp {
+    fn bind<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>> {
+        Box::pin(listen(addr, false))
+    }
+
+    fn bind_one_family<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>> {
+        Box::pin(listen(addr, true))
+    }
+}
+
+impl Connector for Tcp {
+    fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>> {
+        let addr = addr.to_owned();
+        Box::pin(async move {
+            let stream = TcpStream::connect(addr).await?;
+            stream.set_nodelay(true)?;
+            enable_keepalive(&stream, OUTGOING_KEEPALIVE)?;
+            Ok(Box::new(stream) as BoxedStream)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn accepted_connections_have_the_keepalive_of_their_listener() {
+        let listener = TcpAcceptor(TcpListener::bind("127.0.0.1:0").await.unwrap());
+        for (idle_s, expected_s) in [(Some(1), Some(1)), (None, None), (Some(1 << 30), Some(32_767))] {
+            listener.set_keepalive(idle_s.map(Duration::from_secs)).unwrap();
+            let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let (accepted, _) = listener.0.accept().await.unwrap();
+            let is_on = sockopt::socket_keepalive(&accepted).unwrap();
+            assert_eq!(is_on.then(|| sockopt::tcp_keepidle(&accepted).unwrap().as_secs()), expected_s);
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The HTTP/2 server of a node's gRPC port, and the replication service.
+//!
+//! Every replicated write passes through this crate, so it is fully optimised. The many other services are in `predis-grpc`,
+//! which is optimised for a short build.
+
+mod data_plane;
+mod members_only;
+mod replica;
+mod traced;
+
+pub use members_only::MembersOnly;
+pub use replica::Replication;
+
+use predis_cluster::replication::receive_window_bytes;
+use predis_io::{Incoming, Listener, Peer, Pending};
+use predis_proto::replica::replica_server::ReplicaServer;
+use predis_raft::Accepted;
+use predis_types::limits::MAX_MESSAGE_BYTES;
+use std::{io, net::SocketAddr, time::Duration};
+use tokio::runtime::Handle;
+use tonic::service::Routes;
+
+/// The maximum number of concurrent calls on one connection.
+const MAX_CONCURRENT_CALLS: u32 = 256;
+
+/// The interval and timeout of HTTP/2 pings. Closing an unresponsive connection releases its resources, such as a backup's
+/// partition reader.
+pub const KEEP_ALIVE: Duration = Duration::from_secs(10);
+
+/// The remote end of a connection. It is stored in the extensions of every request.
+#[derive(Clone, Copy, Debug)]
+pub struct Caller {
+    /// The remote address.
+    pub addr: SocketAddr,
+    /// The kind of peer, according to its TLS certificate.
+    pub peer: Peer,
+}
+
+/// The services and the settings of a gRPC port.
+pub struct Transport {
+    /// The replication service.
+    pub replication: Replication,
+    /// All other services.
+    pub routes: Routes,
+    /// Restricts the replication service to members.
+    pub members: MembersOnly,
+    /// The longest expected round trip between members, or 0 on a local network.
+    pub round_trip_ms: u32,
+    /// The runtime that serves clients. Most calls run there, so that they cannot delay Raft or leases.
+    pub data_runtime: Option<Handle>,
+}
+
+impl Transport {
+    /// Serves the listener's connections until [`Replication::stop`] becomes true.
+    pub fn serve(self, listener: Box<dyn Listener>) -> Pending<'static, Result<(), tonic::transport::Error>> {
+        let Transport { replication, routes, members, round_trip_ms, data_runtime } = self;
+        let status = replication.status.clone();
+        let mut stop = replication.stop.clone();
+        let incoming = futures_util::stream::unfold(listener, |mut listener| async {
+            let accepted = accept(listener.as_mut()).await;
+            Some((Ok::<_, io::Error>(accepted), listener))
+        });
+        let replica = ReplicaServer::new(replication)
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES);
+        // HTTP/2's default window would limit a connection to a megabyte in each round trip.
+        let window_bytes =
+            (round_trip_ms > 0).then(|| receive_window_bytes(status.tunables().memory_bytes()));
+        let server = tonic::transport::Server::builder()
+            .layer(tower::layer::layer_fn(move |service| data_plane::OnDataPlane {
+                service,
+                data_runtime: data_runtime.clone(),
+            }))
+            .layer(tower::layer::layer_fn(move |service| traced::Traced(service, status.clone())))
+            .initial_stream_window_size(window_bytes)
+            .initial_connection_window_size(window_bytes)
+            .max_concurrent_streams(MAX_CONCURRENT_CALLS)
+            .http2_keepalive_interval(Some(KEEP_ALIVE))
+            .http2_keepalive_timeout(Some(KEEP_ALIVE))
+            .add_routes(routes.add_service(members.restrict(replica)));
+        Box::pin(server.serve_with_incoming_shutdown(Box::pin(incoming), async move {
+            // If the sender was dropped, the node has stopped too.
+            let _ = stop.wait_for(|stop| *stop).await;
+        }))
+    }
+}
+
+/// Accepts the next connection. An error is either transient or a lack of file descriptors, so it is retried after a pause.
+async fn accept(listener: &mut dyn Listener) -> Accepted<Caller> {
+    loop {
+        match listener.accept().await {
+            Ok(Incoming { stream, addr, peer, .. }) => {
+                return Accepted { stream, info: Caller { addr, peer } };
+            }
+            Err(error) => {
+                // Log filters know the whole gRPC port by this name.
+                tracing::warn!(target: "predis_grpc", %error, "cannot accept a gRPC connection");
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        }
+    }
+}
