@@ -1,6 +1,7 @@
 //! `predis collect`: exports a sample of a cluster's commands to access log files until it is stopped.
 
 use clap::Args;
+use futures_util::FutureExt;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::home;
 use predis_cli_common::key_file;
@@ -91,7 +92,7 @@ pub(crate) fn run(args: &CollectArgs) -> Result<(), Failure> {
         let export =
             Export::begin(members, args.rate, spool, Arc::new(SystemClock)).await.map_err(Failure::failed)?;
         tracing::info!(one_in = args.rate, key_file = %key.display(), "collecting");
-        Ok::<_, Failure>(export.run(millis(args.every), signals.next()).await)
+        Ok::<_, Failure>(export.run(millis(args.every), signals.next().map(drop).boxed()).await)
     })?;
     if args.json {
         return output::print(json!({ "files": files, "written": written, "dropped": dropped }));

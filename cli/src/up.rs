@@ -7,6 +7,7 @@ use crate::server::{data_dir_failure, parse_size};
 use crate::trainer;
 use anyhow::Context;
 use clap::Args;
+use futures_util::FutureExt;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::key_file;
 use predis_cli_common::logging;
@@ -270,13 +271,13 @@ async fn watch(
     config: predis_ops::Config,
     listener: std::net::TcpListener,
     root: &Path,
-    end: impl Future,
+    end: impl Future + Send,
 ) -> Result<(), Failure> {
     let cluster = predis_ops::Cluster { addr: grpc(args, 1), ..Default::default() };
     let ops = predis_ops::Ops::open(cluster, config, &root.join("ops.json"), POLL_INTERVAL)
         .map_err(Failure::usage)?;
     let listener = tokio::net::TcpListener::from_std(listener).map_err(Failure::failed)?;
     output::print(welcome(args, &listener.local_addr().map_err(Failure::failed)?.to_string()))?;
-    ops.run(listener, predis_ops::ConsoleOptions::default(), end).await;
+    ops.run(listener, predis_ops::ConsoleOptions::default(), end.map(drop).boxed()).await;
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The last step for the nodes of a deployment: creates the users and verifies the cluster. It runs wherever a node is reachable.
 
 use crate::{error::Error, secrets::Tokens, services, users};
+use futures_util::future::BoxFuture;
 use predis_client::{AdminChannel, Metrics, Tls, connect_admin, exchange, http_get};
 use predis_proto::admin::{StatusRequest, cluster_client::ClusterClient};
 use predis_types::Secret;
@@ -45,16 +46,21 @@ impl Target {
     ///
     /// # Errors
     /// Returns the check that failed last, and what to do about it.
-    pub async fn finish(&self, timeout: Duration) -> Result<Vec<String>, Error> {
-        let began = Instant::now();
-        let attempt_timeout = if self.trainer { ATTEMPT_TIMEOUT + TRAINER_LEASE } else { ATTEMPT_TIMEOUT };
-        loop {
-            let timed_out = |_| Err(Error::check("nodes", "timed out", "check the node logs"));
-            match tokio::time::timeout(attempt_timeout, self.attempt()).await.unwrap_or_else(timed_out) {
-                Err(Error::Failed(_)) if began.elapsed() < timeout => tokio::time::sleep(RETRY_PAUSE).await,
-                outcome => return outcome,
+    pub fn finish(&self, timeout: Duration) -> BoxFuture<'_, Result<Vec<String>, Error>> {
+        Box::pin(async move {
+            let began = Instant::now();
+            let attempt_timeout =
+                if self.trainer { ATTEMPT_TIMEOUT + TRAINER_LEASE } else { ATTEMPT_TIMEOUT };
+            loop {
+                let timed_out = |_| Err(Error::check("nodes", "timed out", "check the node logs"));
+                match tokio::time::timeout(attempt_timeout, self.attempt()).await.unwrap_or_else(timed_out) {
+                    Err(Error::Failed(_)) if began.elapsed() < timeout => {
+                        tokio::time::sleep(RETRY_PAUSE).await
+                    }
+                    outcome => return outcome,
+                }
             }
-        }
+        })
     }
 
     async fn attempt(&self) -> Result<Vec<String>, Error> {

@@ -12,10 +12,10 @@ mod spool;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use predis_proto::admin::{CollectReply, CollectRequest};
 use predis_types::Clock;
 
@@ -43,38 +43,44 @@ impl Export {
     ///
     /// # Errors
     /// When none does.
-    pub async fn begin(
+    pub fn begin(
         members: Members,
         one_in: u32,
         spool: Spool,
         clock: Arc<dyn Clock>,
-    ) -> Result<Export, LearnError> {
-        let mut export = Export { members, one_in, spool, time: Time::new(clock), totals: BTreeMap::new() };
-        match export.take().await {
-            Err(error) if export.totals.is_empty() => Err(error),
-            _ => Ok(export),
-        }
+    ) -> BoxFuture<'static, Result<Export, LearnError>> {
+        Box::pin(async move {
+            let mut export =
+                Export { members, one_in, spool, time: Time::new(clock), totals: BTreeMap::new() };
+            match export.take().await {
+                Err(error) if export.totals.is_empty() => Err(error),
+                _ => Ok(export),
+            }
+        })
     }
 
     /// Writes a file so often until `stop`, and a last one then. What goes wrong is logged and tried again.
-    pub async fn run(mut self, every_ms: u64, stop: impl Future) -> Counts {
-        let (mut of_nodes, mut of_disk) = (Warnings::default(), Warnings::default());
-        let (mut stop, mut closed_ms, mut pause) = (std::pin::pin!(stop), self.time.steady_ms(), PACE);
-        loop {
-            let is_last = tokio::time::timeout(pause, &mut stop).await.is_ok();
-            Warnings::default().note(self.time.check());
-            let taken = self.take().await;
-            pause = if matches!(taken, Ok(true)) { Duration::ZERO } else { PACE };
-            of_nodes.note(taken);
-            let now_ms = self.time.steady_ms();
-            if is_last || now_ms - closed_ms >= every_ms || self.spool.is_batch_full() {
-                of_disk.note(self.spool.close_batch(&self.time));
-                closed_ms = now_ms;
+    pub fn run(mut self, every_ms: u64, mut stop: BoxFuture<'_, ()>) -> BoxFuture<'_, Counts> {
+        Box::pin(async move {
+            let (mut of_nodes, mut of_disk) = (Warnings::default(), Warnings::default());
+            let mut closed_ms = self.time.steady_ms();
+            let mut pause = PACE;
+            loop {
+                let is_last = tokio::time::timeout(pause, &mut stop).await.is_ok();
+                Warnings::default().note(self.time.check());
+                let taken = self.take().await;
+                pause = if matches!(taken, Ok(true)) { Duration::ZERO } else { PACE };
+                of_nodes.note(taken);
+                let now_ms = self.time.steady_ms();
+                if is_last || now_ms - closed_ms >= every_ms || self.spool.is_batch_full() {
+                    of_disk.note(self.spool.close_batch(&self.time));
+                    closed_ms = now_ms;
+                }
+                if is_last {
+                    return self.spool.finish();
+                }
             }
-            if is_last {
-                return self.spool.finish();
-            }
-        }
+        })
     }
 
     /// Asks every node once; whether one has more.

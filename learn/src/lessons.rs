@@ -3,6 +3,7 @@
 //! Four fifths of the model are those statistics, and one fifth is the model that it is to replace. The same statistics
 //! always give the same bytes.
 
+use futures_util::future::BoxFuture;
 use predis_model::{Document, Draft};
 use predis_policy::Model;
 use predis_proto::admin::{LessonReply, LessonRequest, ListModelsRequest, ModelStatus};
@@ -18,31 +19,33 @@ const RECENT: f32 = 0.8;
 ///
 /// # Errors
 /// See [`LearnError`].
-pub async fn lessons(nodes: &Nodes, tenant: &str) -> Result<(Model, Draft), LearnError> {
-    let asked =
-        nodes.ask(|mut node| async move { node.lesson(LessonRequest { tenant: tenant.to_owned() }).await });
-    let (mut lessons, mut failed) = (Vec::new(), None);
-    for lesson in asked.await.into_values() {
-        match lesson {
-            Ok(lesson) => lessons.push(lesson),
-            Err(error) => failed = Some(error),
+pub fn lessons<'a>(nodes: &'a Nodes, tenant: &'a str) -> BoxFuture<'a, Result<(Model, Draft), LearnError>> {
+    Box::pin(async move {
+        let asked = nodes
+            .ask(|mut node| async move { node.lesson(LessonRequest { tenant: tenant.to_owned() }).await });
+        let (mut lessons, mut failed) = (Vec::new(), None);
+        for lesson in asked.await.into_values() {
+            match lesson {
+                Ok(lesson) => lessons.push(lesson),
+                Err(error) => failed = Some(error),
+            }
         }
-    }
-    let since_change = lessons.iter().any(|lesson| lesson.since_change);
-    lessons.retain(|lesson| lesson.since_change == since_change && !lesson.table.is_empty());
-    let known = answer(nodes.first.clone().list(ListModelsRequest {})).await?.models;
-    let parent =
-        known.iter().find(|model| model.tenant == tenant && model.status() == ModelStatus::Production);
-    let parent = parent.and_then(|parent| Document::read(&parent.document).ok());
-    // A frozen table stands for a conventional policy, and says nothing about the traffic.
-    let older =
-        parent.as_ref().map(|parent| parent.model.clone()).filter(|model| !model.settings().is_frozen);
-    let older = older.unwrap_or_else(Model::start);
-    let model =
-        blend(&lessons, &older).ok_or_else(|| failed.unwrap_or(LearnError::TooLittle(tenant.to_owned())))?;
-    let intervals = lessons.iter().map(|lesson| lesson.intervals).sum::<f64>() as u64;
-    let source = format!("tenant {tenant}{}", if since_change { ", after a drift" } else { "" });
-    Ok((model, Draft { source, made_at_ms: 0, intervals, parent: parent.map(|parent| parent.id) }))
+        let since_change = lessons.iter().any(|lesson| lesson.since_change);
+        lessons.retain(|lesson| lesson.since_change == since_change && !lesson.table.is_empty());
+        let known = answer(nodes.first.clone().list(ListModelsRequest {})).await?.models;
+        let parent =
+            known.iter().find(|model| model.tenant == tenant && model.status() == ModelStatus::Production);
+        let parent = parent.and_then(|parent| Document::read(&parent.document).ok());
+        // A frozen table stands for a conventional policy, and says nothing about the traffic.
+        let older =
+            parent.as_ref().map(|parent| parent.model.clone()).filter(|model| !model.settings().is_frozen);
+        let older = older.unwrap_or_else(Model::start);
+        let model = blend(&lessons, &older)
+            .ok_or_else(|| failed.unwrap_or(LearnError::TooLittle(tenant.to_owned())))?;
+        let intervals = lessons.iter().map(|lesson| lesson.intervals).sum::<f64>() as u64;
+        let source = format!("tenant {tenant}{}", if since_change { ", after a drift" } else { "" });
+        Ok((model, Draft { source, made_at_ms: 0, intervals, parent: parent.map(|parent| parent.id) }))
+    })
 }
 
 fn blend(lessons: &[LessonReply], older: &Model) -> Option<Model> {

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use predis_client::AdminChannel;
 use predis_proto::admin::{StatusRequest, cluster_client::ClusterClient, models_client::ModelsClient};
 use tonic::{Response, Status};
@@ -103,19 +103,21 @@ impl Members {
     ///
     /// # Errors
     /// Why the last one did not answer.
-    pub async fn find(&mut self) -> Result<Nodes, LearnError> {
-        if self.reach.reload_credentials() {
-            self.channels.clear();
-        }
-        let mut failed = LearnError::Unreachable("no node address is known".to_owned());
-        for addr in self.addrs.clone() {
-            match self.ask(&addr).await {
-                Ok(nodes) => return Ok(nodes),
-                Err(error) => failed = error,
+    pub fn find(&mut self) -> BoxFuture<'_, Result<Nodes, LearnError>> {
+        Box::pin(async move {
+            if self.reach.reload_credentials() {
+                self.channels.clear();
             }
-            self.channels.remove(&addr);
-        }
-        Err(failed)
+            let mut failed = LearnError::Unreachable("no node address is known".to_owned());
+            for addr in self.addrs.clone() {
+                match self.ask(&addr).await {
+                    Ok(nodes) => return Ok(nodes),
+                    Err(error) => failed = error,
+                }
+                self.channels.remove(&addr);
+            }
+            Err(failed)
+        })
     }
 
     async fn ask(&mut self, addr: &str) -> Result<Nodes, LearnError> {

@@ -12,6 +12,7 @@ mod searches;
 
 use std::fmt;
 
+use futures_util::future::BoxFuture;
 use predis_model::Draft;
 use predis_model::search::{Outcome, Ranking, Readiness, Row, Wait};
 use predis_policy::Model;
@@ -137,23 +138,25 @@ impl Finding {
 ///
 /// # Errors
 /// See [`LearnError`].
-pub async fn train_now(nodes: &Nodes, tenant: &str) -> Result<Trained, LearnError> {
-    let Some(survey) = Survey::take(nodes.clients(), tenant).await? else {
-        return Trained::from_statistics(nodes, tenant, NoReplay::OlderRelease).await;
-    };
-    let windows = match Wait::default().poll(&survey.summaries) {
-        Readiness::Ready(windows) => windows,
-        Readiness::NoSample => return Trained::from_statistics(nodes, tenant, NoReplay::NoSample).await,
-        Readiness::Collecting => {
-            return Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await;
+pub fn train_now<'a>(nodes: &'a Nodes, tenant: &'a str) -> BoxFuture<'a, Result<Trained, LearnError>> {
+    Box::pin(async move {
+        let Some(survey) = Survey::take(nodes.clients(), tenant).await? else {
+            return Trained::from_statistics(nodes, tenant, NoReplay::OlderRelease).await;
+        };
+        let windows = match Wait::default().poll(&survey.summaries) {
+            Readiness::Ready(windows) => windows,
+            Readiness::NoSample => return Trained::from_statistics(nodes, tenant, NoReplay::NoSample).await,
+            Readiness::Collecting => {
+                return Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await;
+            }
+        };
+        let models = answer(nodes.first.clone().list(ListModelsRequest {})).await?.models;
+        let mut archive = Archive::default();
+        archive.update(&models);
+        let earlier = archive.models_of(tenant, &survey.trusted_signers);
+        match survey.search(windows, earlier, Terms::default().least_gain).await? {
+            Some(outcome) => Ok(Trained::from_search(tenant, false, &models, outcome)),
+            None => Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await,
         }
-    };
-    let models = answer(nodes.first.clone().list(ListModelsRequest {})).await?.models;
-    let mut archive = Archive::default();
-    archive.update(&models);
-    let earlier = archive.models_of(tenant, &survey.trusted_signers);
-    match survey.search(windows, earlier, Terms::default().least_gain).await? {
-        Some(outcome) => Ok(Trained::from_search(tenant, false, &models, outcome)),
-        None => Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await,
-    }
+    })
 }

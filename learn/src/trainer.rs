@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use predis_model::document::{Draft, sign};
 use predis_proto::admin::{
     AddModelRequest, JudgeModelsRequest, ListModelsRequest, PromoteModelRequest, RefuseModelRequest,
@@ -55,55 +56,62 @@ impl Trainer {
     }
 
     /// Calls [`Trainer::step`] at the given interval, without end. Errors are logged, and the work is retried.
-    pub async fn run(mut self, every: Duration) {
-        let mut warnings = Warnings::default();
-        loop {
-            warnings.note(self.step().await);
-            tokio::time::sleep(every).await;
-        }
+    pub fn run(mut self, every: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut warnings = Warnings::default();
+            loop {
+                warnings.note(self.step().await);
+                tokio::time::sleep(every).await;
+            }
+        })
     }
 
     /// Polls the cluster once and executes the steps that are due. Returns those that were completed.
     ///
     /// # Errors
     /// See [`LearnError`].
-    pub async fn step(&mut self) -> Result<Vec<Step>, LearnError> {
-        self.time.check()?;
-        let mut nodes = self.members.find().await?;
-        let at_ms = self.time.steady_ms();
-        if self.renewed_ms.is_none_or(|renewed_ms| at_ms >= renewed_ms + RENEW_MS) {
-            let token = answer(nodes.first.train(TrainRequest { token: self.token })).await?.token;
-            if token != self.token {
-                // Another trainer may have published reports in the meantime.
-                self.publisher = Publisher::default();
-                self.token = token;
-            }
-            self.renewed_ms = Some(at_ms);
-        }
-        let models = answer(nodes.first.list(ListModelsRequest {})).await?.models;
-        let replies = nodes.ask(|mut node| async move { node.judge(JudgeModelsRequest {}).await }).await;
-        let look =
-            Look { at_ms, models, nodes: replies.into_iter().map(|(id, reply)| (id, reply.ok())).collect() };
-        let mut steps = self.plan.next(&look);
-        self.searches.update(&look, &steps);
-        // A rollback must not wait for another tenant's retraining.
-        steps.sort_by_key(|step| matches!(step, Step::Learn { .. }));
-        let mut done = Vec::new();
-        let mut failed = None;
-        for step in steps {
-            match self.execute(&nodes, &look, step).await {
-                Ok(Some(step)) => {
-                    tracing::info!("{}", step.words());
-                    self.plan.done(&step, at_ms);
-                    done.push(step);
+    pub fn step(&mut self) -> BoxFuture<'_, Result<Vec<Step>, LearnError>> {
+        Box::pin(async move {
+            self.time.check()?;
+            let mut nodes = self.members.find().await?;
+            let at_ms = self.time.steady_ms();
+            if self.renewed_ms.is_none_or(|renewed_ms| at_ms >= renewed_ms + RENEW_MS) {
+                let token = answer(nodes.first.train(TrainRequest { token: self.token })).await?.token;
+                if token != self.token {
+                    // Another trainer may have published reports in the meantime.
+                    self.publisher = Publisher::default();
+                    self.token = token;
                 }
-                Ok(None) => {}
-                // An error for one tenant does not hold up the others.
-                Err(error) => failed = Some(error),
+                self.renewed_ms = Some(at_ms);
             }
-        }
-        self.publisher.publish(&nodes, &look, self.token, &mut self.plan.reports).await;
-        failed.filter(|_| done.is_empty()).map_or(Ok(done), Err)
+            let models = answer(nodes.first.list(ListModelsRequest {})).await?.models;
+            let replies = nodes.ask(|mut node| async move { node.judge(JudgeModelsRequest {}).await }).await;
+            let look = Look {
+                at_ms,
+                models,
+                nodes: replies.into_iter().map(|(id, reply)| (id, reply.ok())).collect(),
+            };
+            let mut steps = self.plan.next(&look);
+            self.searches.update(&look, &steps);
+            // A rollback must not wait for another tenant's retraining.
+            steps.sort_by_key(|step| matches!(step, Step::Learn { .. }));
+            let mut done = Vec::new();
+            let mut failed = None;
+            for step in steps {
+                match self.execute(&nodes, &look, step).await {
+                    Ok(Some(step)) => {
+                        tracing::info!("{}", step.words());
+                        self.plan.done(&step, at_ms);
+                        done.push(step);
+                    }
+                    Ok(None) => {}
+                    // An error for one tenant does not hold up the others.
+                    Err(error) => failed = Some(error),
+                }
+            }
+            self.publisher.publish(&nodes, &look, self.token, &mut self.plan.reports).await;
+            failed.filter(|_| done.is_empty()).map_or(Ok(done), Err)
+        })
     }
 
     /// Returns the step as it was completed, or `None` if it is pending. The plan then asks for it again.

@@ -29,7 +29,7 @@ use predis_cluster::{
 use predis_device::DeviceQueue;
 use predis_engine::steady::SteadyTime;
 use predis_grpc as grpc;
-use predis_io::{Listener, SharedListener};
+use predis_io::{Listener, Pending, SharedListener};
 use predis_persistence::append_log::LogService;
 use predis_raft::{MetaRaft, MetadataDisk, Options, last_known_addresses};
 use predis_rollout::Labels;
@@ -45,104 +45,112 @@ type Tasks = JoinSet<Result<(), String>>;
 ///
 /// # Errors
 /// See [`BootError`].
-pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError> {
-    let access = Arc::new(Access::new(io.clock.clone(), config.exposed));
-    let load = |tls| Tls::load(tls, io.clock.clone(), access.clone());
-    let tls = config.tls.clone().map(load).transpose()?;
-    let external_connector = io.connector.clone();
-    if let Some(tls) = &tls {
-        io.connector = tls.connector(io.connector);
-    }
-    let control = io.control.take();
-    let planes = Planes::new(control.as_ref());
-    let Ports { resp, proxy, user_sockets, grpc, metrics, addrs, inner_resp } =
-        Ports::bind(&config, &io, &planes, tls.as_ref()).await?;
-    let disk = MetadataDisk::new(io.disk.clone());
-    let identify = async {
-        let mut identity = joining::identify(&config, &addrs, &io).await?;
-        let is_sole_member = |members: BTreeMap<u64, String>| {
-            members.keys().eq([&identity.node.0]) || members.is_empty() && identity.founded.is_some()
+pub fn boot(mut config: NodeConfig, mut io: Io) -> Pending<'static, Result<Node, BootError>> {
+    Box::pin(async move {
+        let access = Arc::new(Access::new(io.clock.clone(), config.exposed));
+        let load = |tls| Tls::load(tls, io.clock.clone(), access.clone());
+        let tls = config.tls.clone().map(load).transpose()?;
+        let external_connector = io.connector.clone();
+        if let Some(tls) = &tls {
+            io.connector = tls.connector(io.connector);
+        }
+        let control = io.control.take();
+        let planes = Planes::new(control.as_ref());
+        let Ports { resp, proxy, user_sockets, grpc, metrics, addrs, inner_resp } =
+            Ports::bind(&config, &io, &planes, tls.as_ref()).await?;
+        let disk = MetadataDisk::new(io.disk.clone());
+        let identify = async {
+            let mut identity = joining::identify(&config, &addrs, &io).await?;
+            let is_sole_member = |members: BTreeMap<u64, String>| {
+                members.keys().eq([&identity.node.0]) || members.is_empty() && identity.founded.is_some()
+            };
+            disk.set_sole_member(last_known_addresses(&io.disk).is_ok_and(is_sole_member));
+            let incarnation = identity.boot(&*disk).await?;
+            Ok::<_, BootError>((identity, incarnation))
         };
-        disk.set_sole_member(last_known_addresses(&io.disk).is_ok_and(is_sole_member));
-        let incarnation = identity.boot(&*disk).await?;
-        Ok::<_, BootError>((identity, incarnation))
-    };
-    // Until the node has stored its identity as a cluster member, clients get a LOADING error.
-    let (identity, incarnation) = tokio::select! {
-        identified = identify => identified?,
-        never = reject_clients(&config, &resp, proxy.as_ref()) => match never {},
-    };
-    config.profile = config.profile.with_round_trip(Duration::from_millis(identity.round_trip_ms.into()));
-    tracing::info!(node = %identity.node, cluster = %identity.cluster, %incarnation, "booting");
+        // Until the node has stored its identity as a cluster member, clients get a LOADING error.
+        let (identity, incarnation) = tokio::select! {
+            identified = identify => identified?,
+            never = reject_clients(&config, &resp, proxy.as_ref()) => match never {},
+        };
+        config.profile = config.profile.with_round_trip(Duration::from_millis(identity.round_trip_ms.into()));
+        tracing::info!(node = %identity.node, cluster = %identity.cluster, %incarnation, "booting");
 
-    let meta = planes.for_control(start_raft(&config, &identity, &addrs.grpc, disk, &io)).await?;
-    access.update(&meta.published());
-    let lease_manager = Arc::new(
-        planes.for_control(async { LeaseManager::new(meta.clone(), io.clock.clone(), config.profile) }).await,
-    );
-    let time = Arc::new(SteadyTime::new(io.clock.clone()));
-    let (stop, stopped) = watch::channel(false);
-    let tunables = config.tunables();
-    let standalone = config.standalone.clone().zip(user_sockets);
-    let standalone = standalone.map(|(config, sockets)| {
-        Arc::new(Standalone::new(config, sockets, io.scratch_directory.clone(), &tunables))
-    });
-    let status =
-        Arc::new(Status::new(meta.clone(), lease_manager.clone(), tls, tunables).with_standalone(standalone));
-    let announcer = announcer(identity.node, io.random());
-    let shared = grpc::Shared {
-        node: identity.node,
-        announcer: announcer.clone(),
-        meta: meta.clone(),
-        access: access.clone(),
-        lease_manager: lease_manager.clone(),
-        status: status.clone(),
-        clock: io.clock.clone(),
-        time: time.clone(),
-        timeout: config.profile.propose,
-        quiet_period: config.profile.leaderless_timeout(),
-        round_trip_ms: identity.round_trip_ms,
-        damping: config.profile.damping,
-        members_only: config.tls.is_some(),
-    };
-    let mut tasks = spawn_tasks(shared, grpc, metrics, config.profile, &io, &planes, &stopped);
-    let device = io.device.clone();
-    let log =
-        Arc::new(LogService::new(io.log_directory.clone(), io.data_directory.clone(), status.latest.clone()));
-    // Only a node with a proxy endpoint forwards commands.
-    let internal_token =
-        config.access.internal_token.as_ref().filter(|_| proxy.is_some() || io.unixsocket.is_some());
-    let lifecycle = Lifecycle {
-        labels: Labels {
-            group: config.group.clone(),
-            inner_resp,
-            internal_token_digest: internal_token.map(|token| token.digest().to_string()),
-            client_address: None,
-        },
-        config,
-        announcer,
-        identity,
-        addrs: addrs.clone(),
-        meta: meta.clone(),
-        access,
-        lease_manager,
-        time,
-        io,
-        external_connector,
-        resp,
-        proxy,
-        status: status.clone(),
-        stop: stopped,
-        planes,
-        log: log.clone(),
-        loaded_scripts: BTreeMap::new(),
-        counters: predis_server::InheritedCounters::default(),
-        handover: Arc::default(),
-    };
-    let lifecycle_task = JoinSet::from_iter([lifecycle.run(incarnation)]);
-    tasks.spawn(wait_for_fatal_error(meta.clone(), device));
-    tasks.spawn(log.clone().run());
-    Ok(Node::new(addrs, status, log, stop, lifecycle_task, tasks, control))
+        let meta = planes.for_control(start_raft(&config, &identity, &addrs.grpc, disk, &io)).await?;
+        access.update(&meta.published());
+        let lease_manager = Arc::new(
+            planes
+                .for_control(async { LeaseManager::new(meta.clone(), io.clock.clone(), config.profile) })
+                .await,
+        );
+        let time = Arc::new(SteadyTime::new(io.clock.clone()));
+        let (stop, stopped) = watch::channel(false);
+        let tunables = config.tunables();
+        let standalone = config.standalone.clone().zip(user_sockets);
+        let standalone = standalone.map(|(config, sockets)| {
+            Arc::new(Standalone::new(config, sockets, io.scratch_directory.clone(), &tunables))
+        });
+        let status = Arc::new(
+            Status::new(meta.clone(), lease_manager.clone(), tls, tunables).with_standalone(standalone),
+        );
+        let announcer = announcer(identity.node, io.random());
+        let shared = grpc::Shared {
+            node: identity.node,
+            announcer: announcer.clone(),
+            meta: meta.clone(),
+            access: access.clone(),
+            lease_manager: lease_manager.clone(),
+            status: status.clone(),
+            clock: io.clock.clone(),
+            time: time.clone(),
+            timeout: config.profile.propose,
+            quiet_period: config.profile.leaderless_timeout(),
+            round_trip_ms: identity.round_trip_ms,
+            damping: config.profile.damping,
+            members_only: config.tls.is_some(),
+        };
+        let mut tasks = spawn_tasks(shared, grpc, metrics, config.profile, &io, &planes, &stopped);
+        let device = io.device.clone();
+        let log = Arc::new(LogService::new(
+            io.log_directory.clone(),
+            io.data_directory.clone(),
+            status.latest.clone(),
+        ));
+        // Only a node with a proxy endpoint forwards commands.
+        let internal_token =
+            config.access.internal_token.as_ref().filter(|_| proxy.is_some() || io.unixsocket.is_some());
+        let lifecycle = Lifecycle {
+            labels: Labels {
+                group: config.group.clone(),
+                inner_resp,
+                internal_token_digest: internal_token.map(|token| token.digest().to_string()),
+                client_address: None,
+            },
+            config,
+            announcer,
+            identity,
+            addrs: addrs.clone(),
+            meta: meta.clone(),
+            access,
+            lease_manager,
+            time,
+            io,
+            external_connector,
+            resp,
+            proxy,
+            status: status.clone(),
+            stop: stopped,
+            planes,
+            log: log.clone(),
+            loaded_scripts: BTreeMap::new(),
+            counters: predis_server::InheritedCounters::default(),
+            handover: Arc::default(),
+        };
+        let lifecycle_task = JoinSet::from_iter([lifecycle.run(incarnation)]);
+        tasks.spawn(wait_for_fatal_error(meta.clone(), device));
+        tasks.spawn(log.clone().run());
+        Ok(Node::new(addrs, status, log, stop, lifecycle_task, tasks, control))
+    })
 }
 
 /// Replies LOADING on the RESP ports until it is dropped.

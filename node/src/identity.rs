@@ -140,7 +140,7 @@ impl Identity {
     ///
     /// # Errors
     /// Fails if the file cannot be persisted. The node must then stop.
-    pub async fn boot(&mut self, disk: &dyn Disk) -> io::Result<Incarnation> {
+    pub(crate) async fn boot(&mut self, disk: &dyn Disk) -> io::Result<Incarnation> {
         if !(planted::active(Bug::IncarnationReused) && self.boots > 0) {
             self.boots += 1;
         }
@@ -152,7 +152,7 @@ impl Identity {
     ///
     /// # Errors
     /// Fails if the file cannot be persisted.
-    pub async fn raise_round_trip(&mut self, round_trip_ms: u32, disk: &dyn Disk) -> io::Result<()> {
+    pub(crate) async fn raise_round_trip(&mut self, round_trip_ms: u32, disk: &dyn Disk) -> io::Result<()> {
         self.round_trip_ms = self.round_trip_ms.max(round_trip_ms);
         self.save(disk).await
     }
@@ -161,7 +161,7 @@ impl Identity {
     ///
     /// # Errors
     /// Fails if the file cannot be persisted.
-    pub async fn leave(&mut self, disk: &dyn Disk) -> io::Result<()> {
+    pub(crate) async fn leave(&mut self, disk: &dyn Disk) -> io::Result<()> {
         self.left = true;
         self.save(disk).await
     }

@@ -19,8 +19,8 @@ use bytes::Bytes;
 use predis_access::{self as access, Access};
 use predis_cluster::{
     NodeState, Running,
-    agent::{self, LeaseAgent},
-    links, replication,
+    agent::{self, Agents},
+    links,
     supervisor::LeaseManager,
 };
 use predis_engine::Lease;
@@ -43,10 +43,7 @@ use predis_types::{
     planted::{self, Bug},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::{
-    sync::{mpsc, watch},
-    task::JoinSet,
-};
+use tokio::{sync::watch, task::JoinSet};
 
 /// The error with which a node stops if other machines can reach it and the cluster does not require authentication.
 const AUTH_REQUIRED: &str = "a port listens on a non-loopback address, but the cluster does not require \
@@ -111,7 +108,7 @@ pub enum LifecycleEnd {
 
 impl Lifecycle {
     /// Runs incarnations until the node stops or has left the cluster. Any error is fatal to the node.
-    pub async fn run(mut self, mut incarnation: Incarnation) -> Result<LifecycleEnd, String> {
+    pub(crate) async fn run(mut self, mut incarnation: Incarnation) -> Result<LifecycleEnd, String> {
         let first = incarnation;
         let mut stop = self.stop.clone();
         loop {
@@ -327,39 +324,17 @@ impl Lifecycle {
         }
     }
 
-    /// Spawns the node's background tasks. A task returns only if the node must rejoin or stop, and gives the reason.
     fn spawn_agents(&self, node: &Arc<NodeState>) -> JoinSet<String> {
-        let (moves, requested_moves) = mpsc::unbounded_channel();
-        let mut agents = JoinSet::new();
-        let lease = LeaseAgent {
+        let data_plane = self.planes.data.as_ref().filter(|_| planted::active(Bug::LeaseWaitsForData));
+        let agents = Agents {
             node: node.clone(),
             lease_manager: self.lease_manager.clone(),
-            config: self.config.profile.lease,
-            moves,
+            lease_config: self.config.profile.lease,
+            lease_runtime: data_plane.unwrap_or(&self.planes.control).clone(),
             probe: self.io.probe.clone(),
+            has_device: self.io.device.is_some(),
         };
-        let data_plane = self.planes.data.as_ref().filter(|_| planted::active(Bug::LeaseWaitsForData));
-        let plane = data_plane.unwrap_or(&self.planes.control);
-        agents.spawn_on(async move { agent::hold_lease(lease).await.to_string() }, plane);
-        agents.spawn(agent::follow(node.clone()));
-        agents.spawn(agent::run_switchovers(node.clone(), requested_moves));
-        agents.spawn(replication::send(node.clone()));
-        agents.spawn(replication::keep_in_sync(node.clone(), self.lease_manager.clone()));
-        agents.spawn(predis_server::cluster_bus::run(node.context.clone()));
-        agents.spawn(saving::keep(node.storage.clone()));
-        agents.spawn(saving::persist_flushes(node.storage.clone()));
-        agents.spawn(agent::watch_disk(node.clone()));
-        agents.spawn(agent::expire(node.clone()));
-        agents.spawn(agent::budget(node.clone()));
-        agents.spawn(agent::track_full_caches(node.clone()));
-        agents.spawn(agent::watch_busy(node.clone()));
-        agents.spawn(agent::learn(node.clone()));
-        agents.spawn(agent::end_experiments(node.clone()));
-        agents.spawn(agent::index(node.clone()));
-        if self.io.device.is_some() {
-            agents.spawn(agent::sweep(node.clone()));
-        }
-        agents
+        agents.spawn()
     }
 
     fn new_state(

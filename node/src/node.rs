@@ -2,6 +2,7 @@
 
 use crate::{lifecycle::LifecycleEnd, planes::ControlRuntime};
 use predis_cluster::agent;
+use predis_io::Pending;
 use predis_meta::Addresses;
 use predis_persistence::{append_log::LogService, retain_replicas, saving};
 use predis_raft::MetaRaft;
@@ -105,29 +106,33 @@ impl Node {
     }
 
     /// Waits until the node stops by itself, and returns the reason. The caller must still call [`Node::shutdown`].
-    pub async fn ended(&mut self) -> ExitReason {
-        loop {
-            let ended = tokio::select! {
-                Some(ended) = self.tasks.join_next() => ended.map(|ended| ended.map(|()| LifecycleEnd::Stopped)),
-                Some(ended) = self.lifecycle.join_next() => ended,
-                else => return ExitReason::Failed("all tasks of the node ended".to_owned()),
-            };
-            match ended {
-                Ok(Ok(LifecycleEnd::Stopped)) => {}
-                Ok(Ok(LifecycleEnd::Left)) => return ExitReason::Left,
-                Ok(Err(reason)) => return ExitReason::Failed(reason),
-                Err(error) => return ExitReason::Failed(format!("a task of the node failed: {error}")),
+    pub fn ended(&mut self) -> Pending<'_, ExitReason> {
+        Box::pin(async move {
+            loop {
+                let ended = tokio::select! {
+                    Some(ended) = self.tasks.join_next() => ended.map(|ended| ended.map(|()| LifecycleEnd::Stopped)),
+                    Some(ended) = self.lifecycle.join_next() => ended,
+                    else => return ExitReason::Failed("all tasks of the node ended".to_owned()),
+                };
+                match ended {
+                    Ok(Ok(LifecycleEnd::Stopped)) => {}
+                    Ok(Ok(LifecycleEnd::Left)) => return ExitReason::Left,
+                    Ok(Err(reason)) => return ExitReason::Failed(reason),
+                    Err(error) => return ExitReason::Failed(format!("a task of the node failed: {error}")),
+                }
             }
-        }
+        })
     }
 
     /// Moves the node's replicas to other nodes, so that stopping it leaves no partition under-replicated. Waits at most
     /// `limit`.
-    pub async fn drain(&self, limit: Duration) {
-        let Some(running) = self.status.running().filter(|_| !limit.is_zero()) else { return };
-        if tokio::time::timeout(limit, agent::drain(&running.serving)).await.is_err() {
-            tracing::warn!(?limit, "the drain timed out: stopping the node anyway");
-        }
+    pub fn drain(&self, limit: Duration) -> Pending<'_, ()> {
+        Box::pin(async move {
+            let Some(running) = self.status.running().filter(|_| !limit.is_zero()) else { return };
+            if tokio::time::timeout(limit, agent::drain(&running.serving)).await.is_err() {
+                tracing::warn!(?limit, "the drain timed out: stopping the node anyway");
+            }
+        })
     }
 
     /// Prepares a clean stop: switches primaries over to in-sync replicas, transfers the Raft leadership, and commits that the
@@ -135,9 +140,9 @@ impl Node {
     ///
     /// This takes a few seconds at most (a minute under `save no`), and almost no time if the node is alone or all others are
     /// stopping too. Dropping the future cancels it, and the remaining partitions then fail over.
-    pub fn retire(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub fn retire(&self) -> Pending<'static, ()> {
         let status = self.status.clone();
-        async move {
+        Box::pin(async move {
             status.set_retiring();
             let Some(running) = status.running() else { return };
             let moved = agent::wait_for_last_replicas_to_move(&running.serving);
@@ -153,7 +158,7 @@ impl Node {
                     "the switchover to other nodes timed out: the remaining partitions will fail over"
                 );
             }
-        }
+        })
     }
 
     /// Stops serving, closes the append-only log, stops Raft, and saves the keys that no other node has. Clients receive the
@@ -161,39 +166,43 @@ impl Node {
     ///
     /// # Errors
     /// When the keys cannot be saved. The error names the file and the cause, and the previous save is still there.
-    pub async fn shutdown(mut self) -> std::io::Result<()> {
-        self.stop.send_replace(true);
-        // Tasks that exceed the timeout are cancelled, but a script that has already written is allowed to finish.
-        while tokio::time::timeout(STOP_TIMEOUT, async {
-            while self.lifecycle.join_next().await.is_some() {}
-        })
-        .await
-        .is_err()
-            && self
-                .status
-                .latest
-                .load()
+    pub fn shutdown(self) -> Pending<'static, std::io::Result<()>> {
+        Box::pin(async move {
+            // The block would otherwise capture only the fields that it uses, and the control plane would stop at once.
+            let mut this = self;
+            this.stop.send_replace(true);
+            // Tasks that exceed the timeout are cancelled, but a script that has already written is allowed to finish.
+            while tokio::time::timeout(STOP_TIMEOUT, async {
+                while this.lifecycle.join_next().await.is_some() {}
+            })
+            .await
+            .is_err()
+                && this
+                    .status
+                    .latest
+                    .load()
+                    .as_ref()
+                    .is_some_and(|node| node.engine.executor.has_unfinished_writes())
+            {}
+            this.lifecycle.shutdown().await;
+            let closed = this.log.close().await;
+            this.meta.shutdown().await;
+            this.tasks.shutdown().await;
+            this.status.set_running(None);
+            let Some(node) = this.status.latest.swap(None) else { return Ok(()) };
+            node.lease.release_permanently();
+            retain_replicas(&node).await;
+            // Without a `save` rule, a standalone node leaves its last snapshot as it is, as Redis does. So does one that
+            // has only a part of an import.
+            if node
+                .standalone
                 .as_ref()
-                .is_some_and(|node| node.engine.executor.has_unfinished_writes())
-        {}
-        self.lifecycle.shutdown().await;
-        let closed = self.log.close().await;
-        self.meta.shutdown().await;
-        self.tasks.shutdown().await;
-        self.status.set_running(None);
-        let Some(node) = self.status.latest.swap(None) else { return Ok(()) };
-        node.lease.release_permanently();
-        retain_replicas(&node).await;
-        // Without a `save` rule, a standalone node leaves its last snapshot as it is, as Redis does. So does one that
-        // has only a part of an import.
-        if node
-            .standalone
-            .as_ref()
-            .is_some_and(|standalone| !standalone.saves_at_stop() || standalone.is_importing())
-        {
-            return closed.map(drop);
-        }
-        let saved = saving::at_stop(&node, matches!(closed, Ok(true))).await;
-        closed.and(saved)
+                .is_some_and(|standalone| !standalone.saves_at_stop() || standalone.is_importing())
+            {
+                return closed.map(drop);
+            }
+            let saved = saving::at_stop(&node, matches!(closed, Ok(true))).await;
+            closed.and(saved)
+        })
     }
 }

@@ -1,6 +1,7 @@
 //! What a standalone node's directories say before it boots. The program decides from it whether to import an RDB file.
 
 use crate::{identity::Identity, io::Io};
+use predis_io::Pending;
 use predis_log::{LOCATION_FILE, Manifest};
 use predis_persistence::saving::rdb::{self, FileState, RdbPath};
 use predis_raft::last_known_state;
@@ -25,20 +26,25 @@ impl StoredState {
     ///
     /// # Errors
     /// Fails if the RDB file cannot be examined. Other unreadable files are left for the boot to report.
-    pub async fn read(io: &Io, rdb: &RdbPath) -> io::Result<StoredState> {
-        let identity = Identity::load(&*io.disk);
-        let is_new = matches!(identity, Ok(None));
-        let identity = identity.ok().flatten();
-        let state = last_known_state(&io.disk).ok().filter(|state| state.cluster().is_some());
-        let has_joined = identity.as_ref().is_some_and(|identity| identity.founded.is_none());
-        let has_log = !matches!(Manifest::read(&*io.log_directory).await, Ok(None))
-            || io.disk.get_file(LOCATION_FILE).is_ok_and(|path| path.is_some_and(|path| !path.is_empty()));
-        let own_name = identity.map(|identity| node_field_value(identity.cluster, identity.node));
-        Ok(StoredState {
-            is_new,
-            has_other_members: state.as_ref().map_or(has_joined, |state| state.nodes().len() > 1),
-            has_log: has_log || state.as_ref().is_some_and(append_log::is_enabled),
-            rdb: rdb::inspect(&*io.data_directory, rdb, own_name.as_deref()).await?,
+    pub fn read<'a>(io: &'a Io, rdb: &'a RdbPath) -> Pending<'a, io::Result<StoredState>> {
+        Box::pin(async move {
+            let identity = Identity::load(&*io.disk);
+            let is_new = matches!(identity, Ok(None));
+            let identity = identity.ok().flatten();
+            let state = last_known_state(&io.disk).ok().filter(|state| state.cluster().is_some());
+            let has_joined = identity.as_ref().is_some_and(|identity| identity.founded.is_none());
+            let has_log = !matches!(Manifest::read(&*io.log_directory).await, Ok(None))
+                || io
+                    .disk
+                    .get_file(LOCATION_FILE)
+                    .is_ok_and(|path| path.is_some_and(|path| !path.is_empty()));
+            let own_name = identity.map(|identity| node_field_value(identity.cluster, identity.node));
+            Ok(StoredState {
+                is_new,
+                has_other_members: state.as_ref().map_or(has_joined, |state| state.nodes().len() > 1),
+                has_log: has_log || state.as_ref().is_some_and(append_log::is_enabled),
+                rdb: rdb::inspect(&*io.data_directory, rdb, own_name.as_deref()).await?,
+            })
         })
     }
 }

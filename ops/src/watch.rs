@@ -16,6 +16,7 @@ use crate::{
     store::Store,
     web::{self, access::ConsoleOptions},
 };
+use futures_util::future::BoxFuture;
 use predis_client::AdminChannel;
 use predis_proto::admin::Span;
 use predis_types::lock;
@@ -103,17 +104,24 @@ impl Ops {
     }
 
     /// Polls the cluster and serves the console until `stop` completes.
-    pub async fn run(self: Arc<Self>, listener: TcpListener, console: ConsoleOptions, stop: impl Future) {
-        let mut tasks = JoinSet::new();
-        self.exporters.spawn(&mut tasks);
-        tasks.spawn(web::serve(self.clone(), listener, console));
-        tokio::select! {
-            () = self.poll_forever() => {}
-            _ = stop => {}
-        }
-        self.exporters.flush(Instant::now() + FLUSH_TIMEOUT).await;
-        tasks.shutdown().await;
-        self.store.close().await;
+    pub fn run(
+        self: Arc<Self>,
+        listener: TcpListener,
+        console: ConsoleOptions,
+        stop: BoxFuture<'_, ()>,
+    ) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mut tasks = JoinSet::new();
+            self.exporters.spawn(&mut tasks);
+            tasks.spawn(web::serve(self.clone(), listener, console));
+            tokio::select! {
+                () = self.poll_forever() => {}
+                () = stop => {}
+            }
+            self.exporters.flush(Instant::now() + FLUSH_TIMEOUT).await;
+            tasks.shutdown().await;
+            self.store.close().await;
+        })
     }
 
     pub(crate) fn latest(&self) -> Arc<Poll> {

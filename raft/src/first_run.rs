@@ -1,7 +1,7 @@
 //! Detects that a member has lost its Raft state. Without its vote and its log, it could vote twice in one term.
 
 use predis_io::{
-    Disk,
+    Disk, Pending,
     disk::{Change, Space},
 };
 use std::io;
@@ -13,16 +13,18 @@ const MARKER_KEY: &[u8] = b"member";
 ///
 /// # Errors
 /// Fails if the disk does.
-pub async fn is_raft_state_intact(disk: &dyn Disk, has_run: bool) -> io::Result<bool> {
-    if disk.get(Space::Vote, MARKER_KEY)?.is_some() {
-        return Ok(true);
-    }
-    if has_run {
-        return Ok(false);
-    }
-    disk.write(Space::Vote, vec![Change::Put(MARKER_KEY.to_vec(), Vec::new())])?;
-    disk.sync().await?;
-    Ok(true)
+pub fn is_raft_state_intact(disk: &dyn Disk, has_run: bool) -> Pending<'_, io::Result<bool>> {
+    Box::pin(async move {
+        if disk.get(Space::Vote, MARKER_KEY)?.is_some() {
+            return Ok(true);
+        }
+        if has_run {
+            return Ok(false);
+        }
+        disk.write(Space::Vote, vec![Change::Put(MARKER_KEY.to_vec(), Vec::new())])?;
+        disk.sync().await?;
+        Ok(true)
+    })
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! and is rejected if the receiver's differs. The first generation sends no header, like releases that predate generations.
 
 use predis_io::{
-    Disk,
+    Disk, Pending,
     disk::{Change, Space},
 };
 use predis_types::mix64;
@@ -61,12 +61,14 @@ impl Generation {
     ///
     /// # Errors
     /// Fails if the disk does.
-    pub async fn save(self, disk: &dyn Disk) -> io::Result<()> {
-        if Generation::load(disk)? == self {
-            return Ok(());
-        }
-        disk.write(Space::Vote, vec![Change::Put(DISK_KEY.to_vec(), serde_json::to_vec(&self)?)])?;
-        disk.sync().await
+    pub fn save(self, disk: &dyn Disk) -> Pending<'_, io::Result<()>> {
+        Box::pin(async move {
+            if Generation::load(disk)? == self {
+                return Ok(());
+            }
+            disk.write(Space::Vote, vec![Change::Put(DISK_KEY.to_vec(), serde_json::to_vec(&self)?)])?;
+            disk.sync().await
+        })
     }
 
     fn from_headers(metadata: &MetadataMap) -> Generation {

@@ -94,7 +94,7 @@ impl LogStore {
     }
 
     /// Durably stores the identifier of the latest majority recovery that this member has joined.
-    pub async fn save_generation(&self, generation: Generation) -> io::Result<()> {
+    pub(crate) async fn save_generation(&self, generation: Generation) -> io::Result<()> {
         generation.save(self.disk.as_ref()).await
     }
 

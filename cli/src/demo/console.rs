@@ -1,6 +1,7 @@
 //! Runs the web console of `predis demo --console`, on threads of its own.
 
 use anyhow::Context;
+use futures_util::FutureExt;
 use predis_cli_common::failure::Failure;
 use predis_demo::cluster::Console;
 use predis_ops::{Cluster, ConsoleOptions, Ops};
@@ -38,7 +39,7 @@ impl LocalConsole {
         let url = options.url(listener.local_addr().map_err(Failure::failed)?);
         let listener = TcpListener::from_std(listener).map_err(Failure::failed)?;
         let (stop, stopped) = oneshot::channel();
-        let task = runtime.spawn(ops.run(listener, options, stopped));
+        let task = runtime.spawn(ops.run(listener, options, stopped.map(drop).boxed()));
         drop(context);
         Ok(LocalConsole { url, stop, task, runtime, _directory: directory })
     }

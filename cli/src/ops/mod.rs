@@ -5,6 +5,7 @@ mod series;
 use crate::server::bind;
 use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
+use futures_util::FutureExt;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::logging;
 use predis_cli_common::output;
@@ -165,7 +166,7 @@ pub(crate) fn run(args: &OpsArgs) -> Result<(), Failure> {
         let listener =
             TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
         tracing::info!("the console is at {}", options.url(listener.local_addr()?));
-        ops.run(listener, options, signals.next()).await;
+        ops.run(listener, options, signals.next().map(drop).boxed()).await;
         anyhow::Ok(())
     })?
     .map_err(Failure::failed)

@@ -24,6 +24,7 @@ use arc_swap::ArcSwap;
 use denials::DenialLog;
 use directory::Directory;
 use identity::Proof;
+use predis_io::Pending;
 use predis_meta::ClusterState;
 use predis_raft::Published;
 use predis_resp::Role;
@@ -77,14 +78,16 @@ impl Access {
     }
 
     /// Calls [`Access::update`] for every published version of the cluster metadata, until the channel closes.
-    pub async fn follow(self: Arc<Self>, mut published: watch::Receiver<Published>) {
-        loop {
-            let latest = published.borrow_and_update().clone();
-            self.update(&latest);
-            if published.changed().await.is_err() {
-                return;
+    pub fn follow(self: Arc<Self>, mut published: watch::Receiver<Published>) -> Pending<'static, ()> {
+        Box::pin(async move {
+            loop {
+                let latest = published.borrow_and_update().clone();
+                self.update(&latest);
+                if published.changed().await.is_err() {
+                    return;
+                }
             }
-        }
+        })
     }
 
     /// Returns the log index of the loaded metadata. It changes whenever a user or a token may have changed.

@@ -3,6 +3,7 @@
 //! Timeouts depend only on the cluster setting `round-trip-ms`, never on one member's measurements. Those only show whether the
 //! setting is still high enough. It can only be raised, because members that started with a value keep its lease duration.
 
+use predis_io::Pending;
 use predis_meta::ClusterState;
 use predis_raft::MetaRaft;
 use predis_settings::{MAX_ROUND_TRIP_MS, ROUND_TRIP};
@@ -67,38 +68,42 @@ pub fn region_traffic(meta: &MetaRaft, node: NodeId) -> BTreeMap<(String, String
 }
 
 /// Logs a warning whenever a link stays slower than this node's timeouts allow for. Never returns.
-pub async fn watch(meta: MetaRaft, allowed_ms: u32) {
-    let mut slow_checks = 0;
-    loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        let slow = slowest(&meta)
-            .and_then(|(to, round_trip)| Some((to, round_trip, advised_ms(allowed_ms, round_trip)?)));
-        let Some((to, round_trip, advised)) = slow else {
-            slow_checks = 0;
-            continue;
-        };
-        slow_checks += 1;
-        if slow_checks % CHECKS_PER_WARNING == 0 {
-            tracing::warn!(
-                %to,
-                round_trip_ms = round_trip.as_millis() as u64,
-                "the round trip to a member exceeds the {allowed_ms} ms that this node's timeouts allow for: run \
-                 predis ctl config set {ROUND_TRIP} {advised}"
-            );
+pub fn watch(meta: MetaRaft, allowed_ms: u32) -> Pending<'static, ()> {
+    Box::pin(async move {
+        let mut slow_checks = 0;
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let slow = slowest(&meta)
+                .and_then(|(to, round_trip)| Some((to, round_trip, advised_ms(allowed_ms, round_trip)?)));
+            let Some((to, round_trip, advised)) = slow else {
+                slow_checks = 0;
+                continue;
+            };
+            slow_checks += 1;
+            if slow_checks % CHECKS_PER_WARNING == 0 {
+                tracing::warn!(
+                    %to,
+                    round_trip_ms = round_trip.as_millis() as u64,
+                    "the round trip to a member exceeds the {allowed_ms} ms that this node's timeouts allow for: run \
+                     predis ctl config set {ROUND_TRIP} {advised}"
+                );
+            }
         }
-    }
+    })
 }
 
 /// Waits until the cluster's `round-trip-ms` exceeds `known_ms`, and returns the new value.
-pub async fn wait_for_increase(meta: &MetaRaft, known_ms: u32) -> u32 {
-    let mut published = meta.watch();
-    let longer = published.wait_for(|published| configured_ms(&published.state) > known_ms).await;
-    let longer = longer.map(|published| configured_ms(&published.state));
-    match longer {
-        Ok(round_trip_ms) => round_trip_ms,
-        // Raft has stopped.
-        Err(_) => std::future::pending().await,
-    }
+pub fn wait_for_increase(meta: &MetaRaft, known_ms: u32) -> Pending<'_, u32> {
+    Box::pin(async move {
+        let mut published = meta.watch();
+        let longer = published.wait_for(|published| configured_ms(&published.state) > known_ms).await;
+        let longer = longer.map(|published| configured_ms(&published.state));
+        match longer {
+            Ok(round_trip_ms) => round_trip_ms,
+            // Raft has stopped.
+            Err(_) => std::future::pending().await,
+        }
+    })
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Collects and fetches the counters by which a rollout compares new nodes with old ones: calls, errors, latency and misses.
 
 use crate::Running;
+use predis_io::Pending;
 use predis_proto::node::{self, Reads, VitalsReply, VitalsRequest, node_client::NodeClient};
 use predis_raft::MetaRaft;
 use predis_resp::CommandId;
@@ -55,13 +56,20 @@ fn decode(
 }
 
 /// Fetches a node's counters, or only pings it if `is_probe` is set. Returns `None` if the call fails or times out.
-pub async fn fetch(meta: &MetaRaft, node: NodeId, is_probe: bool, timeout: Duration) -> Option<Vitals> {
-    let request = VitalsRequest { is_probe, needs_token: false };
-    let VitalsReply { calls, errors, latency, reads, traffic, .. } =
-        call(meta, node, request, timeout).await?;
-    let reads =
-        reads.into_iter().map(|counts| (counts.partition as u16, (counts.keys, counts.misses))).collect();
-    Some(Vitals { calls, errors, latency, reads, traffic: traffic.map(decode) })
+pub fn fetch(
+    meta: &MetaRaft,
+    node: NodeId,
+    is_probe: bool,
+    timeout: Duration,
+) -> Pending<'_, Option<Vitals>> {
+    Box::pin(async move {
+        let request = VitalsRequest { is_probe, needs_token: false };
+        let VitalsReply { calls, errors, latency, reads, traffic, .. } =
+            call(meta, node, request, timeout).await?;
+        let reads =
+            reads.into_iter().map(|counts| (counts.partition as u16, (counts.keys, counts.misses))).collect();
+        Some(Vitals { calls, errors, latency, reads, traffic: traffic.map(decode) })
+    })
 }
 
 /// Fetches a token for one probe of a node's client address. Returns `None` if the node issues none, or does not reply.

@@ -18,6 +18,8 @@ use tonic::Status;
 /// The maximum number of attempts at a change that conflicts with concurrent changes.
 const MAX_ATTEMPTS: usize = 5;
 
+type Decide<'a> = dyn Fn(&ClusterState, u64) -> Result<Option<Action>, Status> + Sync + 'a;
+
 /// The admin services' handle to the cluster metadata. Clones share one lock.
 #[derive(Clone)]
 pub(super) struct Admin {
@@ -63,8 +65,13 @@ impl Admin {
     pub(super) async fn change(
         &self,
         permit: &Permit,
-        decide: impl Fn(&ClusterState, u64) -> Result<Option<Action>, Status>,
+        decide: impl Fn(&ClusterState, u64) -> Result<Option<Action>, Status> + Sync,
     ) -> Result<Outcome, Status> {
+        self.commit(permit, &decide).await
+    }
+
+    /// The body of [`Admin::change`], which is compiled once for all its callers.
+    async fn commit(&self, permit: &Permit, decide: &Decide<'_>) -> Result<Outcome, Status> {
         let _guard = self.change_lock.lock().await;
         let mut last_error = Status::aborted("the cluster metadata keeps changing: try again");
         for _ in 0..MAX_ATTEMPTS {

@@ -36,7 +36,7 @@ use guard::Guarded;
 use predis_access::Access;
 use predis_cluster::supervisor::LeaseManager;
 use predis_engine::steady::SteadyTime;
-use predis_io::Listener;
+use predis_io::{Listener, Pending};
 use predis_leader::damping::Damping;
 use predis_proto::{
     DESCRIPTORS,
@@ -98,61 +98,63 @@ pub struct Shared {
 }
 
 /// Serves gRPC until `stop` becomes true. With a `data_runtime`, most calls run there, so that they cannot delay Raft or leases.
-pub async fn serve(
+pub fn serve(
     shared: Shared,
     listener: Box<dyn Listener>,
     data_runtime: Option<tokio::runtime::Handle>,
     stop: watch::Receiver<bool>,
-) -> Result<(), tonic::transport::Error> {
-    let (reporter, health) = tonic_health::server::health_reporter();
-    register_services(&reporter).await;
-    let reflection = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(DESCRIPTORS)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-    };
-    let generated = "the descriptors were generated with the services";
-    let access = shared.access.clone();
-    let clock = shared.clock.clone();
-    let admin = change::Admin::new(shared.clone());
-    let cluster = ClusterServer::new(cluster::Cluster::new(admin.clone(), stop.clone()));
-    let topology = topology::Topology::new(shared.meta.clone(), access.clone(), stop.clone());
-    let topology = TopologyServer::new(topology);
-    let tenants = TenantsServer::new(tenants::Tenants(admin.clone()));
-    let users = UsersServer::new(users::Users(admin.clone()));
-    let config = ConfigServer::new(config::Config(admin.clone()));
-    let models = ModelsServer::new(models::Models::new(admin.clone()));
-    let rollouts = RolloutsServer::new(rollouts::Rollouts(admin.clone()));
-    let backup = BackupServer::new(backup::Backup::new(admin, stop.clone()));
-    let audit = AuditServer::new(audit::Audit(shared.clone()));
-    let status = shared.status.clone();
-    let members = MembersOnly { is_enforced: shared.members_only, access: access.clone() };
-    let routes = Routes::new(members.restrict(shared.meta.service()))
-        .add_service(members.restrict(NodeServer::new(membership::Membership(shared.clone()))))
-        .add_service(Guarded::new(&access, cluster.max_decoding_message_size(MAX_REQUEST_BYTES)))
-        .add_service(Guarded::new(&access, topology.max_decoding_message_size(MAX_REQUEST_BYTES)))
-        .add_service(Guarded::new(&access, tenants.max_decoding_message_size(MAX_REQUEST_BYTES)))
-        .add_service(Guarded::new(&access, users.max_decoding_message_size(MAX_REQUEST_BYTES)))
-        .add_service(Guarded::new(&access, config.max_decoding_message_size(MAX_REQUEST_BYTES)))
-        .add_service(Guarded::new(&access, models.max_decoding_message_size(MAX_REQUEST_BYTES)))
-        .add_service(Guarded::new(&access, rollouts.max_decoding_message_size(MAX_REQUEST_BYTES)))
-        .add_service(Guarded::new(&access, audit.max_decoding_message_size(MAX_REQUEST_BYTES)))
-        // Restored values can be large. The higher limit is safe because the caller is authorized before the body is read.
-        .add_service(Guarded::new(&access, backup.max_decoding_message_size(MAX_MESSAGE_BYTES)))
-        .add_service(health)
-        .add_service(reflection().build_v1().expect(generated))
-        .add_service(reflection().build_v1alpha().expect(generated));
-    let transport = Transport {
-        replication: Replication { meta: shared.meta, status: status.clone(), stop },
-        routes,
-        members,
-        round_trip_ms: shared.round_trip_ms,
-        data_runtime,
-    };
-    tokio::select! {
-        served = transport.serve(listener) => served,
-        never = report_readiness(&status, &*clock, &reporter) => match never {},
-    }
+) -> Pending<'static, Result<(), tonic::transport::Error>> {
+    Box::pin(async move {
+        let (reporter, health) = tonic_health::server::health_reporter();
+        register_services(&reporter).await;
+        let reflection = || {
+            tonic_reflection::server::Builder::configure()
+                .register_encoded_file_descriptor_set(DESCRIPTORS)
+                .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+        };
+        let generated = "the descriptors were generated with the services";
+        let access = shared.access.clone();
+        let clock = shared.clock.clone();
+        let admin = change::Admin::new(shared.clone());
+        let cluster = ClusterServer::new(cluster::Cluster::new(admin.clone(), stop.clone()));
+        let topology = topology::Topology::new(shared.meta.clone(), access.clone(), stop.clone());
+        let topology = TopologyServer::new(topology);
+        let tenants = TenantsServer::new(tenants::Tenants(admin.clone()));
+        let users = UsersServer::new(users::Users(admin.clone()));
+        let config = ConfigServer::new(config::Config(admin.clone()));
+        let models = ModelsServer::new(models::Models::new(admin.clone()));
+        let rollouts = RolloutsServer::new(rollouts::Rollouts(admin.clone()));
+        let backup = BackupServer::new(backup::Backup::new(admin, stop.clone()));
+        let audit = AuditServer::new(audit::Audit(shared.clone()));
+        let status = shared.status.clone();
+        let members = MembersOnly { is_enforced: shared.members_only, access: access.clone() };
+        let routes = Routes::new(members.restrict(shared.meta.service()))
+            .add_service(members.restrict(NodeServer::new(membership::Membership(shared.clone()))))
+            .add_service(Guarded::new(&access, cluster.max_decoding_message_size(MAX_REQUEST_BYTES)))
+            .add_service(Guarded::new(&access, topology.max_decoding_message_size(MAX_REQUEST_BYTES)))
+            .add_service(Guarded::new(&access, tenants.max_decoding_message_size(MAX_REQUEST_BYTES)))
+            .add_service(Guarded::new(&access, users.max_decoding_message_size(MAX_REQUEST_BYTES)))
+            .add_service(Guarded::new(&access, config.max_decoding_message_size(MAX_REQUEST_BYTES)))
+            .add_service(Guarded::new(&access, models.max_decoding_message_size(MAX_REQUEST_BYTES)))
+            .add_service(Guarded::new(&access, rollouts.max_decoding_message_size(MAX_REQUEST_BYTES)))
+            .add_service(Guarded::new(&access, audit.max_decoding_message_size(MAX_REQUEST_BYTES)))
+            // Restored values can be large. The higher limit is safe because the caller is authorized before the body is read.
+            .add_service(Guarded::new(&access, backup.max_decoding_message_size(MAX_MESSAGE_BYTES)))
+            .add_service(health)
+            .add_service(reflection().build_v1().expect(generated))
+            .add_service(reflection().build_v1alpha().expect(generated));
+        let transport = Transport {
+            replication: Replication { meta: shared.meta, status: status.clone(), stop },
+            routes,
+            members,
+            round_trip_ms: shared.round_trip_ms,
+            data_runtime,
+        };
+        tokio::select! {
+            served = transport.serve(listener) => served,
+            never = report_readiness(&status, &*clock, &reporter) => match never {},
+        }
+    })
 }
 
 /// Registers every service with the health service. The node as a whole, which has the empty name, starts as not serving.

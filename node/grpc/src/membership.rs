@@ -7,6 +7,7 @@ use predis_cluster::{
     supervisor::{LeaseManager, RenewalReport, RenewalResult},
     vitals,
 };
+use predis_io::Pending;
 use predis_leader::clocks::SendTime;
 use predis_meta::{Action, Addresses, ClusterState, Member, MetaCommand, NewMember, Outcome, VERSION};
 use predis_proto::node::{
@@ -45,13 +46,17 @@ pub fn join_request(name: &str, addrs: &Addresses, zone: &str, region: &str, wei
 ///
 /// # Errors
 /// Fails if the member is unreachable or rejects the request.
-pub async fn join_through(
-    channels: &Channels,
-    addr: &str,
+pub fn join_through<'a>(
+    channels: &'a Channels,
+    addr: &'a str,
     request: JoinRequest,
     timeout: Duration,
-) -> Result<JoinReply, CallError> {
-    channels.call(addr, timeout, |channel| async move { NodeClient::new(channel).join(request).await }).await
+) -> Pending<'a, Result<JoinReply, CallError>> {
+    Box::pin(async move {
+        channels
+            .call(addr, timeout, |channel| async move { NodeClient::new(channel).join(request).await })
+            .await
+    })
 }
 
 /// Reports what this node has learned about members from their lease renewals, and which partitions wait for a primary.

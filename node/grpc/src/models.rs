@@ -58,7 +58,7 @@ impl Models {
         &self,
         permit: &Permit,
         token: u64,
-        decide: impl Fn(&ClusterState, u64) -> Result<Action, Status>,
+        decide: impl Fn(&ClusterState, u64) -> Result<Action, Status> + Sync,
     ) -> Result<(), Status> {
         let fenced = self.admin.change(permit, |state, at_ms| {
             if token != 0 {

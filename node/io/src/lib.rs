@@ -18,7 +18,10 @@ pub use text_file::TextFile;
 
 use std::pin::Pin;
 
-/// A future that a trait object can return.
+/// A boxed future, as trait objects and the entry points of crates return it.
+///
+/// The body of an `async fn` is compiled in every crate that awaits it, with that crate's optimisation. A plain function that
+/// returns this is compiled once, in its own crate.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Runs long computations outside the node's runtimes, where they would delay other tasks, including lease renewals.

@@ -18,6 +18,7 @@ pub mod saving;
 pub use replica_reports::ReplicaReports;
 
 use arc_swap::ArcSwapOption;
+use predis_io::Pending;
 use predis_server::NodeContext;
 use saving::Saves;
 use std::{ops::Deref, sync::Arc, time::Duration};
@@ -47,8 +48,10 @@ pub type LatestIncarnation = Arc<ArcSwapOption<NodeStorage>>;
 
 /// Keeps the replicas in memory after the node has stopped serving, so that it can reuse them when it rejoins, or save them at
 /// shutdown.
-pub async fn retain_replicas(node: &NodeContext) {
-    while !node.engine.replicas.retain_all() {
-        tokio::time::sleep(RETAIN_RETRY_INTERVAL).await;
-    }
+pub fn retain_replicas(node: &NodeContext) -> Pending<'_, ()> {
+    Box::pin(async move {
+        while !node.engine.replicas.retain_all() {
+            tokio::time::sleep(RETAIN_RETRY_INTERVAL).await;
+        }
+    })
 }

@@ -1,6 +1,7 @@
 //! Queries the members for their unused replicas in memory and [on disk](crate::saving), which [`predis_leader::retained`] ranks.
 
 use futures_util::future::join_all;
+use predis_io::Pending;
 use predis_leader::retained::{self, Candidate, Report, ReportedReplica, Reports};
 use predis_meta::{Member, PartitionState};
 use predis_proto::replica::{SavedCopy, SavedReply, SavedRequest, replica_client::ReplicaClient};
@@ -14,26 +15,32 @@ pub struct ReplicaReports(pub Reports);
 
 impl ReplicaReports {
     /// Queries all members that are up. Each node in `load` also starts to load the given partition from disk.
-    pub async fn query(
-        meta: &MetaRaft,
-        published: &Published,
-        load: &[(NodeId, PartitionId)],
+    pub fn query<'a>(
+        meta: &'a MetaRaft,
+        published: &'a Published,
+        load: &'a [(NodeId, PartitionId)],
         timeout: Duration,
-    ) -> ReplicaReports {
-        let query_member = async |member: &Member| {
-            let request = SavedRequest {
-                cluster: published.state.cluster()?.id.to_string(),
-                metadata_index: published.index,
-                load: load.iter().filter(|(node, _)| *node == member.id).map(|(_, id)| id.0.into()).collect(),
+    ) -> Pending<'a, ReplicaReports> {
+        Box::pin(async move {
+            let query_member = async |member: &Member| {
+                let request = SavedRequest {
+                    cluster: published.state.cluster()?.id.to_string(),
+                    metadata_index: published.index,
+                    load: load
+                        .iter()
+                        .filter(|(node, _)| *node == member.id)
+                        .map(|(_, id)| id.0.into())
+                        .collect(),
+                };
+                let call = |channel| async move { ReplicaClient::new(channel).saved(request).await };
+                let reply = meta.channels().call(&meta.address(member.id)?, timeout, call).await.ok()?;
+                // A damaged log may still be repaired, so its node must not count as having nothing.
+                (reply.incarnation == member.incarnation.0 && !reply.is_log_damaged)
+                    .then(|| (member.id, decode_report(reply)))
             };
-            let call = |channel| async move { ReplicaClient::new(channel).saved(request).await };
-            let reply = meta.channels().call(&meta.address(member.id)?, timeout, call).await.ok()?;
-            // A damaged log may still be repaired, so its node must not count as having nothing.
-            (reply.incarnation == member.incarnation.0 && !reply.is_log_damaged)
-                .then(|| (member.id, decode_report(reply)))
-        };
-        let up = published.state.nodes().values().filter(|member| member.is_up());
-        ReplicaReports(join_all(up.map(&query_member)).await.into_iter().flatten().collect())
+            let up = published.state.nodes().values().filter(|member| member.is_up());
+            ReplicaReports(join_all(up.map(&query_member)).await.into_iter().flatten().collect())
+        })
     }
 
     /// Returns the replicas of a partition that members have on disk.

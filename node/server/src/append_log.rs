@@ -5,6 +5,7 @@
 
 use crate::NodeContext;
 use predis_engine::{ChangePosition, LogSettings, LogStatus, SyncPolicy};
+use predis_io::Pending;
 use predis_meta::{ClusterState, HOLDERS_VERSION};
 use predis_settings::{APPENDFSYNC, APPENDONLY, REWRITE_MIN_SIZE, REWRITE_PERCENTAGE};
 use std::time::Duration;
@@ -65,25 +66,27 @@ pub(crate) fn start_compaction(context: &NodeContext) -> bool {
 ///
 /// # Errors
 /// Why the log cannot be written.
-pub async fn sync_all(context: &NodeContext) -> Result<(), String> {
-    let replication = &context.engine.replication;
-    let partitions = context.engine.partitions.count();
-    let mut unsynced: Vec<_> =
-        partitions.iter().filter_map(|id| Some((id, replication.last_change(id)?))).collect();
-    loop {
-        unsynced.retain(|&(id, ChangePosition { epoch, sequence })| {
-            replication.sync_count(id, epoch, sequence).is_some_and(|synced| !synced.is_local)
-        });
-        let status = status(context);
-        if !status.is_enabled || (unsynced.is_empty() && !status.is_compacting) {
-            return Ok(());
+pub fn sync_all(context: &NodeContext) -> Pending<'_, Result<(), String>> {
+    Box::pin(async move {
+        let replication = &context.engine.replication;
+        let partitions = context.engine.partitions.count();
+        let mut unsynced: Vec<_> =
+            partitions.iter().filter_map(|id| Some((id, replication.last_change(id)?))).collect();
+        loop {
+            unsynced.retain(|&(id, ChangePosition { epoch, sequence })| {
+                replication.sync_count(id, epoch, sequence).is_some_and(|synced| !synced.is_local)
+            });
+            let status = status(context);
+            if !status.is_enabled || (unsynced.is_empty() && !status.is_compacting) {
+                return Ok(());
+            }
+            if let Some(error) = status.write_error {
+                return Err(error);
+            }
+            context.engine.log.request_sync();
+            tokio::time::sleep(SYNC_POLL_INTERVAL).await;
         }
-        if let Some(error) = status.write_error {
-            return Err(error);
-        }
-        context.engine.log.request_sync();
-        tokio::time::sleep(SYNC_POLL_INTERVAL).await;
-    }
+    })
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use crate::{
     cluster_bus::{Scope, bus_message},
 };
 use predis_client::wait::Goal;
+use predis_io::Pending;
 use predis_proto::replica::{Note, NoteAnswer, RelayRequest, Topic};
 use predis_resp::parse_integer;
 use predis_types::TenantId;
@@ -15,20 +16,22 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Server {
     /// Executes the messages of another node's call in order, and returns their replies. Stops if a later call overtakes it.
-    pub async fn handle_bus_call(&self, call: &RelayRequest) -> Vec<NoteAnswer> {
-        let mut replies = Vec::new();
-        for message in &call.notes {
-            if !self.context.channels.bus.accept(call) {
-                break;
+    pub fn handle_bus_call<'a>(&'a self, call: &'a RelayRequest) -> Pending<'a, Vec<NoteAnswer>> {
+        Box::pin(async move {
+            let mut replies = Vec::new();
+            for message in &call.notes {
+                if !self.context.channels.bus.accept(call) {
+                    break;
+                }
+                replies.push(self.handle_bus_message(message).await);
+                tokio::task::coop::consume_budget().await;
             }
-            replies.push(self.handle_bus_message(message).await);
-            tokio::task::coop::consume_budget().await;
-        }
-        replies
+            replies
+        })
     }
 
     /// Executes a cluster bus message and returns the reply. An unknown or malformed message gets an empty reply.
-    pub async fn handle_bus_message(&self, message: &Note) -> NoteAnswer {
+    pub(crate) async fn handle_bus_message(&self, message: &Note) -> NoteAnswer {
         let context = &self.context;
         let channels = &context.channels;
         let tenant = TenantId(message.tenant);

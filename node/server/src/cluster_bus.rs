@@ -12,6 +12,7 @@
 
 use crate::{channels, context::NodeContext};
 use bytes::Bytes;
+use predis_io::Pending;
 use predis_meta::ClusterState;
 use predis_proto::replica::{Note, NoteAnswer, RelayRequest, Topic, replica_client::ReplicaClient};
 use predis_shard::Kind;
@@ -328,52 +329,56 @@ async fn collect_replies(receivers: Vec<oneshot::Receiver<NoteAnswer>>) -> Vec<N
 
 /// Maintains a queue and a sender task for every other member that is up and whose release supports the cluster bus.
 /// Runs until Raft stops, and then returns the reason.
-pub async fn run(context: Arc<NodeContext>) -> String {
-    let mut metadata = context.meta.watch();
-    let mut tasks = JoinSet::new();
-    let bus = &context.channels.bus;
-    let mut senders = BTreeMap::<NodeId, AbortHandle>::new();
-    bus.identity.get_or_init(|| context.identity);
-    tasks.spawn(channels::repair_announcements(context.clone()));
-    loop {
-        let state = metadata.borrow_and_update().state.clone();
-        let is_recipient = |node: NodeId| {
-            node != context.node()
-                && state
-                    .node(node)
-                    .is_some_and(|member| member.is_up() && member.metadata_version >= Kind::METADATA_VERSION)
-        };
-        // Removing a member's queue drops its reply channels, so queries stop waiting for that member.
-        senders.retain(|node, sender| {
-            let is_kept = is_recipient(*node);
-            if !is_kept {
-                sender.abort();
-                lock(&bus.queues).remove(node);
+pub fn run(context: Arc<NodeContext>) -> Pending<'static, String> {
+    Box::pin(async move {
+        let mut metadata = context.meta.watch();
+        let mut tasks = JoinSet::new();
+        let bus = &context.channels.bus;
+        let mut senders = BTreeMap::<NodeId, AbortHandle>::new();
+        bus.identity.get_or_init(|| context.identity);
+        tasks.spawn(channels::repair_announcements(context.clone()));
+        loop {
+            let state = metadata.borrow_and_update().state.clone();
+            let is_recipient = |node: NodeId| {
+                node != context.node()
+                    && state.node(node).is_some_and(|member| {
+                        member.is_up() && member.metadata_version >= Kind::METADATA_VERSION
+                    })
+            };
+            // Removing a member's queue drops its reply channels, so queries stop waiting for that member.
+            senders.retain(|node, sender| {
+                let is_kept = is_recipient(*node);
+                if !is_kept {
+                    sender.abort();
+                    lock(&bus.queues).remove(node);
+                }
+                is_kept
+            });
+            for node in state.nodes().keys().copied().filter(|node| is_recipient(*node)) {
+                let scope = Scope::of_member(&state, context.node(), node);
+                let wakeup = bus.open_queue(node, scope);
+                senders
+                    .entry(node)
+                    .or_insert_with(|| tasks.spawn(send_to_member(context.clone(), node, wakeup)));
             }
-            is_kept
-        });
-        for node in state.nodes().keys().copied().filter(|node| is_recipient(*node)) {
-            let scope = Scope::of_member(&state, context.node(), node);
-            let wakeup = bus.open_queue(node, scope);
-            senders.entry(node).or_insert_with(|| tasks.spawn(send_to_member(context.clone(), node, wakeup)));
-        }
-        let peers: Vec<Replica> = senders
-            .keys()
-            .filter_map(|&node| Some(Replica { node, incarnation: state.node(node)?.incarnation }))
-            .collect();
-        if *bus.peers.borrow() != peers {
-            // A member that has stopped cannot report the messages that were still in its queue.
-            if bus.peers.borrow().iter().any(|peer| !peers.contains(peer)) {
-                context.channels.report_gap();
+            let peers: Vec<Replica> = senders
+                .keys()
+                .filter_map(|&node| Some(Replica { node, incarnation: state.node(node)?.incarnation }))
+                .collect();
+            if *bus.peers.borrow() != peers {
+                // A member that has stopped cannot report the messages that were still in its queue.
+                if bus.peers.borrow().iter().any(|peer| !peers.contains(peer)) {
+                    context.channels.report_gap();
+                }
+                bus.peers.send_replace(peers);
             }
-            bus.peers.send_replace(peers);
+            // Reap the aborted tasks.
+            while tasks.try_join_next().is_some() {}
+            if metadata.changed().await.is_err() {
+                return "raft stopped".to_owned();
+            }
         }
-        // Reap the aborted tasks.
-        while tasks.try_join_next().is_some() {}
-        if metadata.changed().await.is_err() {
-            return "raft stopped".to_owned();
-        }
-    }
+    })
 }
 
 /// Sends one member's queued messages until the task is aborted. Only one call is in flight, which keeps them in order.

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use predis_access::Access;
 use predis_device::Rings;
 use predis_engine::{Engine, Lease, steady::SteadyTime};
-use predis_io::Connector;
+use predis_io::{Connector, Pending};
 use predis_meta::{Action, MetaCommand};
 use predis_raft::{CommittedCommand, MetaRaft, ProposeError};
 use predis_router::{Topology, colocated_partition};
@@ -108,21 +108,27 @@ impl NodeContext {
     ///
     /// # Errors
     /// As [`MetaRaft::propose`].
-    pub async fn propose(&self, actor: &str, action: Action) -> Result<CommittedCommand, ProposeError> {
-        self.propose_within(self.propose_limit, actor, action).await
+    pub fn propose<'a>(
+        &'a self,
+        actor: &'a str,
+        action: Action,
+    ) -> Pending<'a, Result<CommittedCommand, ProposeError>> {
+        Box::pin(async move { self.propose_within(self.propose_limit, actor, action).await })
     }
 
     /// Like [`NodeContext::propose`], with the given timeout.
     ///
     /// # Errors
     /// As [`MetaRaft::propose`].
-    pub async fn propose_within(
-        &self,
+    pub fn propose_within<'a>(
+        &'a self,
         timeout: Duration,
-        actor: &str,
+        actor: &'a str,
         action: Action,
-    ) -> Result<CommittedCommand, ProposeError> {
-        let command = MetaCommand { at_ms: self.clock.wall_ms(), actor: actor.to_owned(), action };
-        self.meta.propose(&command, timeout).await
+    ) -> Pending<'a, Result<CommittedCommand, ProposeError>> {
+        Box::pin(async move {
+            let command = MetaCommand { at_ms: self.clock.wall_ms(), actor: actor.to_owned(), action };
+            self.meta.propose(&command, timeout).await
+        })
     }
 }

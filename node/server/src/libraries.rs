@@ -3,6 +3,7 @@
 //! Errors are complete RESP error lines, with Redis's text where Redis has the same error.
 
 use crate::Server;
+use predis_io::Pending;
 use predis_meta::{Action, ClusterState};
 use predis_psync::printable;
 use predis_script::Library;
@@ -49,23 +50,26 @@ impl Server {
     ///
     /// # Errors
     /// Fails if the libraries conflict, or if the cluster metadata cannot be changed.
-    pub async fn replace_libraries(
-        &self,
+    pub fn replace_libraries<'a>(
+        &'a self,
         tenant: TenantId,
-        actor: &str,
-        wanted: &[Library],
-    ) -> Result<(), String> {
-        let is_wanted = |old: &Library| wanted.iter().any(|new| new.script.sha == old.script.sha);
-        // Each step is one Raft log entry, whose size is limited.
-        for step in 0..wanted.len().max(1) {
-            let added = wanted.get(step..=step).unwrap_or_default();
-            let is_removed = |old: &Library| !is_wanted(old) || added.iter().any(|new| new.name == old.name);
-            let state = self.context.meta.published().state;
-            if let Some(action) = self.plan_library_change(tenant, &state, added, is_removed)? {
-                self.context.propose(actor, action).await.map_err(|error| error.to_string())?;
+        actor: &'a str,
+        wanted: &'a [Library],
+    ) -> Pending<'a, Result<(), String>> {
+        Box::pin(async move {
+            let is_wanted = |old: &Library| wanted.iter().any(|new| new.script.sha == old.script.sha);
+            // Each step is one Raft log entry, whose size is limited.
+            for step in 0..wanted.len().max(1) {
+                let added = wanted.get(step..=step).unwrap_or_default();
+                let is_removed =
+                    |old: &Library| !is_wanted(old) || added.iter().any(|new| new.name == old.name);
+                let state = self.context.meta.published().state;
+                if let Some(action) = self.plan_library_change(tenant, &state, added, is_removed)? {
+                    self.context.propose(actor, action).await.map_err(|error| error.to_string())?;
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Returns the metadata action that removes the libraries for which `should_remove` is true and adds `added`, or `None`

@@ -5,7 +5,7 @@
 
 use crate::server::ACCEPT_BACKOFF;
 use bytes::{Bytes, BytesMut};
-use predis_io::{BoxedStream, Incoming, Listener, SharedListener};
+use predis_io::{BoxedStream, Incoming, Listener, Pending, SharedListener};
 use predis_resp::{Limits, Protocol, Reply, RequestDecoder};
 use std::convert::Infallible;
 use tokio::{
@@ -28,9 +28,11 @@ const EMPTY_CLUSTER_INFO: &str = "cluster_state:fail\r\ncluster_slots_assigned:0
 const MAX_CONNECTIONS: usize = 1000;
 
 /// Accepts connections on RESP listeners and rejects their commands. Dropping the future closes the connections.
-pub async fn reject_all_commands(listeners: Vec<SharedListener>) -> Infallible {
-    futures_util::future::join_all(listeners.into_iter().map(accept_loop)).await;
-    std::future::pending().await
+pub fn reject_all_commands(listeners: Vec<SharedListener>) -> Pending<'static, Infallible> {
+    Box::pin(async move {
+        futures_util::future::join_all(listeners.into_iter().map(accept_loop)).await;
+        std::future::pending().await
+    })
 }
 
 /// Accepts connections on one listener and serves each with [`serve_connection`].

@@ -3,6 +3,7 @@
 use crate::NodeContext;
 use bytes::Bytes;
 use predis_engine::{Export, ExportReader};
+use predis_io::Pending;
 use predis_rdb::Checksum;
 use predis_shard::SnapshotError;
 use predis_types::{ClusterId, NodeId};
@@ -65,21 +66,23 @@ impl RdbFile {
     ///
     /// # Errors
     /// See [`SnapshotError`].
-    pub async fn next(&mut self) -> Result<Option<Vec<Bytes>>, SnapshotError> {
-        let Some(mut checksum) = self.checksum.take() else { return Ok(None) };
-        let chunks = match self.header.take() {
-            Some(header) => Some(vec![header]),
-            None if self.skips_keys => None,
-            None => self.export.next().await?,
-        };
-        let Some(chunks) = chunks else { return Ok(Some(vec![checksum.into_trailer().to_vec().into()])) };
-        for part in chunks.iter().flat_map(|chunk| chunk.chunks(CHECKSUM_STEP_BYTES)) {
-            checksum.update(part);
-            if part.len() == CHECKSUM_STEP_BYTES {
-                tokio::task::yield_now().await;
+    pub fn next(&mut self) -> Pending<'_, Result<Option<Vec<Bytes>>, SnapshotError>> {
+        Box::pin(async move {
+            let Some(mut checksum) = self.checksum.take() else { return Ok(None) };
+            let chunks = match self.header.take() {
+                Some(header) => Some(vec![header]),
+                None if self.skips_keys => None,
+                None => self.export.next().await?,
+            };
+            let Some(chunks) = chunks else { return Ok(Some(vec![checksum.into_trailer().to_vec().into()])) };
+            for part in chunks.iter().flat_map(|chunk| chunk.chunks(CHECKSUM_STEP_BYTES)) {
+                checksum.update(part);
+                if part.len() == CHECKSUM_STEP_BYTES {
+                    tokio::task::yield_now().await;
+                }
             }
-        }
-        self.checksum = Some(checksum);
-        Ok(Some(chunks))
+            self.checksum = Some(checksum);
+            Ok(Some(chunks))
+        })
     }
 }

@@ -18,7 +18,7 @@ use crate::{
     stats::{Counts, Stats},
     subscriber_input::SubscriberInput,
 };
-use predis_io::{Incoming, Listener};
+use predis_io::{Incoming, Listener, Pending};
 use predis_types::{TenantId, lock};
 use std::{
     net::SocketAddr,
@@ -183,62 +183,66 @@ impl Server {
     ///
     /// After that no new request is started, the replies to those in progress are written, and all of the listener's connections
     /// are closed before this returns. Dropping the future instead closes them at once.
-    pub async fn serve(
+    pub fn serve(
         self: Arc<Self>,
         kind: ListenerKind,
         mut listener: Box<dyn Listener>,
         mut shutdown: watch::Receiver<bool>,
-    ) {
-        if let Ok(addr) = listener.local_addr() {
-            self.listening[kind as usize].get_or_init(|| addr);
-        }
-        let mut connections = JoinSet::new();
-        // A `JoinSet` aborts its tasks when it is dropped, so the background task cannot outlive this future.
-        let mut background = JoinSet::new();
-        match kind {
-            ListenerKind::Cluster => {
-                background.spawn(self.clone().copy_loaded_scripts());
-                background.spawn(self.clone().run_housekeeping())
+    ) -> Pending<'static, ()> {
+        Box::pin(async move {
+            if let Ok(addr) = listener.local_addr() {
+                self.listening[kind as usize].get_or_init(|| addr);
             }
-            ListenerKind::Proxy => background.spawn(self.clone().renew_broadcast_prefixes()),
-        };
-        loop {
-            let accepted = tokio::select! {
-                biased;
-                _ = shutdown.wait_for(|stop| *stop) => break,
-                Some(suspended) = self.handover.next(), if kind == ListenerKind::Proxy => {
-                    connections.spawn(suspended.resume(self.clone()).run());
-                    continue;
+            let mut connections = JoinSet::new();
+            // A `JoinSet` aborts its tasks when it is dropped, so the background task cannot outlive this future.
+            let mut background = JoinSet::new();
+            match kind {
+                ListenerKind::Cluster => {
+                    background.spawn(self.clone().copy_loaded_scripts());
+                    background.spawn(self.clone().run_housekeeping())
                 }
-                accepted = listener.accept() => accepted,
+                ListenerKind::Proxy => background.spawn(self.clone().renew_broadcast_prefixes()),
             };
-            match accepted {
-                Ok(incoming) => self.spawn_connection(&mut connections, kind, incoming),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+            loop {
+                let accepted = tokio::select! {
+                    biased;
+                    _ = shutdown.wait_for(|stop| *stop) => break,
+                    Some(suspended) = self.handover.next(), if kind == ListenerKind::Proxy => {
+                        connections.spawn(suspended.resume(self.clone()).run());
+                        continue;
+                    }
+                    accepted = listener.accept() => accepted,
+                };
+                match accepted {
+                    Ok(incoming) => self.spawn_connection(&mut connections, kind, incoming),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot accept a connection");
+                        tokio::time::sleep(ACCEPT_BACKOFF).await;
+                    }
+                }
+                while let Some(ended) = connections.try_join_next() {
+                    if let Err(error) = ended {
+                        tracing::error!(%error, "a connection's task failed");
+                    }
                 }
             }
-            while let Some(ended) = connections.try_join_next() {
-                if let Err(error) = ended {
-                    tracing::error!(%error, "a connection's task failed");
-                }
-            }
-        }
 
-        drop(listener);
-        self.clients.request_stop(kind);
-        background.shutdown().await;
-        while tokio::time::timeout(SHUTDOWN_GRACE, async { while connections.join_next().await.is_some() {} })
+            drop(listener);
+            self.clients.request_stop(kind);
+            background.shutdown().await;
+            while tokio::time::timeout(SHUTDOWN_GRACE, async {
+                while connections.join_next().await.is_some() {}
+            })
             .await
             .is_err()
-        {
-            // Cutting off a script would leave half of its writes in a replica that is then retained or saved. The script's own
-            // time limit bounds the wait.
-            if !self.context.engine.executor.has_unfinished_writes() {
-                connections.shutdown().await;
+            {
+                // Cutting off a script would leave half of its writes in a replica that is then retained or saved. The script's own
+                // time limit bounds the wait.
+                if !self.context.engine.executor.has_unfinished_writes() {
+                    connections.shutdown().await;
+                }
             }
-        }
+        })
     }
 
     /// Starts the task of a new connection, or rejects the client because of protected mode or a connection limit.

@@ -179,9 +179,11 @@ impl Standalone {
     }
 
     /// Resolves when a client has sent SHUTDOWN. The program should then stop the node.
-    pub async fn shutdown_requested(&self) {
-        // The sender is a field of `self`, so the channel cannot close.
-        let _ = self.shutdown.subscribe().wait_for(Option::is_some).await;
+    pub fn shutdown_requested(&self) -> Pending<'_, ()> {
+        Box::pin(async move {
+            // The sender is a field of `self`, so the channel cannot close.
+            let _ = self.shutdown.subscribe().wait_for(Option::is_some).await;
+        })
     }
 
     pub(crate) fn request_shutdown(&self, mode: ShutdownMode) {

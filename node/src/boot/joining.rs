@@ -94,56 +94,54 @@ async fn create_identity(
             Ok(Identity::bootstrapped(cluster, bootstrap, hash_key))
         }
         Start::Join(seeds) | Start::JoinOrBootstrap(seeds, _) => {
-            let joining = join(config, addrs, seeds, channels, io.disk.as_ref());
             let mut last = "no address was tried".to_owned();
-            let joined = tokio::time::timeout(JOIN_TIMEOUT, joining(&mut last)).await;
+            let joining = join(config, addrs, seeds, channels, io.disk.as_ref(), &mut last);
+            let joined = tokio::time::timeout(JOIN_TIMEOUT, joining).await;
             joined.unwrap_or(Err(BootError::JoinTimedOut { limit: JOIN_TIMEOUT, last }))
         }
     }
 }
 
-/// Returns a closure that tries the seeds in turn until one accepts or rejects the node. It stores the last error in its
-/// argument.
-fn join<'a>(
-    config: &'a NodeConfig,
-    addrs: &'a Addresses,
-    seeds: &'a [String],
-    channels: &'a Channels,
-    disk: &'a dyn Disk,
-) -> impl AsyncFnOnce(&mut String) -> Result<Identity, BootError> + 'a {
-    async move |last: &mut String| {
-        let request = join_request(&config.name, addrs, &config.zone, &config.region, config.weight);
-        let mut backoff = Duration::from_millis(50);
-        loop {
-            for addr in seeds.iter().filter(|addr| **addr != addrs.grpc) {
-                match join_through(channels, addr, request.clone(), JOIN_CALL_TIMEOUT).await {
-                    Ok(reply) => {
-                        let cluster = reply.cluster.parse().map_err(|_| BootError::InvalidReply {
-                            addr: addr.clone(),
-                            text: reply.cluster.clone(),
-                        })?;
-                        let peers: BTreeMap<u64, String> =
-                            reply.members.into_iter().map(|peer| (peer.node_id, peer.grpc_addr)).collect();
-                        let node = NodeId(reply.node_id);
-                        // The generation identifies the cluster's last `recover-majority`. It is saved before the identity, so
-                        // that a crash cannot leave a member with an older one, which its peers would reject.
-                        Generation(reply.generation).save(disk).await?;
-                        return Ok(Identity::joined(cluster, node, peers, reply.round_trip_ms));
-                    }
-                    Err(CallError::Failed { status, .. }) if is_permanent_error(&status) => {
-                        let reason = status.message().to_owned();
-                        return Err(BootError::JoinRejected { addr: addr.clone(), reason });
-                    }
-                    Err(error) => {
-                        *last = error.to_string();
-                        tracing::info!(%addr, %error, "cannot join the cluster yet, retrying");
-                    }
+/// Tries the seeds in turn until one accepts or rejects the node. Stores each error in `last`.
+async fn join(
+    config: &NodeConfig,
+    addrs: &Addresses,
+    seeds: &[String],
+    channels: &Channels,
+    disk: &dyn Disk,
+    last: &mut String,
+) -> Result<Identity, BootError> {
+    let request = join_request(&config.name, addrs, &config.zone, &config.region, config.weight);
+    let mut backoff = Duration::from_millis(50);
+    loop {
+        for addr in seeds.iter().filter(|addr| **addr != addrs.grpc) {
+            match join_through(channels, addr, request.clone(), JOIN_CALL_TIMEOUT).await {
+                Ok(reply) => {
+                    let cluster = reply.cluster.parse().map_err(|_| BootError::InvalidReply {
+                        addr: addr.clone(),
+                        text: reply.cluster.clone(),
+                    })?;
+                    let peers: BTreeMap<u64, String> =
+                        reply.members.into_iter().map(|peer| (peer.node_id, peer.grpc_addr)).collect();
+                    let node = NodeId(reply.node_id);
+                    // The generation identifies the cluster's last `recover-majority`. It is saved before the identity, so
+                    // that a crash cannot leave a member with an older one, which its peers would reject.
+                    Generation(reply.generation).save(disk).await?;
+                    return Ok(Identity::joined(cluster, node, peers, reply.round_trip_ms));
+                }
+                Err(CallError::Failed { status, .. }) if is_permanent_error(&status) => {
+                    let reason = status.message().to_owned();
+                    return Err(BootError::JoinRejected { addr: addr.clone(), reason });
+                }
+                Err(error) => {
+                    *last = error.to_string();
+                    tracing::info!(%addr, %error, "cannot join the cluster yet, retrying");
                 }
             }
-            // Nothing notifies this node when a seed starts, so it has to poll.
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(Duration::from_secs(1));
         }
+        // Nothing notifies this node when a seed starts, so it has to poll.
+        tokio::time::sleep(backoff).await;
+        backoff = (backoff * 2).min(Duration::from_secs(1));
     }
 }
 

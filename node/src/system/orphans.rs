@@ -4,7 +4,7 @@
 
 use super::{DataDirError, SystemClock, open_disk};
 use crate::identity::{self, Identity};
-use predis_io::Disk;
+use predis_io::{Disk, Pending};
 use predis_log::{DEFAULT_DIRECTORY, LOCATION_FILE};
 use predis_persistence::saving;
 use predis_raft::{SNAPSHOT_FILE, last_known_state};
@@ -65,14 +65,16 @@ impl Orphaned {
 
     /// Rebuilds the identity of a node that was its cluster's only member, and returns the file that it was written to. The
     /// operator has to put it in place, because whatever removed the original may have removed more.
-    pub async fn rebuild_identity(&self) -> Option<String> {
-        let state = last_known_state(&self.disk).ok().filter(|state| state.nodes().len() == 1)?;
-        let member = state.nodes().values().next()?;
-        let mut identity = Identity::joined(state.cluster()?.id, member.id, BTreeMap::new(), 0);
-        identity.boots = member.incarnation.0;
-        let name = format!("{}.rebuilt", identity::FILE);
-        self.disk.put_file(&name, serde_json::to_vec_pretty(&identity).ok()?).await.ok()?;
-        Some(self.data_dir.join(name).display().to_string())
+    pub fn rebuild_identity(&self) -> Pending<'_, Option<String>> {
+        Box::pin(async move {
+            let state = last_known_state(&self.disk).ok().filter(|state| state.nodes().len() == 1)?;
+            let member = state.nodes().values().next()?;
+            let mut identity = Identity::joined(state.cluster()?.id, member.id, BTreeMap::new(), 0);
+            identity.boots = member.incarnation.0;
+            let name = format!("{}.rebuilt", identity::FILE);
+            self.disk.put_file(&name, serde_json::to_vec_pretty(&identity).ok()?).await.ok()?;
+            Some(self.data_dir.join(name).display().to_string())
+        })
     }
 
     /// Moves the earlier node's files into a new folder, so that a new node can use the directory.

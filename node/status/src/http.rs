@@ -7,7 +7,7 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
-use predis_io::Listener;
+use predis_io::{Listener, Pending};
 use std::{sync::Arc, time::Duration};
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
@@ -34,29 +34,31 @@ const MAX_CONNECTIONS: usize = 64;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serves HTTP until `stop` turns true. Metrics need the partitions' locks, so they are rendered on `data_runtime`, if any.
-pub async fn serve(
+pub fn serve(
     pages: Arc<dyn Pages>,
     mut listener: Box<dyn Listener>,
     data_runtime: Option<Handle>,
     mut stop: watch::Receiver<bool>,
-) {
-    let mut connections = JoinSet::new();
-    loop {
-        let accepted = tokio::select! {
-            _ = stop.wait_for(|stop| *stop) => return,
-            Some(_) = connections.join_next() => continue,
-            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => accepted,
-        };
-        match accepted {
-            Ok(incoming) => {
-                connections.spawn(connection(pages.clone(), data_runtime.clone(), incoming.stream));
-            }
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept an HTTP connection");
-                tokio::time::sleep(Duration::from_millis(50)).await;
+) -> Pending<'static, ()> {
+    Box::pin(async move {
+        let mut connections = JoinSet::new();
+        loop {
+            let accepted = tokio::select! {
+                _ = stop.wait_for(|stop| *stop) => return,
+                Some(_) = connections.join_next() => continue,
+                accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => accepted,
+            };
+            match accepted {
+                Ok(incoming) => {
+                    connections.spawn(connection(pages.clone(), data_runtime.clone(), incoming.stream));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept an HTTP connection");
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
             }
         }
-    }
+    })
 }
 
 async fn connection(pages: Arc<dyn Pages>, data_runtime: Option<Handle>, stream: predis_io::BoxedStream) {

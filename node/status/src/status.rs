@@ -3,6 +3,7 @@
 use crate::{http::Pages, metrics, readiness};
 use arc_swap::ArcSwapOption;
 use predis_cluster::{Running, agent, supervisor::LeaseManager};
+use predis_io::Pending;
 use predis_persistence::LatestIncarnation;
 use predis_raft::MetaRaft;
 use predis_rollout::GateLog;
@@ -162,9 +163,11 @@ impl Status {
     ///
     /// # Errors
     /// Fails if the keys cannot be saved. The node then keeps serving.
-    pub async fn prepare_stop(&self) -> std::io::Result<()> {
-        let Some(running) = self.running() else { return Ok(()) };
-        running.serving.prepare_stop(ShutdownMode::Default).await
+    pub fn prepare_stop(&self) -> Pending<'_, std::io::Result<()>> {
+        Box::pin(async move {
+            let Some(running) = self.running() else { return Ok(()) };
+            running.serving.prepare_stop(ShutdownMode::Default).await
+        })
     }
 
     /// Returns the node's running components if it can execute commands, or else the reason why it cannot.

@@ -5,7 +5,7 @@ use crate::{
     link::{SILENCE_TIMEOUT, decoder, encoded, invalid_resp, read_more},
 };
 use bytes::{Bytes, BytesMut};
-use predis_io::BoxedStream;
+use predis_io::{BoxedStream, Pending};
 use predis_resp::{Reply, ReplyDecoder};
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -83,12 +83,14 @@ impl Feed {
     ///
     /// # Errors
     /// Fails if the connection has broken or the source has sent something else, once all earlier commands are returned.
-    pub async fn batch(&mut self, until: u64) -> Result<Vec<Vec<Bytes>>, Error> {
-        let mut commands = Vec::new();
-        if self.error.is_none() {
-            self.error = self.fill_batch(until, &mut commands).await.err();
-        }
-        self.error.clone().filter(|_| commands.is_empty()).map_or(Ok(commands), Err)
+    pub fn batch(&mut self, until: u64) -> Pending<'_, Result<Vec<Vec<Bytes>>, Error>> {
+        Box::pin(async move {
+            let mut commands = Vec::new();
+            if self.error.is_none() {
+                self.error = self.fill_batch(until, &mut commands).await.err();
+            }
+            self.error.clone().filter(|_| commands.is_empty()).map_or(Ok(commands), Err)
+        })
     }
 
     async fn fill_batch(&mut self, until: u64, commands: &mut Vec<Vec<Bytes>>) -> Result<(), Error> {

@@ -86,36 +86,38 @@ impl MetadataDisk {
     ///
     /// # Errors
     /// Fails if the disk does.
-    pub async fn flush(&self) -> io::Result<()> {
-        let _flushing = self.flushing.lock().await;
-        while lock(&self.deferred).is_some() {
-            if self.is_closed.load(SeqCst) {
-                return Err(io::Error::other(self.error().unwrap_or_default()));
-            }
-            // Only a lack of space may be retried. After other errors, a later sync could succeed although data was lost.
-            self.disk.sync().await.inspect_err(|error| {
-                if !is_out_of_space(error) {
-                    self.close()
+    pub fn flush(&self) -> Pending<'_, io::Result<()>> {
+        Box::pin(async move {
+            let _flushing = self.flushing.lock().await;
+            while lock(&self.deferred).is_some() {
+                if self.is_closed.load(SeqCst) {
+                    return Err(io::Error::other(self.error().unwrap_or_default()));
                 }
-            })?;
-            let oldest = {
-                let mut deferred = lock(&self.deferred);
-                deferred.take_if(|deferred| deferred.writes.is_empty());
-                deferred.as_ref().and_then(|deferred| deferred.writes.front().cloned())
-            };
-            match oldest {
-                Some(Write::Changes(space, changes)) => self.disk.write(space, changes)?,
-                Some(Write::File(name, content)) => self.disk.put_file(&name, content).await?,
-                None => {
-                    tracing::info!("the cluster metadata is on disk again");
-                    break;
+                // Only a lack of space may be retried. After other errors, a later sync could succeed although data was lost.
+                self.disk.sync().await.inspect_err(|error| {
+                    if !is_out_of_space(error) {
+                        self.close()
+                    }
+                })?;
+                let oldest = {
+                    let mut deferred = lock(&self.deferred);
+                    deferred.take_if(|deferred| deferred.writes.is_empty());
+                    deferred.as_ref().and_then(|deferred| deferred.writes.front().cloned())
+                };
+                match oldest {
+                    Some(Write::Changes(space, changes)) => self.disk.write(space, changes)?,
+                    Some(Write::File(name, content)) => self.disk.put_file(&name, content).await?,
+                    None => {
+                        tracing::info!("the cluster metadata is on disk again");
+                        break;
+                    }
                 }
+                // Dequeue the write only now that the disk has it, so that reads always find it in one of the two places.
+                let flushed = lock(&self.deferred).as_mut().and_then(|deferred| deferred.writes.pop_front());
+                debug_assert!(flushed.is_some(), "a deferred write must stay queued until the disk has it");
             }
-            // Dequeue the write only now that the disk has it, so that reads always find it in one of the two places.
-            let flushed = lock(&self.deferred).as_mut().and_then(|deferred| deferred.writes.pop_front());
-            debug_assert!(flushed.is_some(), "a deferred write must stay queued until the disk has it");
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Stores `file`, or syncs if it is `None`. On a full disk, it waits for space or, in a single-node cluster, buffers writes.

@@ -9,6 +9,7 @@
 
 use super::MetaRaft;
 use futures_util::future::join_all;
+use predis_io::Pending;
 use predis_proto::raft::{KnockReply, KnockRequest, raft_client::RaftClient};
 use predis_types::lock;
 use std::{
@@ -61,18 +62,20 @@ impl AddressHints {
 impl MetaRaft {
     /// Announces this member's address to the others whenever it hears from no leader. If the cluster has recovered from a lost
     /// majority without this member, their rejections reveal that. Never returns.
-    pub async fn announce_address(&self, timeout: Duration) {
-        loop {
-            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
-            if !self.leadership().is_me && self.last_leader_contact().elapsed() >= ANNOUNCE_INTERVAL {
-                let mut addresses = self.candidate_addresses();
-                let others = join_all(addresses.iter().map(|addr| self.announce_to(addr, timeout))).await;
-                // Also contact the addresses that the replies list. They are second-hand, so they are not recorded directly.
-                addresses.insert(self.addr.to_string());
-                let others: BTreeSet<String> = others.into_iter().flatten().collect();
-                join_all(others.difference(&addresses).map(|addr| self.announce_to(addr, timeout))).await;
+    pub fn announce_address(&self, timeout: Duration) -> Pending<'_, ()> {
+        Box::pin(async move {
+            loop {
+                tokio::time::sleep(ANNOUNCE_INTERVAL).await;
+                if !self.leadership().is_me && self.last_leader_contact().elapsed() >= ANNOUNCE_INTERVAL {
+                    let mut addresses = self.candidate_addresses();
+                    let others = join_all(addresses.iter().map(|addr| self.announce_to(addr, timeout))).await;
+                    // Also contact the addresses that the replies list. They are second-hand, so they are not recorded directly.
+                    addresses.insert(self.addr.to_string());
+                    let others: BTreeSet<String> = others.into_iter().flatten().collect();
+                    join_all(others.difference(&addresses).map(|addr| self.announce_to(addr, timeout))).await;
+                }
             }
-        }
+        })
     }
 
     /// Returns every address at which another member may be. That includes this member's former address, which another may have

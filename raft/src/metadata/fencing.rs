@@ -2,6 +2,7 @@
 
 use super::{MetaRaft, majority::GENERATION};
 use crate::generation::Generation;
+use predis_io::Pending;
 use predis_types::lock;
 use tokio::{sync::RwLockReadGuard, time::Instant};
 use tonic::{Request, Status};
@@ -30,8 +31,8 @@ impl MetaRaft {
     }
 
     /// Waits until this member learns that the cluster recovered from a lost majority without it. Returns that recovery's id.
-    pub async fn wait_until_excluded(&self) -> Generation {
-        self.fence.wait_until_excluded().await
+    pub fn wait_until_excluded(&self) -> Pending<'_, Generation> {
+        Box::pin(async move { self.fence.wait_until_excluded().await })
     }
 
     /// Returns true if this member has applied the log entry that records its latest majority recovery, or has never joined one.

@@ -27,6 +27,7 @@ use crate::{
     types::{Proposal, Raft, Response},
 };
 use openraft::{BasicNode, ChangeMembers, ServerState};
+use predis_io::Pending;
 use predis_meta::{Action, MetaCommand, Outcome, Rejected};
 use predis_proto::raft::raft_server::RaftServer;
 use predis_types::{
@@ -89,48 +90,50 @@ impl MetaRaft {
     ///
     /// # Errors
     /// See [`StartError`].
-    pub async fn start(options: Options) -> Result<MetaRaft, StartError> {
-        let machine = StateMachine::open(options.node, options.disk.clone(), options.probe.clone())?;
-        let log = LogStore::new(options.node, options.disk.clone(), options.probe.clone());
-        let log = log.purge_after_snapshot(machine.saved());
-        let was_leader = log.was_leader()?;
-        let fence = Arc::new(Fence::new(Generation::load(options.disk.as_ref())?));
-        let published = machine.watch();
-        let channels = Channels::new(options.connector.clone()).connect_within(options.timing.connect);
-        let channels = Arc::new(channels.fenced(fence.clone()).on_current_runtime());
-        let address_hints = Arc::<AddressHints>::default();
-        let network = Network {
-            me: options.node,
-            cluster: options.cluster,
-            channels: channels.clone(),
-            timing: options.timing,
-            append_timeouts: Arc::default(),
-            published: published.clone(),
-            address_hints: address_hints.clone(),
-            probe: options.probe.clone(),
-        };
-        let config = Arc::new(options.config()?);
-        let raft = Raft::new(options.node.0, config, network, log.clone(), machine.clone()).await?;
-        if was_leader {
-            succession::campaign_after_restart(&raft, options.timing.election_max).await?;
-        }
-        Ok(MetaRaft {
-            raft,
-            node: options.node,
-            cluster: options.cluster,
-            timing: options.timing,
-            published,
-            channels,
-            seeds: Arc::new(options.seeds),
-            discovery_addrs: options.discovery_addrs.into(),
-            addr: options.addr.into(),
-            address_hints,
-            is_yielding: Arc::default(),
-            fence,
-            disk: options.disk,
-            log,
-            machine,
-            last_leader_contact: Arc::new(Mutex::new(Instant::now())),
+    pub fn start(options: Options) -> Pending<'static, Result<MetaRaft, StartError>> {
+        Box::pin(async move {
+            let machine = StateMachine::open(options.node, options.disk.clone(), options.probe.clone())?;
+            let log = LogStore::new(options.node, options.disk.clone(), options.probe.clone());
+            let log = log.purge_after_snapshot(machine.saved());
+            let was_leader = log.was_leader()?;
+            let fence = Arc::new(Fence::new(Generation::load(options.disk.as_ref())?));
+            let published = machine.watch();
+            let channels = Channels::new(options.connector.clone()).connect_within(options.timing.connect);
+            let channels = Arc::new(channels.fenced(fence.clone()).on_current_runtime());
+            let address_hints = Arc::<AddressHints>::default();
+            let network = Network {
+                me: options.node,
+                cluster: options.cluster,
+                channels: channels.clone(),
+                timing: options.timing,
+                append_timeouts: Arc::default(),
+                published: published.clone(),
+                address_hints: address_hints.clone(),
+                probe: options.probe.clone(),
+            };
+            let config = Arc::new(options.config()?);
+            let raft = Raft::new(options.node.0, config, network, log.clone(), machine.clone()).await?;
+            if was_leader {
+                succession::campaign_after_restart(&raft, options.timing.election_max).await?;
+            }
+            Ok(MetaRaft {
+                raft,
+                node: options.node,
+                cluster: options.cluster,
+                timing: options.timing,
+                published,
+                channels,
+                seeds: Arc::new(options.seeds),
+                discovery_addrs: options.discovery_addrs.into(),
+                addr: options.addr.into(),
+                address_hints,
+                is_yielding: Arc::default(),
+                fence,
+                disk: options.disk,
+                log,
+                machine,
+                last_leader_contact: Arc::new(Mutex::new(Instant::now())),
+            })
         })
     }
 
@@ -138,12 +141,14 @@ impl MetaRaft {
     ///
     /// # Errors
     /// Fails if Raft has stopped or the membership cannot be stored.
-    pub async fn initialize(&self, grpc_addr: &str) -> Result<(), ProposeError> {
-        if self.raft.is_initialized().await.map_err(ProposeError::from_fatal)? {
-            return Ok(());
-        }
-        let members = BTreeMap::from([(self.node.0, BasicNode::new(grpc_addr))]);
-        self.raft.initialize(members).await.map_err(|error| ProposeError::Unavailable(error.to_string()))
+    pub fn initialize<'a>(&'a self, grpc_addr: &'a str) -> Pending<'a, Result<(), ProposeError>> {
+        Box::pin(async move {
+            if self.raft.is_initialized().await.map_err(ProposeError::from_fatal)? {
+                return Ok(());
+            }
+            let members = BTreeMap::from([(self.node.0, BasicNode::new(grpc_addr))]);
+            self.raft.initialize(members).await.map_err(|error| ProposeError::Unavailable(error.to_string()))
+        })
     }
 
     /// Returns the gRPC service through which the other members reach this one.
@@ -190,17 +195,19 @@ impl MetaRaft {
     }
 
     /// Waits until the leadership differs from `seen`, and returns it. Keeps waiting forever if Raft stops.
-    pub async fn leadership_changed(&self, seen: Leadership) -> Leadership {
-        let mut metrics = self.raft.metrics();
-        loop {
-            let now = leadership(&metrics.borrow_and_update());
-            if now != seen {
-                return now;
+    pub fn leadership_changed(&self, seen: Leadership) -> Pending<'_, Leadership> {
+        Box::pin(async move {
+            let mut metrics = self.raft.metrics();
+            loop {
+                let now = leadership(&metrics.borrow_and_update());
+                if now != seen {
+                    return now;
+                }
+                if metrics.changed().await.is_err() {
+                    std::future::pending::<()>().await;
+                }
             }
-            if metrics.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        }
+        })
     }
 
     /// Returns a member's gRPC address: the one that it announced, else the committed one, else the one given at startup.
@@ -238,33 +245,35 @@ impl MetaRaft {
     ///
     /// # Errors
     /// See [`ProposeError`]. Only after `Unavailable` is a retry always safe.
-    pub async fn propose(
-        &self,
-        command: &MetaCommand,
+    pub fn propose<'a>(
+        &'a self,
+        command: &'a MetaCommand,
         timeout: Duration,
-    ) -> Result<CommittedCommand, ProposeError> {
-        let proposal = Proposal { command: leader::encode(command, &self.published())?, term: None };
-        // A failure can be ignored here, because `disk.error()` keeps reporting it until a flush succeeds.
-        let _ = self.disk.flush().await;
-        // With a full disk, a single-node cluster keeps log entries only in memory, where a crash loses them. That is acceptable
-        // only for the node's own commands, which it proposes again after a restart.
-        let disk_error = || {
-            let error = self.disk.error().filter(|_| !command.is_from_node())?;
-            Some(format!("node {} cannot store the cluster metadata: {error}", self.node))
-        };
-        if let Some(error) = disk_error() {
-            return Err(ProposeError::Unavailable(error));
-        }
-        if matches!(command.action, Action::IssueNode { .. }) {
-            self.disk.set_sole_member(false);
-        }
-        let work = async {
-            let (index, response) = self.propose_or_forward(proposal, timeout).await?;
-            let committed = self.finish_proposal(index, response).await?;
-            disk_error().map_or(Ok(committed), |error| Err(ProposeError::Unknown(error)))
-        };
-        let elapsed = |_| ProposeError::Unknown(format!("no reply within {timeout:?}"));
-        tokio::time::timeout(timeout, work).await.map_err(elapsed)?
+    ) -> Pending<'a, Result<CommittedCommand, ProposeError>> {
+        Box::pin(async move {
+            let proposal = Proposal { command: leader::encode(command, &self.published())?, term: None };
+            // A failure can be ignored here, because `disk.error()` keeps reporting it until a flush succeeds.
+            let _ = self.disk.flush().await;
+            // With a full disk, a single-node cluster keeps log entries only in memory, where a crash loses them. That is acceptable
+            // only for the node's own commands, which it proposes again after a restart.
+            let disk_error = || {
+                let error = self.disk.error().filter(|_| !command.is_from_node())?;
+                Some(format!("node {} cannot store the cluster metadata: {error}", self.node))
+            };
+            if let Some(error) = disk_error() {
+                return Err(ProposeError::Unavailable(error));
+            }
+            if matches!(command.action, Action::IssueNode { .. }) {
+                self.disk.set_sole_member(false);
+            }
+            let work = async {
+                let (index, response) = self.propose_or_forward(proposal, timeout).await?;
+                let committed = self.finish_proposal(index, response).await?;
+                disk_error().map_or(Ok(committed), |error| Err(ProposeError::Unknown(error)))
+            };
+            let elapsed = |_| ProposeError::Unknown(format!("no reply within {timeout:?}"));
+            tokio::time::timeout(timeout, work).await.map_err(elapsed)?
+        })
     }
 
     /// Commits a command that takes effect only if this member appends it as the leader of `term`. Use it for decisions that
@@ -272,24 +281,26 @@ impl MetaRaft {
     ///
     /// # Errors
     /// Returns `Unavailable` if the term has ended. The command then never takes effect.
-    pub async fn propose_in_term(
-        &self,
-        command: &MetaCommand,
+    pub fn propose_in_term<'a>(
+        &'a self,
+        command: &'a MetaCommand,
         term: u64,
         timeout: Duration,
-    ) -> Result<CommittedCommand, ProposeError> {
-        let command = leader::encode(command, &self.published())?;
-        let proposal = Proposal { command, term: Some(term) };
-        let work = async {
-            match self.propose_locally(proposal).await? {
-                LeaderResult::Done((index, response)) => self.finish_proposal(index, response).await,
-                LeaderResult::NotLeader(leader) => {
-                    Err(ProposeError::Unavailable(format!("the leader is {leader:?}")))
+    ) -> Pending<'a, Result<CommittedCommand, ProposeError>> {
+        Box::pin(async move {
+            let command = leader::encode(command, &self.published())?;
+            let proposal = Proposal { command, term: Some(term) };
+            let work = async {
+                match self.propose_locally(proposal).await? {
+                    LeaderResult::Done((index, response)) => self.finish_proposal(index, response).await,
+                    LeaderResult::NotLeader(leader) => {
+                        Err(ProposeError::Unavailable(format!("the leader is {leader:?}")))
+                    }
                 }
-            }
-        };
-        let elapsed = |_| ProposeError::Unknown(format!("no reply within {timeout:?}"));
-        tokio::time::timeout(timeout, work).await.map_err(elapsed)?
+            };
+            let elapsed = |_| ProposeError::Unknown(format!("no reply within {timeout:?}"));
+            tokio::time::timeout(timeout, work).await.map_err(elapsed)?
+        })
     }
 
     /// Waits until this member has applied a committed proposal, and returns its result. Returns at once if the response shows
@@ -314,16 +325,18 @@ impl MetaRaft {
     ///
     /// # Errors
     /// Returns `Unavailable` if no leader confirms its leadership in time.
-    pub async fn read(&self, timeout: Duration) -> Result<Published, ProposeError> {
-        if planted::active(Bug::ReadWithoutQuorum) {
-            return Ok(self.published());
-        }
-        let work = async {
-            let index = self.read_index(timeout).await?;
-            self.wait_applied(index).await
-        };
-        let elapsed = |_| ProposeError::Unavailable(format!("no reply within {timeout:?}"));
-        tokio::time::timeout(timeout, work).await.map_err(elapsed)?
+    pub fn read(&self, timeout: Duration) -> Pending<'_, Result<Published, ProposeError>> {
+        Box::pin(async move {
+            if planted::active(Bug::ReadWithoutQuorum) {
+                return Ok(self.published());
+            }
+            let work = async {
+                let index = self.read_index(timeout).await?;
+                self.wait_applied(index).await
+            };
+            let elapsed = |_| ProposeError::Unavailable(format!("no reply within {timeout:?}"));
+            tokio::time::timeout(timeout, work).await.map_err(elapsed)?
+        })
     }
 
     /// Like [`MetaRaft::read`], but waits up to half of `timeout` for an election to end. It is for users' requests, which are not
@@ -331,18 +344,20 @@ impl MetaRaft {
     ///
     /// # Errors
     /// Returns `Unavailable` if no leader confirms its leadership in time.
-    pub async fn read_after_election(&self, timeout: Duration) -> Result<Published, ProposeError> {
-        let deadline = Instant::now() + timeout / 2;
-        loop {
-            let seen = self.leadership();
-            let result = self.read(timeout).await;
-            if result.is_ok()
-                || Instant::now() >= deadline
-                || tokio::time::timeout_at(deadline, self.leadership_changed(seen)).await.is_err()
-            {
-                return result;
+    pub fn read_after_election(&self, timeout: Duration) -> Pending<'_, Result<Published, ProposeError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + timeout / 2;
+            loop {
+                let seen = self.leadership();
+                let result = self.read(timeout).await;
+                if result.is_ok()
+                    || Instant::now() >= deadline
+                    || tokio::time::timeout_at(deadline, self.leadership_changed(seen)).await.is_err()
+                {
+                    return result;
+                }
             }
-        }
+        })
     }
 
     /// Confirms this member's leadership with a majority, in a round of heartbeats that starts after the call. Then waits until
@@ -350,32 +365,42 @@ impl MetaRaft {
     ///
     /// # Errors
     /// Returns `Unavailable` if this member is not the leader or cannot reach a majority.
-    pub async fn confirm_leadership(&self) -> Result<Published, ProposeError> {
-        match self.read_index_locally().await? {
-            LeaderResult::Done(index) => self.wait_applied(index).await,
-            LeaderResult::NotLeader(leader) => {
-                Err(ProposeError::Unavailable(format!("the leader is {leader:?}")))
+    pub fn confirm_leadership(&self) -> Pending<'_, Result<Published, ProposeError>> {
+        Box::pin(async move {
+            match self.read_index_locally().await? {
+                LeaderResult::Done(index) => self.wait_applied(index).await,
+                LeaderResult::NotLeader(leader) => {
+                    Err(ProposeError::Unavailable(format!("the leader is {leader:?}")))
+                }
             }
-        }
+        })
     }
 
     /// Adds a node as a learner. The call is idempotent.
     ///
     /// # Errors
     /// Returns `Unavailable` if this member is not the leader.
-    pub async fn add_learner(&self, node: NodeId, grpc_addr: &str) -> Result<(), ProposeError> {
-        let added = self.raft.add_learner(node.0, BasicNode::new(grpc_addr), false).await;
-        added.map(|_| ()).map_err(|error| ProposeError::Unavailable(error.to_string()))
+    pub fn add_learner<'a>(
+        &'a self,
+        node: NodeId,
+        grpc_addr: &'a str,
+    ) -> Pending<'a, Result<(), ProposeError>> {
+        Box::pin(async move {
+            let added = self.raft.add_learner(node.0, BasicNode::new(grpc_addr), false).await;
+            added.map(|_| ()).map_err(|error| ProposeError::Unavailable(error.to_string()))
+        })
     }
 
     /// Replaces the set of voters. Former voters remain as learners.
     ///
     /// # Errors
     /// Returns `Unavailable` if this member is not the leader or another membership change is in progress.
-    pub async fn set_voters(&self, voters: &BTreeSet<NodeId>) -> Result<(), ProposeError> {
-        let ids: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
-        let changed = self.raft.change_membership(ids, true).await;
-        changed.map(|_| ()).map_err(|error| ProposeError::Unavailable(error.to_string()))
+    pub fn set_voters<'a>(&'a self, voters: &'a BTreeSet<NodeId>) -> Pending<'a, Result<(), ProposeError>> {
+        Box::pin(async move {
+            let ids: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
+            let changed = self.raft.change_membership(ids, true).await;
+            changed.map(|_| ()).map_err(|error| ProposeError::Unavailable(error.to_string()))
+        })
     }
 
     /// Stops replicating to a member that has left the cluster. It must not be a voter. A leader that removes itself steps down
@@ -383,31 +408,37 @@ impl MetaRaft {
     ///
     /// # Errors
     /// Returns `Unavailable` if this member is not the leader or another membership change is in progress.
-    pub async fn remove_learner(&self, node: NodeId) -> Result<(), ProposeError> {
-        let change = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
-        let changed = self.raft.change_membership(change, true).await;
-        changed.map(|_| ()).map_err(|error| ProposeError::Unavailable(error.to_string()))
+    pub fn remove_learner(&self, node: NodeId) -> Pending<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            let change = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
+            let changed = self.raft.change_membership(change, true).await;
+            changed.map(|_| ()).map_err(|error| ProposeError::Unavailable(error.to_string()))
+        })
     }
 
     /// Waits until Raft stops, as it does after a fatal error, and returns the reason. The node must then stop too.
-    pub async fn failed(&self) -> String {
-        let mut metrics = self.raft.metrics();
-        loop {
-            if let Err(fatal) = &metrics.borrow_and_update().running_state {
-                return fatal.to_string();
+    pub fn failed(&self) -> Pending<'_, String> {
+        Box::pin(async move {
+            let mut metrics = self.raft.metrics();
+            loop {
+                if let Err(fatal) = &metrics.borrow_and_update().running_state {
+                    return fatal.to_string();
+                }
+                if metrics.changed().await.is_err() {
+                    return "Raft stopped".to_owned();
+                }
             }
-            if metrics.changed().await.is_err() {
-                return "Raft stopped".to_owned();
-            }
-        }
+        })
     }
 
     /// Stops the member.
-    pub async fn shutdown(&self) {
-        self.disk.close();
-        if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "Raft did not stop cleanly");
-        }
+    pub fn shutdown(&self) -> Pending<'_, ()> {
+        Box::pin(async move {
+            self.disk.close();
+            if let Err(error) = self.raft.shutdown().await {
+                tracing::warn!(%error, "Raft did not stop cleanly");
+            }
+        })
     }
 
     /// Waits until this member has applied the log up to `index`.

@@ -7,6 +7,7 @@
 use super::MetaRaft;
 use crate::transport::CallError;
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use predis_io::Pending;
 use predis_proto::raft::{PreVoteRequest, raft_client::RaftClient};
 use predis_types::NodeId;
 use std::{collections::BTreeSet, sync::atomic::Ordering::SeqCst, time::Duration};
@@ -16,18 +17,20 @@ const REGIONS_INTERVAL: Duration = Duration::from_secs(3);
 
 impl MetaRaft {
     /// Allows elections only after a successful Pre-Vote, from the time when the cluster spans several regions. Never returns.
-    pub async fn guard_elections(&self) {
-        while !self.published().state.spans_regions() {
-            tokio::time::sleep(REGIONS_INTERVAL).await;
-        }
-        loop {
-            // The election timer runs for at least `election_min` longer, so a Pre-Vote that succeeds delays nothing.
-            let may_campaign = !self.leadership().is_me
-                && self.last_leader_contact().elapsed() >= self.timing.election_max
-                && self.wins_pre_vote().await;
-            self.raft.runtime_config().elect(may_campaign);
-            tokio::time::sleep(self.timing.heartbeat).await;
-        }
+    pub fn guard_elections(&self) -> Pending<'_, ()> {
+        Box::pin(async move {
+            while !self.published().state.spans_regions() {
+                tokio::time::sleep(REGIONS_INTERVAL).await;
+            }
+            loop {
+                // The election timer runs for at least `election_min` longer, so a Pre-Vote that succeeds delays nothing.
+                let may_campaign = !self.leadership().is_me
+                    && self.last_leader_contact().elapsed() >= self.timing.election_max
+                    && self.wins_pre_vote().await;
+                self.raft.runtime_config().elect(may_campaign);
+                tokio::time::sleep(self.timing.heartbeat).await;
+            }
+        })
     }
 
     /// Returns true as soon as a majority agrees. During joint consensus, that takes both the old and the new voters.

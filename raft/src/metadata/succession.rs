@@ -3,6 +3,7 @@
 use super::MetaRaft;
 use crate::types::Raft;
 use openraft::error::Fatal;
+use predis_io::Pending;
 use predis_proto::raft::{StandRequest, raft_client::RaftClient};
 use predis_types::NodeId;
 use std::{sync::atomic::Ordering::SeqCst, time::Duration};
@@ -10,39 +11,43 @@ use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 impl MetaRaft {
     /// Suspends this leader's heartbeats for up to `timeout`, so that the voters elect another. Returns true as soon as the
     /// leadership changes. Proposals and ReadIndex requests are rejected meanwhile, because they would act as heartbeats.
-    pub async fn yield_leadership(&self, timeout: Duration) -> bool {
-        let seen = self.leadership();
-        let guard = YieldGuard::new(self, false);
-        let changed = tokio::time::timeout(timeout, self.leadership_changed(seen)).await.is_ok();
-        drop(guard);
-        changed
+    pub fn yield_leadership(&self, timeout: Duration) -> Pending<'_, bool> {
+        Box::pin(async move {
+            let seen = self.leadership();
+            let guard = YieldGuard::new(self, false);
+            let changed = tokio::time::timeout(timeout, self.leadership_changed(seen)).await.is_ok();
+            drop(guard);
+            changed
+        })
     }
 
     /// Asks a voter that has the whole log to start an election. Returns true if another member becomes the leader within
     /// `timeout`, plus one election timeout if there are more than three voters. Otherwise the voters elect one as after a
     /// leader's crash. Proposals are rejected meanwhile. `to` names the voter, if it must be a particular one.
-    pub async fn transfer_leadership(&self, to: Option<NodeId>, timeout: Duration) -> bool {
-        // Followers deny votes for this long after they last heard from a leader (leader stickiness). The leader itself does not,
-        // so among three voters, it and its successor form a majority without waiting.
-        let stickiness = (self.members().0.len() > 3).then_some(self.timing.election_max);
-        let transfer = async {
-            let seen = self.leadership();
-            let _guard = YieldGuard::new(self, stickiness.is_none());
-            if let Some(stickiness) = stickiness {
-                tokio::time::sleep(stickiness).await;
-            }
-            let successor = self.successor(to).await;
-            if !self.request_campaign(successor, seen.term, timeout).await {
-                return false;
-            }
-            let mut now = seen;
-            while now.leader.is_none_or(|leader| leader == self.node) {
-                now = self.leadership_changed(now).await;
-            }
-            true
-        };
-        let timeout = timeout + stickiness.unwrap_or_default();
-        self.leadership().is_me && tokio::time::timeout(timeout, transfer).await.unwrap_or(false)
+    pub fn transfer_leadership(&self, to: Option<NodeId>, timeout: Duration) -> Pending<'_, bool> {
+        Box::pin(async move {
+            // Followers deny votes for this long after they last heard from a leader (leader stickiness). The leader itself does not,
+            // so among three voters, it and its successor form a majority without waiting.
+            let stickiness = (self.members().0.len() > 3).then_some(self.timing.election_max);
+            let transfer = async {
+                let seen = self.leadership();
+                let _guard = YieldGuard::new(self, stickiness.is_none());
+                if let Some(stickiness) = stickiness {
+                    tokio::time::sleep(stickiness).await;
+                }
+                let successor = self.successor(to).await;
+                if !self.request_campaign(successor, seen.term, timeout).await {
+                    return false;
+                }
+                let mut now = seen;
+                while now.leader.is_none_or(|leader| leader == self.node) {
+                    now = self.leadership_changed(now).await;
+                }
+                true
+            };
+            let timeout = timeout + stickiness.unwrap_or_default();
+            self.leadership().is_me && tokio::time::timeout(timeout, transfer).await.unwrap_or(false)
+        })
     }
 
     /// Waits until the `wanted` voter, or else any other, has this leader's whole log, and returns it.

@@ -1,6 +1,7 @@
 //! Tests the links between members, including those that this member is not part of.
 
 use super::MetaRaft;
+use predis_io::Pending;
 use predis_proto::raft::{TraceRequest, raft_client::RaftClient};
 use predis_types::NodeId;
 
@@ -9,17 +10,19 @@ const MAX_HOPS: usize = 3;
 
 impl MetaRaft {
     /// Returns true if this member can call the first member of `route`, that one the second, and so on.
-    pub async fn trace(&self, route: &[NodeId]) -> bool {
-        let Some((next, rest)) = route.split_first() else { return true };
-        let Some(addr) = self.address(*next).filter(|_| route.len() <= MAX_HOPS) else { return false };
-        let request = TraceRequest {
-            cluster: self.cluster.to_string(),
-            to: next.0,
-            route: rest.iter().map(|node| node.0).collect(),
-        };
-        // A timeout drops the connection, so each hop waits longer than the next. Only the link that has failed then times out.
-        let timeout = self.timing.connect + self.timing.reply_timeout * route.len() as u32;
-        let call = |channel| async move { RaftClient::new(channel).trace(request).await };
-        self.channels.call(&addr, timeout, call).await.is_ok_and(|reply| reply.is_complete)
+    pub fn trace<'a>(&'a self, route: &'a [NodeId]) -> Pending<'a, bool> {
+        Box::pin(async move {
+            let Some((next, rest)) = route.split_first() else { return true };
+            let Some(addr) = self.address(*next).filter(|_| route.len() <= MAX_HOPS) else { return false };
+            let request = TraceRequest {
+                cluster: self.cluster.to_string(),
+                to: next.0,
+                route: rest.iter().map(|node| node.0).collect(),
+            };
+            // A timeout drops the connection, so each hop waits longer than the next. Only the link that has failed then times out.
+            let timeout = self.timing.connect + self.timing.reply_timeout * route.len() as u32;
+            let call = |channel| async move { RaftClient::new(channel).trace(request).await };
+            self.channels.call(&addr, timeout, call).await.is_ok_and(|reply| reply.is_complete)
+        })
     }
 }

@@ -6,6 +6,7 @@ use crate::{
     net::{Connector, Tcp},
     tls::Tls,
 };
+use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use predis_types::Secret;
 use std::{io, sync::Arc, time::Duration};
@@ -72,37 +73,39 @@ pub async fn connect_admin(
 }
 
 /// The same over connections that somebody else opens.
-pub(crate) async fn connect(
+pub(crate) fn connect<'a>(
     connector: Arc<dyn Connector>,
-    addr: &str,
-    tls: Option<&Tls>,
-    token: Option<&Secret>,
+    addr: &'a str,
+    tls: Option<&'a Tls>,
+    token: Option<&'a Secret>,
     limit: Duration,
-) -> Result<AdminChannel, ConnectError> {
-    let bearer = Bearer::of(token)?;
-    let endpoint = Endpoint::from_shared(format!("http://{addr}"))
-        .map_err(|_| ConnectError::BadAddress { addr: addr.to_owned() })?
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
-        .connect_timeout(limit);
-    let (dialled, tls) = (addr.to_owned(), tls.cloned());
-    let connecting = endpoint.connect_with_connector(tower::service_fn(move |_: Uri| {
-        let (connecting, dialled, tls) = (connector.connect(&dialled), dialled.clone(), tls.clone());
-        async move {
-            let stream = connecting.await?;
-            let stream = match tls {
-                Some(tls) => tls.grpc(&dialled, stream).await?,
-                None => stream,
-            };
-            Ok::<_, io::Error>(TokioIo::new(stream))
+) -> BoxFuture<'a, Result<AdminChannel, ConnectError>> {
+    Box::pin(async move {
+        let bearer = Bearer::of(token)?;
+        let endpoint = Endpoint::from_shared(format!("http://{addr}"))
+            .map_err(|_| ConnectError::BadAddress { addr: addr.to_owned() })?
+            .http2_keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE)
+            .connect_timeout(limit);
+        let (dialled, tls) = (addr.to_owned(), tls.cloned());
+        let connecting = endpoint.connect_with_connector(tower::service_fn(move |_: Uri| {
+            let (connecting, dialled, tls) = (connector.connect(&dialled), dialled.clone(), tls.clone());
+            async move {
+                let stream = connecting.await?;
+                let stream = match tls {
+                    Some(tls) => tls.grpc(&dialled, stream).await?,
+                    None => stream,
+                };
+                Ok::<_, io::Error>(TokioIo::new(stream))
+            }
+        }));
+        let unreachable = |reason| ConnectError::Unreachable { addr: addr.to_owned(), reason };
+        match tokio::time::timeout(limit, connecting).await {
+            Ok(Ok(channel)) => Ok(InterceptedService::new(channel, bearer)),
+            Ok(Err(error)) => Err(unreachable(causes(&error))),
+            Err(_) => Err(unreachable(format!("no reply within {limit:?}"))),
         }
-    }));
-    let unreachable = |reason| ConnectError::Unreachable { addr: addr.to_owned(), reason };
-    match tokio::time::timeout(limit, connecting).await {
-        Ok(Ok(channel)) => Ok(InterceptedService::new(channel, bearer)),
-        Ok(Err(error)) => Err(unreachable(causes(&error))),
-        Err(_) => Err(unreachable(format!("no reply within {limit:?}"))),
-    }
+    })
 }
 
 impl Bearer {

@@ -17,7 +17,7 @@ use crate::{
     tls::Tls,
     view::{View, dialled},
 };
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use predis_proto::admin::{FollowRequest, TopologyView, topology_client::TopologyClient};
 use predis_types::{Rng, SplitMix64, lock};
 use std::{
@@ -88,15 +88,18 @@ impl Follower {
     }
 
     /// Returns the first view that any seed sends. All seeds are tried at once, so that silent ones delay nothing.
-    pub(crate) async fn first(&mut self, limit: Duration) -> Result<(Arc<View>, Stream), CallError> {
-        let rngs: Vec<SplitMix64> = self.seeds.iter().map(|_| SplitMix64::new(self.rng.next_u64())).collect();
-        let last = Mutex::new(self.seeds.is_empty().then_some(Setback::NoNode));
-        let mut attempts = FuturesUnordered::new();
-        for (addr, rng) in self.seeds.iter().zip(rngs) {
-            attempts.push(self.open_with_retries(addr, rng, &last));
-        }
-        let first = timeout(limit, attempts.next()).await.ok().flatten();
-        first.unwrap_or_else(|| Err(CallError::Deadline { limit, last: lock(&last).take() }))
+    pub(crate) fn first(&mut self, limit: Duration) -> BoxFuture<'_, Result<(Arc<View>, Stream), CallError>> {
+        Box::pin(async move {
+            let rngs: Vec<SplitMix64> =
+                self.seeds.iter().map(|_| SplitMix64::new(self.rng.next_u64())).collect();
+            let last = Mutex::new(self.seeds.is_empty().then_some(Setback::NoNode));
+            let mut attempts = FuturesUnordered::new();
+            for (addr, rng) in self.seeds.iter().zip(rngs) {
+                attempts.push(self.open_with_retries(addr, rng, &last));
+            }
+            let first = timeout(limit, attempts.next()).await.ok().flatten();
+            first.unwrap_or_else(|| Err(CallError::Deadline { limit, last: lock(&last).take() }))
+        })
     }
 
     /// Tries one node until it sends a view or rejects the client. Stores each other failure in `last`.
@@ -119,12 +122,18 @@ impl Follower {
     }
 
     /// Follows for good, or until nobody wants the views any more.
-    pub(crate) async fn run(mut self, mut stream: Stream, views: watch::Sender<Arc<View>>) {
-        while !views.is_closed() {
-            let reason = self.read(&mut stream, &views).await;
-            tracing::debug!(addr = %stream.addr, reason, "switching the topology stream to another node");
-            stream = self.reopen(&stream.addr, &views).await;
-        }
+    pub(crate) fn run(
+        mut self,
+        mut stream: Stream,
+        views: watch::Sender<Arc<View>>,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            while !views.is_closed() {
+                let reason = self.read(&mut stream, &views).await;
+                tracing::debug!(addr = %stream.addr, reason, "switching the topology stream to another node");
+                stream = self.reopen(&stream.addr, &views).await;
+            }
+        })
     }
 
     /// Publishes what a node sends until it is time for another one; says why.

@@ -177,6 +177,7 @@ pub(crate) const CRATES: &[Crate] = &[
         is_pure: false,
         may_use: &[
             "predis-acl",
+            "predis-io",
             "predis-meta",
             "predis-raft",
             "predis-resp",

@@ -5,6 +5,7 @@
 
 mod crates;
 mod docs;
+mod futures;
 mod layers;
 mod leftovers;
 mod links;
@@ -30,6 +31,7 @@ pub(crate) fn run(flags: &[String]) -> anyhow::Result<bool> {
 fn check(files: &[File], packages: &[Package], root: &str) -> Vec<Violation> {
     let mut violations = crates::check(packages, files, root);
     violations.extend(layers::check(files));
+    violations.extend(futures::check(files));
     violations.extend(purity::check(files));
     violations.extend(docs::check(files));
     violations.extend(leftovers::check(files));
@@ -51,7 +53,8 @@ mod tests {
         let proto = File::new("proto/proto/predis/admin/v1/admin.proto", "message A {}\n");
         let upward = File::new("node/engine/src/memory/a.rs", "//! A.\nuse crate::executor::Batch;\n");
         let lost = File::new("README.md", "[lost](lost.md)\n");
-        let files = [File::new("router/src/a.rs", text), lost, proto, upward];
+        let unboxed = File::new("raft/src/a.rs", "//! A.\npub async fn a() {}\n");
+        let files = [File::new("router/src/a.rs", text), lost, proto, upward, unboxed];
         let stranger = Package { name: "predis-attic".into(), ..Package::default() };
         let violations = check(&files, &[stranger], "/root-of-it");
         let mut rules: Vec<&str> = violations.iter().map(|violation| violation.rule).collect();
@@ -60,6 +63,7 @@ mod tests {
         let all = [
             "crates",
             "docs",
+            "futures",
             "layers",
             "leftovers",
             "links",

@@ -19,7 +19,7 @@ fn limit_bytes(node: &NodeState, memory_bytes: Option<u64>) -> Option<u64> {
 }
 
 /// Applies the memory limit and every change to it, until the task is cancelled.
-pub async fn budget(node: Arc<NodeState>) -> String {
+pub(super) async fn budget(node: Arc<NodeState>) -> String {
     let mut memory_setting = node.tunables.watch_memory_bytes();
     let follows_device =
         node.tunables.host_memory_bytes().is_some() && node.engine.partitions.device().is_some();

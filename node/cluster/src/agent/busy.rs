@@ -21,7 +21,7 @@ fn timeout_us(node: &NodeState) -> u64 {
 }
 
 /// Looks for partitions that have exceeded `busy-timeout` and fails them over, until the task is cancelled.
-pub async fn watch_busy(node: Arc<NodeState>) -> String {
+pub(super) async fn watch_busy(node: Arc<NodeState>) -> String {
     let mut logged = BTreeSet::new();
     loop {
         let mut overdue = node.engine.partitions.busy();

@@ -42,7 +42,7 @@ pub fn check_metadata_disk(node: &NodeState) {
 }
 
 /// Records in the cluster metadata whether this node's disk is failing, until the task is cancelled.
-pub async fn watch_disk(node: Arc<NodeState>) -> String {
+pub(super) async fn watch_disk(node: Arc<NodeState>) -> String {
     let Replica { node: id, incarnation } = node.identity;
     let mut changed_at: Option<Instant> = None;
     let mut return_delay = SHORTEST_RETURN_DELAY;

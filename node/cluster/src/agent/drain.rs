@@ -1,6 +1,7 @@
 //! Drains a node before it stops, by moving its replicas to other nodes. The node becomes active again at its next start.
 
 use crate::NodeState;
+use predis_io::Pending;
 use predis_meta::{Action, ClusterState, Mode, node_actor};
 use predis_rollout::{Labels, members_of};
 use predis_types::NodeId;
@@ -18,18 +19,20 @@ fn can_drain(state: &ClusterState, me: NodeId) -> bool {
 }
 
 /// Marks the node as draining, and waits until it has no replicas left or too few members remain to take them.
-pub async fn drain(node: &NodeState) {
-    let id = node.node();
-    let state = node.meta.published().state;
-    if can_drain(&state, id)
-        && state.node(id).is_some_and(|member| member.mode == Mode::Active)
-        && let Err(error) =
-            node.propose(&node_actor(id), Action::SetMode { node: id, mode: Mode::Draining }).await
-    {
-        return tracing::warn!(%error, "stopping the node without draining it");
-    }
-    // The wait fails only if Raft has stopped.
-    let _ = node.meta.watch().wait_for(|now| !can_drain(&now.state, id)).await;
+pub fn drain(node: &NodeState) -> Pending<'_, ()> {
+    Box::pin(async move {
+        let id = node.node();
+        let state = node.meta.published().state;
+        if can_drain(&state, id)
+            && state.node(id).is_some_and(|member| member.mode == Mode::Active)
+            && let Err(error) =
+                node.propose(&node_actor(id), Action::SetMode { node: id, mode: Mode::Draining }).await
+        {
+            return tracing::warn!(%error, "stopping the node without draining it");
+        }
+        // The wait fails only if Raft has stopped.
+        let _ = node.meta.watch().wait_for(|now| !can_drain(&now.state, id)).await;
+    })
 }
 
 /// Returns the action that reactivates a node which drained itself. A drain that an operator requested stays in effect.

@@ -10,7 +10,7 @@ const MAX_INTERVAL: Duration = Duration::from_millis(100);
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Removes expired keys, until the task is cancelled.
-pub async fn expire(node: Arc<NodeState>) -> String {
+pub(super) async fn expire(node: Arc<NodeState>) -> String {
     loop {
         node.time.poll_wall_clock();
         let cycle = node.engine.memory.run_expiry_cycle().await;

@@ -19,7 +19,7 @@ use std::{collections::BTreeSet, sync::Arc};
 const FALLBACK_POLICY: PolicyKind = PolicyKind::S3fifo;
 
 /// Applies each new version of the metadata, until one shows this node as dead, removed or restarted. Returns the reason.
-pub async fn follow(node: Arc<NodeState>) -> String {
+pub(super) async fn follow(node: Arc<NodeState>) -> String {
     let mut published = node.meta.watch();
     let mut previous = None;
     loop {

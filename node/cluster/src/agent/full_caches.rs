@@ -34,7 +34,7 @@ const INFERENCE_INTERVAL_US: u64 = 5_000_000;
 const INFERENCE_MEMBERS: usize = 8;
 
 /// Keeps each tenant's `full_cache` flag up to date in the metadata and in the engine, until the task is cancelled.
-pub async fn track_full_caches(node: Arc<NodeState>) -> String {
+pub(super) async fn track_full_caches(node: Arc<NodeState>) -> String {
     let mut tracker = Tracker {
         node: &node,
         last_evictions_us: last_evictions_us(&node),

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maintains the indexes, until the task is cancelled.
-pub async fn index(node: Arc<NodeState>) -> String {
+pub(super) async fn index(node: Arc<NodeState>) -> String {
     let indexes = &node.engine.indexes;
     loop {
         indexes.wait_for_any().await;

@@ -13,7 +13,7 @@ const LEARN_INTERVAL: Duration = Duration::from_millis(100);
 const EXPERIMENT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the engine's periodic learning step, until the task is cancelled.
-pub async fn learn(node: Arc<NodeState>) -> String {
+pub(super) async fn learn(node: Arc<NodeState>) -> String {
     let memory = &node.engine.memory;
     loop {
         if !memory.is_learning_manual() {
@@ -29,7 +29,7 @@ pub async fn learn(node: Arc<NodeState>) -> String {
 }
 
 /// Ends expired A/B tests of eviction models while this node is the Raft leader, in case `predis trainer` is not running.
-pub async fn end_experiments(node: Arc<NodeState>) -> String {
+pub(super) async fn end_experiments(node: Arc<NodeState>) -> String {
     loop {
         node.engine.activity.next_tick(EXPERIMENT_CHECK_INTERVAL).await;
         let state = node.meta.published().state;

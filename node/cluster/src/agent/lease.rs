@@ -16,7 +16,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 
 /// The dependencies of [`hold_lease`].
-pub struct LeaseAgent {
+pub(super) struct LeaseAgent {
     /// The state of the node that holds the lease.
     pub node: Arc<NodeState>,
     /// The local lease manager, which handles the renewals while this node is the leader.
@@ -30,7 +30,7 @@ pub struct LeaseAgent {
 }
 
 /// Renews the lease until it is denied permanently, and returns that denial.
-pub async fn hold_lease(agent: LeaseAgent) -> LeaseDenial {
+pub(super) async fn hold_lease(agent: LeaseAgent) -> LeaseDenial {
     let node = &agent.node;
     let identity = node.identity;
     let mut holder = Holder::new(identity.node, identity.incarnation, agent.config);

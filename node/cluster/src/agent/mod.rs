@@ -32,17 +32,71 @@ mod retire;
 mod switchover;
 mod tiers;
 
-pub use budget::budget;
-pub use busy::watch_busy;
-pub use disk::{check_metadata_disk, disk_problem, watch_disk};
+pub use disk::{check_metadata_disk, disk_problem};
 pub use drain::{drain, end_draining};
-pub use expiry::expire;
-pub use follow::{apply, follow, min_in_sync};
-pub use full_caches::{track_full_caches, utilization};
-pub use indexing::index;
-pub use learn::{end_experiments, learn};
-pub use lease::{LeaseAgent, WRONG_CLOCK, denial_name, hold_lease};
+pub use follow::{apply, min_in_sync};
+pub use full_caches::utilization;
+pub use lease::{WRONG_CLOCK, denial_name};
 pub use models::{ModelCache, is_trusted};
 pub use retire::{retire, wait_for_last_replicas_to_move};
-pub use switchover::{propose_switchovers, run_switchovers};
-pub use tiers::sweep;
+pub(crate) use switchover::propose_switchovers;
+
+use crate::{NodeState, replication, supervisor::LeaseManager};
+use lease::{LeaseAgent, hold_lease};
+use predis_persistence::saving;
+use predis_replica::LeaseConfig;
+use predis_types::probe::Probe;
+use std::sync::Arc;
+use tokio::{runtime::Handle, sync::mpsc, task::JoinSet};
+
+/// What the background tasks of one incarnation need.
+pub struct Agents {
+    /// The state of the incarnation.
+    pub node: Arc<NodeState>,
+    /// Grants leases while this node is the Raft leader.
+    pub lease_manager: Arc<LeaseManager>,
+    /// The lease duration and the renewal interval.
+    pub lease_config: LeaseConfig,
+    /// The runtime that renews the lease. The other tasks run on the current one.
+    pub lease_runtime: Handle,
+    /// The observer that is notified of each granted lease.
+    pub probe: Arc<dyn Probe>,
+    /// Whether the node stores values in GPU memory.
+    pub has_device: bool,
+}
+
+impl Agents {
+    /// Spawns the tasks. A task returns only if the node must rejoin or stop, and gives the reason.
+    pub fn spawn(self) -> JoinSet<String> {
+        let Agents { node, lease_manager, lease_config, lease_runtime, probe, has_device } = self;
+        let (moves, requested_moves) = mpsc::unbounded_channel();
+        let mut agents = JoinSet::new();
+        let lease = LeaseAgent {
+            node: node.clone(),
+            lease_manager: lease_manager.clone(),
+            config: lease_config,
+            moves,
+            probe,
+        };
+        agents.spawn_on(async move { hold_lease(lease).await.to_string() }, &lease_runtime);
+        agents.spawn(follow::follow(node.clone()));
+        agents.spawn(switchover::run_switchovers(node.clone(), requested_moves));
+        agents.spawn(replication::send(node.clone()));
+        agents.spawn(replication::keep_in_sync(node.clone(), lease_manager));
+        agents.spawn(predis_server::cluster_bus::run(node.context.clone()));
+        agents.spawn(saving::keep(node.storage.clone()));
+        agents.spawn(saving::persist_flushes(node.storage.clone()));
+        agents.spawn(disk::watch_disk(node.clone()));
+        agents.spawn(expiry::expire(node.clone()));
+        agents.spawn(budget::budget(node.clone()));
+        agents.spawn(full_caches::track_full_caches(node.clone()));
+        agents.spawn(busy::watch_busy(node.clone()));
+        agents.spawn(learn::learn(node.clone()));
+        agents.spawn(learn::end_experiments(node.clone()));
+        agents.spawn(indexing::index(node.clone()));
+        if has_device {
+            agents.spawn(tiers::sweep(node.clone()));
+        }
+        agents
+    }
+}

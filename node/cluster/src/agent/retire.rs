@@ -8,6 +8,7 @@
 
 use super::switchover::propose_switchovers;
 use crate::NodeState;
+use predis_io::Pending;
 use predis_leader::{placement::Move, succession::voter_at_home};
 use predis_meta::{
     Action, ClusterState, HOLDERS_VERSION, Member, Mode, PartitionState, limits::CHANGES_PER_COMMAND,
@@ -35,32 +36,37 @@ const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Transfers this node's primary roles and Raft leadership to other nodes, as far as they can take them. The caller must set a
 /// timeout. The future may be dropped at any point, and the remaining partitions then fail over.
-pub async fn retire(node: &NodeState) {
-    node.stopping.store(true, Ordering::Relaxed);
-    let switch_over = async {
-        let unresponsive = unresponsive_peers(node).await;
-        tokio::time::timeout(SWITCHOVER_TIMEOUT + 8 * node.round_trip, switch_over_all(node, &unresponsive))
+pub fn retire(node: &NodeState) -> Pending<'_, ()> {
+    Box::pin(async move {
+        node.stopping.store(true, Ordering::Relaxed);
+        let switch_over = async {
+            let unresponsive = unresponsive_peers(node).await;
+            tokio::time::timeout(
+                SWITCHOVER_TIMEOUT + 8 * node.round_trip,
+                switch_over_all(node, &unresponsive),
+            )
             .await
-    };
-    let _ = tokio::join!(announce_stop(node), switch_over);
-    // If this node may have a partition's only replica and will save it to disk, its peers may be stopping too. So skip the
-    // leadership transfer and `NodeDown`, which need them.
-    if saves_at_stop(node)
-        && (node.engine.replicas.has_last_replicas() || !unresponsive_peers(node).await.is_empty())
-    {
-        return;
-    }
-    // No lease is granted during an election, so transfer Raft leadership now, before `NodeDown` starts full syncs that would
-    // slow the election. If partitions must still fail over, transfer later, since a new leader first waits one lease period.
-    let is_primary = |partition: &PartitionState| partition.primary == Some(node.identity);
-    let has_other_voters = node.meta.members().0.len() > 1;
-    if has_other_voters && !node.meta.published().state.partitions().iter().any(is_primary) {
-        transfer_leadership(node).await;
-    }
-    wait_until_vote_has_moved(node).await;
-    if commit_node_down(node).await {
-        transfer_leadership(node).await;
-    }
+        };
+        let _ = tokio::join!(announce_stop(node), switch_over);
+        // If this node may have a partition's only replica and will save it to disk, its peers may be stopping too. So skip the
+        // leadership transfer and `NodeDown`, which need them.
+        if saves_at_stop(node)
+            && (node.engine.replicas.has_last_replicas() || !unresponsive_peers(node).await.is_empty())
+        {
+            return;
+        }
+        // No lease is granted during an election, so transfer Raft leadership now, before `NodeDown` starts full syncs that would
+        // slow the election. If partitions must still fail over, transfer later, since a new leader first waits one lease period.
+        let is_primary = |partition: &PartitionState| partition.primary == Some(node.identity);
+        let has_other_voters = node.meta.members().0.len() > 1;
+        if has_other_voters && !node.meta.published().state.partitions().iter().any(is_primary) {
+            transfer_leadership(node).await;
+        }
+        wait_until_vote_has_moved(node).await;
+        if commit_node_down(node).await {
+            transfer_leadership(node).await;
+        }
+    })
 }
 
 /// Lets another member take over if this one is the Raft leader, once it has promoted the replicas that it can.
@@ -104,26 +110,28 @@ async fn wait_until_vote_has_moved(node: &NodeState) {
 
 /// If this node may not save its keys, waits until other nodes have replicated the partitions that only it has. Gives up when
 /// no other node can take them.
-pub async fn wait_for_last_replicas_to_move(node: &NodeState) {
-    let can_take = |member: &Member| {
-        member.id != node.node() && member.is_up() && member.mode == Mode::Active && !member.stopping
-    };
-    let is_needed = || {
-        let state = node.meta.published().state;
-        !saves_at_stop(node)
-            && node.lease.is_valid()
-            && state.nodes().values().any(can_take)
-            && node.engine.replicas.has_last_replicas()
-    };
-    if !is_needed() {
-        return;
-    }
-    tracing::info!("waiting for other nodes to replicate the partitions that only this node has");
-    node.stopping.store(true, Ordering::Relaxed);
-    announce_stop(node).await;
-    while is_needed() {
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+pub fn wait_for_last_replicas_to_move(node: &NodeState) -> Pending<'_, ()> {
+    Box::pin(async move {
+        let can_take = |member: &Member| {
+            member.id != node.node() && member.is_up() && member.mode == Mode::Active && !member.stopping
+        };
+        let is_needed = || {
+            let state = node.meta.published().state;
+            !saves_at_stop(node)
+                && node.lease.is_valid()
+                && state.nodes().values().any(can_take)
+                && node.engine.replicas.has_last_replicas()
+        };
+        if !is_needed() {
+            return;
+        }
+        tracing::info!("waiting for other nodes to replicate the partitions that only this node has");
+        node.stopping.store(true, Ordering::Relaxed);
+        announce_stop(node).await;
+        while is_needed() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    })
 }
 
 /// Returns the nodes that share an in-sync set with this one and do not reply. They may have died without being declared down

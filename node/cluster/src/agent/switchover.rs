@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts a switchover for each requested move and drives it, until the lease agent closes the channel.
-pub async fn run_switchovers(
+pub(super) async fn run_switchovers(
     node: Arc<NodeState>,
     mut requested: mpsc::UnboundedReceiver<Vec<Move>>,
 ) -> String {
@@ -44,7 +44,7 @@ async fn next_poll(node: &NodeState) {
 }
 
 /// Proposes the switchovers' promotions in batches, and reports each outcome to the engine, until it requests no more.
-pub async fn propose_switchovers(node: &NodeState, mut actions: Vec<SwitchoverAction>) {
+pub(crate) async fn propose_switchovers(node: &NodeState, mut actions: Vec<SwitchoverAction>) {
     while !actions.is_empty() {
         let rest = actions.split_off(actions.len().min(CHANGES_PER_COMMAND));
         let proposals: Vec<(SwitchoverAction, Option<PlacementChange>)> =

@@ -8,7 +8,7 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(2);
 const IDLE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Moves strings between host and GPU memory, until the task is cancelled.
-pub async fn sweep(node: Arc<NodeState>) -> String {
+pub(super) async fn sweep(node: Arc<NodeState>) -> String {
     loop {
         tokio::time::sleep(if node.engine.tiers.sweep().await { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
     }

@@ -19,7 +19,7 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_millis(400);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Maintains the in-sync sets of this node's primaries, until the task is cancelled.
-pub async fn keep_in_sync(node: Arc<NodeState>, lease_manager: Arc<LeaseManager>) -> String {
+pub(crate) async fn keep_in_sync(node: Arc<NodeState>, lease_manager: Arc<LeaseManager>) -> String {
     loop {
         let partitions = node.engine.replication.wait_for_in_sync_checks().await;
         let leadership = node.meta.leadership();

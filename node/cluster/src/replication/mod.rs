@@ -23,13 +23,13 @@ mod sender;
 mod window;
 mod wire;
 
-pub use in_sync::keep_in_sync;
+pub(crate) use in_sync::keep_in_sync;
 pub use liveness::live_members;
 pub use pieces::PieceAssembler;
 pub use receiver::{full_sync_progress, receive, survey};
 pub(crate) use remote::IncomingTransfers;
 pub use remote::receive_window_bytes;
-pub use sender::send;
+pub(crate) use sender::send;
 
 /// The initial size limit of a message to a replica in the same region. It is approximate, and counts changes and full sync data.
 const NEARBY_MESSAGE_BYTES: usize = 256 << 10;

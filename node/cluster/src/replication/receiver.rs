@@ -3,6 +3,7 @@
 use super::wire;
 use crate::NodeState;
 use predis_engine::{ChangePosition, PartitionUpdate, ReplicaReply};
+use predis_io::Pending;
 use predis_persistence::append_log::receive_durably;
 use predis_proto::replica::{
     Ack, CopiesReply, CopiesRequest, Copying, Full, ReplicateReply, ReplicateRequest, SurveyReply,
@@ -17,55 +18,62 @@ const METADATA_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Applies a primary's message, and returns an acknowledgement for each partition in it. A segment that does not
 /// complete its message gets an empty reply.
-pub async fn receive(node: &NodeState, mut request: ReplicateRequest) -> Result<ReplicateReply, Status> {
-    let from = request.from.as_ref().map(wire::decode_replica);
-    let from = from.ok_or_else(|| Status::invalid_argument("from: is required"))?;
-    if let Some(segment) = request.segment.take() {
-        check_cluster(node, &request.cluster)?;
-        let Some(complete) = node.transfers.add(from, segment)? else { return Ok(ReplicateReply::default()) };
-        request = complete;
-    }
-    check_recipient(node, &request.cluster, request.to.as_ref(), request.metadata_index).await?;
-    let sent_after_us = Some(request.answered_us).filter(|at| *at > 0);
-    let updates: Option<Vec<_>> = request.parts.iter().map(wire::decode_part).collect();
-    let updates = updates.ok_or_else(|| Status::invalid_argument("parts: a part cannot be decoded"))?;
-    let partitions: Vec<PartitionId> = updates.iter().map(|update| update.partition).collect();
-    let heartbeats = if request.quiet_period.is_some() { last_changes(&updates) } else { Vec::new() };
-    let replies =
-        receive_durably(node, &partitions, || node.engine.replicas.receive(from, updates, sent_after_us))
-            .await?;
-    let log = &node.engine.log;
-    if request.wants_sync {
-        log.request_sync();
-    }
-    let is_logging = log.is_active();
-    let encode = |(partition, reply)| {
-        let mut ack = wire::encode_ack(partition, reply);
-        if is_logging && matches!(reply, ReplicaReply::Ack(_)) {
-            ack.synced = log.synced(partition).map(|synced| synced.0.min(ack.matched));
+pub fn receive(
+    node: &NodeState,
+    mut request: ReplicateRequest,
+) -> Pending<'_, Result<ReplicateReply, Status>> {
+    Box::pin(async move {
+        let from = request.from.as_ref().map(wire::decode_replica);
+        let from = from.ok_or_else(|| Status::invalid_argument("from: is required"))?;
+        if let Some(segment) = request.segment.take() {
+            check_cluster(node, &request.cluster)?;
+            let Some(complete) = node.transfers.add(from, segment)? else {
+                return Ok(ReplicateReply::default());
+            };
+            request = complete;
         }
-        ack
-    };
-    let acks: Vec<Ack> = partitions.into_iter().zip(replies).map(encode).collect();
-    let quiet_period = request.quiet_period.filter(|period| {
-        if heartbeats.is_empty() {
-            return node.engine.replicas.receive_keepalive(from, *period, request.answered_us);
+        check_recipient(node, &request.cluster, request.to.as_ref(), request.metadata_index).await?;
+        let sent_after_us = Some(request.answered_us).filter(|at| *at > 0);
+        let updates: Option<Vec<_>> = request.parts.iter().map(wire::decode_part).collect();
+        let updates = updates.ok_or_else(|| Status::invalid_argument("parts: a part cannot be decoded"))?;
+        let partitions: Vec<PartitionId> = updates.iter().map(|update| update.partition).collect();
+        let heartbeats = if request.quiet_period.is_some() { last_changes(&updates) } else { Vec::new() };
+        let replies =
+            receive_durably(node, &partitions, || node.engine.replicas.receive(from, updates, sent_after_us))
+                .await?;
+        let log = &node.engine.log;
+        if request.wants_sync {
+            log.request_sync();
         }
-        acks.iter().all(|ack| is_final(ack, is_logging))
-            && node.engine.replicas.accept_quiet_period(from, *period, &heartbeats, is_logging)
-    });
-    let full = node.engine.memory.replica_utilization().into_iter();
-    let full = full.map(|(tenant, permille)| Full { tenant: tenant.0, permille }).collect();
-    let stopping = node.stopping.load(Ordering::Relaxed);
-    let takes_segments = !node.shares_region_with(from.node);
-    Ok(ReplicateReply {
-        acks,
-        at_us: node.clock.mono_us(),
-        full,
-        stopping,
-        takes_pieces: true,
-        takes_segments,
-        quiet_period,
+        let is_logging = log.is_active();
+        let encode = |(partition, reply)| {
+            let mut ack = wire::encode_ack(partition, reply);
+            if is_logging && matches!(reply, ReplicaReply::Ack(_)) {
+                ack.synced = log.synced(partition).map(|synced| synced.0.min(ack.matched));
+            }
+            ack
+        };
+        let acks: Vec<Ack> = partitions.into_iter().zip(replies).map(encode).collect();
+        let quiet_period = request.quiet_period.filter(|period| {
+            if heartbeats.is_empty() {
+                return node.engine.replicas.receive_keepalive(from, *period, request.answered_us);
+            }
+            acks.iter().all(|ack| is_final(ack, is_logging))
+                && node.engine.replicas.accept_quiet_period(from, *period, &heartbeats, is_logging)
+        });
+        let full = node.engine.memory.replica_utilization().into_iter();
+        let full = full.map(|(tenant, permille)| Full { tenant: tenant.0, permille }).collect();
+        let stopping = node.stopping.load(Ordering::Relaxed);
+        let takes_segments = !node.shares_region_with(from.node);
+        Ok(ReplicateReply {
+            acks,
+            at_us: node.clock.mono_us(),
+            full,
+            stopping,
+            takes_pieces: true,
+            takes_segments,
+            quiet_period,
+        })
     })
 }
 
@@ -84,19 +92,21 @@ fn is_final(ack: &Ack, is_logging: bool) -> bool {
 
 /// Returns the positions of this node's replicas, for a failover. The node first applies the caller's metadata, so from then on
 /// it rejects primaries of earlier epochs.
-pub async fn survey(node: &NodeState, request: SurveyRequest) -> Result<SurveyReply, Status> {
-    check_recipient(node, &request.cluster, request.to.as_ref(), request.metadata_index).await?;
-    let survivor = |partition: u32| {
-        let position =
-            u16::try_from(partition).ok().and_then(|id| node.engine.replicas.position(PartitionId(id)));
-        Survivor {
-            partition,
-            last: position.map(|position| position.last.0),
-            known: position.map_or(0, |position| position.primary_last.0),
-            last_epoch: position.map(|position| position.last_epoch.0),
-        }
-    };
-    Ok(SurveyReply { survivors: request.partitions.into_iter().map(survivor).collect() })
+pub fn survey(node: &NodeState, request: SurveyRequest) -> Pending<'_, Result<SurveyReply, Status>> {
+    Box::pin(async move {
+        check_recipient(node, &request.cluster, request.to.as_ref(), request.metadata_index).await?;
+        let survivor = |partition: u32| {
+            let position =
+                u16::try_from(partition).ok().and_then(|id| node.engine.replicas.position(PartitionId(id)));
+            Survivor {
+                partition,
+                last: position.map(|position| position.last.0),
+                known: position.map_or(0, |position| position.primary_last.0),
+                last_epoch: position.map(|position| position.last_epoch.0),
+            }
+        };
+        Ok(SurveyReply { survivors: request.partitions.into_iter().map(survivor).collect() })
+    })
 }
 
 /// Returns the progress of the full syncs that this node is sending.

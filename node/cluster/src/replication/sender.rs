@@ -23,7 +23,7 @@ const LARGE_BYTES_PER_MS: u64 = 50_000;
 const LARGE_MESSAGE_GRACE: Duration = Duration::from_millis(500);
 
 /// Keeps a sender running for every replica, until the task is cancelled.
-pub async fn send(node: Arc<NodeState>) -> String {
+pub(crate) async fn send(node: Arc<NodeState>) -> String {
     // Replication has its own connections, so that a full sync cannot delay Raft or lease renewals.
     let channels = Arc::new(node.meta.channels().separate_pool());
     let mut replicas = node.engine.replication.watch_replicas();

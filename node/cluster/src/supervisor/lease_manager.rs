@@ -7,6 +7,7 @@ use super::read_index::ReadIndexBatcher;
 use crate::Profile;
 use crate::links;
 use predis_engine::cadence::{IDLE_INTERVAL, next_tick};
+use predis_io::Pending;
 use predis_leader::{
     clocks::{ClockMonitor, SendTime},
     failure_detector::{FailureDetector, denial_to_send},
@@ -113,15 +114,17 @@ impl LeaseManager {
     }
 
     /// Runs forever, and checks regularly whether this process or its machine was paused while this member is the Raft leader.
-    pub async fn detect_pauses(self: Arc<Self>) {
-        loop {
-            let leadership = self.meta.leadership();
-            if !leadership.is_me && self.term().is_none() {
-                self.meta.leadership_changed(leadership).await;
+    pub fn detect_pauses(self: Arc<Self>) -> Pending<'static, ()> {
+        Box::pin(async move {
+            loop {
+                let leadership = self.meta.leadership();
+                if !leadership.is_me && self.term().is_none() {
+                    self.meta.leadership_changed(leadership).await;
+                }
+                self.next_check(PAUSE_CHECK_INTERVAL, self.meta.published().index).await;
+                drop(self.lock());
             }
-            self.next_check(PAUSE_CHECK_INTERVAL, self.meta.published().index).await;
-            drop(self.lock());
-        }
+        })
     }
 
     /// Waits for the next multiple of `period`. A healthy leader without other members has no failure to detect, so it waits for
@@ -145,62 +148,68 @@ impl LeaseManager {
 
     /// Grants or denies a renewal. A grant requires a ReadIndex round that begins after the renewal has arrived, so that a
     /// deposed leader grants nothing (rule R3 of the lease proof).
-    pub async fn renew(&self, renewal: Renewal, report: RenewalReport) -> RenewalResult {
-        let arrived = {
-            let inner = &mut *self.lock();
-            if inner.detector.grantor.is_none() {
+    pub fn renew(&self, renewal: Renewal, report: RenewalReport) -> Pending<'_, RenewalResult> {
+        Box::pin(async move {
+            let arrived = {
+                let inner = &mut *self.lock();
+                if inner.detector.grantor.is_none() {
+                    return self.not_leader();
+                }
+                let state = self.meta.published().state;
+                let now = self.clock.mono_us();
+                self.observe(&mut inner.detector, &state, now);
+                if state.node(renewal.node).is_some_and(|member| member.incarnation < renewal.incarnation) {
+                    inner.detector.record_starting(renewal.node, now);
+                    return RenewalResult::Denied(LeaseDenial::Unknown);
+                }
+                if state.node(renewal.node).is_some() {
+                    inner.reports.insert(renewal.node, report);
+                }
+                // The clock check comes first. Otherwise a node with a wrong clock would learn that it was declared dead, rejoin, and
+                // be declared dead again for the same reason.
+                if let Some(offset_us) =
+                    check_clock(&mut inner.detector.clocks, &state, renewal.node, report.sent, now)
+                {
+                    return RenewalResult::WrongClock { offset_us };
+                }
+                inner.detector.grantor.as_ref().map(|grantor| grantor.renewal_arrived(renewal, now))
+            };
+            let ticket = match arrived {
+                Some(Ok(ticket)) => ticket,
+                Some(Err(LeaseDenial::NotLeader)) | None => return self.not_leader(),
+                Some(Err(denial)) => {
+                    return RenewalResult::Denied(denial_to_send(
+                        denial,
+                        renewal,
+                        &self.meta.published().state,
+                    ));
+                }
+            };
+            if !self.confirm().await {
                 return self.not_leader();
             }
-            let state = self.meta.published().state;
+            let mut inner = self.lock();
             let now = self.clock.mono_us();
-            self.observe(&mut inner.detector, &state, now);
-            if state.node(renewal.node).is_some_and(|member| member.incarnation < renewal.incarnation) {
-                inner.detector.record_starting(renewal.node, now);
-                return RenewalResult::Denied(LeaseDenial::Unknown);
+            // The ReadIndex round may have applied newer metadata, such as a `NodeDown`, which the decision must take into account.
+            let published = self.meta.published();
+            self.observe(&mut inner.detector, &published.state, now);
+            let outcome = inner.detector.grantor.as_mut().map(|grantor| grantor.majority_confirmed(ticket));
+            match outcome {
+                Some(RenewalOutcome::Granted(grant)) => {
+                    // Successive renewals rotate through the switchovers, so that slow ones at the front do not starve the rest.
+                    let moves = inner.moves.get(&renewal.node).map(Vec::as_slice).unwrap_or_default();
+                    let windows = moves.len().div_ceil(MOVES_PER_GRANT).max(1);
+                    let window = (renewal.seq % windows as u64) as usize;
+                    let moves =
+                        moves.iter().copied().skip(window * MOVES_PER_GRANT).take(MOVES_PER_GRANT).collect();
+                    RenewalResult::Granted { lease_us: grant.lease_us, moves }
+                }
+                Some(RenewalOutcome::Denied(LeaseDenial::NotLeader)) | None => self.not_leader(),
+                Some(RenewalOutcome::Denied(denial)) => {
+                    RenewalResult::Denied(denial_to_send(denial, renewal, &published.state))
+                }
             }
-            if state.node(renewal.node).is_some() {
-                inner.reports.insert(renewal.node, report);
-            }
-            // The clock check comes first. Otherwise a node with a wrong clock would learn that it was declared dead, rejoin, and
-            // be declared dead again for the same reason.
-            if let Some(offset_us) =
-                check_clock(&mut inner.detector.clocks, &state, renewal.node, report.sent, now)
-            {
-                return RenewalResult::WrongClock { offset_us };
-            }
-            inner.detector.grantor.as_ref().map(|grantor| grantor.renewal_arrived(renewal, now))
-        };
-        let ticket = match arrived {
-            Some(Ok(ticket)) => ticket,
-            Some(Err(LeaseDenial::NotLeader)) | None => return self.not_leader(),
-            Some(Err(denial)) => {
-                return RenewalResult::Denied(denial_to_send(denial, renewal, &self.meta.published().state));
-            }
-        };
-        if !self.confirm().await {
-            return self.not_leader();
-        }
-        let mut inner = self.lock();
-        let now = self.clock.mono_us();
-        // The ReadIndex round may have applied newer metadata, such as a `NodeDown`, which the decision must take into account.
-        let published = self.meta.published();
-        self.observe(&mut inner.detector, &published.state, now);
-        let outcome = inner.detector.grantor.as_mut().map(|grantor| grantor.majority_confirmed(ticket));
-        match outcome {
-            Some(RenewalOutcome::Granted(grant)) => {
-                // Successive renewals rotate through the switchovers, so that slow ones at the front do not starve the rest.
-                let moves = inner.moves.get(&renewal.node).map(Vec::as_slice).unwrap_or_default();
-                let windows = moves.len().div_ceil(MOVES_PER_GRANT).max(1);
-                let window = (renewal.seq % windows as u64) as usize;
-                let moves =
-                    moves.iter().copied().skip(window * MOVES_PER_GRANT).take(MOVES_PER_GRANT).collect();
-                RenewalResult::Granted { lease_us: grant.lease_us, moves }
-            }
-            Some(RenewalOutcome::Denied(LeaseDenial::NotLeader)) | None => self.not_leader(),
-            Some(RenewalOutcome::Denied(denial)) => {
-                RenewalResult::Denied(denial_to_send(denial, renewal, &published.state))
-            }
-        }
+        })
     }
 
     /// Runs ReadIndex rounds as they fall due, and never returns. Without them, a supervisor that waits for a region that is cut

@@ -26,7 +26,7 @@ pub use survey::query_positions;
 
 use crate::Profile;
 use predis_engine::cadence::next_tick;
-use predis_io::Worker;
+use predis_io::{Pending, Worker};
 use predis_leader::{
     Settings,
     damping::{Damping, quarantined_nodes},
@@ -116,43 +116,45 @@ impl Supervisor {
 
     /// Runs until the node stops. Every change of leadership resets the supervisor and its lease records, so that a new leader
     /// first waits for its predecessors' leases to expire (rule R5 of the proof in `node/replica/src/lease/mod.rs`).
-    pub async fn run(mut self) {
-        let mut leadership = Leadership::default();
-        loop {
-            let current = self.meta.leadership();
-            if current != leadership {
-                leadership = current;
-                self.leases.set_term(leadership.is_me.then_some(leadership.term));
-                if leadership.leader.is_some_and(|leader| leader != self.meta.node()) {
-                    self.leases.record_other_leader();
+    pub fn run(mut self) -> Pending<'static, ()> {
+        Box::pin(async move {
+            let mut leadership = Leadership::default();
+            loop {
+                let current = self.meta.leadership();
+                if current != leadership {
+                    leadership = current;
+                    self.leases.set_term(leadership.is_me.then_some(leadership.term));
+                    if leadership.leader.is_some_and(|leader| leader != self.meta.node()) {
+                        self.leases.record_other_leader();
+                    }
+                    self.term = leadership.term;
+                    self.members.reset();
+                    self.succession.reset();
+                    self.planner = Planner::default();
+                    self.vacancies = vacancies::Vacancies::default();
+                    self.settled = None;
+                    self.pending_plan = None;
                 }
-                self.term = leadership.term;
-                self.members.reset();
-                self.succession.reset();
-                self.planner = Planner::default();
-                self.vacancies = vacancies::Vacancies::default();
-                self.settled = None;
-                self.pending_plan = None;
-            }
-            if leadership.is_me {
-                let leases = self.leases.clone();
-                let spans_regions = self.meta.published().state.spans_regions();
-                tokio::select! {
-                    biased;
-                    () = self.tick() => {}
-                    () = leases.keep_confirming(), if spans_regions => {}
-                }
-                let index = self.meta.published().index;
-                if self.settled == Some((index, u64::MAX)) {
-                    self.leases.next_check(self.profile.supervise, index).await;
+                if leadership.is_me {
+                    let leases = self.leases.clone();
+                    let spans_regions = self.meta.published().state.spans_regions();
+                    tokio::select! {
+                        biased;
+                        () = self.tick() => {}
+                        () = leases.keep_confirming(), if spans_regions => {}
+                    }
+                    let index = self.meta.published().index;
+                    if self.settled == Some((index, u64::MAX)) {
+                        self.leases.next_check(self.profile.supervise, index).await;
+                    } else {
+                        next_tick(&*self.clock, self.profile.supervise).await;
+                    }
                 } else {
-                    next_tick(&*self.clock, self.profile.supervise).await;
+                    // Nothing to do until leadership changes.
+                    self.meta.leadership_changed(leadership).await;
                 }
-            } else {
-                // Nothing to do until leadership changes.
-                self.meta.leadership_changed(leadership).await;
             }
-        }
+        })
     }
 
     async fn tick(&mut self) {

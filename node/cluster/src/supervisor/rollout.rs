@@ -4,6 +4,7 @@
 use super::{ACTOR, address_probe};
 use crate::{Profile, vitals};
 use futures_util::future::join_all;
+use predis_io::Pending;
 use predis_leader::placement::count_pending_replicas;
 use predis_meta::MetaCommand;
 use predis_raft::MetaRaft;
@@ -28,54 +29,60 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Drives rollouts whenever this member is the leader, and records each health comparison of old and new nodes in `log`.
-pub async fn drive_rollouts(
+pub fn drive_rollouts(
     meta: MetaRaft,
     clock: Arc<dyn Clock>,
     profile: Profile,
     log: Arc<Mutex<GateLog>>,
-) {
-    let mut published = meta.watch();
-    let mut steering = None;
-    while published.wait_for(|now| Rollout::of(&now.state).is_some_and(|last| !last.is_over())).await.is_ok()
-    {
-        let leadership = meta.leadership();
-        let Some(rollout) = Rollout::of(&meta.published().state).filter(|_| leadership.is_me) else {
-            steering = None;
-            meta.leadership_changed(leadership).await;
-            continue;
-        };
-        steering.take_if(|(term, steering): &mut (u64, Steering)| {
-            (*term, steering.number) != (leadership.term, rollout.number)
-        });
-        let (term, steering) = steering.get_or_insert_with(|| {
-            (leadership.term, Steering::new(&meta.published().state, &rollout, clock.mono_us() / 1_000))
-        });
-        if rollout.phase == Phase::Returning {
-            sleep(profile.supervise).await;
-        } else {
-            measure_window(&meta, &rollout, steering, profile.round_trip).await;
-        }
-        let state = meta.published().state;
-        let at_ms = clock.wall_ms();
-        let Some(current) = Rollout::of(&state).filter(|now| now.number == steering.number && !now.is_over())
-        else {
-            continue;
-        };
-        let pending = state.partitions().iter().map(count_pending_replicas(&state)).sum();
-        let decision =
-            steering.decide(&state, current, pending, Now { mono_ms: clock.mono_us() / 1_000, at_ms });
-        lock(&log).extend(steering.number, decision.evaluations);
-        if let Some(action) = decision.action {
-            let command = MetaCommand { at_ms, actor: ACTOR.to_owned(), action };
-            match meta.propose_in_term(&command, *term, profile.propose).await {
-                Ok(_) => log_last_event(Rollout::of(&meta.published().state)),
-                Err(error) => tracing::info!(
-                    %error,
-                    "cannot commit the next step of the rollout, will retry"
-                ),
+) -> Pending<'static, ()> {
+    Box::pin(async move {
+        let mut published = meta.watch();
+        let mut steering = None;
+        while published
+            .wait_for(|now| Rollout::of(&now.state).is_some_and(|last| !last.is_over()))
+            .await
+            .is_ok()
+        {
+            let leadership = meta.leadership();
+            let Some(rollout) = Rollout::of(&meta.published().state).filter(|_| leadership.is_me) else {
+                steering = None;
+                meta.leadership_changed(leadership).await;
+                continue;
+            };
+            steering.take_if(|(term, steering): &mut (u64, Steering)| {
+                (*term, steering.number) != (leadership.term, rollout.number)
+            });
+            let (term, steering) = steering.get_or_insert_with(|| {
+                (leadership.term, Steering::new(&meta.published().state, &rollout, clock.mono_us() / 1_000))
+            });
+            if rollout.phase == Phase::Returning {
+                sleep(profile.supervise).await;
+            } else {
+                measure_window(&meta, &rollout, steering, profile.round_trip).await;
+            }
+            let state = meta.published().state;
+            let at_ms = clock.wall_ms();
+            let Some(current) =
+                Rollout::of(&state).filter(|now| now.number == steering.number && !now.is_over())
+            else {
+                continue;
+            };
+            let pending = state.partitions().iter().map(count_pending_replicas(&state)).sum();
+            let decision =
+                steering.decide(&state, current, pending, Now { mono_ms: clock.mono_us() / 1_000, at_ms });
+            lock(&log).extend(steering.number, decision.evaluations);
+            if let Some(action) = decision.action {
+                let command = MetaCommand { at_ms, actor: ACTOR.to_owned(), action };
+                match meta.propose_in_term(&command, *term, profile.propose).await {
+                    Ok(_) => log_last_event(Rollout::of(&meta.published().state)),
+                    Err(error) => tracing::info!(
+                        %error,
+                        "cannot commit the next step of the rollout, will retry"
+                    ),
+                }
             }
         }
-    }
+    })
 }
 
 fn log_last_event(rollout: Option<Rollout>) {

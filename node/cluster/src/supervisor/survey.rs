@@ -1,6 +1,7 @@
 //! Queries replicas for their positions. [`predis_leader::survey`] evaluates the replies.
 
 use super::vacancies::Vacancies;
+use predis_io::Pending;
 use predis_leader::survey::{Survey, SurveyPosition, SurveyResult, targets};
 use predis_proto::replica::{Life, SurveyReply, SurveyRequest, Survivor, replica_client::ReplicaClient};
 use predis_raft::{MetaRaft, Published};
@@ -25,21 +26,23 @@ pub(super) async fn survey(
 }
 
 /// Queries all `targets` concurrently for their positions in the given partitions.
-pub async fn query_positions(
-    meta: &MetaRaft,
-    published: &Published,
+pub fn query_positions<'a>(
+    meta: &'a MetaRaft,
+    published: &'a Published,
     targets: BTreeMap<Replica, Vec<PartitionId>>,
     timeout: Duration,
-) -> Vec<SurveyResult> {
-    let mut calls = JoinSet::new();
-    for (holder, partitions) in targets {
-        calls.spawn(query_node(meta.clone(), holder, partitions, published.clone(), timeout));
-    }
-    let mut results = Vec::new();
-    while let Some(outcome) = calls.join_next().await {
-        results.extend(outcome.unwrap_or_default());
-    }
-    results
+) -> Pending<'a, Vec<SurveyResult>> {
+    Box::pin(async move {
+        let mut calls = JoinSet::new();
+        for (holder, partitions) in targets {
+            calls.spawn(query_node(meta.clone(), holder, partitions, published.clone(), timeout));
+        }
+        let mut results = Vec::new();
+        while let Some(outcome) = calls.join_next().await {
+            results.extend(outcome.unwrap_or_default());
+        }
+        results
+    })
 }
 
 async fn query_node(

@@ -27,7 +27,7 @@ pub(crate) use superseded::to_restore;
 
 use crate::{LatestIncarnation, NodeStorage, retain_replicas};
 use predis_engine::{AppendLog, LogFault, cadence::Activity};
-use predis_io::Directory;
+use predis_io::{Directory, Pending};
 use predis_log::{LOCATION_FILE, Manifest, ReadError};
 use predis_types::{Clock, lock};
 use std::{
@@ -84,21 +84,23 @@ impl LogService {
     ///
     /// # Errors
     /// Fails if the directory cannot be read, or lacks a log that it should have.
-    pub async fn exists(&self) -> Result<bool, String> {
-        let location =
-            registration::location(&*self.data_directory).await.map_err(failure)?.unwrap_or_default();
-        match Manifest::read(&*self.directory).await {
-            Ok(Some(_)) | Err(ReadError::Damaged(_)) => Ok(true),
-            Ok(None) if !location.is_empty() => Err(format!(
-                "this node's append-only log is missing from {}. It was last written in {}: mount its disk, move \
-                 its files, or correct --append-log-dir. To start without its keys, delete the file \
-                 {LOCATION_FILE} in the data directory",
-                self.directory.path_of(""),
-                location
-            )),
-            Ok(None) => Ok(false),
-            Err(error) => Err(failure(error)),
-        }
+    pub fn exists(&self) -> Pending<'_, Result<bool, String>> {
+        Box::pin(async move {
+            let location =
+                registration::location(&*self.data_directory).await.map_err(failure)?.unwrap_or_default();
+            match Manifest::read(&*self.directory).await {
+                Ok(Some(_)) | Err(ReadError::Damaged(_)) => Ok(true),
+                Ok(None) if !location.is_empty() => Err(format!(
+                    "this node's append-only log is missing from {}. It was last written in {}: mount its disk, move \
+                     its files, or correct --append-log-dir. To start without its keys, delete the file \
+                     {LOCATION_FILE} in the data directory",
+                    self.directory.path_of(""),
+                    location
+                )),
+                Ok(None) => Ok(false),
+                Err(error) => Err(failure(error)),
+            }
+        })
     }
 
     /// Connects the log to the node's engine. Only the first call has an effect.
@@ -119,42 +121,44 @@ impl LogService {
     }
 
     /// Runs the log whenever it is turned on. An error is the reason why the node must stop.
-    pub async fn run(self: Arc<Self>) -> Result<(), String> {
-        self.attached.notified().await;
-        let shared = self.shared.get().expect("the log has been attached");
-        let mut kept_files = None;
-        loop {
-            shared.log.signals.activated.notified().await;
-            if shared.log.is_loading() {
-                load::load(shared).await?;
-            } else if let Some(manifest) = kept_files.take() {
-                let writer = Writer::new(shared, &*shared.serving().await, manifest);
-                *shared.writer.lock().await = Some(writer);
-            } else if !shared.create().await {
-                shared.deactivate().await;
-                continue;
-            }
-            let mut tasks = JoinSet::new();
-            tasks.spawn(syncing::write_records(shared.clone()));
-            tasks.spawn(syncing::sync_periodically(shared.clone()));
-            tasks.spawn(compaction::run(shared.clone()));
-            tasks.spawn(superseded::run(shared.clone()));
-            let saved = tokio::select! {
-                biased;
-                Some(ended) = tasks.join_next() => {
-                    shared.writer.lock().await.take();
-                    return Err(match ended {
-                        Ok(Err(error)) => failure(error),
-                        Err(error) => failure(error),
-                    });
+    pub fn run(self: Arc<Self>) -> Pending<'static, Result<(), String>> {
+        Box::pin(async move {
+            self.attached.notified().await;
+            let shared = self.shared.get().expect("the log has been attached");
+            let mut kept_files = None;
+            loop {
+                shared.log.signals.activated.notified().await;
+                if shared.log.is_loading() {
+                    load::load(shared).await?;
+                } else if let Some(manifest) = kept_files.take() {
+                    let writer = Writer::new(shared, &*shared.serving().await, manifest);
+                    *shared.writer.lock().await = Some(writer);
+                } else if !shared.create().await {
+                    shared.deactivate().await;
+                    continue;
                 }
-                saved = removal::wait_until_off(shared) => saved,
-            };
-            // Taking the writer first lets the operation in progress finish.
-            let Some(writer) = shared.writer.lock().await.take() else { return Ok(()) };
-            tasks.shutdown().await;
-            kept_files = removal::remove(shared, writer, saved).await.map_err(failure)?;
-        }
+                let mut tasks = JoinSet::new();
+                tasks.spawn(syncing::write_records(shared.clone()));
+                tasks.spawn(syncing::sync_periodically(shared.clone()));
+                tasks.spawn(compaction::run(shared.clone()));
+                tasks.spawn(superseded::run(shared.clone()));
+                let saved = tokio::select! {
+                    biased;
+                    Some(ended) = tasks.join_next() => {
+                        shared.writer.lock().await.take();
+                        return Err(match ended {
+                            Ok(Err(error)) => failure(error),
+                            Err(error) => failure(error),
+                        });
+                    }
+                    saved = removal::wait_until_off(shared) => saved,
+                };
+                // Taking the writer first lets the operation in progress finish.
+                let Some(writer) = shared.writer.lock().await.take() else { return Ok(()) };
+                tasks.shutdown().await;
+                kept_files = removal::remove(shared, writer, saved).await.map_err(failure)?;
+            }
+        })
     }
 
     /// Writes and syncs the remaining records, and seals the log. Returns false if no log was open. The node must not accept
@@ -162,21 +166,23 @@ impl LogService {
     ///
     /// # Errors
     /// Fails if the disk does. The next start then recovers the log as after a crash.
-    pub async fn close(&self) -> io::Result<bool> {
-        let (Some(shared), Some(serving)) = (self.shared.get(), self.latest.load_full()) else {
-            return Ok(false);
-        };
-        if !shared.log.is_active() {
-            return Ok(false);
-        }
-        // The sealed log claims to have every committed change, so none may follow.
-        serving.lease.release_permanently();
-        retain_replicas(&serving).await;
-        serving.engine.replicas.survey_log();
-        let Some(writer) = shared.writer.lock().await.take() else { return Ok(false) };
-        writer.close(&serving).await.map_err(|error| io::Error::other(failure(error)))?;
-        tracing::info!("synced and closed the append-only log");
-        Ok(true)
+    pub fn close(&self) -> Pending<'_, io::Result<bool>> {
+        Box::pin(async move {
+            let (Some(shared), Some(serving)) = (self.shared.get(), self.latest.load_full()) else {
+                return Ok(false);
+            };
+            if !shared.log.is_active() {
+                return Ok(false);
+            }
+            // The sealed log claims to have every committed change, so none may follow.
+            serving.lease.release_permanently();
+            retain_replicas(&serving).await;
+            serving.engine.replicas.survey_log();
+            let Some(writer) = shared.writer.lock().await.take() else { return Ok(false) };
+            writer.close(&serving).await.map_err(|error| io::Error::other(failure(error)))?;
+            tracing::info!("synced and closed the append-only log");
+            Ok(true)
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::NodeStorage;
 use predis_engine::Flush;
+use predis_io::Pending;
 use predis_types::{PartitionId, TenantId};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,15 +24,15 @@ use tokio::{
 const BATCH_WINDOW: Duration = Duration::from_millis(200);
 
 /// Returns the task that persists all flushes from now on. It never ends.
-pub fn persist_flushes(serving: Arc<NodeStorage>) -> impl Future<Output = String> {
+pub fn persist_flushes(serving: Arc<NodeStorage>) -> Pending<'static, String> {
     let mut receiver = serving.engine.partitions.flushes.subscribe();
-    async move {
+    Box::pin(async move {
         let mut remaining = UnflushedPartitions::new();
         while let Some(first) = receiver.recv().await {
             persist(&serving, &collect_batch(&serving, first, &mut receiver, &mut remaining).await).await;
         }
         "the engine has stopped".to_owned()
-    }
+    })
 }
 
 /// For each tenant that is being flushed one partition at a time, this node's primaries that have not been flushed yet.

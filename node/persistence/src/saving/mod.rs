@@ -130,48 +130,50 @@ impl Saves {
 
     /// Reads the index. Call it before the node serves. From then on a crash may leave the saved replicas out of date, so the
     /// index is rewritten to mark them. The write goes to `metadata_disk`, because a full disk must not fail it.
-    pub async fn open(
+    pub fn open<'a>(
         self,
-        metadata_disk: &MetadataDisk,
+        metadata_disk: &'a MetadataDisk,
         incarnation: Incarnation,
-        standalone: Option<&Standalone>,
-    ) -> io::Result<Saves> {
-        let mut index = Index::read(&*self.directory)
-            .await
-            .inspect_err(|error| self.record_damage(error, standalone.is_none()))
-            .unwrap_or_default();
-        let has_stopped = std::mem::take(&mut index.has_stopped);
-        let mut current = Vec::new();
-        let mut is_changed = has_stopped;
-        if let Some(standalone) = standalone {
-            is_changed |= self.check_rdb(&mut index, standalone).await;
-        }
-        for (id, saved) in index.copies.iter_mut().filter(|(_, saved)| !saved.may_be_outdated) {
-            // Older releases did not record which incarnation (run) of the node saved the replica.
-            if saved.incarnations.is_empty() {
-                saved.incarnations.push(Incarnation(if has_stopped {
-                    incarnation.0.saturating_sub(1)
-                } else {
-                    0
-                }));
+        standalone: Option<&'a Standalone>,
+    ) -> Pending<'a, io::Result<Saves>> {
+        Box::pin(async move {
+            let mut index = Index::read(&*self.directory)
+                .await
+                .inspect_err(|error| self.record_damage(error, standalone.is_none()))
+                .unwrap_or_default();
+            let has_stopped = std::mem::take(&mut index.has_stopped);
+            let mut current = Vec::new();
+            let mut is_changed = has_stopped;
+            if let Some(standalone) = standalone {
+                is_changed |= self.check_rdb(&mut index, standalone).await;
             }
-            current.extend(has_stopped.then(|| (*id, saved.clone())));
-            saved.may_be_outdated = true;
-            is_changed = true;
-        }
-        if planted::active(Bug::SaveErasedAtStart) {
-            let mut erased = index.clone();
-            erased.copies.clear();
-            metadata_disk.put_file(INDEX, erased.encode()?).await?;
-        } else if is_changed {
-            metadata_disk.put_file(INDEX, index.encode()?).await?;
-        }
-        let has_snapshots = index.copies.iter().any(|(_, saved)| saved.is_snapshot());
-        Ok(Saves {
-            on_disk: index.copies.clone().into(),
-            files: Mutex::new(index),
-            start: StartupState { incarnation, has_stopped, current, has_snapshots },
-            ..self
+            for (id, saved) in index.copies.iter_mut().filter(|(_, saved)| !saved.may_be_outdated) {
+                // Older releases did not record which incarnation (run) of the node saved the replica.
+                if saved.incarnations.is_empty() {
+                    saved.incarnations.push(Incarnation(if has_stopped {
+                        incarnation.0.saturating_sub(1)
+                    } else {
+                        0
+                    }));
+                }
+                current.extend(has_stopped.then(|| (*id, saved.clone())));
+                saved.may_be_outdated = true;
+                is_changed = true;
+            }
+            if planted::active(Bug::SaveErasedAtStart) {
+                let mut erased = index.clone();
+                erased.copies.clear();
+                metadata_disk.put_file(INDEX, erased.encode()?).await?;
+            } else if is_changed {
+                metadata_disk.put_file(INDEX, index.encode()?).await?;
+            }
+            let has_snapshots = index.copies.iter().any(|(_, saved)| saved.is_snapshot());
+            Ok(Saves {
+                on_disk: index.copies.clone().into(),
+                files: Mutex::new(index),
+                start: StartupState { incarnation, has_stopped, current, has_snapshots },
+                ..self
+            })
         })
     }
 
@@ -241,27 +243,31 @@ impl Snapshots for NodeStorage {
 
 /// Loads saved replicas, frees those that are no longer needed, and takes snapshots. Ends only with a
 /// [fatal error](Saves::fatal_error).
-pub async fn keep(serving: Arc<NodeStorage>) -> String {
-    let mut last_attempt_us = serving.clock.mono_us();
-    loop {
-        load::load(&serving).await;
-        if let Err(reason) = damage::resolve(&serving).await {
-            return serving.saves.fatal_error.get_or_init(|| reason).clone();
+pub fn keep(serving: Arc<NodeStorage>) -> Pending<'static, String> {
+    Box::pin(async move {
+        let mut last_attempt_us = serving.clock.mono_us();
+        loop {
+            load::load(&serving).await;
+            if let Err(reason) = damage::resolve(&serving).await {
+                return serving.saves.fatal_error.get_or_init(|| reason).clone();
+            }
+            prune(&serving);
+            rules::update_write_gate(&serving);
+            let period_s = period_s(&serving.meta.published().state);
+            let since_attempt_s = (serving.clock.mono_us() - last_attempt_us) / 1_000_000;
+            let is_due = period_s.is_some_and(|period_s| since_attempt_s >= period_s)
+                || rules::is_due(&serving, since_attempt_s);
+            // A snapshot must not use up the space that the append-only log leaves to Raft or needs for its compaction.
+            let has_space = !serving.engine.log.is_failing() && !serving.engine.log.status().is_compacting;
+            if serving.saves.is_snapshot_scheduled.swap(false, Relaxed) || is_due && has_space {
+                snapshot(&serving)
+                    .await
+                    .unwrap_or_else(|error| tracing::error!(%error, "keys cannot be saved"));
+                last_attempt_us = serving.clock.mono_us();
+            }
+            let _ = tokio::time::timeout(POLL_INTERVAL, serving.saves.wake.notified()).await;
         }
-        prune(&serving);
-        rules::update_write_gate(&serving);
-        let period_s = period_s(&serving.meta.published().state);
-        let since_attempt_s = (serving.clock.mono_us() - last_attempt_us) / 1_000_000;
-        let is_due = period_s.is_some_and(|period_s| since_attempt_s >= period_s)
-            || rules::is_due(&serving, since_attempt_s);
-        // A snapshot must not use up the space that the append-only log leaves to Raft or needs for its compaction.
-        let has_space = !serving.engine.log.is_failing() && !serving.engine.log.status().is_compacting;
-        if serving.saves.is_snapshot_scheduled.swap(false, Relaxed) || is_due && has_space {
-            snapshot(&serving).await.unwrap_or_else(|error| tracing::error!(%error, "keys cannot be saved"));
-            last_attempt_us = serving.clock.mono_us();
-        }
-        let _ = tokio::time::timeout(POLL_INTERVAL, serving.saves.wake.notified()).await;
-    }
+    })
 }
 
 /// Frees the replicas kept from before a restart, if other nodes serve and replicate their partitions without this node.

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::NodeStorage;
 use predis_engine::{ReadOnlyReason, SavedReplica};
+use predis_io::Pending;
 use predis_leader::regions;
 use predis_meta::PartitionState;
 use predis_replica::Cursor;
@@ -25,47 +26,51 @@ use std::io;
 /// Takes the snapshot that must succeed before a standalone node may stop. If no other node can take over, the snapshot is final:
 /// writes wait for it, and are rejected afterwards. A node with an intact append-only log takes it for those who use the RDB
 /// file, and stops even if it fails.
-pub async fn prepare_stop(serving: &NodeStorage, mode: ShutdownMode) -> io::Result<()> {
-    let engine = &serving.engine;
-    let state = serving.meta.published().state;
-    let Some(standalone) = &serving.standalone else { return Ok(()) };
-    let is_logged = engine.log.is_active() && !engine.log.is_failing() && mode == ShutdownMode::Default;
-    let is_starting = standalone.is_importing() || serving.status().is_loading;
-    if !(standalone.saves_in(mode) || is_logged) || ensure_allowed(&state).is_err() || is_starting {
-        return Ok(());
-    }
-    // A script that has not written need not hold up the snapshot.
-    engine.executor.kill_scripts(TenantId::default(), None);
-    let index = &mut *serving.saves.files.lock().await;
-    let gate = engine.partitions.write_gate();
-    let pause = engine.replicas.has_last_replicas().then(|| gate.pause());
-    tracing::info!("taking a snapshot before stopping");
-    match take_snapshot(serving, index, Purpose::Stop).await {
-        Ok(()) if pause.is_some() => _ = gate.set(ReadOnlyReason::Stopping, true),
-        // If the keys were unreadable because the partition's role has changed, `at_stop` saves them later.
-        Ok(()) | Err(SnapshotError::Unreadable(_)) => {}
-        Err(SnapshotError::Disk(error)) if is_logged && !engine.log.is_failing() => {
-            tracing::error!(%error, "the RDB file is out of date, but the append-only log has all writes");
+pub fn prepare_stop(serving: &NodeStorage, mode: ShutdownMode) -> Pending<'_, io::Result<()>> {
+    Box::pin(async move {
+        let engine = &serving.engine;
+        let state = serving.meta.published().state;
+        let Some(standalone) = &serving.standalone else { return Ok(()) };
+        let is_logged = engine.log.is_active() && !engine.log.is_failing() && mode == ShutdownMode::Default;
+        let is_starting = standalone.is_importing() || serving.status().is_loading;
+        if !(standalone.saves_in(mode) || is_logged) || ensure_allowed(&state).is_err() || is_starting {
+            return Ok(());
         }
-        Err(SnapshotError::Disk(error)) => {
-            tracing::error!(%error, "keys cannot be saved before stopping: fix the disk and try again, or use SHUTDOWN NOSAVE");
-            return Err(error);
+        // A script that has not written need not hold up the snapshot.
+        engine.executor.kill_scripts(TenantId::default(), None);
+        let index = &mut *serving.saves.files.lock().await;
+        let gate = engine.partitions.write_gate();
+        let pause = engine.replicas.has_last_replicas().then(|| gate.pause());
+        tracing::info!("taking a snapshot before stopping");
+        match take_snapshot(serving, index, Purpose::Stop).await {
+            Ok(()) if pause.is_some() => _ = gate.set(ReadOnlyReason::Stopping, true),
+            // If the keys were unreadable because the partition's role has changed, `at_stop` saves them later.
+            Ok(()) | Err(SnapshotError::Unreadable(_)) => {}
+            Err(SnapshotError::Disk(error)) if is_logged && !engine.log.is_failing() => {
+                tracing::error!(%error, "the RDB file is out of date, but the append-only log has all writes");
+            }
+            Err(SnapshotError::Disk(error)) => {
+                tracing::error!(%error, "keys cannot be saved before stopping: fix the disk and try again, or use SHUTDOWN NOSAVE");
+                return Err(error);
+            }
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// Saves the replicas that may be the last of their partitions. Call it after the node has stopped serving and
 /// [`crate::retain_replicas`] has returned. If `is_log_closed`, replicas that are in the append-only log are skipped.
-pub async fn at_stop(serving: &NodeStorage, is_log_closed: bool) -> io::Result<()> {
-    let has_final_snapshot = serving.engine.partitions.write_gate().has(ReadOnlyReason::Stopping);
-    match save_retained(serving, is_log_closed, has_final_snapshot).await {
-        Err(error) if has_final_snapshot => {
-            tracing::warn!(%error, "cannot record the clean stop, but the snapshot has all writes");
-            Ok(())
+pub fn at_stop(serving: &NodeStorage, is_log_closed: bool) -> Pending<'_, io::Result<()>> {
+    Box::pin(async move {
+        let has_final_snapshot = serving.engine.partitions.write_gate().has(ReadOnlyReason::Stopping);
+        match save_retained(serving, is_log_closed, has_final_snapshot).await {
+            Err(error) if has_final_snapshot => {
+                tracing::warn!(%error, "cannot record the clean stop, but the snapshot has all writes");
+                Ok(())
+            }
+            result => result,
         }
-        result => result,
-    }
+    })
 }
 
 async fn save_retained(

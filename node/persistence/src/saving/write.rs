@@ -10,6 +10,7 @@ use super::{
 use crate::NodeStorage;
 use crate::ReplicaReports;
 use predis_engine::{AppendLog, BackupChunk, PartitionReader, ReadError, SavedReplica};
+use predis_io::Pending;
 use predis_leader::retained::rank_of;
 use predis_types::{PartitionId, Sequence, TenantId, lock};
 use std::{
@@ -47,8 +48,10 @@ pub(super) enum Purpose<'a> {
 }
 
 /// Takes a snapshot of this node's primaries and complete replicas. Each partition is captured at its own point in time.
-pub async fn snapshot(serving: &NodeStorage) -> Result<(), SnapshotError> {
-    take_snapshot(serving, &mut *serving.saves.files.lock().await, Purpose::Regular).await
+pub fn snapshot(serving: &NodeStorage) -> Pending<'_, Result<(), SnapshotError>> {
+    Box::pin(
+        async move { take_snapshot(serving, &mut *serving.saves.files.lock().await, Purpose::Regular).await },
+    )
 }
 
 /// Replaces the save that `index` describes with a new snapshot, and records the outcome.

@@ -4,7 +4,7 @@
 //! link itself is a task of the node.
 
 use super::Settings;
-use predis_io::Connector;
+use predis_io::{Connector, Pending};
 use predis_meta::{Action, ClusterState, Expect};
 use predis_psync::{Endpoint, Link, Tls};
 use predis_settings::{REPLICAOF, RedisPrimary};
@@ -63,20 +63,22 @@ pub fn use_join_instead(primary: &RedisPrimary) -> String {
 ///
 /// # Errors
 /// The message that recommends `--join`.
-pub async fn ensure_is_redis(
-    connector: &dyn Connector,
-    settings: &Settings,
-    primary: &RedisPrimary,
-) -> Result<(), String> {
-    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
-    let is_predis = async {
-        let endpoint = endpoint(settings, primary).ok()?;
-        Link::connect(connector, &endpoint).await.ok()?.is_predis().await.ok()
-    };
-    match tokio::time::timeout(TIMEOUT, is_predis).await {
-        Ok(Some(true)) => Err(use_join_instead(primary)),
-        _ => Ok(()),
-    }
+pub fn ensure_is_redis<'a>(
+    connector: &'a dyn Connector,
+    settings: &'a Settings,
+    primary: &'a RedisPrimary,
+) -> Pending<'a, Result<(), String>> {
+    Box::pin(async move {
+        const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
+        let is_predis = async {
+            let endpoint = endpoint(settings, primary).ok()?;
+            Link::connect(connector, &endpoint).await.ok()?.is_predis().await.ok()
+        };
+        match tokio::time::timeout(TIMEOUT, is_predis).await {
+            Ok(Some(true)) => Err(use_join_instead(primary)),
+            _ => Ok(()),
+        }
+    })
 }
 
 /// How far the link to the Redis has come.

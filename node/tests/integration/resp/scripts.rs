@@ -3,7 +3,7 @@
 use super::routing::partition_of;
 use super::tenants::{shared, user};
 use super::*;
-use predis_proto::replica::Topic;
+use predis_proto::replica::{RelayRequest, Topic};
 use predis_server::cluster_bus::bus_message;
 
 #[tokio::test]
@@ -113,7 +113,8 @@ async fn only_script_load_exempts_a_script_from_eviction_until_script_flush() {
     let mut client = rig.client();
     client.call("EVAL return(1) 0").await;
     client.call("SCRIPT LOAD return(1)").await;
-    rig.server.handle_bus_message(&bus_message(TenantId(0), Topic::LoadScript, &["return(2)".into()])).await;
+    let notes = vec![bus_message(TenantId(0), Topic::LoadScript, &["return(2)".into()])];
+    rig.server.handle_bus_call(&RelayRequest { notes, ..RelayRequest::default() }).await;
     client.call("EVAL return(3) 0").await;
     let mut loaded = rig.server.loaded_scripts().remove(&TenantId(0)).unwrap();
     loaded.sort();

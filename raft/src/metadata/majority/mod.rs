@@ -25,6 +25,7 @@ use crate::{
 };
 use futures_util::future::join_all;
 use order::RecoveryPlan;
+use predis_io::Pending;
 use predis_proto::raft::{Envelope, raft_client::RaftClient};
 use predis_types::NodeId;
 use std::{
@@ -53,49 +54,53 @@ impl MetaRaft {
     ///
     /// # Errors
     /// Fails if a member is reachable but cannot report its status.
-    pub async fn survey_members(&self, timeout: Duration) -> Result<MemberSurvey, RecoverError> {
-        let mut survey = MemberSurvey::default();
-        let mut addresses = self.member_addresses();
-        addresses.entry(self.node).or_default();
-        loop {
-            let is_new =
-                |node: &NodeId| !survey.statuses.contains_key(node) && !survey.unreachable.contains(node);
-            let targets: BTreeSet<NodeId> = addresses.keys().copied().filter(is_new).collect();
-            if targets.is_empty() {
-                break;
-            }
-            let status_order = Order::Stand { others: BTreeSet::new(), limit_ms: 0 };
-            for (node, reply) in self.send_to_all(&addresses, &targets, &status_order, timeout).await {
-                match reply {
-                    Ok(status) => {
-                        for (node, addr) in &status.members {
-                            addresses.entry(*node).or_insert_with(|| addr.clone());
+    pub fn survey_members(&self, timeout: Duration) -> Pending<'_, Result<MemberSurvey, RecoverError>> {
+        Box::pin(async move {
+            let mut survey = MemberSurvey::default();
+            let mut addresses = self.member_addresses();
+            addresses.entry(self.node).or_default();
+            loop {
+                let is_new =
+                    |node: &NodeId| !survey.statuses.contains_key(node) && !survey.unreachable.contains(node);
+                let targets: BTreeSet<NodeId> = addresses.keys().copied().filter(is_new).collect();
+                if targets.is_empty() {
+                    break;
+                }
+                let status_order = Order::Stand { others: BTreeSet::new(), limit_ms: 0 };
+                for (node, reply) in self.send_to_all(&addresses, &targets, &status_order, timeout).await {
+                    match reply {
+                        Ok(status) => {
+                            for (node, addr) in &status.members {
+                                addresses.entry(*node).or_insert_with(|| addr.clone());
+                            }
+                            let addr = addresses.get(&node).cloned().unwrap_or_default();
+                            survey.addresses.insert(node, addr);
+                            survey.statuses.insert(node, status);
                         }
-                        let addr = addresses.get(&node).cloned().unwrap_or_default();
-                        survey.addresses.insert(node, addr);
-                        survey.statuses.insert(node, status);
-                    }
-                    Err(error) if is_unreachable(&error) => {
-                        survey.unreachable.insert(node);
-                    }
-                    Err(error) => {
-                        return Err(RecoverError::StatusUnavailable { node, reason: error.to_string() });
+                        Err(error) if is_unreachable(&error) => {
+                            survey.unreachable.insert(node);
+                        }
+                        Err(error) => {
+                            return Err(RecoverError::StatusUnavailable { node, reason: error.to_string() });
+                        }
                     }
                 }
             }
-        }
-        if !survey.unreachable.is_empty() {
-            let status_order =
-                Order::Stand { others: survey.unreachable.clone(), limit_ms: timeout.as_millis() as u64 };
-            for (node, reply) in
-                self.send_to_all(&addresses, &survey.survivors(), &status_order, 2 * timeout).await
-            {
-                let status = reply
-                    .map_err(|error| RecoverError::StatusUnavailable { node, reason: error.to_string() })?;
-                survey.statuses.insert(node, status);
+            if !survey.unreachable.is_empty() {
+                let status_order =
+                    Order::Stand { others: survey.unreachable.clone(), limit_ms: timeout.as_millis() as u64 };
+                for (node, reply) in
+                    self.send_to_all(&addresses, &survey.survivors(), &status_order, 2 * timeout).await
+                {
+                    let status = reply.map_err(|error| RecoverError::StatusUnavailable {
+                        node,
+                        reason: error.to_string(),
+                    })?;
+                    survey.statuses.insert(node, status);
+                }
             }
-        }
-        Ok(survey)
+            Ok(survey)
+        })
     }
 
     /// Recovers the cluster without the `lost` members, and returns the leader that the survivors elect. `survey` must be a
@@ -104,58 +109,61 @@ impl MetaRaft {
     /// # Errors
     /// [`RecoverError::Interrupted`] means that the recovery has started and must be run again. The lost members must stay
     /// stopped.
-    pub async fn recover_majority(
-        &self,
-        survey: &MemberSurvey,
-        lost: &BTreeSet<NodeId>,
-        decision: &RecoveryDecision,
+    pub fn recover_majority<'a>(
+        &'a self,
+        survey: &'a MemberSurvey,
+        lost: &'a BTreeSet<NodeId>,
+        decision: &'a RecoveryDecision,
         timeout: Duration,
-    ) -> Result<NodeId, RecoverError> {
-        survey.check(lost, decision.quiet_period)?;
-        let survivors = survey.survivors();
-        let latest = survey.statuses.values().map(|status| status.generation);
-        let latest = latest.max_by_key(|generation| generation.number()).unwrap_or_default();
-        let generation = latest.next(next_random());
-        let patience_ms = decision.quiet_period.as_millis() as u64;
-        let begin = Order::Begin { generation, survivors: survivors.clone(), patience_ms };
-        // After `Begin`, survivors reject all other members, so a log can gain only entries that a survivor already has. The most
-        // up-to-date log in these replies therefore stays the most up-to-date one.
-        let mut fenced = MemberSurvey::default();
-        for (node, reply) in self.send_to_all(&survey.addresses, &survivors, &begin, timeout).await {
-            match reply {
-                Ok(status) => {
-                    fenced.statuses.insert(node, status);
-                }
-                Err(error) => {
-                    // The recovery has appended nothing yet. Undo `Begin`, or survivors that executed it would reject the rest.
-                    let before = survey.statuses.iter().map(|(node, status)| (*node, status.generation));
-                    let undo = Order::Undo { generation, before: before.collect() };
-                    self.send_to_all(&survey.addresses, &survivors, &undo, timeout).await;
-                    return Err(interrupted(node, &error));
+    ) -> Pending<'a, Result<NodeId, RecoverError>> {
+        Box::pin(async move {
+            survey.check(lost, decision.quiet_period)?;
+            let survivors = survey.survivors();
+            let latest = survey.statuses.values().map(|status| status.generation);
+            let latest = latest.max_by_key(|generation| generation.number()).unwrap_or_default();
+            let generation = latest.next(next_random());
+            let patience_ms = decision.quiet_period.as_millis() as u64;
+            let begin = Order::Begin { generation, survivors: survivors.clone(), patience_ms };
+            // After `Begin`, survivors reject all other members, so a log can gain only entries that a survivor already has. The most
+            // up-to-date log in these replies therefore stays the most up-to-date one.
+            let mut fenced = MemberSurvey::default();
+            for (node, reply) in self.send_to_all(&survey.addresses, &survivors, &begin, timeout).await {
+                match reply {
+                    Ok(status) => {
+                        fenced.statuses.insert(node, status);
+                    }
+                    Err(error) => {
+                        // The recovery has appended nothing yet. Undo `Begin`, or survivors that executed it would reject the rest.
+                        let before = survey.statuses.iter().map(|(node, status)| (*node, status.generation));
+                        let undo = Order::Undo { generation, before: before.collect() };
+                        self.send_to_all(&survey.addresses, &survivors, &undo, timeout).await;
+                        return Err(interrupted(node, &error));
+                    }
                 }
             }
-        }
-        let most_advanced = fenced.most_advanced().unwrap_or(self.node);
-        let plan = RecoveryPlan {
-            generation,
-            survivors,
-            lost: lost.clone(),
-            actor: decision.actor.clone(),
-            at_ms: decision.at_ms,
-            term: fenced.statuses.values().map(|status| status.term).max().unwrap_or_default(),
-        };
-        let targets = BTreeSet::from([most_advanced]);
-        for (node, reply) in self.send_to_all(&survey.addresses, &targets, &Order::GoOn(plan), timeout).await
-        {
-            reply.map_err(|error| interrupted(node, &error))?;
-        }
-        // Allow extra time for the election. A leader that has lost its majority still sends heartbeats, and survivors that heard
-        // them recently deny their vote to other candidates for a while.
-        let timeout = timeout + decision.quiet_period;
-        let reason = format!("no leader was elected within {timeout:?}");
-        self.wait_for_leader(generation, timeout)
-            .await
-            .ok_or(RecoverError::Interrupted { node: most_advanced, reason })
+            let most_advanced = fenced.most_advanced().unwrap_or(self.node);
+            let plan = RecoveryPlan {
+                generation,
+                survivors,
+                lost: lost.clone(),
+                actor: decision.actor.clone(),
+                at_ms: decision.at_ms,
+                term: fenced.statuses.values().map(|status| status.term).max().unwrap_or_default(),
+            };
+            let targets = BTreeSet::from([most_advanced]);
+            for (node, reply) in
+                self.send_to_all(&survey.addresses, &targets, &Order::GoOn(plan), timeout).await
+            {
+                reply.map_err(|error| interrupted(node, &error))?;
+            }
+            // Allow extra time for the election. A leader that has lost its majority still sends heartbeats, and survivors that heard
+            // them recently deny their vote to other candidates for a while.
+            let timeout = timeout + decision.quiet_period;
+            let reason = format!("no leader was elected within {timeout:?}");
+            self.wait_for_leader(generation, timeout)
+                .await
+                .ok_or(RecoverError::Interrupted { node: most_advanced, reason })
+        })
     }
 
     /// Waits for a working leader after the recovery with id `generation`. Returns that leader, or `None` after `timeout`.

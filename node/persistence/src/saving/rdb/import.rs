@@ -8,7 +8,7 @@ use super::{Fingerprint, RdbPath, RdbReader, Record, default_partition, write::i
 use crate::NodeStorage;
 use crate::saving::{files::INDEX, snapshot};
 use predis_engine::{Caller, KeyspaceCommand, Rejection, SavedReplica};
-use predis_io::Disk;
+use predis_io::{Disk, Pending};
 use predis_server::{Server, append_log};
 use predis_shard::{Effect, ExpiredKeys, RdbContents};
 use predis_types::TenantId;
@@ -38,86 +38,101 @@ pub struct Verified {
 ///
 /// # Errors
 /// What is damaged, or what Predis cannot store.
-pub async fn verify(file: &RdbPath) -> Result<Verified, String> {
-    let mut reader = RdbReader::open(file, ExpiredKeys::Keep);
-    let mut memory_bytes = 0;
-    while let Some(keys) = reader.next().await? {
-        let cost = |effect: &Effect| match effect {
-            Effect::Set { key, value, expire_at_ms } => value.memory_cost(key.len(), expire_at_ms.is_some()),
-            piece => piece.size_bytes() as u64,
-        };
-        memory_bytes += keys.iter().map(cost).sum::<u64>();
-    }
-    Ok(Verified { contents: reader.contents, memory_bytes })
+pub fn verify(file: &RdbPath) -> Pending<'_, Result<Verified, String>> {
+    Box::pin(async move {
+        let mut reader = RdbReader::open(file, ExpiredKeys::Keep);
+        let mut memory_bytes = 0;
+        while let Some(keys) = reader.next().await? {
+            let cost = |effect: &Effect| match effect {
+                Effect::Set { key, value, expire_at_ms } => {
+                    value.memory_cost(key.len(), expire_at_ms.is_some())
+                }
+                piece => piece.size_bytes() as u64,
+            };
+            memory_bytes += keys.iter().map(cost).sum::<u64>();
+        }
+        Ok(Verified { contents: reader.contents, memory_bytes })
+    })
 }
 
 /// Marks an import as unfinished.
 ///
 /// # Errors
 /// Fails if the marker cannot be written although the append-only log is on.
-pub async fn begin_import(serving: &NodeStorage) -> Result<(), String> {
-    match serving.saves.directory.replace(IMPORT_MARKER, Vec::new()).await {
-        Err(error) if append_log::is_enabled(&serving.meta.published().state) => Err(error.to_string()),
-        // Without the log, no part of an import reaches the disk, so a full disk need not stop it.
-        _ => Ok(()),
-    }
+pub fn begin_import(serving: &NodeStorage) -> Pending<'_, Result<(), String>> {
+    Box::pin(async move {
+        match serving.saves.directory.replace(IMPORT_MARKER, Vec::new()).await {
+            Err(error) if append_log::is_enabled(&serving.meta.published().state) => Err(error.to_string()),
+            // Without the log, no part of an import reaches the disk, so a full disk need not stop it.
+            _ => Ok(()),
+        }
+    })
 }
 
 /// Marks the import as finished, once the append-only log has its keys.
 ///
 /// # Errors
 /// Fails if the log cannot be written, or the marker cannot be removed.
-pub async fn end_import(serving: &NodeStorage) -> Result<(), String> {
-    let synced = append_log::sync_all(serving).await;
-    synced.map_err(|reason| format!("cannot write the keys to the append-only log: {reason}"))?;
-    serving.saves.directory.remove(IMPORT_MARKER).await.map_err(|error| error.to_string())
+pub fn end_import(serving: &NodeStorage) -> Pending<'_, Result<(), String>> {
+    Box::pin(async move {
+        let synced = append_log::sync_all(serving).await;
+        synced.map_err(|reason| format!("cannot write the keys to the append-only log: {reason}"))?;
+        serving.saves.directory.remove(IMPORT_MARKER).await.map_err(|error| error.to_string())
+    })
 }
 
 /// Waits until this node is the default tenant's primary, as the only member of a cluster soon is.
-pub async fn wait_until_primary(serving: &NodeStorage) {
-    while default_partition(serving).is_some() && execute(serving, KeyspaceCommand::Len).await.is_err() {
-        tokio::time::sleep(PRIMARY_POLL).await;
-    }
+pub fn wait_until_primary(serving: &NodeStorage) -> Pending<'_, ()> {
+    Box::pin(async move {
+        while default_partition(serving).is_some() && execute(serving, KeyspaceCommand::Len).await.is_err() {
+            tokio::time::sleep(PRIMARY_POLL).await;
+        }
+    })
 }
 
 /// Deletes the default tenant's keys and functions, and loads those of `file` if there is one. This node must be their primary.
 ///
 /// # Errors
 /// Fails if the file is damaged or its keys do not fit. Some of them may have been loaded then.
-pub async fn replace_keys(
-    serving: &NodeStorage,
-    server: &Server,
-    file: Option<&RdbPath>,
+pub fn replace_keys<'a>(
+    serving: &'a NodeStorage,
+    server: &'a Server,
+    file: Option<&'a RdbPath>,
     expired_keys: ExpiredKeys,
-) -> Result<RdbContents, String> {
-    execute(serving, KeyspaceCommand::Flush).await?;
-    let mut contents = RdbContents::default();
-    let tenant = TenantId::default();
-    let evictions = || serving.engine.memory.stats(tenant).counters.evicted;
-    let evictions_before = evictions();
-    if let Some(file) = file {
-        let size_bytes = file.directory.size(&file.name).await.map_err(|error| error.to_string())?;
-        let mut reader = RdbReader::open(file, expired_keys);
-        let mut logged_us = serving.clock.mono_us();
-        while let Some(keys) = reader.next().await? {
-            execute(serving, KeyspaceCommand::Load(keys)).await?;
-            if serving.clock.mono_us() >= logged_us + PROGRESS_PERIOD_US {
-                logged_us = serving.clock.mono_us();
-                tracing::info!(percent = reader.position * 100 / size_bytes.max(1), "loading the RDB file");
+) -> Pending<'a, Result<RdbContents, String>> {
+    Box::pin(async move {
+        execute(serving, KeyspaceCommand::Flush).await?;
+        let mut contents = RdbContents::default();
+        let tenant = TenantId::default();
+        let evictions = || serving.engine.memory.stats(tenant).counters.evicted;
+        let evictions_before = evictions();
+        if let Some(file) = file {
+            let size_bytes = file.directory.size(&file.name).await.map_err(|error| error.to_string())?;
+            let mut reader = RdbReader::open(file, expired_keys);
+            let mut logged_us = serving.clock.mono_us();
+            while let Some(keys) = reader.next().await? {
+                execute(serving, KeyspaceCommand::Load(keys)).await?;
+                if serving.clock.mono_us() >= logged_us + PROGRESS_PERIOD_US {
+                    logged_us = serving.clock.mono_us();
+                    tracing::info!(
+                        percent = reader.position * 100 / size_bytes.max(1),
+                        "loading the RDB file"
+                    );
+                }
             }
+            contents = reader.contents;
         }
-        contents = reader.contents;
-    }
-    let libraries = server.parse_each_library(tenant, &contents.libraries.sources())?;
-    server.replace_libraries(tenant, ACTOR, &libraries).await?;
-    if let Some(standalone) = &serving.standalone {
-        standalone.set_origin_dialect(contents.origin);
-    }
-    contents.omissions.iter().for_each(|what| tracing::warn!("not loaded: {what}"));
-    if let keys @ 1.. = evictions().saturating_sub(evictions_before) {
-        tracing::warn!(keys, "keys were evicted to stay within maxmemory");
-    }
-    Ok(contents)
+        let libraries = server.parse_each_library(tenant, &contents.libraries.sources())?;
+        server.replace_libraries(tenant, ACTOR, &libraries).await?;
+        if let Some(standalone) = &serving.standalone {
+            standalone.set_origin_dialect(contents.origin);
+        }
+        contents.omissions.iter().for_each(|what| tracing::warn!("not loaded: {what}"));
+        if let keys @ 1.. = evictions().saturating_sub(evictions_before) {
+            tracing::warn!(keys, "keys were evicted to stay within maxmemory");
+        }
+        Ok(contents)
+    })
 }
 
 async fn execute(serving: &NodeStorage, command: KeyspaceCommand) -> Result<(), String> {
@@ -135,30 +150,34 @@ async fn execute(serving: &NodeStorage, command: KeyspaceCommand) -> Result<(), 
 ///
 /// # Errors
 /// Fails if the record cannot be written.
-pub async fn adopt(serving: &NodeStorage) -> Result<(), String> {
-    let saves = &serving.saves;
-    let Some((file, id)) = saves.rdb.as_ref().zip(default_partition(serving)) else { return Ok(()) };
-    let fingerprint = Fingerprint::of(file).await.map_err(|error| error.to_string())?;
-    let mut index = saves.files.lock().await;
-    // Segments have the keys from before the import, and perhaps those of other tenants, so only a snapshot can replace them.
-    if index.segments() > 0 {
-        drop(index);
-        return snapshot(serving).await.map_err(|error| format!("cannot save the keys: {error}"));
-    }
-    let position = serving.engine.replication.last_change(id).ok_or("this node is no longer the primary")?;
-    let replica = SavedReplica {
-        epoch: position.epoch,
-        last: position.sequence,
-        lost: serving.meta.published().state.partition(id).map_or(0, |partition| partition.lost),
-        may_be_outdated: true,
-        tenants: Some(vec![TenantId::default()]),
-        ..SavedReplica::default()
-    };
-    index.copies = fingerprint.map(|_| (id, replica)).into_iter().collect();
-    let is_from_valkey = is_from_valkey(serving);
-    index.rdb = fingerprint.map(|file| Record { file, replaces: None, partition: Some(id), is_from_valkey });
-    saves.publish_index(&index);
-    saves.effects_at_last_save.store(serving.engine.replication.total_effects(), Relaxed);
-    let encoded = index.encode().map_err(|error| error.to_string())?;
-    serving.meta.disk().put_file(INDEX, encoded).await.map_err(|error| error.to_string())
+pub fn adopt(serving: &NodeStorage) -> Pending<'_, Result<(), String>> {
+    Box::pin(async move {
+        let saves = &serving.saves;
+        let Some((file, id)) = saves.rdb.as_ref().zip(default_partition(serving)) else { return Ok(()) };
+        let fingerprint = Fingerprint::of(file).await.map_err(|error| error.to_string())?;
+        let mut index = saves.files.lock().await;
+        // Segments have the keys from before the import, and perhaps those of other tenants, so only a snapshot can replace them.
+        if index.segments() > 0 {
+            drop(index);
+            return snapshot(serving).await.map_err(|error| format!("cannot save the keys: {error}"));
+        }
+        let position =
+            serving.engine.replication.last_change(id).ok_or("this node is no longer the primary")?;
+        let replica = SavedReplica {
+            epoch: position.epoch,
+            last: position.sequence,
+            lost: serving.meta.published().state.partition(id).map_or(0, |partition| partition.lost),
+            may_be_outdated: true,
+            tenants: Some(vec![TenantId::default()]),
+            ..SavedReplica::default()
+        };
+        index.copies = fingerprint.map(|_| (id, replica)).into_iter().collect();
+        let is_from_valkey = is_from_valkey(serving);
+        index.rdb =
+            fingerprint.map(|file| Record { file, replaces: None, partition: Some(id), is_from_valkey });
+        saves.publish_index(&index);
+        saves.effects_at_last_save.store(serving.engine.replication.total_effects(), Relaxed);
+        let encoded = index.encode().map_err(|error| error.to_string())?;
+        serving.meta.disk().put_file(INDEX, encoded).await.map_err(|error| error.to_string())
+    })
 }

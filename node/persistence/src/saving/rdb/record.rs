@@ -4,7 +4,7 @@
 
 use super::RdbPath;
 use crate::saving::files::Index;
-use predis_io::{Directory, directory::if_found};
+use predis_io::{Directory, Pending, directory::if_found};
 use predis_rdb::aof::has_rdb_signature;
 use predis_types::PartitionId;
 use serde::{Deserialize, Serialize};
@@ -69,8 +69,8 @@ pub enum FileState {
 }
 
 /// Returns true if the index in a data directory names an RDB file.
-pub async fn is_recorded(data_directory: &dyn Directory) -> bool {
-    Index::read(data_directory).await.is_ok_and(|index| index.rdb.is_some())
+pub fn is_recorded(data_directory: &dyn Directory) -> Pending<'_, bool> {
+    Box::pin(async move { Index::read(data_directory).await.is_ok_and(|index| index.rdb.is_some()) })
 }
 
 /// Examines the RDB file before the node starts, and completes a save that a crash has interrupted. `own_name` is how the
@@ -78,38 +78,40 @@ pub async fn is_recorded(data_directory: &dyn Directory) -> bool {
 ///
 /// # Errors
 /// Fails if a file cannot be renamed, or if a file that the node does not know cannot be read.
-pub async fn inspect(
-    data_directory: &dyn Directory,
-    file: &RdbPath,
-    own_name: Option<&str>,
-) -> io::Result<FileState> {
-    let index = Index::read(data_directory).await.unwrap_or_default();
-    let has_replica = !index.copies.is_empty();
-    let own = FileState::Own { has_replica };
-    let Some(record) = index.rdb else {
-        let Some(head) = if_found(file.directory.read(&file.name, 0, HEAD_BYTES).await)? else {
-            return Ok(FileState::Absent);
+pub fn inspect<'a>(
+    data_directory: &'a dyn Directory,
+    file: &'a RdbPath,
+    own_name: Option<&'a str>,
+) -> Pending<'a, io::Result<FileState>> {
+    Box::pin(async move {
+        let index = Index::read(data_directory).await.unwrap_or_default();
+        let has_replica = !index.copies.is_empty();
+        let own = FileState::Own { has_replica };
+        let Some(record) = index.rdb else {
+            let Some(head) = if_found(file.directory.read(&file.name, 0, HEAD_BYTES).await)? else {
+                return Ok(FileState::Absent);
+            };
+            let is_own =
+                own_name.is_some_and(|name| head.windows(name.len()).any(|window| window == name.as_bytes()));
+            return Ok(if is_own { FileState::Unrecorded { has_replica } } else { FileState::Foreign });
         };
-        let is_own =
-            own_name.is_some_and(|name| head.windows(name.len()).any(|window| window == name.as_bytes()));
-        return Ok(if is_own { FileState::Unrecorded { has_replica } } else { FileState::Foreign });
-    };
-    // Loading reports a file that cannot be read, and looks for the keys elsewhere.
-    let Ok(found) = Fingerprint::of(file).await else { return Ok(own) };
-    let temporary = file.temporary();
-    if found == record.replaces && Fingerprint::of(&temporary).await.ok().flatten() == Some(record.file) {
-        file.directory.rename(&temporary.name, &file.name).await?;
-        return Ok(own);
-    }
-    let Some(found) = found else { return Ok(FileState::Removed) };
-    if found == record.file {
-        return Ok(own);
-    }
-    // What begins like the last file, or like no RDB file at all, is taken for damage unless it turns out to be valid.
-    let head = file.directory.read(&file.name, 0, HEAD_BYTES).await?;
-    let may_be_damaged = found.head == record.file.head || !has_rdb_signature(&head);
-    let is_damaged = may_be_damaged && super::verify(file).await.is_err();
-    Ok(if is_damaged { own } else { FileState::Foreign })
+        // Loading reports a file that cannot be read, and looks for the keys elsewhere.
+        let Ok(found) = Fingerprint::of(file).await else { return Ok(own) };
+        let temporary = file.temporary();
+        if found == record.replaces && Fingerprint::of(&temporary).await.ok().flatten() == Some(record.file) {
+            file.directory.rename(&temporary.name, &file.name).await?;
+            return Ok(own);
+        }
+        let Some(found) = found else { return Ok(FileState::Removed) };
+        if found == record.file {
+            return Ok(own);
+        }
+        // What begins like the last file, or like no RDB file at all, is taken for damage unless it turns out to be valid.
+        let head = file.directory.read(&file.name, 0, HEAD_BYTES).await?;
+        let may_be_damaged = found.head == record.file.head || !has_rdb_signature(&head);
+        let is_damaged = may_be_damaged && super::verify(file).await.is_err();
+        Ok(if is_damaged { own } else { FileState::Foreign })
+    })
 }
 
 #[cfg(test)]
