@@ -48,12 +48,3 @@ impl fmt::Display for Failure {
         write!(f, "{error:#}")
     }
 }
-
-impl From<predis_deploy::Error> for Failure {
-    fn from(error: predis_deploy::Error) -> Failure {
-        match error {
-            predis_deploy::Error::Refused(_) => Failure::usage(error),
-            predis_deploy::Error::Failed(_) => Failure::failed(error),
-        }
-    }
-}

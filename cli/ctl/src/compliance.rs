@@ -104,7 +104,7 @@ pub fn run(ComplianceCommand::Check { standard, html, cluster }: &ComplianceComm
         let answer;
         (answer, failed) = report(*standard, &facts(session).await?);
         if let Some(path) = html {
-            std::fs::write(path, compliance::page(&answer.json)?)
+            std::fs::write(path, compliance::page(&answer.json).map_err(Failure::failed)?)
                 .with_context(|| path.display().to_string())
                 .map_err(Failure::failed)?;
         }

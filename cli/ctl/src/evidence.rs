@@ -70,7 +70,7 @@ pub fn run(EvidenceArgs { out, source, cluster }: &EvidenceArgs) -> Result<(), F
             let report = compliance::report(standard, &facts).0.json;
             let name = report["standard"].as_str().unwrap_or_default();
             files.extend([
-                (format!("{name}.html"), page(&report)?),
+                (format!("{name}.html"), page(&report).map_err(Failure::failed)?),
                 (format!("{name}.json"), format!("{report:#}")),
             ]);
         }

@@ -61,7 +61,8 @@ use predis_cli_common::logging;
 use predis_cli_common::output;
 pub use session::Session;
 use std::sync::Arc;
-use target::{Target, TargetArgs};
+pub use target::Target;
+use target::TargetArgs;
 
 /// Inspect and manage a cluster through any of its nodes.
 #[derive(Debug, Args)]

@@ -26,15 +26,14 @@ pub struct ClusterArgs {
 }
 
 impl ClusterArgs {
-    /// Returns the connection settings in the form that `predis ops` uses.
+    /// Returns the connection settings, and the file from which the token was read.
     ///
     /// # Errors
     /// Fails if the context, the token file or the TLS files cannot be read.
-    pub fn watched(&self) -> Result<predis_ops::Cluster, Failure> {
+    pub fn target(&self) -> Result<(Target, Option<PathBuf>), Failure> {
         let context = self.target.settle(self.context.as_deref())?;
         let token_file = context.token_file.clone();
-        let Target { addr, token, tls, address_map } = Target::read(context)?;
-        Ok(predis_ops::Cluster { name: None, addr, tls, token, token_file, address_map })
+        Ok((Target::read(context)?, token_file))
     }
 
     /// Returns a handle that discovers the cluster's nodes and connects to them. It follows a rotation of the token file.
@@ -42,9 +41,7 @@ impl ClusterArgs {
     /// # Errors
     /// Fails if the context, the token file or the TLS files cannot be read.
     pub fn members(&self) -> Result<Members, Failure> {
-        let context = self.target.settle(self.context.as_deref())?;
-        let token_file = context.token_file.clone();
-        let target = Target::read(context)?;
+        let (target, token_file) = self.target()?;
         let addr = target.addr.clone();
         Ok(Members::new(Arc::new(RotatingTarget { target: Mutex::new(target), token_file }), addr))
     }

@@ -58,11 +58,15 @@ pub(crate) struct TargetArgs {
 
 /// A node's address with the token, the TLS configuration and the address map, loaded from their files.
 #[derive(Clone)]
-pub(crate) struct Target {
-    pub(crate) addr: String,
-    pub(crate) token: Option<Secret>,
-    pub(crate) tls: Option<Tls>,
-    pub(crate) address_map: AddressMap,
+pub struct Target {
+    /// The gRPC address of a node.
+    pub addr: String,
+    /// The token that each call presents.
+    pub token: Option<Secret>,
+    /// The TLS settings, or `None` for plain connections.
+    pub tls: Option<Tls>,
+    /// Translates the addresses that nodes advertise.
+    pub address_map: AddressMap,
 }
 
 impl TargetArgs {

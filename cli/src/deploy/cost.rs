@@ -25,12 +25,12 @@ impl PriceArgs {
     fn read(&self) -> Result<(Prices, String), Failure> {
         let Some(path) = &self.prices else {
             return Ok((
-                Prices::parse(EXAMPLE)?,
+                Prices::parse(EXAMPLE).map_err(super::failure)?,
                 "example prices, not quotes: pass your own with --prices".to_owned(),
             ));
         };
         let prices = Prices::parse(&super::read(path)?).map_err(|error| {
-            Failure::from(error).map_message(|words| format!("{}: {words}", path.display()))
+            super::failure(error).map_message(|words| format!("{}: {words}", path.display()))
         })?;
         Ok((prices, path.display().to_string()))
     }
@@ -99,7 +99,8 @@ pub(super) fn plan(args: &PlanArgs) -> Result<(), Failure> {
         copies: args.replication_factor,
         cloud: args.cloud.as_deref().map(str::to_lowercase),
     };
-    let ((plan, costs), money) = (demand.plan(&prices)?, |sum: f64| format!("{sum:.0} {}", prices.currency));
+    let ((plan, costs), money) =
+        (demand.plan(&prices).map_err(super::failure)?, |sum: f64| format!("{sum:.0} {}", prices.currency));
     let sites = plan.sites.iter().map(|one| {
         vec![
             one.region.clone(),
@@ -141,7 +142,8 @@ pub(super) fn advise(args: &AdviseArgs) -> Result<(), Failure> {
     args.cluster.ask(async |session| {
         let metrics =
             Metrics::of_cluster(session.channel.clone()).await.map_err(|status| session.failure(&status))?;
-        let all = advice::advise(&session.status(false).await?, &metrics, &prices, args.instance.as_deref())?;
+        let all = advice::advise(&session.status(false).await?, &metrics, &prices, args.instance.as_deref())
+            .map_err(super::failure)?;
         let saves = |month: Option<f64>| {
             month.map(|sum| format!(": saves {sum:.0} {} per month", prices.currency)).unwrap_or_default()
         };

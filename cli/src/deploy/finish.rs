@@ -51,11 +51,13 @@ pub(super) fn run(args: &FinishArgs) -> Result<(), Failure> {
         proxy: args.proxy.clone(),
         metrics: args.metrics.clone(),
         tls: Tls::read(&args.tls_ca, None).map_err(Failure::usage)?,
-        tokens: Tokens::parse(&read_to_string(stdin().take(1 << 20)).map_err(Failure::usage)?)?,
+        tokens: Tokens::parse(&read_to_string(stdin().take(1 << 20)).map_err(Failure::usage)?)
+            .map_err(super::failure)?,
         overlap: args.overlap,
         nodes: args.nodes,
         gpu: args.gpu,
         trainer: args.trainer,
     };
-    output::print(predis_cli_common::runtime::block_on(target.finish(args.timeout))??.join("\n"))
+    let checks = predis_cli_common::runtime::block_on(target.finish(args.timeout))?;
+    output::print(checks.map_err(super::failure)?.join("\n"))
 }

@@ -10,7 +10,7 @@ use predis_cli_common::failure::Failure;
 use predis_cli_common::output;
 use predis_ctl::{answer::Answer, rollouts::Pace, show, time::parse_duration, words::variant};
 use predis_deploy::{
-    CustomerId, DEFAULT_CACHE_BYTES, DEFAULT_IMAGE, Deployment, Folder, Kind, LogSettings, Monitoring,
+    CustomerId, DEFAULT_CACHE_BYTES, DEFAULT_IMAGE, Deployment, Error, Folder, Kind, LogSettings, Monitoring,
     OPS_TOML, Options, Placement, RolloutPace, Secrets, Spec, SyncPolicy, Word, render,
 };
 use predis_types::parse_size;
@@ -237,7 +237,7 @@ impl DeployArgs {
             mint: &SystemMint,
             log: &|message| output::say(message),
         };
-        let Deployment { changed, checks, .. } = Deployment::run(folder, spec, options)?;
+        let Deployment { changed, checks, .. } = Deployment::run(folder, spec, options).map_err(failure)?;
         if self.image.is_none() && is_earlier_default(&image) {
             output::say(format_args!(
                 "note: the nodes run {image}; to upgrade them, run this command again with --image {DEFAULT_IMAGE}"
@@ -275,8 +275,16 @@ impl DeployArgs {
                 "{customer} was not removed: type the customer ID at the prompt, or pass --yes"
             )));
         }
-        Deployment::remove(folder, spec, self.no_start)?;
+        Deployment::remove(folder, spec, self.no_start).map_err(failure)?;
         Ok(Answer::new(format!("removed {customer}"), json!({"removed": customer})))
+    }
+}
+
+/// Gives an error of a deployment its exit status.
+fn failure(error: Error) -> Failure {
+    match error {
+        Error::Refused(_) => Failure::usage(error),
+        Error::Failed(_) => Failure::failed(error),
     }
 }
 
@@ -300,7 +308,8 @@ fn is_earlier_default(image: &str) -> bool {
 }
 
 fn dry_run(folder: &Folder, spec: &Spec) -> Result<Answer, Failure> {
-    let shown = render(spec, &Secrets::masked(spec)?)?.into_iter().map(|file| {
+    let secrets = Secrets::masked(spec).map_err(failure)?;
+    let shown = render(spec, &secrets).map_err(failure)?.into_iter().map(|file| {
         let mode = format!("{:o}", file.mode());
         (
             format!("==> {} ({mode})\n{}\n", folder.path(&file.path).display(), file.text),
@@ -323,7 +332,7 @@ pub(crate) fn run(args: DeployArgs) -> Result<(), Failure> {
         }
     };
     let folder = Folder::of(&args.out, customer);
-    let before = folder.spec()?;
+    let before = folder.spec().map_err(failure)?;
     if args.remove {
         return show(&args.remove(&folder, before)?, args.json);
     }
@@ -342,7 +351,8 @@ pub(crate) fn run(args: DeployArgs) -> Result<(), Failure> {
     }
     // No client depends on the ports of a cluster that has never started, so they may still move.
     let port_offset = |before: &Spec| if folder.is_started() { before.port_offset } else { spec.port_offset };
-    spec.check(before.map(|before| Spec { port_offset: port_offset(&before), ..before }).as_ref())?;
+    spec.check(before.map(|before| Spec { port_offset: port_offset(&before), ..before }).as_ref())
+        .map_err(failure)?;
     show(&if args.dry_run { dry_run(&folder, &spec) } else { args.deploy(&folder, spec) }?, args.json)
 }
 

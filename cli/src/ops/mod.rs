@@ -10,8 +10,8 @@ use predis_cli_common::failure::Failure;
 use predis_cli_common::logging;
 use predis_cli_common::output;
 use predis_cli_common::stop::Signals;
-use predis_ctl::{members::ClusterArgs, time::parse_duration};
-use predis_ops::{Config, ConsoleOptions, ConsoleTls, HostName, Ops};
+use predis_ctl::{Target, members::ClusterArgs, time::parse_duration};
+use predis_ops::{Cluster, Config, ConsoleOptions, ConsoleTls, HostName, Ops};
 use predis_runtime::allocator;
 use std::{
     io::ErrorKind,
@@ -156,8 +156,9 @@ pub(crate) fn run(args: &OpsArgs) -> Result<(), Failure> {
     allocator::purge_promptly();
     let options = args.console.options()?;
     let poll_interval = args.every.max(MIN_POLL_INTERVAL);
-    let mut cluster = args.cluster.watched()?;
-    cluster.name = args.console.cluster_name.clone().filter(|name| !name.is_empty());
+    let (Target { addr, token, tls, address_map }, token_file) = args.cluster.target()?;
+    let name = args.console.cluster_name.clone().filter(|name| !name.is_empty());
+    let cluster = Cluster { name, addr, tls, token, token_file, address_map };
     let ops = Ops::open(cluster, config(args.config.as_deref())?, &args.state, poll_interval)
         .map_err(Failure::usage)?;
     predis_cli_common::runtime::block_on(async {

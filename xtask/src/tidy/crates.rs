@@ -405,7 +405,7 @@ pub(crate) const CRATES: &[Crate] = &[
         package: "predis-cli-common",
         folder: "cli/common",
         is_pure: false,
-        may_use: &["predis-deploy", "predis-model", "predis-policy", "predis-types"],
+        may_use: &["predis-model", "predis-policy", "predis-types"],
     },
     Crate { package: "predis-trace", folder: "cli/trace", is_pure: false, may_use: &[] },
     Crate {
@@ -477,7 +477,6 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-learn",
             "predis-load",
             "predis-model",
-            "predis-ops",
             "predis-policy",
             "predis-proto",
             "predis-resp",
