@@ -1,4 +1,5 @@
-# docker build -t predis:0.2.0 .
+# docker build -t predis:0.2.2 .
+# To make the binary report its commit, add --build-arg SOURCE_COMMIT=$(git rev-parse HEAD).
 # To pack an existing binary instead: deploy/rootfs.sh PROGRAM target/rootfs, then add --build-arg ROOTFS=prebuilt.
 #
 # Without BuildKit, Docker runs every stage, even an unused one. So the two sources of the root file system are ONBUILD
@@ -12,6 +13,7 @@ ARG NO_TOOLCHAIN=${ROOTFS:+scratch}
 FROM ${NO_TOOLCHAIN:-$RUST_IMAGE} AS source
 ONBUILD WORKDIR /src
 ONBUILD COPY . .
+ONBUILD ARG SOURCE_COMMIT
 ONBUILD RUN cargo build --profile dist --locked && deploy/rootfs.sh target/dist/predis /rootfs
 
 FROM scratch AS prebuilt

@@ -22,7 +22,7 @@ use predis_replay as replay;
 
 /// A Redis-compatible cache cluster.
 #[derive(Debug, Parser)]
-#[command(name = "predis", version, about, propagate_version = true)]
+#[command(name = "predis", version = crate::version::VERSION, about, propagate_version = true)]
 #[command(after_help = "Examples:
   predis standalone                                  # replace one Redis, on port 6379
   predis up                                          # start a local three-node cluster

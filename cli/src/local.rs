@@ -43,6 +43,7 @@ pub(crate) fn config(
 ) -> NodeConfig {
     NodeConfig {
         name,
+        commit: crate::version::commit(),
         listen: ports.listen,
         grpc: ports.grpc,
         metrics: ports.metrics,

@@ -17,6 +17,7 @@ mod server;
 mod standalone;
 mod trainer;
 mod up;
+mod version;
 
 use std::{ffi::OsString, process::ExitCode};
 

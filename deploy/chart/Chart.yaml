@@ -1,6 +1,6 @@
 apiVersion: v2
 name: predis
 description: A Redis-compatible cache cluster
-version: 0.2.0
-appVersion: 0.2.0
+version: 0.2.2
+appVersion: 0.2.2
 kubeVersion: ">=1.27.0-0"

@@ -20,7 +20,7 @@ founder: blue
 groups:
   blue:
     nodes: 3
-    image: predis:0.2.0
+    image: predis:0.2.2
     cpus: 2
     memoryLimit: 2Gi
     # Gives each node a GPU, and the socket /run/predis/predis.sock. Then also set device_memory and host_memory below, and

@@ -103,6 +103,8 @@ impl BootstrapConfig {
 pub struct NodeConfig {
     /// The node's name, which is unique among the members that are up.
     pub name: String,
+    /// The abbreviated commit from which the program was built, if it is known.
+    pub commit: Option<&'static str>,
     /// The listen address of the cluster port (RESP).
     pub listen: String,
     /// The listen address of the proxy endpoint, for clients without cluster support. `None` disables it.

@@ -367,6 +367,7 @@ impl Lifecycle {
             NodeContext {
                 identity,
                 name: self.config.name.clone(),
+                commit: self.config.commit,
                 booted_us: clock.mono_us(),
                 clock,
                 time: self.time.clone(),

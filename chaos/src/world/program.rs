@@ -167,6 +167,7 @@ fn config(spec: &HostSpec, map: &Map, profile: Profile, first: bool) -> NodeConf
     };
     NodeConfig {
         name: host_name(spec.node),
+        commit: None,
         listen: format!("0.0.0.0:{RESP_PORT}"),
         grpc: format!("0.0.0.0:{GRPC_PORT}"),
         metrics: format!("0.0.0.0:{METRICS_PORT}"),

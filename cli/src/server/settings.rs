@@ -55,6 +55,7 @@ pub(super) fn node(file: &File, bootstrap: bool) -> NodeConfig {
     };
     NodeConfig {
         name: file.name.clone().unwrap_or_default(),
+        commit: crate::version::commit(),
         listen: file.listen.clone(),
         proxy_listen: file.proxy_listen.clone(),
         grpc: file.grpc.clone(),

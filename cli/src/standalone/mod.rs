@@ -115,8 +115,9 @@ pub(crate) fn run(StandaloneArgs { args }: StandaloneArgs) -> Result<(), Failure
 /// Returns the line of `redis-server --version`, from which scripts take the version after `v=`.
 fn version() -> String {
     format!(
-        "Redis server v={} sha=00000000:0 malloc=mimalloc bits={} build=predis-{}",
+        "Redis server v={} sha={}:0 malloc=mimalloc bits={} build=predis-{}",
         predis_script::REDIS_VERSION,
+        crate::version::commit().unwrap_or(predis_server::UNKNOWN_COMMIT),
         usize::BITS,
         env!("CARGO_PKG_VERSION")
     )

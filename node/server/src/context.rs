@@ -23,12 +23,17 @@ use std::{
     time::Duration,
 };
 
+/// What Redis reports in place of a commit that it does not know.
+pub const UNKNOWN_COMMIT: &str = "00000000";
+
 /// The shared parts of one incarnation of a node.
 pub struct NodeContext {
     /// The node's id and incarnation.
     pub identity: Replica,
     /// The node's name.
     pub name: String,
+    /// The abbreviated commit from which the program was built, if it is known.
+    pub commit: Option<&'static str>,
     /// The node's clock.
     pub clock: Arc<dyn Clock>,
     /// The clock by which keys expire.

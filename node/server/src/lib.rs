@@ -65,7 +65,7 @@ mod wakeups;
 pub use access::AccessConfig;
 pub use channels::Channels;
 pub use connection::handover::Handover;
-pub use context::NodeContext;
+pub use context::{NodeContext, UNKNOWN_COMMIT};
 pub use inheritance::{BufferCounts, InheritedCounters};
 pub use loading::reject_all_commands;
 pub use predis_access::PROBE_USER;

@@ -144,6 +144,7 @@ async fn node(directory: &std::path::Path, proxy: &str) -> Node {
     let any = || "127.0.0.1:0".to_owned();
     let config = NodeConfig {
         name: "one".to_owned(),
+        commit: None,
         listen: any(),
         proxy_listen: Some(proxy.to_owned()),
         grpc: any(),

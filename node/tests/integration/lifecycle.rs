@@ -12,6 +12,7 @@ async fn bootstrap_node(directory: &Path, bootstrap: BootstrapConfig) -> Node {
     let any = || "127.0.0.1:0".to_owned();
     let config = NodeConfig {
         name: "one".to_owned(),
+        commit: None,
         listen: any(),
         grpc: any(),
         metrics: any(),

@@ -45,6 +45,7 @@ async fn a_node_with_a_device_exports_the_catalog() {
         BootstrapConfig { partitions: PartitionCount::new(4).unwrap(), ..BootstrapConfig::default() };
     let config = NodeConfig {
         name: "one".to_owned(),
+        commit: None,
         listen: any_port(),
         proxy_listen: None,
         grpc: any_port(),

@@ -34,6 +34,7 @@ impl Member {
         let proxy = reserved_address();
         let config = NodeConfig {
             name: name.to_owned(),
+            commit: None,
             listen: any(),
             proxy_listen: Some(proxy.clone()),
             grpc: any(),

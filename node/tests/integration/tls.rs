@@ -87,6 +87,7 @@ fn config(directory: &Path, number: usize, start: Start) -> NodeConfig {
     let path = |name: &str| directory.join(name);
     NodeConfig {
         name: format!("node-{number}"),
+        commit: None,
         listen: any(),
         proxy_listen: None,
         grpc: any(),

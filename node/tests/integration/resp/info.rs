@@ -39,6 +39,7 @@ async fn what_clients_check_for_is_there() {
     let info = client.text("INFO everything").await;
     for (name, value) in [
         ("redis_version", "7.4.0"),
+        ("redis_git_sha1", "00000000"),
         ("server_name", "predis"),
         ("predis_version", env!("CARGO_PKG_VERSION")),
         ("redis_mode", "cluster"),

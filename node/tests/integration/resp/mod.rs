@@ -137,6 +137,7 @@ impl Rig {
             NodeContext {
                 identity: ME,
                 name: "one".to_owned(),
+                commit: None,
                 clock: clock.clone(),
                 time,
                 lease,

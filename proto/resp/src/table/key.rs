@@ -97,7 +97,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .key(2, &[KeyFlag::Ow, KeyFlag::Update])
         .retry(Retry::Ambiguous),
-    CommandSpec::new(CommandId::PredisCost, 2, Group::Generic, "0.2.0")
+    CommandSpec::new(CommandId::PredisCost, 2, Group::Generic, "0.2.1")
         .syntax("key")
         .summary("Returns the time in milliseconds that a miss of a key costs the application")
         .complexity("O(1)")

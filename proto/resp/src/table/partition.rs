@@ -19,14 +19,14 @@ pub(super) static COMMANDS: &[CommandSpec] =
         .subcommands(SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec::new(CommandId::PartitionAcks, -3, Group::Generic, LOCKS_SINCE)
+    CommandSpec::new(CommandId::PartitionAcks, -3, Group::Generic, "0.2.1")
         .syntax("<REPLICATED | SYNCED> [<partition:integer epoch:integer sequence>...]")
         .summary("Counts the replicas that have acknowledged or synced the writes of some partitions")
         .complexity("O(1) for every partition")
         .flags(&[Flag::Noscript, Flag::Fast])
         .categories(&[Category::Connection])
         .role(Role::ReadOnly),
-    CommandSpec::new(CommandId::PartitionAcquire, -5, Group::Generic, LOCKS_SINCE)
+    CommandSpec::new(CommandId::PartitionAcquire, -5, Group::Generic, "0.2.1")
         .syntax("waitms:integer <SLOTS | PARTITIONS> number:integer...")
         .summary("Locks slots or whole partitions on this node for a command or a script across slots")
         .complexity("O(1) for every slot or partition")
@@ -34,14 +34,14 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .categories(&[Category::Transaction])
         .role(Role::ReadOnly)
         .retry(Retry::Ambiguous),
-    CommandSpec::new(CommandId::PartitionAwait, -3, Group::Generic, LOCKS_SINCE)
+    CommandSpec::new(CommandId::PartitionAwait, -3, Group::Generic, "0.2.1")
         .syntax("timeoutms:integer [<numargs:integer arg...>...]")
         .summary("Waits until one of several blocking commands would find data, without executing it")
         .complexity("O(1) for every key")
         .flags(&[Flag::Noscript])
         .categories(&[Category::Transaction])
         .role(Role::ReadOnly),
-    CommandSpec::new(CommandId::PartitionCall, -2, Group::Generic, LOCKS_SINCE)
+    CommandSpec::new(CommandId::PartitionCall, -2, Group::Generic, "0.2.1")
         .syntax("[database:integer <CHECK | RUN | FORCE | REPLICATE> command <numargs:integer arg...>...]")
         .summary("Executes commands on the slots that PARTITION ACQUIRE has locked, and keeps the locks")
         .complexity("Depends on the commands")
@@ -102,7 +102,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace]),
-    CommandSpec::new(CommandId::PartitionSearch, -7, Group::Generic, LOCKS_SINCE)
+    CommandSpec::new(CommandId::PartitionSearch, -7, Group::Generic, "0.2.1")
         .syntax("<SUMMARY | STATISTICS | RESULTS> digest partitions counts index [arg...]")
         .summary("Executes the part of FT.INFO or FT.SEARCH that concerns some partitions of this node")
         .complexity("That of FT.SEARCH")

@@ -17,6 +17,7 @@ pub(super) fn server(request: &Request<'_>, fields: &mut Fields) {
     let now_us = context.clock.mono_us();
     let uptime_s = now_us.saturating_sub(context.booted_us) / 1_000_000;
     fields.put("redis_version", REDIS_VERSION);
+    fields.put("redis_git_sha1", context.commit.unwrap_or(crate::UNKNOWN_COMMIT));
     fields.put("server_name", "predis");
     fields.put("predis_version", env!("CARGO_PKG_VERSION"));
     // A script that another node's proxy has forwarded sees the same mode as its client.

@@ -102,6 +102,7 @@ impl Launch {
         let any_port = || "127.0.0.1:0".to_owned();
         let config = NodeConfig {
             name: format!("node-{}", &self.internal_token.digest().to_string()[..8]),
+            commit: None,
             listen: any_port(),
             proxy_listen: None,
             grpc: any_port(),
