@@ -2,11 +2,12 @@
 
 import os
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from harness import Lab
+from harness import Lab, builds
 from harness.browser import open_page
 from harness.peers import Peer
 from harness.tools import require_program
@@ -17,40 +18,72 @@ LOG_LINES = 60
 
 
 def pytest_addoption(parser):
-    release = Path(__file__).parent.parent / "target/release/predis"
-    parser.addoption("--predis", type=Path, default=release, help="the binary to test (default: the release build)")
-    parser.addoption("--old-predis", type=Path, help="the binary of the previous release, for the upgrade tests")
+    parser.addoption("--predis", type=Path, help="the binary to test (default: build it with the profile `fast`)")
+    parser.addoption("--old-predis", type=Path, help="the binary that the upgrade tests start from (default: build it once)")
 
 
 def pytest_sessionstart(session):
-    path = session.config.getoption("--predis")
-    if not path.is_file():
-        raise pytest.UsageError(f"{path} does not exist: run `cargo build --release`, or pass --predis=PATH")
+    options = session.config.option
+    for path in (options.predis, options.old_predis):
+        if path and not path.is_file():
+            raise pytest.UsageError(f"there is no file {path}")
+    if not options.predis and not options.collectonly:
+        try:
+            options.predis = builds.current()
+        except builds.BuildError as error:
+            raise pytest.UsageError(f"{error}; to test an existing binary, pass --predis=PATH") from None
+
+
+# Running first, this delays the start of all workers. So no build counts towards a timeout, or competes with a test.
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_finish(session):
+    if session.config.option.old_predis or session.config.option.collectonly:
+        return
+    for version in sorted({release_of(item) for item in session.items if item.get_closest_marker("upgrade")}):
+        # The fixture reports the error for each test that it affects.
+        with suppress(builds.BuildError):
+            builds.release(version)
+
+
+def release_of(item):
+    params = item.callspec.params if hasattr(item, "callspec") else {}
+    return params.get("old_predis", builds.PREVIOUS_RELEASE)
 
 
 @pytest.fixture(scope="session")
 def predis(request):
-    return request.config.getoption("--predis").resolve()
+    return request.config.option.predis.resolve()
+
+
+@pytest.fixture
+def old_predis(request, tmp_path_factory):
+    """The binary of the previous release, or of each release that the test names with `from_releases`."""
+    version = release_of(request.node)
+    given = request.config.option.old_predis
+    if not given:
+        return builds.release(version)
+    if hasattr(request, "param"):
+        # Two releases print the same number, but their metadata versions differ.
+        lab = Lab(given.resolve(), tmp_path_factory.mktemp("release"))
+        with lab.cleanup:
+            if lab.node("server").start().status()["metadata_version"] != builds.RELEASES[version].metadata_version:
+                pytest.skip(f"needs release {version}: omit --old-predis")
+    return given.resolve()
 
 
 @pytest.fixture(scope="session")
-def old_predis(request):
-    path = request.config.getoption("--old-predis")
-    if path is None:
-        pytest.skip("needs the previous release: pass --old-predis=PATH")
-    return path.resolve()
-
-
-@pytest.fixture(scope="session")
-def predis_0_1(old_predis):
-    if not subprocess.check_output([old_predis, "--version"], text=True).startswith("predis 0.1."):
+def predis_0_1(request):
+    path = request.config.option.old_predis
+    if not path or not subprocess.check_output([path.resolve(), "--version"], text=True).startswith("predis 0.1."):
         pytest.skip("needs release 0.1 as --old-predis")
-    return old_predis
+    return path.resolve()
 
 
 def pytest_itemcollected(item):
     if "browser" in item.fixturenames:
         item.add_marker("browser")
+    if "old_predis" in item.fixturenames:
+        item.add_marker("upgrade")
 
 
 def pytest_runtest_setup(item):

@@ -6,6 +6,7 @@ import time
 import pytest
 
 from harness import Cluster, fill, missing_keys, wait_until
+from harness.builds import from_releases
 from harness.nodes import address
 
 MEMORY = ("--memory", "16mb")
@@ -187,7 +188,7 @@ def test_a_cleanly_stopped_node_gets_time_to_restart(lab):
     assert stable_key_count(cluster[0]) > 0.97 * keys
 
 
-@pytest.mark.parametrize("release", ["current", "previous"])
+@pytest.mark.parametrize("release", ["current", pytest.param("previous", marks=pytest.mark.upgrade)])
 def test_an_idle_full_cache_passes_an_image_upgrade(lab, request, release):
     """These are the steps of `predis deploy --image`. The new nodes are slightly smaller, so the keys never fit by luck."""
     binary = request.getfixturevalue("old_predis") if release == "previous" else None
@@ -209,6 +210,7 @@ def test_an_idle_full_cache_passes_an_image_upgrade(lab, request, release):
     assert stable_key_count(blue[0]) > 0.90 * keys
 
 
+@from_releases("0.2.0", "0.2.1")
 def test_an_idle_full_cache_heals_after_a_rolling_upgrade(lab, old_predis):
     cluster, keys = full_cache(lab, binary=old_predis)
     upgrade(lab, cluster)
@@ -217,6 +219,7 @@ def test_an_idle_full_cache_heals_after_a_rolling_upgrade(lab, old_predis):
     assert_heals(cluster[0], keys)
 
 
+@from_releases("0.2.0")
 def test_a_cache_that_shrank_before_an_upgrade_is_still_a_full_cache(lab, old_predis):
     cluster, keys = full_cache(lab, binary=old_predis)
     client = cluster[0].client

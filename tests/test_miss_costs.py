@@ -13,6 +13,7 @@ from django.core.cache.backends.redis import RedisCache
 
 from harness import fill, missing_keys, wait_until
 from harness.browser import check_appearance, figure, visit
+from harness.builds import from_releases
 from harness.nodes import address
 from harness.ops import Ops
 from harness.tools import REPOSITORY
@@ -135,6 +136,7 @@ def test_a_tenant_can_optimize_hits(cluster):
     assert objective() == "hits"
 
 
+@from_releases("0.2.0")
 def test_an_old_replica_accepts_keys_with_costs_and_its_models_still_load(lab, predis, old_predis):
     old = lab.node("server", binary=old_predis).start()
     model = add_model(old, 1)

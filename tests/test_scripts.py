@@ -43,7 +43,7 @@ SCRIPTS = [
     "stop",
     "suites",
     "transactions",
-    "upgrade",
+    pytest.param("upgrade", marks=pytest.mark.upgrade),
     "value_types",
 ]
 

@@ -5,20 +5,21 @@ import redis
 
 from durability.background import repeating
 from harness import fill, missing_keys, wait_until
+from harness.builds import METADATA_VERSION, from_releases
 from harness.nodes import Cluster
 from harness.writer import Writer
 from ops.clusters import add_model, models
 from search import catalog
 
-OLD_VERSION = 7
-NEW_VERSION = 8
 KEYS = 5000
 
 
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
+@from_releases("0.2.0", "0.2.1")
 def test_a_rolling_upgrade_keeps_every_write_and_can_be_undone_until_the_last_node(lab, predis, old_predis, appendonly):
     cluster = lab.cluster(binary=old_predis)
     first, second, last = cluster
+    old_version = first.status()["metadata_version"]
     first.ctl("config", "set", "appendonly", appendonly)
     fill(first.client, KEYS)
     writer = Writer(cluster, "live")
@@ -32,23 +33,25 @@ def test_a_rolling_upgrade_keeps_every_write_and_can_be_undone_until_the_last_no
         assert {member.ctl_json("cluster", "status")["metadata_version"] for member in cluster} == {expected_version}
 
     with repeating(writer.write, interval=0.002):
-        restart(first, predis, OLD_VERSION)
-        restart(second, predis, OLD_VERSION)
-        restart(first, old_predis, OLD_VERSION)
-        restart(first, predis, OLD_VERSION)
-        restart(last, predis, NEW_VERSION)
+        restart(first, predis, old_version)
+        restart(second, predis, old_version)
+        restart(first, old_predis, old_version)
+        restart(first, predis, old_version)
+        restart(last, predis, METADATA_VERSION)
 
     assert missing_keys(first.client, KEYS) == 0
     assert missing_keys(first.client, writer.acknowledged, prefix="live") == 0
 
     last.stop()
     last.binary = old_predis
-    assert "upgrade" in last.failed_start()
-    last.binary = predis
+    if old_version < METADATA_VERSION:
+        assert "upgrade" in last.failed_start()
+        last.binary = predis
     last.start()
     assert missing_keys(last.client, KEYS) == 0
 
 
+@from_releases("0.2.0")
 def test_a_rejected_model_keeps_its_source_once_all_nodes_are_upgraded(lab, predis, old_predis):
     old = lab.node("server", binary=old_predis).start()
     new = lab.node("server", join=old).start()
@@ -59,7 +62,7 @@ def test_a_rejected_model_keeps_its_source_once_all_nodes_are_upgraded(lab, pred
     old.stop()
     old.binary = predis
     old.start()
-    wait_until(lambda: new.status()["metadata_version"] == NEW_VERSION, "the cluster is upgraded")
+    wait_until(lambda: new.status()["metadata_version"] == METADATA_VERSION, "the cluster is upgraded")
     later = add_model(new, 2)
     new.ctl("experiments", "start", later)
     new.ctl("experiments", "stop", later)
@@ -68,6 +71,7 @@ def test_a_rejected_model_keeps_its_source_once_all_nodes_are_upgraded(lab, pred
     assert "trace-2.csv" in new.ctl("models", "list")
 
 
+@from_releases("0.2.0")
 def test_users_keep_their_reach_and_get_rules_once_all_nodes_are_upgraded(lab, predis, old_predis):
     old = lab.node("server", binary=old_predis).start()
     login = {"username": "app", "password": "a-token-of-some-length"}
@@ -81,7 +85,7 @@ def test_users_keep_their_reach_and_get_rules_once_all_nodes_are_upgraded(lab, p
     old.stop()
     old.binary = predis
     old.start()
-    wait_until(lambda: new.status()["metadata_version"] == NEW_VERSION, "the cluster is upgraded")
+    wait_until(lambda: new.status()["metadata_version"] == METADATA_VERSION, "the cluster is upgraded")
     new.client.execute_command(*restricted)
     for node in (old, new):
         assert wait_until(lambda node=node: node.connect(**login).set("any key", 1), "the old user writes")
@@ -89,6 +93,7 @@ def test_users_keep_their_reach_and_get_rules_once_all_nodes_are_upgraded(lab, p
             node.connect(username="ann", password="secret").get("any key")
 
 
+@from_releases("0.2.0")
 def test_standalone_nodes_with_a_user_line_are_upgraded_one_at_a_time(lab, predis, old_predis):
     line = ["--user", "default", "on", ">secret", "~*", "&*", "+@all"]
     first = lab.standalone(*line, binary=old_predis)
@@ -107,6 +112,7 @@ def test_standalone_nodes_with_a_user_line_are_upgraded_one_at_a_time(lab, predi
         assert int(port) in [other.port for other in nodes if other.binary == predis]
 
 
+@from_releases("0.2.0")
 def test_json_is_held_back_until_all_nodes_are_upgraded(lab, predis, old_predis, standalone):
     standalone.client.json().set("document", "$", {"a": 1})
     payload = standalone.client.dump("document")
@@ -126,6 +132,7 @@ def test_json_is_held_back_until_all_nodes_are_upgraded(lab, predis, old_predis,
     assert old.client.json().get(key) == {"a": 1}
 
 
+@from_releases("0.2.0")
 def test_indexes_are_held_back_until_all_nodes_are_upgraded(lab, predis, old_predis):
     old = lab.node("server", binary=old_predis).start()
     new = lab.node("server", join=old).start()

@@ -4,23 +4,15 @@ File locks enforce the rules, also between two runs of the suite. The order and 
 """
 
 import fcntl
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 
 import pytest
 
-from .tools import CACHE
+from .tools import locked
 
 # Holds the lock on the machine from one exclusive test to the next, so that no long test starts between them.
 machine = ExitStack()
 HAS_MACHINE = pytest.StashKey()
-
-
-@contextmanager
-def locked(name, mode=fcntl.LOCK_EX):
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with (CACHE / f"{name}.lock").open("w") as file:
-        fcntl.flock(file, mode)
-        yield
 
 
 def is_exclusive(item):

@@ -1,7 +1,9 @@
 """Finds the programs and the data that some tests need, and skips a test that lacks one."""
 
+import fcntl
 import os
 import shutil
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -10,6 +12,14 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 
 # Libraries that tests install are kept here between runs.
 CACHE = Path(os.environ.get("PREDIS_TEST_CACHE") or REPOSITORY / "target/tests").resolve()
+
+
+@contextmanager
+def locked(name, mode=fcntl.LOCK_EX):
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / f"{name}.lock").open("w") as file:
+        fcntl.flock(file, mode)
+        yield
 
 
 def variable_of(program):

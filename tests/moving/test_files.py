@@ -9,6 +9,7 @@ import pytest
 import redis
 
 from harness import fill, missing_keys, wait_until
+from harness.builds import from_releases
 from harness.snapshots import contents as files_below
 from harness.snapshots import cut_in_half, flip_a_bit
 from lab import encode
@@ -169,6 +170,7 @@ def test_an_interrupted_import_begins_again(lab, flags, end):
 
 @pytest.mark.parametrize("flags", [[], LOG])
 @pytest.mark.parametrize("end", ["stop", "kill"])
+@from_releases("0.2.0")
 def test_the_previous_releases_directory_wins_over_the_file_from_the_migration(lab, old_predis, flags, end):
     node = new_node(lab, {"dump.rdb": rdb(a="migrated")}, *flags, binary=old_predis).start().wait_serving()
     node.client.set("a", "current")
@@ -332,6 +334,7 @@ def test_a_save_that_fills_the_disk_keeps_the_previous_file(lab):
     assert strings(node.start()) == {"a": "restored"}
 
 
+@from_releases("0.2.0", "0.2.1")
 def test_one_member_upgrades_saves_and_rolls_back(lab, old_predis):
     first, _, node = nodes = lab.cluster(mode="standalone", binary=old_predis)
     fill(first.client, 1000)

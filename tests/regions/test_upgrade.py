@@ -4,12 +4,14 @@ import pytest
 
 from durability.background import repeating
 from harness import missing_keys, wait_until
+from harness.builds import METADATA_VERSION, from_releases
 from harness.writer import Writer
 
 from .clusters import KEYS, ONE_VOTER_EACH, filled
 
 
 @pytest.mark.slow
+@from_releases("0.2.0", "0.2.1")
 def test_three_regions_upgrade_without_losing_a_write_and_can_then_recover(lab, predis, old_predis):
     regions = filled(lab, round_trip_ms=200, binary=old_predis)
     home, standby = regions["eu"], regions["us"]
@@ -27,7 +29,7 @@ def test_three_regions_upgrade_without_losing_a_write_and_can_then_recover(lab, 
             writer.wait_for_progress()
             standby.wait_for_keys(writer.acknowledged, "live")
 
-    wait_until(lambda: home.status()["metadata_version"] > old_version, "the cluster is upgraded")
+    wait_until(lambda: home.status()["metadata_version"] == METADATA_VERSION, "the cluster is upgraded")
     home.wait_leading(ONE_VOTER_EACH)
     standby.wait_for_keys(writer.acknowledged, "live")
     home.crash()
