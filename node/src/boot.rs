@@ -100,7 +100,7 @@ pub fn boot(mut config: NodeConfig, mut io: Io) -> Pending<'static, Result<Node,
             meta: meta.clone(),
             access: access.clone(),
             lease_manager: lease_manager.clone(),
-            status: status.clone(),
+            status: status.clone().into(),
             clock: io.clock.clone(),
             time: time.clone(),
             timeout: config.profile.propose,
@@ -184,7 +184,10 @@ fn spawn_tasks(
     let mut tasks = Tasks::new();
     let served = grpc::serve(shared, grpc, data.clone(), stopped.clone());
     tasks.spawn_on(async { served.await.map_err(|error| format!("gRPC: {error}")) }, control);
-    tasks.spawn_on(infallible(http::serve(status, metrics, data.clone(), stopped.clone())), control);
+    tasks.spawn_on(
+        infallible(http::serve((*status).clone(), metrics, data.clone(), stopped.clone())),
+        control,
+    );
     let supervisor =
         Supervisor::new(meta.clone(), lease_manager.clone(), io.clock.clone(), io.worker.clone(), profile);
     tasks.spawn_on(infallible(supervisor.run()), control);

@@ -19,6 +19,7 @@ mod guard;
 mod majority;
 mod membership;
 mod models;
+mod opaque;
 mod recover;
 mod rollouts;
 mod tenants;
@@ -31,6 +32,7 @@ mod tests;
 
 pub use codes::is_permanent_error;
 pub use membership::{join_request, join_through};
+pub use opaque::Opaque;
 
 use guard::Guarded;
 use predis_access::Access;
@@ -80,7 +82,7 @@ pub struct Shared {
     /// Grants leases while this member is the Raft leader.
     pub lease_manager: Arc<LeaseManager>,
     /// The node's health and metrics, and its state and RESP server while it is serving.
-    pub status: Arc<Status>,
+    pub status: Opaque<Arc<Status>>,
     /// The source of wall-clock and monotonic time.
     pub clock: Arc<dyn Clock>,
     /// The time source for key expiry.
@@ -126,7 +128,7 @@ pub fn serve(
         let rollouts = RolloutsServer::new(rollouts::Rollouts(admin.clone()));
         let backup = BackupServer::new(backup::Backup::new(admin, stop.clone()));
         let audit = AuditServer::new(audit::Audit(shared.clone()));
-        let status = shared.status.clone();
+        let status = Arc::clone(&shared.status);
         let members = MembersOnly { is_enforced: shared.members_only, access: access.clone() };
         let routes = Routes::new(members.restrict(shared.meta.service()))
             .add_service(members.restrict(NodeServer::new(membership::Membership(shared.clone()))))

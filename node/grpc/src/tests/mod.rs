@@ -164,7 +164,7 @@ impl Rig {
             meta,
             access,
             lease_manager,
-            status,
+            status: status.into(),
             clock: clock.clone(),
             time: Arc::new(SteadyTime::new(clock.clone())),
             round_trip_ms: 0,

@@ -13,7 +13,7 @@ impl Rig {
     async fn converse(&self, messages: usize) -> Result<Streaming<ReplicateReply>, Status> {
         let service = ReplicaServer::new(Replication {
             meta: self.shared.meta.clone(),
-            status: self.shared.status.clone(),
+            status: (*self.shared.status).clone(),
             stop: self.stop.subscribe(),
         });
         let messages = stream::iter(vec![ReplicateRequest::default(); messages]).chain(stream::pending());
