@@ -15,8 +15,10 @@ mod count;
 mod counted;
 mod figures;
 mod options;
+mod process;
 mod server;
 mod steps;
+mod tasks;
 mod workloads;
 
 use anyhow::ensure;

@@ -9,9 +9,9 @@ use std::{
 pub(crate) const USAGE: &str = "\
 usage: .ci/instructions [PREDIS] [OPTION...]
 
-  PREDIS            the binary of `cargo xtask dist`, to count whole server processes as well
+  PREDIS            a release build or that of `cargo xtask dist`, to count whole server processes as well
   --only NAME,...   figures such as server_zadd_16, or commands such as zadd for all their figures
-  --rounds N        measurements of each server figure, whose median is reported [default: 9]
+  --rounds N        measurements of each server figure, of which the lowest counts [default: 5]
   --profiles DIR    keeps callgrind's profile of each figure there, for callgrind_annotate
 
 PREDIS_BLESS=1 records the counts in benches/instructions/figures.txt.";
@@ -28,7 +28,7 @@ pub(crate) struct Options {
 
 impl Options {
     pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> anyhow::Result<Options> {
-        let mut options = Options { predis: None, only: Vec::new(), rounds: 9, profiles: None };
+        let mut options = Options { predis: None, only: Vec::new(), rounds: 5, profiles: None };
         while let Some(word) = words.next() {
             let mut value = || words.next().with_context(|| format!("{word} needs a value"));
             match word.as_str() {

@@ -1,27 +1,19 @@
 //! Counts the instructions that a whole `predis server` process executes for each command, under callgrind.
 //!
-//! The count includes the runtime, the sockets' user-space side and the replication log. What the node's timers execute anyway
-//! is measured while it is idle, and subtracted. Slower timers fall into only some measurements, so each figure is a median.
+//! The count includes the runtime, the sockets' user-space side and the replication log. It leaves out the tasks that
+//! timers wake, such as learning, expiry and Raft's heartbeats.
 
 use crate::{
-    callgrind::{self, Folder},
+    callgrind,
     figures::Figures,
     options::Options,
+    process::{Server, connect, exchange, replies},
     workloads::{self, SCRIPT, Workload, command},
 };
-use anyhow::{Context, bail, ensure};
-use bytes::BytesMut;
-use predis_resp::{Reply, ReplyDecoder, ReplyLimits, encode_command};
+use anyhow::Context;
+use predis_resp::Reply;
 use predis_types::SplitMix64;
-use std::{
-    fs,
-    io::{Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
-    path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    thread::sleep,
-    time::{Duration, Instant},
-};
+use std::{net::SocketAddr, path::Path};
 
 const KEYS: usize = 16_000;
 const VALUE_BYTES: usize = 64;
@@ -29,14 +21,8 @@ const VALUE_BYTES: usize = 64;
 /// The pipeline depth of commands that are not counted.
 const FILL_DEPTH: usize = 64;
 
-const START_TIMEOUT: Duration = Duration::from_secs(120);
-const IDLE: Duration = Duration::from_secs(2);
-
-/// Without any request, the node would slow its timers down.
-const IDLE_PINGS: u32 = 2;
-
-/// The maximum number of idle periods that are measured for one command.
-const IDLE_ROUNDS: usize = 5;
+/// The number of hash tags that are tried to find one that a given node serves.
+const TAG_ATTEMPTS: usize = 100;
 
 /// The commands that are sent to a server.
 #[derive(Clone, Copy)]
@@ -46,6 +32,12 @@ enum Traffic {
     Set,
     /// Reads keys at the proxy endpoint. Half of them are on a second node, which is not counted.
     ProxyGet,
+    /// Reads keys of a partition that has a replica on a second node.
+    PrimaryGet,
+    /// Overwrites those keys.
+    PrimarySet,
+    /// Overwrites keys on the second node, so that the counted one is their replica.
+    ReplicaSet,
     Other(Workload),
 }
 
@@ -57,9 +49,26 @@ struct Case {
     commands: usize,
 }
 
+/// The counted server, and where the commands go.
+struct Target {
+    server: Server,
+    addr: SocketAddr,
+    /// The hash tag with which all keys begin, or empty.
+    tag: String,
+}
+
 impl Traffic {
     fn all() -> impl Iterator<Item = Traffic> {
-        [Traffic::Get, Traffic::Set, Traffic::ProxyGet].into_iter().chain(Workload::ALL.map(Traffic::Other))
+        [
+            Traffic::Get,
+            Traffic::Set,
+            Traffic::ProxyGet,
+            Traffic::PrimaryGet,
+            Traffic::PrimarySet,
+            Traffic::ReplicaSet,
+        ]
+        .into_iter()
+        .chain(Workload::ALL.map(Traffic::Other))
     }
 
     fn name(self) -> &'static str {
@@ -67,6 +76,9 @@ impl Traffic {
             Traffic::Get => "get",
             Traffic::Set => "set",
             Traffic::ProxyGet => "proxy_get",
+            Traffic::PrimaryGet => "primary_get",
+            Traffic::PrimarySet => "primary_set",
+            Traffic::ReplicaSet => "replica_set",
             Traffic::Other(workload) => workload.name(),
         }
     }
@@ -79,7 +91,11 @@ impl Traffic {
             Traffic::Other(Workload::Evalsha) => {
                 &[Case { depth: 1, commands: 8_000 }, Case { depth: 16, commands: 16_000 }]
             }
-            Traffic::ProxyGet | Traffic::Other(_) => &[Case { depth: 16, commands: 32_000 }],
+            // A message crosses threads, whose wake-ups depend on the load. A deeper pipeline keeps their share small.
+            Traffic::PrimarySet | Traffic::ReplicaSet => &[Case { depth: 64, commands: 2 * KEYS }],
+            Traffic::ProxyGet | Traffic::PrimaryGet | Traffic::Other(_) => {
+                &[Case { depth: 16, commands: 32_000 }]
+            }
         }
     }
 
@@ -88,19 +104,48 @@ impl Traffic {
         format!("server_{}_{}", self.name(), case.depth)
     }
 
-    fn fill(self, rng: &mut SplitMix64) -> Vec<workloads::Command> {
+    /// Starts the nodes that this traffic needs.
+    fn start(self, predis: &Path) -> anyhow::Result<Target> {
         match self {
-            Traffic::Get | Traffic::Set | Traffic::ProxyGet => Traffic::Set.draw(KEYS, rng),
-            Traffic::Other(workload) => workload.fill(rng),
+            Traffic::ProxyGet => {
+                let mut server = Server::start(predis, &["--replication-factor", "1"])?;
+                server.add_peer(predis)?;
+                Ok(Target { addr: server.proxy, server, tag: String::new() })
+            }
+            Traffic::PrimaryGet | Traffic::PrimarySet | Traffic::ReplicaSet => {
+                // Under quorum, each pipeline is one message. Asynchronous messages are batched by time, which is not repeatable.
+                // The same tasks send the periodic keepalives, whose cost grows with the number of partitions.
+                let mut server = Server::start(predis, &["--ack", "quorum", "--partitions", "4"])?;
+                let peer = server.add_peer(predis)?;
+                let addr = if matches!(self, Traffic::ReplicaSet) { peer } else { server.cluster_port };
+                let mut tags = (0..TAG_ATTEMPTS).map(|number| format!("{{{number:02}}}"));
+                let tag = tags
+                    .find(|tag| replies(addr, &["SET", tag, "1"], |reply| *reply == Reply::ok()))
+                    .context("the primary accepts no writes")?;
+                Ok(Target { server, addr, tag })
+            }
+            Traffic::Get | Traffic::Set | Traffic::Other(_) => {
+                let server = Server::start(predis, &[])?;
+                Ok(Target { addr: server.cluster_port, server, tag: String::new() })
+            }
         }
     }
 
-    fn draw(self, count: usize, rng: &mut SplitMix64) -> Vec<workloads::Command> {
+    fn fill(self, tag: &str, rng: &mut SplitMix64) -> Vec<workloads::Command> {
+        match self {
+            Traffic::Other(workload) => workload.fill(rng),
+            _ => Traffic::Set.draw(KEYS, tag, rng),
+        }
+    }
+
+    fn draw(self, count: usize, tag: &str, rng: &mut SplitMix64) -> Vec<workloads::Command> {
         let value = "v".repeat(VALUE_BYTES);
-        let key = |index: usize| format!("key:{:08}", index % KEYS);
+        let key = |index: usize| format!("{tag}key:{:08}", index % KEYS);
         let commands = (0..count).map(|index| match self {
-            Traffic::Get | Traffic::ProxyGet => command(&["GET", &key(index)]),
-            Traffic::Set => command(&["SET", &key(index), &value]),
+            Traffic::Get | Traffic::ProxyGet | Traffic::PrimaryGet => command(&["GET", &key(index)]),
+            Traffic::Set | Traffic::PrimarySet | Traffic::ReplicaSet => {
+                command(&["SET", &key(index), &value])
+            }
             Traffic::Other(workload) => workload.draw(rng),
         });
         commands.collect()
@@ -108,10 +153,10 @@ impl Traffic {
 
     fn expects(self, reply: &Reply) -> bool {
         match self {
-            Traffic::Get | Traffic::ProxyGet => {
+            Traffic::Get | Traffic::ProxyGet | Traffic::PrimaryGet => {
                 matches!(reply, Reply::Bulk(value) if value[..] == [b'v'; VALUE_BYTES])
             }
-            Traffic::Set => *reply == Reply::ok(),
+            Traffic::Set | Traffic::PrimarySet | Traffic::ReplicaSet => *reply == Reply::ok(),
             Traffic::Other(workload) => workload.expects(reply),
         }
     }
@@ -143,226 +188,33 @@ fn count_traffic(
     cases: &[Case],
     options: &Options,
 ) -> anyhow::Result<Figures> {
-    let mut server = Server::start(predis, traffic)?;
-    let mut client = server.connect()?;
-    if matches!(traffic, Traffic::ProxyGet) {
-        server.add_peer(predis)?;
-    }
+    let Target { mut server, addr, tag } = traffic.start(predis)?;
+    let mut client = connect(addr)?;
     let mut rng = SplitMix64::new(1);
     let succeeded = |reply: &Reply| !reply.is_error();
     if matches!(traffic, Traffic::Other(Workload::Evalsha)) {
         exchange(&mut client, &[command(&["SCRIPT", "LOAD", SCRIPT])], 1, succeeded)?;
     }
-    exchange(&mut client, &traffic.fill(&mut rng), FILL_DEPTH, succeeded)?;
+    exchange(&mut client, &traffic.fill(&tag, &mut rng), FILL_DEPTH, succeeded)?;
     server.control(&callgrind::INSTRUMENT)?;
-
-    let mut idle_rates = Vec::new();
-    for _ in 0..options.rounds.min(IDLE_ROUNDS) {
-        let idle = server.measure(|| {
-            for _ in 0..IDLE_PINGS {
-                exchange(&mut client, &[command(&["PING"])], 1, succeeded)?;
-                sleep(IDLE / IDLE_PINGS);
-            }
-            Ok(())
-        })?;
-        idle_rates.push(idle.instructions / idle.time.as_secs_f64());
-    }
-    let idle_rate = median(idle_rates);
 
     let mut figures = Figures::new();
     for &case in cases {
-        let mut samples = Vec::new();
+        // Waking up for timers adds a little to each round, and more on a busy machine.
+        let mut lowest = f64::INFINITY;
         for _ in 0..options.rounds {
-            let commands = traffic.draw(case.commands, &mut rng);
-            let counted = server
-                .measure(|| exchange(&mut client, &commands, case.depth, |reply| traffic.expects(reply)))?;
-            let background = idle_rate * counted.time.as_secs_f64();
-            samples.push((counted.instructions - background) / case.commands as f64);
+            let commands = traffic.draw(case.commands, &tag, &mut rng);
+            let counted = server.measure(case.commands / case.depth, || {
+                exchange(&mut client, &commands, case.depth, |reply| traffic.expects(reply))
+            })?;
+            lowest = lowest.min(counted.instructions / case.commands as f64);
             options.keep_profile(&traffic.figure(case), &counted.dump)?;
             if let Traffic::Other(workload) = traffic {
                 let undo: Vec<_> = commands.iter().filter_map(|counted| workload.undo(counted)).collect();
                 exchange(&mut client, &undo, FILL_DEPTH, succeeded)?;
             }
         }
-        figures.insert(traffic.figure(case), median(samples));
+        figures.insert(traffic.figure(case), lowest);
     }
     Ok(figures)
-}
-
-fn median(mut samples: Vec<f64>) -> f64 {
-    samples.sort_by(f64::total_cmp);
-    samples[samples.len() / 2]
-}
-
-/// Sends the commands, `depth` at a time, and checks each reply.
-fn exchange(
-    client: &mut TcpStream,
-    commands: &[workloads::Command],
-    depth: usize,
-    is_expected: impl Fn(&Reply) -> bool,
-) -> anyhow::Result<()> {
-    let mut decoder = ReplyDecoder::new(ReplyLimits::default());
-    let mut received = BytesMut::new();
-    let mut chunk = [0; 4096];
-    for pipeline in commands.chunks(depth) {
-        let mut requests = BytesMut::new();
-        pipeline.iter().for_each(|command| encode_command(command, &mut requests));
-        client.write_all(&requests)?;
-        for command in pipeline {
-            let reply = loop {
-                if let Some(reply) = decoder.decode(&mut received)? {
-                    break reply;
-                }
-                let size = client.read(&mut chunk).context("cannot read the server's replies")?;
-                ensure!(size > 0, "the server closed the connection");
-                received.extend_from_slice(&chunk[..size]);
-            };
-            ensure!(is_expected(&reply), "the server replied {reply:?} to {}", command[0]);
-        }
-    }
-    Ok(())
-}
-
-/// Returns true if the node with this cluster port is the primary of any slot.
-fn serves_slots(addr: SocketAddr) -> bool {
-    // A node's line has eight fields before its slots.
-    let has_own_slots = |line: &str| line.contains("myself") && line.split_whitespace().count() > 8;
-    let lists_slots = |reply: &Reply| matches!(reply, Reply::Bulk(text) if String::from_utf8_lossy(text).lines().any(has_own_slots));
-    TcpStream::connect(addr).is_ok_and(|mut client| {
-        exchange(&mut client, &[command(&["CLUSTER", "NODES"])], 1, lists_slots).is_ok()
-    })
-}
-
-/// What a server executed during one measurement.
-struct Measurement {
-    instructions: f64,
-    time: Duration,
-    dump: PathBuf,
-}
-
-/// A server under callgrind. Dropping it kills the process and removes its files.
-struct Server {
-    process: Child,
-    folder: Folder,
-    port: u16,
-    grpc: SocketAddr,
-    /// A second node, which runs without callgrind.
-    peer: Option<Child>,
-    dumps: usize,
-}
-
-/// Adds the arguments of a node, and returns the addresses of its cluster port, gRPC, metrics and proxy endpoint.
-fn add_node_args(command: &mut Command, data_dir: &Path) -> anyhow::Result<[SocketAddr; 4]> {
-    command.args(["server", "--memory", "1gb", "--data-dir"]).arg(data_dir);
-    // The listeners stay open until all exist, so that the ports differ.
-    let mut listeners = Vec::new();
-    let mut addrs = [SocketAddr::from(([127, 0, 0, 1], 0)); 4];
-    for (flag, addr) in ["--listen", "--grpc", "--metrics", "--proxy-listen"].into_iter().zip(&mut addrs) {
-        let listener = TcpListener::bind(*addr)?;
-        *addr = listener.local_addr()?;
-        listeners.push(listener);
-        command.args([flag, &addr.to_string()]);
-    }
-    Ok(addrs)
-}
-
-impl Server {
-    /// Starts a server that is not instrumented yet.
-    fn start(predis: &Path, traffic: Traffic) -> anyhow::Result<Server> {
-        let folder = Folder::create()?;
-        let mut command = folder.command();
-        // Without fair scheduling, a busy worker can starve the thread that renews the lease.
-        command.arg("--fair-sched=yes").arg(predis);
-        let [mut listen, grpc, _, proxy] = add_node_args(&mut command, &folder.path().join("data"))?;
-        // A long round trip makes leases long, so that the slowed-down node keeps its own.
-        command.args(["--bootstrap", "--round-trip-ms", "500"]);
-        if matches!(traffic, Traffic::ProxyGet) {
-            command.args(["--replication-factor", "1"]);
-            listen = proxy;
-        }
-        let log = fs::File::create(folder.path().join("log"))?;
-        let process = command.stdout(Stdio::null()).stderr(log).spawn().context("cannot start valgrind")?;
-        Ok(Server { process, folder, port: listen.port(), grpc, peer: None, dumps: 0 })
-    }
-
-    /// Joins a second node, and waits until it has its share of the partitions.
-    fn add_peer(&mut self, predis: &Path) -> anyhow::Result<()> {
-        let mut command = Command::new(predis);
-        let [listen, ..] = add_node_args(&mut command, &self.folder.path().join("peer"))?;
-        command.args(["--join", &self.grpc.to_string()]).stdout(Stdio::null()).stderr(Stdio::null());
-        self.peer = Some(command.spawn()?);
-        let deadline = Instant::now() + START_TIMEOUT;
-        // The cluster is also settled before it begins to move partitions to the node.
-        while !serves_slots(listen) {
-            ensure!(Instant::now() < deadline, "the second node did not get any slots");
-            sleep(Duration::from_millis(500));
-        }
-        let wait = Command::new(predis)
-            .args(["ctl", "--addr", &self.grpc.to_string(), "cluster", "wait"])
-            .output()?;
-        ensure!(
-            wait.status.success(),
-            "the cluster did not settle: {}",
-            String::from_utf8_lossy(&wait.stderr)
-        );
-        Ok(())
-    }
-
-    /// Waits until the server serves all slots, and returns a connection to it.
-    fn connect(&mut self) -> anyhow::Result<TcpStream> {
-        let attempt = |port| -> std::io::Result<Option<TcpStream>> {
-            let mut client = TcpStream::connect(("127.0.0.1", port))?;
-            client.set_nodelay(true)?;
-            client.set_read_timeout(Some(Duration::from_secs(30)))?;
-            client.write_all(b"SET ready 1\r\n")?;
-            let mut reply = [0; 5];
-            client.read_exact(&mut reply)?;
-            Ok((&reply == b"+OK\r\n").then_some(client))
-        };
-        let deadline = Instant::now() + START_TIMEOUT;
-        while Instant::now() < deadline && self.process.try_wait()?.is_none() {
-            if let Ok(Some(client)) = attempt(self.port) {
-                return Ok(client);
-            }
-            sleep(Duration::from_millis(500));
-        }
-        bail!("the server did not start:\n{}", fs::read_to_string(self.folder.path().join("log"))?)
-    }
-
-    /// Counts the instructions that the process executes while `work` runs.
-    fn measure(&mut self, work: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<Measurement> {
-        self.control(&["zero"])?;
-        let started = Instant::now();
-        work()?;
-        let time = started.elapsed();
-        self.control(&["dump"])?;
-        self.dumps += 1;
-        let dump = self.folder.dump(self.dumps);
-        Ok(Measurement { instructions: callgrind::total(&dump)?, time, dump })
-    }
-
-    /// Sends a command to callgrind, and waits until it has been executed.
-    fn control(&self, command: &[&str]) -> anyhow::Result<()> {
-        let output = Command::new("vgdb")
-            .arg(format!("--pid={}", self.process.id()))
-            .args(command)
-            .output()
-            .context("cannot run vgdb")?;
-        ensure!(
-            output.status.success(),
-            "vgdb {command:?} failed: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        Ok(())
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        for process in self.peer.iter_mut().chain([&mut self.process]) {
-            // The process may have exited already.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
 }

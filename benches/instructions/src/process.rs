@@ -1,0 +1,198 @@
+//! Starts a `predis server` under callgrind, talks to it, and reads its counts.
+
+use crate::{
+    callgrind::{self, Folder},
+    tasks,
+    workloads::{self, command},
+};
+use anyhow::{Context, bail, ensure};
+use bytes::BytesMut;
+use predis_resp::{Reply, ReplyDecoder, ReplyLimits, encode_command};
+use std::{
+    fs,
+    io::{Read, Write},
+    net::{SocketAddr, TcpListener, TcpStream},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Opens a connection to a RESP port.
+pub(crate) fn connect(addr: SocketAddr) -> anyhow::Result<TcpStream> {
+    let client = TcpStream::connect(addr)?;
+    client.set_nodelay(true)?;
+    client.set_read_timeout(Some(Duration::from_secs(30)))?;
+    Ok(client)
+}
+
+/// Returns true if the node at `addr` gives the expected reply to a command.
+pub(crate) fn replies(addr: SocketAddr, words: &[&str], is_expected: impl Fn(&Reply) -> bool) -> bool {
+    connect(addr).and_then(|mut client| exchange(&mut client, &[command(words)], 1, is_expected)).is_ok()
+}
+
+/// Sends the commands, `depth` at a time, and checks each reply.
+pub(crate) fn exchange(
+    client: &mut TcpStream,
+    commands: &[workloads::Command],
+    depth: usize,
+    is_expected: impl Fn(&Reply) -> bool,
+) -> anyhow::Result<()> {
+    let mut decoder = ReplyDecoder::new(ReplyLimits::default());
+    let mut received = BytesMut::new();
+    let mut chunk = [0; 4096];
+    for pipeline in commands.chunks(depth) {
+        let mut requests = BytesMut::new();
+        pipeline.iter().for_each(|command| encode_command(command, &mut requests));
+        client.write_all(&requests)?;
+        for command in pipeline {
+            let reply = loop {
+                if let Some(reply) = decoder.decode(&mut received)? {
+                    break reply;
+                }
+                let size = client.read(&mut chunk).context("cannot read the server's replies")?;
+                ensure!(size > 0, "the server closed the connection");
+                received.extend_from_slice(&chunk[..size]);
+            };
+            ensure!(is_expected(&reply), "the server replied {reply:?} to {}", command[0]);
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if the node with this cluster port is the primary of any slot.
+fn serves_slots(addr: SocketAddr) -> bool {
+    // A node's line has eight fields before its slots.
+    let has_own_slots = |line: &str| line.contains("myself") && line.split_whitespace().count() > 8;
+    let lists_slots = |reply: &Reply| matches!(reply, Reply::Bulk(text) if String::from_utf8_lossy(text).lines().any(has_own_slots));
+    replies(addr, &["CLUSTER", "NODES"], lists_slots)
+}
+
+/// What a server executed during one measurement, apart from its periodic tasks.
+pub(crate) struct Measurement {
+    pub(crate) instructions: f64,
+    pub(crate) dump: PathBuf,
+}
+
+/// A server under callgrind. Dropping it kills the process and removes its files.
+pub(crate) struct Server {
+    process: Child,
+    folder: Folder,
+    pub(crate) cluster_port: SocketAddr,
+    pub(crate) proxy: SocketAddr,
+    grpc: SocketAddr,
+    /// A second node, which runs without callgrind.
+    peer: Option<Child>,
+    dumps: usize,
+}
+
+/// Adds the arguments of a node, and returns the addresses of its cluster port, gRPC, metrics and proxy endpoint.
+fn add_node_args(command: &mut Command, data_dir: &Path) -> anyhow::Result<[SocketAddr; 4]> {
+    command.args(["server", "--memory", "1gb", "--data-dir"]).arg(data_dir);
+    // With several workers, chance would decide how often one wakes another, and where a pipeline is split into messages.
+    command.env("TOKIO_WORKER_THREADS", "1");
+    // The listeners stay open until all exist, so that the ports differ.
+    let mut listeners = Vec::new();
+    let mut addrs = [SocketAddr::from(([127, 0, 0, 1], 0)); 4];
+    for (flag, addr) in ["--listen", "--grpc", "--metrics", "--proxy-listen"].into_iter().zip(&mut addrs) {
+        let listener = TcpListener::bind(*addr)?;
+        *addr = listener.local_addr()?;
+        listeners.push(listener);
+        command.args([flag, &addr.to_string()]);
+    }
+    Ok(addrs)
+}
+
+impl Server {
+    /// Starts a server that is not instrumented yet, and waits until it serves all slots.
+    pub(crate) fn start(predis: &Path, flags: &[&str]) -> anyhow::Result<Server> {
+        let folder = Folder::create()?;
+        let mut command = folder.command();
+        // Without fair scheduling, a busy worker can starve the thread that renews the lease.
+        command.arg("--fair-sched=yes").args(tasks::CALLGRIND_OPTIONS).arg(predis);
+        let [cluster_port, grpc, _, proxy] = add_node_args(&mut command, &folder.path().join("data"))?;
+        // A long round trip makes leases long, so that the slowed-down node keeps its own.
+        command.args(["--bootstrap", "--round-trip-ms", "500"]).args(flags);
+        let log = fs::File::create(folder.path().join("log"))?;
+        let process = command.stdout(Stdio::null()).stderr(log).spawn().context("cannot start valgrind")?;
+        let mut server = Server { process, folder, cluster_port, proxy, grpc, peer: None, dumps: 0 };
+        server.wait_until_serving()?;
+        Ok(server)
+    }
+
+    /// Joins a second node, and waits until it has its share of the partitions. Returns its cluster port.
+    pub(crate) fn add_peer(&mut self, predis: &Path) -> anyhow::Result<SocketAddr> {
+        let mut command = Command::new(predis);
+        let [listen, ..] = add_node_args(&mut command, &self.folder.path().join("peer"))?;
+        command.args(["--join", &self.grpc.to_string()]).stdout(Stdio::null()).stderr(Stdio::null());
+        self.peer = Some(command.spawn()?);
+        let deadline = Instant::now() + START_TIMEOUT;
+        // The cluster is also settled before it begins to move partitions to the node.
+        while !serves_slots(listen) {
+            ensure!(Instant::now() < deadline, "the second node did not get any slots");
+            sleep(Duration::from_millis(500));
+        }
+        let wait = Command::new(predis)
+            .args(["ctl", "--addr", &self.grpc.to_string(), "cluster", "wait"])
+            .output()?;
+        ensure!(
+            wait.status.success(),
+            "the cluster did not settle: {}",
+            String::from_utf8_lossy(&wait.stderr)
+        );
+        Ok(listen)
+    }
+
+    fn wait_until_serving(&mut self) -> anyhow::Result<()> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        while Instant::now() < deadline && self.process.try_wait()?.is_none() {
+            if replies(self.cluster_port, &["GET", "ready"], |reply| !reply.is_error()) {
+                return Ok(());
+            }
+            sleep(Duration::from_millis(500));
+        }
+        bail!("the server did not start:\n{}", fs::read_to_string(self.folder.path().join("log"))?)
+    }
+
+    /// Counts the instructions that the process executes while `send` sends it this many pipelines.
+    pub(crate) fn measure(
+        &mut self,
+        pipelines: usize,
+        send: impl FnOnce() -> anyhow::Result<()>,
+    ) -> anyhow::Result<Measurement> {
+        self.control(&["zero"])?;
+        send()?;
+        self.control(&["dump"])?;
+        self.dumps += 1;
+        let dump = self.folder.dump(self.dumps);
+        let periodic = tasks::periodic_instructions(&fs::read_to_string(&dump)?, pipelines as u64)?;
+        Ok(Measurement { instructions: callgrind::total(&dump)? - periodic as f64, dump })
+    }
+
+    /// Sends a command to callgrind, and waits until it has been executed.
+    pub(crate) fn control(&self, command: &[&str]) -> anyhow::Result<()> {
+        let output = Command::new("vgdb")
+            .arg(format!("--pid={}", self.process.id()))
+            .args(command)
+            .output()
+            .context("cannot run vgdb")?;
+        ensure!(
+            output.status.success(),
+            "vgdb {command:?} failed: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(())
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        for process in self.peer.iter_mut().chain([&mut self.process]) {
+            // The process may have exited already.
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
+}
