@@ -66,7 +66,7 @@ impl RdbFile {
     ///
     /// # Errors
     /// See [`SnapshotError`].
-    pub fn next(&mut self) -> Pending<'_, Result<Option<Vec<Bytes>>, SnapshotError>> {
+    pub fn next_chunks(&mut self) -> Pending<'_, Result<Option<Vec<Bytes>>, SnapshotError>> {
         Box::pin(async move {
             let Some(mut checksum) = self.checksum.take() else { return Ok(None) };
             let chunks = match self.header.take() {

@@ -230,7 +230,7 @@ impl Sync<'_> {
         if self.options.accepts_eof {
             let mark = random_id(context);
             self.write(format!("$EOF:{mark}\r\n").as_bytes()).await?;
-            while let Some(chunks) = file.next().await.map_err(|error| error.to_string())? {
+            while let Some(chunks) = file.next_chunks().await.map_err(|error| error.to_string())? {
                 for chunk in chunks {
                     self.write(&chunk).await?;
                 }
@@ -344,7 +344,7 @@ impl Spool {
         }
         self.directory.replace(&self.name, Vec::new()).await.map_err(|error| error.to_string())?;
         let mut size_bytes = 0;
-        while let Some(chunks) = file.next().await.map_err(|error| error.to_string())? {
+        while let Some(chunks) = file.next_chunks().await.map_err(|error| error.to_string())? {
             let offset = size_bytes;
             size_bytes += chunks.iter().map(|chunk| chunk.len() as u64).sum::<u64>();
             self.directory

@@ -81,12 +81,12 @@ async fn fill(
 ) -> io::Result<Result<(), ExportError>> {
     directory.replace(name, Vec::new()).await?;
     let mut offset = 0;
-    let mut next = file.next().await;
+    let mut next = file.next_chunks().await;
     while let Ok(Some(chunks)) = next {
         let end = offset + chunks.iter().map(|chunk| chunk.len() as u64).sum::<u64>();
         let write = directory.write(name, offset, chunks, end / SYNC_BYTES != offset / SYNC_BYTES);
         let written;
-        (written, next) = tokio::join!(biased; write, file.next());
+        (written, next) = tokio::join!(biased; write, file.next_chunks());
         written.map_err(io::Error::other)?;
         offset = end;
     }
