@@ -26,7 +26,6 @@ use predis_cluster::{
     Profile, links,
     supervisor::{LeaseManager, Supervisor, drive_rollouts},
 };
-use predis_device::DeviceQueue;
 use predis_engine::steady::SteadyTime;
 use predis_grpc as grpc;
 use predis_io::{Listener, Pending, SharedListener};
@@ -110,7 +109,6 @@ pub fn boot(mut config: NodeConfig, mut io: Io) -> Pending<'static, Result<Node,
             members_only: config.tls.is_some(),
         };
         let mut tasks = spawn_tasks(shared, grpc, metrics, config.profile, &io, &planes, &stopped);
-        let device = io.device.clone();
         let log = Arc::new(LogService::new(
             io.log_directory.clone(),
             io.data_directory.clone(),
@@ -147,7 +145,6 @@ pub fn boot(mut config: NodeConfig, mut io: Io) -> Pending<'static, Result<Node,
             handover: Arc::default(),
         };
         let lifecycle_task = JoinSet::from_iter([lifecycle.run(incarnation)]);
-        tasks.spawn(wait_for_fatal_error(meta.clone(), device));
         tasks.spawn(log.clone().run());
         Ok(Node::new(addrs, status, log, stop, lifecycle_task, tasks, control))
     })
@@ -193,6 +190,11 @@ fn spawn_tasks(
     tasks.spawn_on(infallible(supervisor.run()), control);
     tasks.spawn_on(infallible(lease_manager.detect_pauses()), control);
     tasks.spawn_on(infallible(links::watch(meta.clone(), round_trip_ms)), control);
+    // Every tick and message of Raft wakes this task. On the data plane, that would wake another thread each time.
+    tasks.spawn_on(wait_for_raft_failure(meta.clone()), control);
+    if let Some(device) = io.device.clone() {
+        tasks.spawn(async move { Err(format!("the GPU device failed: {}", device.failed().await)) });
+    }
     tasks.spawn(infallible(access.follow(meta.watch())));
     tasks.spawn(infallible(run_raft_tasks(meta.clone(), profile.propose)));
     tasks.spawn(infallible(drive_rollouts(meta, io.clock.clone(), profile, gate_log)));
@@ -238,15 +240,8 @@ async fn run_raft_tasks(meta: MetaRaft, timeout: Duration) {
     tokio::join!(warn, meta.announce_address(timeout), meta.guard_elections());
 }
 
-/// Waits until Raft or the GPU fails, and returns the error.
-async fn wait_for_fatal_error(meta: MetaRaft, device: Option<Arc<DeviceQueue>>) -> Result<(), String> {
-    tokio::select! {
-        biased;
-        error = meta.failed() => Err(format!("Raft: {error}")),
-        Some(error) = async { Some(device?.failed().await) } => Err(format!(
-            "the GPU device failed: {error}"
-        )),
-    }
+async fn wait_for_raft_failure(meta: MetaRaft) -> Result<(), String> {
+    Err(format!("Raft: {}", meta.failed().await))
 }
 
 async fn infallible(work: impl Future<Output = ()>) -> Result<(), String> {
