@@ -22,7 +22,7 @@ def version(predis):
 def test_info_and_both_version_flags_agree(predis, version, standalone):
     commit = version["commit"] or "00000000"
     # The client would turn a hash that consists of digits into a number.
-    standalone.client.set_response_callback("INFO", bytes.decode)
+    standalone.client.set_response_callback("INFO", str)
     lines = standalone.client.info("server").splitlines()
     assert f"predis_version:{version['number']}" in lines
     assert f"redis_git_sha1:{commit}" in lines
