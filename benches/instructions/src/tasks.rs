@@ -21,21 +21,30 @@ struct Edge<'a> {
     instructions: u64,
 }
 
+/// The function that polls the tasks.
+struct Scheduler<'a> {
+    /// The targets of its indirect calls. Profile-guided optimisation may turn the call of the busiest task into a direct one.
+    tasks: BTreeSet<&'a str>,
+    /// The instructions of all that it calls.
+    instructions: u64,
+}
+
 /// Returns the instructions of the tasks that were polled for fewer than half of the `pipelines` in a dump.
 pub(crate) fn periodic_instructions(dump: &str, pipelines: u64) -> anyhow::Result<u64> {
     let edges = edges(dump).context("callgrind's dump has a malformed call")?;
-    let tasks = task_addresses(&edges).context("the scheduler is not in callgrind's dump")?;
+    let scheduler = find_scheduler(&edges).context("the scheduler is not in callgrind's dump")?;
     let mut periodic = 0;
-    let mut has_served = false;
-    for task in tasks {
+    for task in scheduler.tasks {
         let polls = edges.iter().filter(|edge| edge.target == task);
         if polls.clone().map(|edge| edge.calls).sum::<u64>() < pipelines / 2 {
             periodic += polls.map(|edge| edge.instructions).sum::<u64>();
-        } else {
-            has_served = true;
         }
     }
-    ensure!(has_served, "no task in callgrind's dump has served the requests");
+    // If the connection were taken for a periodic task, any binary would pass.
+    ensure!(
+        periodic < scheduler.instructions / 10 * 9,
+        "no task in callgrind's dump has served the requests"
+    );
     Ok(periodic)
 }
 
@@ -62,8 +71,7 @@ fn edges(dump: &str) -> Option<Vec<Edge<'_>>> {
     Some(edges)
 }
 
-/// Returns the functions through which the scheduler has polled tasks.
-fn task_addresses<'a>(edges: &[Edge<'a>]) -> Option<BTreeSet<&'a str>> {
+fn find_scheduler<'a>(edges: &[Edge<'a>]) -> Option<Scheduler<'a>> {
     let mut instructions = BTreeMap::<&str, u64>::new();
     let mut targets = BTreeMap::<(&str, &str), BTreeSet<&str>>::new();
     for edge in edges {
@@ -74,7 +82,10 @@ fn task_addresses<'a>(edges: &[Edge<'a>]) -> Option<BTreeSet<&'a str>> {
     // The other functions with such calls are within a task, so they contain fewer instructions.
     let scheduler = targets.keys().map(|&(caller, _)| caller).max_by_key(|caller| instructions[caller])?;
     targets.retain(|&(caller, _), _| caller == scheduler);
-    Some(targets.into_values().flatten().collect())
+    Some(Scheduler {
+        tasks: targets.into_values().flatten().collect(),
+        instructions: instructions[scheduler],
+    })
 }
 
 #[cfg(test)]
