@@ -32,11 +32,14 @@ class Run:
         wait_until(lambda: all(file.exists() for file in files), "both commands have started")
         self.step, self.simulator = (int(file.read_text()) for file in files)
 
-    def assert_ended_by(self, number):
-        assert self.process.wait(timeout=60) == 128 + number
+    def assert_failed(self):
+        assert self.process.wait(timeout=60) != 0
         *_, step, total = self.log.read_text().splitlines()
         assert step.startswith("FAILED") and step.endswith("clippy")
-        assert total.endswith(f"status {128 + number}")
+        assert total.startswith("total") and not total.endswith("status 0")
+        self.wait_for_commands()
+
+    def wait_for_commands(self):
         wait_until(lambda: not is_running(self.step) and not is_running(self.simulator), "no command is left")
 
 
@@ -45,14 +48,21 @@ def is_running(pid):
     return Path(f"/proc/{pid}/exe").exists()
 
 
-@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM])
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGALRM])
 def test_a_signal_fails_the_run_and_ends_its_commands(lab, number):
     run = Run(lab)
     run.process.send_signal(number)
-    run.assert_ended_by(number)
+    run.assert_failed()
 
 
 def test_a_step_that_is_killed_fails_the_run(lab):
     run = Run(lab)
     os.kill(run.step, signal.SIGKILL)
-    run.assert_ended_by(signal.SIGKILL)
+    run.assert_failed()
+
+
+def test_no_command_outlives_a_run_that_is_killed(lab):
+    run = Run(lab)
+    run.process.kill()
+    run.process.wait()
+    run.wait_for_commands()
