@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -16,6 +15,9 @@ pytest_plugins = ["harness.scheduling"]
 
 LOG_LINES = 60
 
+# Why the build of each release has failed, so that no test repeats it.
+release_errors = {}
+
 
 def pytest_addoption(parser):
     parser.addoption("--predis", type=Path, help="the binary to test (default: build it with the profile `fast`)")
@@ -25,13 +27,21 @@ def pytest_addoption(parser):
 def pytest_sessionstart(session):
     options = session.config.option
     for path in (options.predis, options.old_predis):
-        if path and not path.is_file():
-            raise pytest.UsageError(f"there is no file {path}")
-    if not options.predis and not options.collectonly:
+        if path and not (path.is_file() and os.access(path, os.X_OK)):
+            raise pytest.UsageError(f"{path} is not an executable file")
+    if hasattr(session.config, "workerinput"):
+        options.predis = Path(session.config.workerinput["predis"])
+    elif not options.predis and not options.collectonly:
         try:
             options.predis = builds.current()
         except builds.BuildError as error:
             raise pytest.UsageError(f"{error}; to test an existing binary, pass --predis=PATH") from None
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_configure_node(node):
+    """Gives a worker of xdist the binary that the main process has built."""
+    node.workerinput["predis"] = str(node.config.option.predis)
 
 
 # Running first, this delays the start of all workers. So no build counts towards a timeout, or competes with a test.
@@ -40,9 +50,10 @@ def pytest_collection_finish(session):
     if session.config.option.old_predis or session.config.option.collectonly:
         return
     for version in sorted({release_of(item) for item in session.items if item.get_closest_marker("upgrade")}):
-        # The fixture reports the error for each test that it affects.
-        with suppress(builds.BuildError):
+        try:
             builds.release(version)
+        except builds.BuildError as error:
+            release_errors[version] = f'{error}; to avoid this build, pass --old-predis=PATH or -m "not upgrade"'
 
 
 def release_of(item):
@@ -60,6 +71,8 @@ def old_predis(request, tmp_path_factory):
     """The binary of the previous release, or of each release that the test names with `from_releases`."""
     version = release_of(request.node)
     given = request.config.option.old_predis
+    if version in release_errors:
+        pytest.fail(release_errors[version], pytrace=False)
     if not given:
         return builds.release(version)
     if hasattr(request, "param"):

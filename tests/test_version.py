@@ -16,7 +16,7 @@ def output(*command):
 
 @pytest.fixture
 def version(predis):
-    return re.fullmatch(r"predis (?P<number>[\d.]+)(?: \((?P<commit>[0-9a-f]+)\))?", output(predis, "--version"))
+    return re.fullmatch(r"predis (?P<number>[\d.]+)(?: \((?P<commit>[0-9a-fA-F]+)\))?", output(predis, "--version"))
 
 
 def test_info_and_both_version_flags_agree(predis, version, standalone):

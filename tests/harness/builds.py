@@ -74,7 +74,7 @@ def release(version):
 def export(commit, directory):
     archive = subprocess.run(["git", "archive", commit], cwd=REPOSITORY, capture_output=True)
     if archive.returncode:
-        raise BuildError(f"this checkout lacks commit {commit[:7]}: run `git fetch --unshallow`, or pass --old-predis=PATH")
+        raise BuildError(f"commit {commit[:7]} is missing: use a full clone, or run `git fetch --unshallow`")
     directory.mkdir(parents=True, exist_ok=True)
     if subprocess.run(["tar", "-x"], cwd=directory, input=archive.stdout).returncode:
         raise BuildError(f"cannot write the sources to {directory}")
