@@ -68,6 +68,8 @@ fn check_selection(options: &Options) -> anyhow::Result<()> {
     let mut known: Vec<String> = steps::names().map(str::to_owned).collect();
     if options.predis.is_some() {
         known.extend(server::names());
+        known.sort();
+        known.dedup();
     }
     for name in &options.only {
         let hint = if options.predis.is_none() { "; server figures need the path of predis" } else { "" };

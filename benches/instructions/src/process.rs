@@ -2,7 +2,7 @@
 
 use crate::{
     callgrind::{self, Folder},
-    tasks,
+    tasks::{self, Scheduler},
     workloads::{self, command},
 };
 use anyhow::{Context, bail, ensure};
@@ -19,6 +19,12 @@ use std::{
 };
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Enough requests for the scheduler to stand out in the call graph.
+const CALIBRATION_PINGS: usize = 2000;
+
+/// Periodic tasks usually have less than a third of the instructions, and a connection more than two thirds of the rest.
+const MAX_PERIODIC_SHARE: f64 = 0.6;
 
 /// Opens a connection to a RESP port.
 pub(crate) fn connect(addr: SocketAddr) -> anyhow::Result<TcpStream> {
@@ -70,6 +76,37 @@ fn serves_slots(addr: SocketAddr) -> bool {
     replies(addr, &["CLUSTER", "NODES"], lists_slots)
 }
 
+/// The parameters with which the counted server bootstraps its cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct Cluster {
+    pub(crate) partitions: u16,
+    pub(crate) replication_factor: u8,
+    pub(crate) ack: &'static str,
+}
+
+impl Cluster {
+    /// The defaults of `predis server`.
+    pub(crate) const DEFAULT: Cluster = Cluster { partitions: 256, replication_factor: 2, ack: "async" };
+
+    /// Returns the identity file of a node that is about to bootstrap this cluster.
+    ///
+    /// `--bootstrap` would draw a random hash key. That decides which keys are sampled for learning, which costs a workload on
+    /// one key a tenth more. A long round trip makes leases long, so that the slowed-down node keeps its own.
+    fn identity(self) -> String {
+        let Cluster { partitions, replication_factor, ack } = self;
+        format!(
+            r#"{{
+                "version": 1, "cluster": "00000000000000000000000000000001", "node": 1, "boots": 0,
+                "peers": {{}}, "round_trip_ms": 500, "left": false,
+                "founded": {{
+                    "partitions": {partitions}, "copies": {replication_factor}, "ack": "{ack}", "policy": "learned",
+                    "hash_key": [1, 2]
+                }}
+            }}"#
+        )
+    }
+}
+
 /// What a server executed during one measurement, apart from its periodic tasks.
 pub(crate) struct Measurement {
     pub(crate) instructions: f64,
@@ -107,14 +144,15 @@ fn add_node_args(command: &mut Command, data_dir: &Path) -> anyhow::Result<[Sock
 
 impl Server {
     /// Starts a server that is not instrumented yet, and waits until it serves all slots.
-    pub(crate) fn start(predis: &Path, flags: &[&str]) -> anyhow::Result<Server> {
+    pub(crate) fn start(predis: &Path, cluster: Cluster) -> anyhow::Result<Server> {
         let folder = Folder::create()?;
+        let data_dir = folder.path().join("data");
+        fs::create_dir(&data_dir)?;
+        fs::write(data_dir.join("node.json"), cluster.identity())?;
         let mut command = folder.command();
         // Without fair scheduling, a busy worker can starve the thread that renews the lease.
         command.arg("--fair-sched=yes").args(tasks::CALLGRIND_OPTIONS).arg(predis);
-        let [cluster_port, grpc, _, proxy] = add_node_args(&mut command, &folder.path().join("data"))?;
-        // A long round trip makes leases long, so that the slowed-down node keeps its own.
-        command.args(["--bootstrap", "--round-trip-ms", "500"]).args(flags);
+        let [cluster_port, grpc, _, proxy] = add_node_args(&mut command, &data_dir)?;
         let log = fs::File::create(folder.path().join("log"))?;
         let process = command.stdout(Stdio::null()).stderr(log).spawn().context("cannot start valgrind")?;
         let mut server = Server { process, folder, cluster_port, proxy, grpc, peer: None, dumps: 0 };
@@ -156,23 +194,43 @@ impl Server {
         bail!("the server did not start:\n{}", fs::read_to_string(self.folder.path().join("log"))?)
     }
 
+    /// Makes callgrind start to count, and finds the server's scheduler.
+    pub(crate) fn instrument(&mut self) -> anyhow::Result<Scheduler> {
+        self.control(&callgrind::INSTRUMENT)?;
+        let pings = vec![command(&["PING"]); CALIBRATION_PINGS];
+        exchange(&mut connect(self.cluster_port)?, &pings, 1, |reply| !reply.is_error())?;
+        Scheduler::find(&fs::read_to_string(self.dump()?)?)
+    }
+
     /// Counts the instructions that the process executes while `send` sends it this many pipelines.
     pub(crate) fn measure(
         &mut self,
+        scheduler: &Scheduler,
         pipelines: usize,
         send: impl FnOnce() -> anyhow::Result<()>,
     ) -> anyhow::Result<Measurement> {
         self.control(&["zero"])?;
         send()?;
+        let dump = self.dump()?;
+        let total = callgrind::total(&dump)?;
+        let periodic = scheduler.periodic_instructions(&fs::read_to_string(&dump)?, pipelines as u64)? as f64;
+        // If the connection were taken for a periodic task, any binary would pass.
+        ensure!(
+            periodic < total * MAX_PERIODIC_SHARE,
+            "most instructions were periodic: is the machine overloaded?"
+        );
+        Ok(Measurement { instructions: total - periodic, dump })
+    }
+
+    /// Makes callgrind write its counts, and returns the file.
+    fn dump(&mut self) -> anyhow::Result<PathBuf> {
         self.control(&["dump"])?;
         self.dumps += 1;
-        let dump = self.folder.dump(self.dumps);
-        let periodic = tasks::periodic_instructions(&fs::read_to_string(&dump)?, pipelines as u64)?;
-        Ok(Measurement { instructions: callgrind::total(&dump)? - periodic as f64, dump })
+        Ok(self.folder.dump(self.dumps))
     }
 
     /// Sends a command to callgrind, and waits until it has been executed.
-    pub(crate) fn control(&self, command: &[&str]) -> anyhow::Result<()> {
+    fn control(&self, command: &[&str]) -> anyhow::Result<()> {
         let output = Command::new("vgdb")
             .arg(format!("--pid={}", self.process.id()))
             .args(command)

@@ -4,10 +4,9 @@
 //! timers wake, such as learning, expiry and Raft's heartbeats.
 
 use crate::{
-    callgrind,
     figures::Figures,
     options::Options,
-    process::{Server, connect, exchange, replies},
+    process::{Cluster, Server, connect, exchange, replies},
     workloads::{self, SCRIPT, Workload, command},
 };
 use anyhow::Context;
@@ -108,14 +107,16 @@ impl Traffic {
     fn start(self, predis: &Path) -> anyhow::Result<Target> {
         match self {
             Traffic::ProxyGet => {
-                let mut server = Server::start(predis, &["--replication-factor", "1"])?;
+                let mut server =
+                    Server::start(predis, Cluster { replication_factor: 1, ..Cluster::DEFAULT })?;
                 server.add_peer(predis)?;
                 Ok(Target { addr: server.proxy, server, tag: String::new() })
             }
             Traffic::PrimaryGet | Traffic::PrimarySet | Traffic::ReplicaSet => {
                 // Under quorum, each pipeline is one message. Asynchronous messages are batched by time, which is not repeatable.
                 // The same tasks send the periodic keepalives, whose cost grows with the number of partitions.
-                let mut server = Server::start(predis, &["--ack", "quorum", "--partitions", "4"])?;
+                let mut server =
+                    Server::start(predis, Cluster { ack: "quorum", partitions: 4, ..Cluster::DEFAULT })?;
                 let peer = server.add_peer(predis)?;
                 let addr = if matches!(self, Traffic::ReplicaSet) { peer } else { server.cluster_port };
                 let mut tags = (0..TAG_ATTEMPTS).map(|number| format!("{{{number:02}}}"));
@@ -125,7 +126,7 @@ impl Traffic {
                 Ok(Target { server, addr, tag })
             }
             Traffic::Get | Traffic::Set | Traffic::Other(_) => {
-                let server = Server::start(predis, &[])?;
+                let server = Server::start(predis, Cluster::DEFAULT)?;
                 Ok(Target { addr: server.cluster_port, server, tag: String::new() })
             }
         }
@@ -162,9 +163,10 @@ impl Traffic {
     }
 }
 
-/// Returns the names of all figures of a server.
+/// Returns the names of a server's commands and figures.
 pub(crate) fn names() -> impl Iterator<Item = String> {
-    Traffic::all().flat_map(|traffic| traffic.cases().iter().map(move |&case| traffic.figure(case)))
+    let figures = |traffic: Traffic| traffic.cases().iter().map(move |&case| traffic.figure(case));
+    Traffic::all().flat_map(figures).chain(Traffic::all().map(|traffic| traffic.name().to_owned()))
 }
 
 /// Returns the instructions per command of each selected figure. Each command gets a new server, so that its figures do not
@@ -196,7 +198,7 @@ fn count_traffic(
         exchange(&mut client, &[command(&["SCRIPT", "LOAD", SCRIPT])], 1, succeeded)?;
     }
     exchange(&mut client, &traffic.fill(&tag, &mut rng), FILL_DEPTH, succeeded)?;
-    server.control(&callgrind::INSTRUMENT)?;
+    let scheduler = server.instrument()?;
 
     let mut figures = Figures::new();
     for &case in cases {
@@ -204,7 +206,7 @@ fn count_traffic(
         let mut lowest = f64::INFINITY;
         for _ in 0..options.rounds {
             let commands = traffic.draw(case.commands, &tag, &mut rng);
-            let counted = server.measure(case.commands / case.depth, || {
+            let counted = server.measure(&scheduler, case.commands / case.depth, || {
                 exchange(&mut client, &commands, case.depth, |reply| traffic.expects(reply))
             })?;
             lowest = lowest.min(counted.instructions / case.commands as f64);

@@ -7,8 +7,11 @@
 use anyhow::{Context, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Makes callgrind record the addresses of each call, in the form that [`periodic_instructions`] reads.
+/// Makes callgrind record the addresses of each call, in the form that [`Scheduler`] reads.
 pub(crate) const CALLGRIND_OPTIONS: [&str; 3] = ["--dump-instr=yes", "--dump-line=no", "--compress-pos=no"];
+
+const MALFORMED: &str = "callgrind's dump has a malformed call";
+const NO_SCHEDULER: &str = "the scheduler is not in callgrind's dump";
 
 /// The calls from one instruction to one function.
 struct Edge<'a> {
@@ -21,31 +24,42 @@ struct Edge<'a> {
     instructions: u64,
 }
 
-/// The function that polls the tasks.
-struct Scheduler<'a> {
-    /// The targets of its indirect calls. Profile-guided optimisation may turn the call of the busiest task into a direct one.
-    tasks: BTreeSet<&'a str>,
-    /// The instructions of all that it calls.
-    instructions: u64,
+/// The function that polls the tasks of one server process.
+pub(crate) struct Scheduler {
+    /// The address of one of its calls. Unlike the number of a function, that is the same in every dump.
+    site: String,
 }
 
-/// Returns the instructions of the tasks that were polled for fewer than half of the `pipelines` in a dump.
-pub(crate) fn periodic_instructions(dump: &str, pipelines: u64) -> anyhow::Result<u64> {
-    let edges = edges(dump).context("callgrind's dump has a malformed call")?;
-    let scheduler = find_scheduler(&edges).context("the scheduler is not in callgrind's dump")?;
-    let mut periodic = 0;
-    for task in scheduler.tasks {
-        let polls = edges.iter().filter(|edge| edge.target == task);
-        if polls.clone().map(|edge| edge.calls).sum::<u64>() < pipelines / 2 {
-            periodic += polls.map(|edge| edge.instructions).sum::<u64>();
+impl Scheduler {
+    /// Finds the scheduler in a dump of simple commands. Scripts switch stacks, which inflates the counts of their functions.
+    pub(crate) fn find(dump: &str) -> anyhow::Result<Scheduler> {
+        let edges = edges(dump).context(MALFORMED)?;
+        let mut instructions = BTreeMap::<&str, u64>::new();
+        for edge in &edges {
+            *instructions.entry(edge.caller).or_default() += edge.instructions;
         }
+        // The other functions with indirect calls are within a task, so they contain fewer instructions.
+        let busiest = indirect(&edges).max_by_key(|edge| (instructions[edge.caller], edge.calls));
+        Ok(Scheduler { site: busiest.context(NO_SCHEDULER)?.site.to_owned() })
     }
-    // If the connection were taken for a periodic task, any binary would pass.
-    ensure!(
-        periodic < scheduler.instructions / 10 * 9,
-        "no task in callgrind's dump has served the requests"
-    );
-    Ok(periodic)
+
+    /// Returns the instructions of the tasks that were polled for fewer than half of the `pipelines` in a dump.
+    pub(crate) fn periodic_instructions(&self, dump: &str, pipelines: u64) -> anyhow::Result<u64> {
+        let mut edges = edges(dump).context(MALFORMED)?;
+        // Callgrind can have several functions for the same code, if it has lost track of a stack.
+        let callers: BTreeSet<&str> =
+            edges.iter().filter(|edge| edge.site == self.site).map(|edge| edge.caller).collect();
+        ensure!(!callers.is_empty(), NO_SCHEDULER);
+        edges.retain(|edge| callers.contains(edge.caller));
+        let mut periodic = 0;
+        for task in indirect(&edges).map(|edge| edge.target).collect::<BTreeSet<_>>() {
+            let polls = edges.iter().filter(|edge| edge.target == task);
+            if polls.clone().map(|edge| edge.calls).sum::<u64>() < pipelines / 2 {
+                periodic += polls.map(|edge| edge.instructions).sum::<u64>();
+            }
+        }
+        Ok(periodic)
+    }
 }
 
 /// Reads the calls. Each is a line `calls=COUNT TARGET` and a line `SITE INSTRUCTIONS`, below a line `fn=(CALLER)`.
@@ -71,21 +85,13 @@ fn edges(dump: &str) -> Option<Vec<Edge<'_>>> {
     Some(edges)
 }
 
-fn find_scheduler<'a>(edges: &[Edge<'a>]) -> Option<Scheduler<'a>> {
-    let mut instructions = BTreeMap::<&str, u64>::new();
+/// Returns the edges of the call sites that have several targets.
+fn indirect<'e>(edges: &'e [Edge<'e>]) -> impl Iterator<Item = &'e Edge<'e>> {
     let mut targets = BTreeMap::<(&str, &str), BTreeSet<&str>>::new();
     for edge in edges {
-        *instructions.entry(edge.caller).or_default() += edge.instructions;
         targets.entry((edge.caller, edge.site)).or_default().insert(edge.target);
     }
-    targets.retain(|_, targets| targets.len() > 1);
-    // The other functions with such calls are within a task, so they contain fewer instructions.
-    let scheduler = targets.keys().map(|&(caller, _)| caller).max_by_key(|caller| instructions[caller])?;
-    targets.retain(|&(caller, _), _| caller == scheduler);
-    Some(Scheduler {
-        tasks: targets.into_values().flatten().collect(),
-        instructions: instructions[scheduler],
-    })
+    edges.iter().filter(move |edge| targets[&(edge.caller, edge.site)].len() > 1)
 }
 
 #[cfg(test)]
@@ -116,16 +122,18 @@ calls=1 0xe
 
     #[test]
     fn rarely_polled_tasks_are_periodic_but_rare_work_within_a_connection_is_not() {
-        assert_eq!(periodic_instructions(DUMP, 100).unwrap(), 7500);
+        let scheduler = Scheduler::find(DUMP).unwrap();
+        assert_eq!(scheduler.periodic_instructions(DUMP, 100).unwrap(), 7500);
+        let inflated = DUMP.replace("0x200 900", "0x200 9000000");
+        assert_eq!(scheduler.periodic_instructions(&inflated, 100).unwrap(), 7500);
     }
 
     #[test]
     fn a_dump_that_does_not_have_the_expected_shape_is_an_error() {
-        for (dump, expected) in
-            [(DUMP, "no task"), ("fn=(1)\n", "the scheduler"), ("calls=1 0xa", "malformed")]
-        {
-            let error = periodic_instructions(dump, 10_000).unwrap_err().to_string();
-            assert!(error.contains(expected), "{error}");
+        let scheduler = Scheduler::find(DUMP).unwrap();
+        for (dump, expected) in [("fn=(1)\n", NO_SCHEDULER), ("calls=1 0xa", MALFORMED)] {
+            assert_eq!(Scheduler::find(dump).err().unwrap().to_string(), expected);
+            assert_eq!(scheduler.periodic_instructions(dump, 100).unwrap_err().to_string(), expected);
         }
     }
 }
