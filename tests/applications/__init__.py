@@ -1,0 +1,1 @@
+"""Real applications run through stalls, crashes and restarts, on Predis and on Valkey."""
