@@ -32,11 +32,11 @@ class Run:
         wait_until(lambda: all(file.exists() for file in files), "both commands have started")
         self.step, self.simulator = (int(file.read_text()) for file in files)
 
-    def assert_failed(self):
-        assert self.process.wait(timeout=60) != 0
+    def assert_failed(self, exit_status, reported_status):
+        assert self.process.wait(timeout=60) == exit_status
         *_, step, total = self.log.read_text().splitlines()
         assert step.startswith("FAILED") and step.endswith("clippy")
-        assert total.startswith("total") and not total.endswith("status 0")
+        assert total.startswith("total") and total.endswith(f"status {reported_status}")
         self.wait_for_commands()
 
     def wait_for_commands(self):
@@ -48,17 +48,23 @@ def is_running(pid):
     return Path(f"/proc/{pid}/exe").exists()
 
 
-@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGALRM])
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM])
 def test_a_signal_fails_the_run_and_ends_its_commands(lab, number):
     run = Run(lab)
     run.process.send_signal(number)
-    run.assert_failed()
+    run.assert_failed(128 + number, 128 + number)
+
+
+def test_a_signal_without_a_trap_is_not_reported_as_success(lab):
+    run = Run(lab)
+    run.process.send_signal(signal.SIGALRM)
+    run.assert_failed(-signal.SIGALRM, 1)
 
 
 def test_a_step_that_is_killed_fails_the_run(lab):
     run = Run(lab)
     os.kill(run.step, signal.SIGKILL)
-    run.assert_failed()
+    run.assert_failed(128 + signal.SIGKILL, 128 + signal.SIGKILL)
 
 
 def test_no_command_outlives_a_run_that_is_killed(lab):
