@@ -56,10 +56,14 @@ impl Drop for Folder {
     }
 }
 
+/// Returns the text of a dump.
+pub(crate) fn read(dump: &Path) -> anyhow::Result<String> {
+    fs::read_to_string(dump).with_context(|| format!("cannot read {}", dump.display()))
+}
+
 /// Returns the number of instructions in a dump.
-pub(crate) fn total(dump: &Path) -> anyhow::Result<f64> {
-    let text = fs::read_to_string(dump).with_context(|| format!("cannot read {}", dump.display()))?;
-    let total = text.lines().find_map(|line| line.strip_prefix("totals: ")?.trim().parse().ok());
+pub(crate) fn total(dump: &str) -> anyhow::Result<f64> {
+    let total = dump.lines().find_map(|line| line.strip_prefix("totals: ")?.trim().parse().ok());
     total.context("callgrind's dump has no total")
 }
 

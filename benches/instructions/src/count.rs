@@ -31,7 +31,7 @@ pub(crate) fn steps(options: &Options) -> anyhow::Result<Figures> {
             dump.exists() && !folder.dump(3).exists(),
             "callgrind did not see exactly one counted function in the step {name}"
         );
-        figures.insert(name.to_owned(), callgrind::total(&dump)? / OPERATIONS as f64);
+        figures.insert(name.to_owned(), callgrind::total(&callgrind::read(&dump)?)? / OPERATIONS as f64);
         options.keep_profile(name, &dump)?;
     }
     Ok(figures)

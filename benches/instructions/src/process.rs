@@ -23,9 +23,6 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// Enough requests for the scheduler to stand out in the call graph.
 const CALIBRATION_PINGS: usize = 2000;
 
-/// Periodic tasks usually have less than a third of the instructions, and a connection more than two thirds of the rest.
-const MAX_PERIODIC_SHARE: f64 = 0.6;
-
 /// Opens a connection to a RESP port.
 pub(crate) fn connect(addr: SocketAddr) -> anyhow::Result<TcpStream> {
     let client = TcpStream::connect(addr)?;
@@ -85,8 +82,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// The defaults of `predis server`.
-    pub(crate) const DEFAULT: Cluster = Cluster { partitions: 256, replication_factor: 2, ack: "async" };
+    /// The usual parameters. They are part of the workload, so the recorded figures do not depend on the server's defaults.
+    pub(crate) const BASE: Cluster = Cluster { partitions: 256, replication_factor: 2, ack: "async" };
 
     /// Returns the identity file of a node that is about to bootstrap this cluster.
     ///
@@ -128,6 +125,10 @@ pub(crate) struct Server {
 /// Adds the arguments of a node, and returns the addresses of its cluster port, gRPC, metrics and proxy endpoint.
 fn add_node_args(command: &mut Command, data_dir: &Path) -> anyhow::Result<[SocketAddr; 4]> {
     command.args(["server", "--memory", "1gb", "--data-dir"]).arg(data_dir);
+    // The caller's variables could change the settings, or name a real cluster to join.
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PREDIS_")) {
+        command.env_remove(name);
+    }
     // With several workers, chance would decide how often one wakes another, and where a pipeline is split into messages.
     command.env("TOKIO_WORKER_THREADS", "1");
     // The listeners stay open until all exist, so that the ports differ.
@@ -199,7 +200,7 @@ impl Server {
         self.control(&callgrind::INSTRUMENT)?;
         let pings = vec![command(&["PING"]); CALIBRATION_PINGS];
         exchange(&mut connect(self.cluster_port)?, &pings, 1, |reply| !reply.is_error())?;
-        Scheduler::find(&fs::read_to_string(self.dump()?)?)
+        Scheduler::find(&callgrind::read(&self.dump()?)?)
     }
 
     /// Counts the instructions that the process executes while `send` sends it this many pipelines.
@@ -212,14 +213,8 @@ impl Server {
         self.control(&["zero"])?;
         send()?;
         let dump = self.dump()?;
-        let total = callgrind::total(&dump)?;
-        let periodic = scheduler.periodic_instructions(&fs::read_to_string(&dump)?, pipelines as u64)? as f64;
-        // If the connection were taken for a periodic task, any binary would pass.
-        ensure!(
-            periodic < total * MAX_PERIODIC_SHARE,
-            "most instructions were periodic: is the machine overloaded?"
-        );
-        Ok(Measurement { instructions: total - periodic, dump })
+        let instructions = scheduler.request_instructions(&callgrind::read(&dump)?, pipelines as u64)?;
+        Ok(Measurement { instructions, dump })
     }
 
     /// Makes callgrind write its counts, and returns the file.

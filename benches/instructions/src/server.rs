@@ -107,8 +107,7 @@ impl Traffic {
     fn start(self, predis: &Path) -> anyhow::Result<Target> {
         match self {
             Traffic::ProxyGet => {
-                let mut server =
-                    Server::start(predis, Cluster { replication_factor: 1, ..Cluster::DEFAULT })?;
+                let mut server = Server::start(predis, Cluster { replication_factor: 1, ..Cluster::BASE })?;
                 server.add_peer(predis)?;
                 Ok(Target { addr: server.proxy, server, tag: String::new() })
             }
@@ -116,7 +115,7 @@ impl Traffic {
                 // Under quorum, each pipeline is one message. Asynchronous messages are batched by time, which is not repeatable.
                 // The same tasks send the periodic keepalives, whose cost grows with the number of partitions.
                 let mut server =
-                    Server::start(predis, Cluster { ack: "quorum", partitions: 4, ..Cluster::DEFAULT })?;
+                    Server::start(predis, Cluster { ack: "quorum", partitions: 4, ..Cluster::BASE })?;
                 let peer = server.add_peer(predis)?;
                 let addr = if matches!(self, Traffic::ReplicaSet) { peer } else { server.cluster_port };
                 let mut tags = (0..TAG_ATTEMPTS).map(|number| format!("{{{number:02}}}"));
@@ -126,7 +125,7 @@ impl Traffic {
                 Ok(Target { server, addr, tag })
             }
             Traffic::Get | Traffic::Set | Traffic::Other(_) => {
-                let server = Server::start(predis, Cluster::DEFAULT)?;
+                let server = Server::start(predis, Cluster::BASE)?;
                 Ok(Target { addr: server.cluster_port, server, tag: String::new() })
             }
         }

@@ -4,11 +4,15 @@
 //! indirect call, with a different target for each kind of task. A task that serves requests is polled for each pipeline. One that
 //! a timer wakes is polled far less often, and its work depends on the speed of the machine.
 
+use crate::callgrind;
 use anyhow::{Context, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Makes callgrind record the addresses of each call, in the form that [`Scheduler`] reads.
 pub(crate) const CALLGRIND_OPTIONS: [&str; 3] = ["--dump-instr=yes", "--dump-line=no", "--compress-pos=no"];
+
+/// Periodic tasks usually have less than a third of the instructions, and a connection more than two thirds of the rest.
+const MAX_PERIODIC_SHARE: f64 = 0.6;
 
 const MALFORMED: &str = "callgrind's dump has a malformed call";
 const NO_SCHEDULER: &str = "the scheduler is not in callgrind's dump";
@@ -43,8 +47,20 @@ impl Scheduler {
         Ok(Scheduler { site: busiest.context(NO_SCHEDULER)?.site.to_owned() })
     }
 
+    /// Returns the instructions that serving this many `pipelines` took in a dump.
+    pub(crate) fn request_instructions(&self, dump: &str, pipelines: u64) -> anyhow::Result<f64> {
+        let total = callgrind::total(dump)?;
+        let periodic = self.periodic_instructions(dump, pipelines)? as f64;
+        // If the connection were taken for a periodic task, any binary would pass.
+        ensure!(
+            periodic < total * MAX_PERIODIC_SHARE,
+            "most instructions were periodic: is the machine overloaded?"
+        );
+        Ok(total - periodic)
+    }
+
     /// Returns the instructions of the tasks that were polled for fewer than half of the `pipelines` in a dump.
-    pub(crate) fn periodic_instructions(&self, dump: &str, pipelines: u64) -> anyhow::Result<u64> {
+    fn periodic_instructions(&self, dump: &str, pipelines: u64) -> anyhow::Result<u64> {
         let mut edges = edges(dump).context(MALFORMED)?;
         // Callgrind can have several functions for the same code, if it has lost track of a stack.
         let callers: BTreeSet<&str> =
@@ -118,6 +134,7 @@ calls=1600 0xd
 0x200 80000
 calls=1 0xe
 0x200 900
+totals: 100000
 ";
 
     #[test]
@@ -126,6 +143,15 @@ calls=1 0xe
         assert_eq!(scheduler.periodic_instructions(DUMP, 100).unwrap(), 7500);
         let inflated = DUMP.replace("0x200 900", "0x200 9000000");
         assert_eq!(scheduler.periodic_instructions(&inflated, 100).unwrap(), 7500);
+    }
+
+    #[test]
+    fn a_connection_that_looks_periodic_is_an_error() {
+        let scheduler = Scheduler::find(DUMP).unwrap();
+        assert_eq!(scheduler.request_instructions(DUMP, 100).unwrap(), 92_500.0);
+        assert!(
+            scheduler.request_instructions(DUMP, 1000).unwrap_err().to_string().contains("were periodic")
+        );
     }
 
     #[test]
