@@ -151,6 +151,9 @@ impl Run {
         if scenario.nodes.layout.is_drawn() {
             self.wait_until_ready("regions-start", World::check_regions_ready)?;
         }
+        if scenario.nodes.layout.is_only_stalled {
+            self.wait_until_ready("cluster-starts", World::check_settled)?;
+        }
         let node_count = self.world.hosts().len() as u64;
         let mut rng = SplitMix64::new(mix64(seed ^ 0x7363_7269_7074));
         let trouble = length.saturating_sub(REST);

@@ -36,7 +36,7 @@ static_resources:
                     socket_address: {address: nodes, port_value: 6380}
                   health_check_config: {port_value: 9090}
       health_checks: &checks
-        # The unhealthy threshold outlasts a Raft election, during which leases can lapse.
+        # The unhealthy threshold outlasts a stall of the default node-timeout.
         - {timeout: 1s, interval: 1s, no_traffic_interval: 1s, unhealthy_threshold: 5, healthy_threshold: 1,
            http_health_check: {path: /servingz, retriable_statuses: [{start: 503, end: 504}]},
            transport_socket_match_criteria: {health: true}}

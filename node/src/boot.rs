@@ -7,10 +7,12 @@
 //! No key is served until this node has applied metadata that includes its incarnation.
 
 pub(crate) mod duplicate;
+mod empty_peers;
 mod error;
 mod joining;
 mod ports;
 
+pub use empty_peers::EmptyPeers;
 pub use error::BootError;
 
 use crate::config::{NodeConfig, Standalone, Start};
@@ -59,7 +61,7 @@ pub fn boot(mut config: NodeConfig, mut io: Io) -> Pending<'static, Result<Node,
             Ports::bind(&config, &io, &planes, tls.as_ref()).await?;
         let disk = MetadataDisk::new(io.disk.clone());
         let identify = async {
-            let mut identity = joining::identify(&config, &addrs, &io).await?;
+            let mut identity = joining::identify(&config, &addrs, &grpc, &io).await?;
             let is_sole_member = |members: BTreeMap<u64, String>| {
                 members.keys().eq([&identity.node.0]) || members.is_empty() && identity.founded.is_some()
             };
@@ -108,7 +110,7 @@ pub fn boot(mut config: NodeConfig, mut io: Io) -> Pending<'static, Result<Node,
             damping: config.profile.damping,
             members_only: config.tls.is_some(),
         };
-        let mut tasks = spawn_tasks(shared, grpc, metrics, config.profile, &io, &planes, &stopped);
+        let mut tasks = spawn_tasks(shared, Box::new(grpc), metrics, config.profile, &io, &planes, &stopped);
         let log = Arc::new(LogService::new(
             io.log_directory.clone(),
             io.data_directory.clone(),
@@ -191,7 +193,7 @@ fn spawn_tasks(
     tasks.spawn_on(infallible(lease_manager.detect_pauses()), control);
     tasks.spawn_on(infallible(links::watch(meta.clone(), round_trip_ms)), control);
     // Every tick and message of Raft wakes this task. On the data plane, that would wake another thread each time.
-    tasks.spawn_on(wait_for_raft_failure(meta.clone()), control);
+    tasks.spawn_on(run_elections(meta.clone()), control);
     if let Some(device) = io.device.clone() {
         tasks.spawn(async move { Err(format!("the GPU device failed: {}", device.failed().await)) });
     }
@@ -237,11 +239,13 @@ async fn run_raft_tasks(meta: MetaRaft, timeout: Duration) {
             "a majority recovery excluded this node: stop the nodes that should not continue as the cluster"
         );
     };
-    tokio::join!(warn, meta.announce_address(timeout), meta.guard_elections());
+    tokio::join!(warn, meta.announce_address(timeout));
 }
 
-async fn wait_for_raft_failure(meta: MetaRaft) -> Result<(), String> {
-    Err(format!("Raft: {}", meta.failed().await))
+/// Takes part in elections until Raft stops, and returns the reason.
+async fn run_elections(meta: MetaRaft) -> Result<(), String> {
+    let ((), reason) = tokio::join!(meta.run_elections(), meta.failed());
+    Err(format!("Raft: {reason}"))
 }
 
 async fn infallible(work: impl Future<Output = ()>) -> Result<(), String> {

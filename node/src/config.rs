@@ -27,7 +27,7 @@ pub enum Start {
     Bootstrap(BootstrapConfig),
     /// Joins the cluster at these gRPC addresses, unless the node is already a member.
     Join(Vec<String>),
-    /// Joins if a cluster member replies at one of these addresses, and otherwise creates a cluster.
+    /// Joins if a cluster member replies at one of these addresses, and creates a cluster if all reply that they are empty.
     JoinOrBootstrap(Vec<String>, BootstrapConfig),
     /// Resumes the membership that the data directory records.
     Resume,

@@ -32,6 +32,8 @@ pub struct Io {
     pub rdb_directory: Arc<dyn Directory>,
     /// Holds the snapshots of Redis's replication while a standalone node transfers them.
     pub scratch_directory: Arc<dyn Directory>,
+    /// The size of the machine's memory in bytes, if it is known.
+    pub machine_memory_bytes: Option<u64>,
     /// Runs long computations.
     pub worker: Arc<dyn Worker>,
     /// The runtime of Raft, leases and health checks. With `None`, they share the runtime that serves clients.

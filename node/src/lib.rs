@@ -20,7 +20,7 @@ mod standalone;
 mod stored;
 pub mod system;
 
-pub use boot::{BootError, boot};
+pub use boot::{BootError, EmptyPeers, boot};
 pub use config::{BootstrapConfig, NodeConfig, Start};
 pub use identity::FILE as IDENTITY_FILE;
 pub use io::Io;
@@ -31,4 +31,5 @@ pub use predis_leader::damping::Damping;
 pub use predis_server::tunables::Tunables;
 pub use predis_status::Status;
 pub use predis_tls as tls;
+pub use standalone::reply_as_empty;
 pub use stored::StoredState;

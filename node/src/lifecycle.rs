@@ -362,6 +362,7 @@ impl Lifecycle {
             sink: Some(Box::new(Subscribers::new(tracking.clone(), channels.clone()))),
         };
         let engine = Arc::new(Engine::after(previous, config, clock.clone(), lease.clone(), self.rng()));
+        engine.memory.set_machine_bytes(self.io.machine_memory_bytes);
         let topology = topology::from_metadata(published).ok_or("the cluster metadata is not available")?;
         Ok(Arc::new(NodeState::new(
             NodeContext {

@@ -13,7 +13,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet};
 
 /// How long a stopping node waits for other nodes to take over its roles.
-const RETIRE_TIMEOUT: Duration = Duration::from_secs(4);
+const RETIRE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a stopping node that may not save its keys waits for others to replicate the partitions that only it has.
 const REPLICATE_TIMEOUT: Duration = Duration::from_secs(60);

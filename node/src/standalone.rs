@@ -9,8 +9,10 @@ mod sockets;
 pub(crate) use follower::follow_redis;
 pub(crate) use sockets::UserSockets;
 
-use predis_io::SharedListener;
+use crate::{BootError, Io};
+use predis_io::{Pending, SharedListener};
 use predis_meta::{ClusterState, TenantPlacement};
+use predis_settings::Settings;
 use predis_types::TenantId;
 use std::{convert::Infallible, time::Duration};
 
@@ -24,6 +26,18 @@ const ACCEPT_DELAY: Duration = Duration::from_secs(3);
 pub(crate) async fn delay_then_reject(listeners: Vec<SharedListener>) -> Infallible {
     tokio::time::sleep(ACCEPT_DELAY).await;
     predis_server::reject_all_commands(listeners).await
+}
+
+/// Replies on the client port that this node belongs to no cluster, until it is dropped. Resolves only if it cannot listen.
+pub fn reply_as_empty<'a>(settings: &'a Settings, io: &'a Io) -> Pending<'a, BootError> {
+    Box::pin(async move {
+        match UserSockets::open(settings, io).await {
+            Ok(sockets) => {
+                match predis_server::reject_as_empty(SharedListener::new(sockets.listener().await)).await {}
+            }
+            Err(error) => error,
+        }
+    })
 }
 
 /// Checks that a standalone node can serve this cluster's default tenant as one keyspace.

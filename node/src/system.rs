@@ -9,7 +9,7 @@ pub use predis_io::system::{SystemClock, Tcp, listen_locally};
 
 use crate::{identity, io::Io};
 use predis_device::Rings;
-use predis_io::{Directory, Disk, FileDirectory, MemoryDirectory, MemoryDisk, Worker};
+use predis_io::{Directory, Disk, FileDirectory, MemoryDirectory, MemoryDisk, NameCache, Worker};
 use predis_log::DEFAULT_DIRECTORY;
 use predis_raft::FileDisk;
 use predis_types::{Clock, Rng, SplitMix64, probe::NoProbe};
@@ -91,7 +91,7 @@ fn with_disk(
 ) -> Result<Io, DataDirError> {
     Ok(Io {
         binder: Arc::new(Tcp),
-        connector: Arc::new(Tcp),
+        connector: Arc::new(NameCache::new(Tcp)),
         clock: Arc::new(SystemClock),
         rng: Mutex::new(os_rng()),
         rdb_directory: data_directory.clone(),
@@ -99,6 +99,7 @@ fn with_disk(
         data_directory,
         disk,
         log_directory: Arc::new(FileDirectory::new(data_dir.join(DEFAULT_DIRECTORY))),
+        machine_memory_bytes: predis_server::process::system_bytes(),
         worker: Arc::new(Threads),
         control: Some(crate::ControlRuntime::start().map_err(DataDirError::NoThreads)?),
         device: None,

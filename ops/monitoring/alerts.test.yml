@@ -214,6 +214,19 @@ tests:
         exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "Partitions that are short of replicas: 92"}}]
       - {alertname: PredisPartitionsUnderReplicated, eval_time: 22m}
 
+  - name: a replica that is left behind raises an alert, however soon it is back
+    interval: 1m
+    input_series:
+      - {series: 'predis_replication_left_behind_total{instance="a"}', values: 0x4 40x10}
+    alert_rule_test:
+      - {alertname: PredisReplicaLeftBehind, eval_time: 4m}
+      - alertname: PredisReplicaLeftBehind
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "Replicas did not keep up with node a"}
+      - {alertname: PredisReplicaLeftBehind, eval_time: 12m}
+
   - name: a link that stays too slow raises an alert, and a burst of writes does not
     interval: 15s
     input_series:

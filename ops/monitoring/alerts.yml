@@ -75,6 +75,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Partitions that are short of replicas: {{ $value }}"}
+      # A replica is usually back long before the previous alert fires, but a crash meanwhile would have lost writes.
+      - alert: PredisReplicaLeftBehind
+        expr: increase(predis_replication_left_behind_total{job=~".*"}[5m]) > 0
+        for: 0s
+        labels: {severity: warning}
+        annotations: {summary: "Replicas did not keep up with node {{ $labels.instance }}"}
       # The average also catches a link that keeps up for a moment now and then.
       - alert: PredisRegionLinkTooSlow
         expr: avg_over_time(predis_replication_overloaded_links{job=~".*"}[2m]) > 0.5

@@ -38,7 +38,8 @@ pub use runtime::seeded;
 pub use snapshot::FILE as SNAPSHOT_FILE;
 pub use state_machine::Published;
 pub use transport::{
-    Accepted, CallError, Channels, MAX_MESSAGE_BYTES, MeteredConnector, PeerChannel, RoundTrips, Traffic,
+    Accepted, CallError, Channels, Hangup, MAX_MESSAGE_BYTES, MeteredConnector, PeerChannel, RoundTrips,
+    Traffic,
 };
 pub use voters::{Candidate, choose as choose_voters, target as voters_for};
 

@@ -8,6 +8,7 @@
 //! mistakes a damaged log for a short one.
 
 use crate::{
+    disk::SyncTimer,
     generation::Generation,
     state_machine::SnapshotStatus,
     types::{Entry, LogId, StorageError, TypeConfig, Vote},
@@ -48,6 +49,7 @@ pub struct LogStore {
     disk: Arc<dyn Disk>,
     probe: Arc<dyn Probe>,
     me: NodeId,
+    sync_timer: Arc<SyncTimer>,
     /// The status of the snapshot file, which a purge waits for. With `None`, a purge does not wait.
     snapshot: Option<watch::Receiver<SnapshotStatus>>,
 }
@@ -79,7 +81,7 @@ fn index_of(key: &[u8]) -> io::Result<u64> {
 impl LogStore {
     /// Creates the log store of member `me` on `disk`.
     pub fn new(me: NodeId, disk: Arc<dyn Disk>, probe: Arc<dyn Probe>) -> LogStore {
-        LogStore { disk, probe, me, snapshot: None }
+        LogStore { disk, probe, me, sync_timer: Arc::new(SyncTimer::new()), snapshot: None }
     }
 
     /// Makes each purge wait until the snapshot that replaces its entries is on disk.
@@ -103,6 +105,14 @@ impl LogStore {
         let last = self.last_entry()?.map(|entry| entry.log_id);
         // Entries at or below the purge point may linger after a crash between the two writes of a purge.
         Ok(last.max(self.load(PURGED)?))
+    }
+
+    pub(crate) fn sync_timer(&self) -> &SyncTimer {
+        &self.sync_timer
+    }
+
+    async fn sync(&self) -> io::Result<()> {
+        self.sync_timer.measure(self.disk.sync()).await
     }
 
     /// Returns true if `vote` shows that this member was elected.
@@ -190,7 +200,7 @@ impl LogStore {
         if planted::active(Bug::AckBeforeSync) {
             return Ok(());
         }
-        let synced = self.disk.sync().await;
+        let synced = self.sync().await;
         if planted::active(Bug::SyncErrorIgnored) {
             return Ok(());
         }
@@ -199,8 +209,14 @@ impl LogStore {
 
     async fn persist_vote(&self, vote: &Vote) -> io::Result<()> {
         if !planted::active(Bug::VoteNotPersisted) {
+            let previous: Option<Vote> = self.load(VOTE)?;
             self.store(VOTE, vote)?;
-            self.disk.sync().await?;
+            // Raft needs only the term and the candidate to be durable. That the candidate has won is synced with its first entry,
+            // which shortens an election by two syncs.
+            if previous.is_some_and(|previous| previous.leader_id() == vote.leader_id()) {
+                return Ok(());
+            }
+            self.sync().await?;
         }
         let leader = vote.leader_id();
         self.probe.event(Event::VoteSaved {
@@ -292,7 +308,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
         self.remove_range(log_id.index, u64::MAX).map_err(write_error)?;
-        self.disk.sync().await.map_err(write_error)
+        self.sync().await.map_err(write_error)
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
@@ -313,7 +329,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         // Store the purge point first. Otherwise a crash could leave a log whose first entries are missing without explanation.
         self.store(PURGED, &log_id).map_err(write_error)?;
-        self.disk.sync().await.map_err(write_error)?;
+        self.sync().await.map_err(write_error)?;
         self.remove_range(0, log_id.index + 1).map_err(write_error)
     }
 }

@@ -66,6 +66,8 @@ impl Options {
             heartbeat_interval: ms(self.timing.heartbeat),
             election_timeout_min: ms(self.timing.election_min),
             election_timeout_max: ms(self.timing.election_max),
+            // `MetaRaft::run_elections` starts the elections.
+            enable_elect: false,
             install_snapshot_timeout: 5_000,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),
             max_in_snapshot_log_to_keep: self.snapshot_every,

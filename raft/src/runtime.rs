@@ -6,7 +6,7 @@
 //! openraft times a call out after one heartbeat interval. This runtime extends its timeouts, because the transport enforces its
 //! own, which adapt to the measured latency.
 
-use crate::transport::MAX_APPEND_TIMEOUT;
+use crate::transport::VOTE_SYNC_TIMEOUT;
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use predis_types::mix64;
 use rand::{SeedableRng, rngs::SmallRng};
@@ -68,7 +68,7 @@ impl AsyncRuntime for SeededRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        tokio::time::timeout(duration + MAX_APPEND_TIMEOUT, future)
+        tokio::time::timeout(duration + VOTE_SYNC_TIMEOUT, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

@@ -10,18 +10,20 @@ pub struct Candidate {
     pub node: NodeId,
     /// Whether the member is up and is not leaving.
     pub is_eligible: bool,
+    /// Whether the member replaces a dead voter, whose vote it then gets before any other.
+    pub is_replacement: bool,
     /// The member's region. Voters are spread over regions first.
     pub region: String,
     /// The member's zone within its region. Voters are spread over zones second.
     pub zone: String,
 }
 
-/// Returns the number of voters for a cluster: one below three members, three below seven, and otherwise five. Two voters would
+/// Returns the number of voters for a cluster: one below three members, three below five, and otherwise five. Two voters would
 /// be worse than one, because the failure of either would stop the cluster.
 pub fn target(members: usize) -> usize {
     match members {
         0..3 => members.min(1),
-        3..7 => 3,
+        3..5 => 3,
         _ => 5,
     }
 }
@@ -33,7 +35,10 @@ pub fn target(members: usize) -> usize {
 /// replacement, an ineligible voter stays: it may return, and a smaller group would not be safer. `leader` always stays, so that
 /// a leader never demotes itself.
 pub fn choose(current: &BTreeSet<NodeId>, candidates: &[Candidate], leader: NodeId) -> BTreeSet<NodeId> {
-    let wanted = target(candidates.iter().filter(|candidate| candidate.is_eligible).count().max(1));
+    let eligible = candidates.iter().filter(|candidate| candidate.is_eligible).count();
+    let staying = candidates.iter().filter(|candidate| current.contains(&candidate.node)).count();
+    // Four of five voters tolerate one more failure, as three would. So a rolling restart of five nodes changes nothing.
+    let wanted = if eligible == 4 && staying >= 5 { 5 } else { target(eligible.max(1)) };
     let wanted = wanted.max(if current.len() >= 3 { 3 } else { 1 });
     let is_eligible =
         |node: &NodeId| candidates.iter().any(|candidate| candidate.node == *node && candidate.is_eligible);
@@ -76,7 +81,7 @@ fn fill(chosen: &mut BTreeSet<NodeId>, candidates: &[Candidate], wanted: usize) 
         let cost = |c: &&Candidate| {
             let region = c.region.as_str();
             let zone = c.zone.as_str();
-            (regions.contains(region), taken.contains(&(region, zone)), c.node)
+            (!c.is_replacement, regions.contains(region), taken.contains(&(region, zone)), c.node)
         };
         match free.min_by_key(cost) {
             Some(candidate) => chosen.insert(candidate.node),
@@ -110,6 +115,7 @@ mod tests {
         let candidate = |&(node, fit, zone): &(u64, bool, &str)| Candidate {
             node: NodeId(node),
             is_eligible: fit,
+            is_replacement: false,
             region: String::new(),
             zone: zone.to_owned(),
         };
@@ -125,17 +131,18 @@ mod tests {
         let candidate = |&(node, region): &(u64, &str)| Candidate {
             node: NodeId(node),
             is_eligible: true,
+            is_replacement: false,
             region: region.to_owned(),
             zone: String::new(),
         };
         let in_regions = |all: &[(u64, &str)]| all.iter().map(candidate).collect::<Vec<_>>();
-        let two = in_regions(&[(1, "a"), (2, "a"), (3, "a"), (4, "b"), (5, "b")]);
+        let two = in_regions(&[(1, "a"), (2, "a"), (3, "a"), (4, "b")]);
         assert_eq!(choose(&ids(&[1, 2, 3]), &two, NodeId(1)), ids(&[1, 2, 4]));
         assert_eq!(choose(&ids(&[1, 2, 4]), &two, NodeId(1)), ids(&[1, 2, 4]), "and stays so");
-        let three = in_regions(&[(1, "a"), (2, "a"), (3, "a"), (4, "b"), (5, "c")]);
-        assert_eq!(choose(&ids(&[1, 2, 3]), &three, NodeId(3)), ids(&[3, 4, 5]));
+        let three = in_regions(&[(1, "a"), (3, "a"), (4, "b"), (5, "c")]);
+        assert_eq!(choose(&ids(&[1, 3, 4]), &three, NodeId(3)), ids(&[3, 4, 5]));
         let mut lost = three.clone();
-        lost[3].is_eligible = false;
+        lost[2].is_eligible = false;
         assert_eq!(choose(&ids(&[3, 4, 5]), &lost, NodeId(5)), ids(&[1, 3, 5]), "a region that is gone");
     }
 
@@ -144,8 +151,8 @@ mod tests {
         let up = |n: u64| (1..=n).map(|id| (id, true, "z")).collect::<Vec<_>>();
         assert_eq!(choose(&ids(&[1]), &members(&up(2)), NodeId(1)), ids(&[1]));
         assert_eq!(choose(&ids(&[1]), &members(&up(3)), NodeId(1)), ids(&[1, 2, 3]));
-        assert_eq!(choose(&ids(&[1, 2, 3]), &members(&up(6)), NodeId(2)), ids(&[1, 2, 3]));
-        assert_eq!(choose(&ids(&[1, 2, 3]), &members(&up(7)), NodeId(2)), ids(&[1, 2, 3, 4, 5]));
+        assert_eq!(choose(&ids(&[1, 2, 3]), &members(&up(4)), NodeId(2)), ids(&[1, 2, 3]));
+        assert_eq!(choose(&ids(&[1, 2, 3]), &members(&up(5)), NodeId(2)), ids(&[1, 2, 3, 4, 5]));
     }
 
     #[test]
@@ -157,9 +164,25 @@ mod tests {
     }
 
     #[test]
+    fn five_voters_shrink_to_three_once_two_are_gone_but_never_further() {
+        let all = ids(&[1, 2, 3, 4, 5]);
+        for (up, voters) in [(4, 5), (3, 3), (2, 3), (1, 3)] {
+            let five: Vec<_> = (1..=5).map(|id| (id, id <= up, "z")).collect();
+            assert_eq!(choose(&all, &members(&five), NodeId(1)), (1..=voters).map(NodeId).collect());
+        }
+    }
+
+    #[test]
+    fn a_replacement_comes_before_other_learners() {
+        let mut four = members(&[(1, true, "a"), (3, true, "a"), (4, true, "b"), (5, true, "a")]);
+        four[3].is_replacement = true;
+        assert_eq!(choose(&ids(&[1, 2, 3]), &four, NodeId(1)), ids(&[1, 3, 5]));
+    }
+
+    #[test]
     fn prefers_zones_without_a_voter() {
-        let five = members(&[(1, true, "a"), (2, true, "a"), (3, true, "a"), (4, true, "b"), (5, true, "c")]);
-        assert_eq!(choose(&ids(&[1]), &five, NodeId(1)), ids(&[1, 4, 5]));
+        let four = members(&[(1, true, "a"), (2, true, "a"), (4, true, "b"), (5, true, "c")]);
+        assert_eq!(choose(&ids(&[1]), &four, NodeId(1)), ids(&[1, 4, 5]));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The links between regions carry only a limited number of bytes a second.
+//! Links carry only a limited number of bytes a second.
 
 use crate::world::{Bottleneck, World, host_name};
 use std::sync::Arc;
@@ -14,6 +14,16 @@ impl World {
                 for (source, target) in self.links_between(from, to) {
                     self.hosts[&source].egress().limit(host_name(target), bottleneck.clone());
                 }
+            }
+        }
+    }
+
+    /// Limits each direction of the link between each pair of nodes.
+    pub(crate) fn limit_all_links(&mut self, bytes_per_second: u64) {
+        self.note(format!("bandwidth {bytes_per_second}"));
+        for (source, host) in &self.hosts {
+            for target in self.other_names(*source) {
+                host.egress().limit(target, Arc::new(Bottleneck::new(bytes_per_second)));
             }
         }
     }

@@ -3,6 +3,7 @@
 //! An invariant sees every observation in order, and may look at the world between ticks. Its first complaint
 //! ends the run.
 
+mod availability;
 mod busy_stays_up;
 mod committed_copies;
 mod converged;
@@ -136,5 +137,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(smart_client::GapsReported::default()),
         Box::new(restore_complete::RestoreComplete::default()),
         Box::new(search::SearchAgrees::default()),
+        Box::new(availability::NoFailoverInStall::default()),
+        Box::new(availability::NoErrorInStall::default()),
+        Box::new(availability::ReplicasStayInSync::default()),
     ]
 }

@@ -22,6 +22,9 @@ const LEASED_WITHIN: Duration = Duration::from_secs(7);
 /// How long a majority may then take to declare the absent node down and to load its own data.
 const RECOVERY: Duration = Duration::from_secs(4);
 
+/// How much longer that takes with the default `node-timeout`, because a machine without power is silent.
+const LONGER_SILENCE: Duration = Duration::from_secs(4);
+
 /// The `lost-after` of the scenarios that wait for it.
 const LOST_AFTER: Duration = Duration::from_secs(2);
 
@@ -75,7 +78,8 @@ impl Invariant for ReplicaResumes {
             LogMode::EverySecond | LogMode::Changing => LOST_AFTER,
             LogMode::Off => SNAPSHOT_WAIT,
         };
-        let is_overdue = world.elapsed() > since + RECOVERY + wait;
+        let silence = if world.layout().has_short_timeout { Duration::ZERO } else { LONGER_SILENCE };
+        let is_overdue = world.elapsed() > since + RECOVERY + silence + wait;
         let absent = absent.id();
         for (id, (partition, last_primary)) in partitions.iter().zip(&self.primaries).enumerate() {
             let has_resumed = partition.primary.is_some_and(|primary| Some(primary.node) != absent);

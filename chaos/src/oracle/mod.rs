@@ -22,6 +22,8 @@ pub enum Observed {
     Probe(Event),
     /// A node's process began, for the n-th time, counted from 0.
     Booted(u64),
+    /// A client without a timeout has got an error, or has lost its connection.
+    ClientError(String),
     /// A metadata write was begun: it may be committed from now on, whatever its outcome.
     MetaTried {
         /// The setting.

@@ -60,6 +60,7 @@ mod slow_node;
 mod slow_then_cut;
 mod smart_client;
 mod staggered_pauses;
+mod stalls;
 mod three_copies;
 mod transfers;
 mod transfers_under_faults;
@@ -194,6 +195,9 @@ pub const ALL: &[Scenario] = &[
     scripts_and_moves::WHILE_MOVING,
     scripts_and_moves::UNDER_FAULTS,
     search_under_faults::SCENARIO,
+    stalls::PAUSES,
+    stalls::SLOW_DISKS,
+    stalls::WRITE_BURST,
 ];
 
 /// How many nodes most scenarios start with.
@@ -229,6 +233,8 @@ const fn near(count: u64) -> Nodes {
         calculates_ms: 0,
         has_control_thread: false,
         is_only_busy: false,
+        is_only_stalled: false,
+        has_short_timeout: false,
         is_async_only: false,
         has_lists: false,
         has_large_value: false,

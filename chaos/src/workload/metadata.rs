@@ -39,10 +39,14 @@ pub async fn metadata(node: u64, meta: MetaRaft, layout: Layout, seed: u64, orac
     if layout.has_restore && node == 1 {
         tokio::spawn(restore::run(node, meta.clone(), oracle.clone()));
     }
+    if layout.has_short_timeout {
+        settings::make(&meta, &[("node-timeout", "1s")]).await;
+    }
     settings::make(&meta, layout.settings).await;
     let mut rng = SplitMix64::new(seed);
     let mut count = 0;
-    while !lock(&oracle).is_quiet() {
+    // A real cluster is not changed many times a second, and slow disks could not keep up with that.
+    while !layout.is_only_stalled && !lock(&oracle).is_quiet() {
         tokio::time::sleep(Duration::from_millis(20 + rng.below(120))).await;
         let started = lock(&oracle).now();
         if rng.below(2) == 0 {

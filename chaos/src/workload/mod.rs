@@ -23,7 +23,8 @@
 //! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
 //! quorum tenants has the first three clients only. Clients 15 to 18 are there only in a layout with transfers,
 //! 19 and 20 only in one with lists, 21 only in one with the append-only log, 22 only in one with a large value,
-//! 23 only in one with the smart client, 32 only in one with search, and the others only in one with interactive transactions.
+//! 23 only in one with the smart client, 32 only in one with search, 33 and 34 only in one with stalls, and the others
+//! only in one with interactive transactions.
 
 mod copies;
 mod deadlines;
@@ -42,6 +43,7 @@ mod search;
 mod session;
 mod settings;
 mod smart_client;
+mod stalls;
 mod tenant;
 mod transfers;
 
@@ -66,11 +68,12 @@ use std::{
 /// The clients that there are.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
-    let count = if layout.is_async_only { 3 } else { 33 };
+    let count = if layout.is_async_only { 3 } else { 35 };
     let has_log = layout.log.is_on();
     let has_lists = layout.has_lists;
     let has_large_value = layout.has_large_value;
     let has_smart_client = layout.has_smart_client;
+    let is_only_stalled = layout.is_only_stalled;
     let has_search = layout.has_search;
     let has_transfers = layout.transfers != Transfers::None;
     let is_interactive = layout.has_interactive_transactions;
@@ -87,6 +90,7 @@ pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
         24..29 => is_interactive,
         29..32 => has_jobs,
         32 => has_search,
+        33 | 34 => is_only_stalled,
         _ => true,
     })
 }
@@ -146,6 +150,8 @@ pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64,
         29 => moves::push_jobs(who, session, seed, oracle).await,
         30 | 31 => moves::pop_jobs(who, session, oracle).await,
         32 => search::run(who, session, seed, oracle).await,
+        33 => stalls::count(who, names, oracle).await,
+        34 => stalls::write_burst(names, seed, oracle).await,
         8 | 9 => copies::copies(who, session, names, seed, oracle).await,
         _ => registers::registers((who, client == 3), session, seed, oracle).await,
     }

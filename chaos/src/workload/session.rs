@@ -178,7 +178,7 @@ pub(super) async fn exchange_all(stream: &mut TcpStream, commands: &[&[&str]]) -
     }
 }
 
-fn is_moved(reply: &Reply) -> bool {
+pub(super) fn is_moved(reply: &Reply) -> bool {
     matches!(reply, Reply::Error(text) if text.starts_with("MOVED "))
 }
 

@@ -414,8 +414,8 @@ impl Host {
 /// Nothing that is promised depends on it.
 fn profile(rng: &mut SplitMix64, layout: &Layout) -> Profile {
     let production = Profile::lan();
-    if layout.has_large_value {
-        // A tiny backlog would overflow behind the value, and make full syncs legitimate.
+    if layout.has_large_value || layout.is_only_stalled {
+        // A tiny backlog would overflow behind the value or in a stall, and make full syncs legitimate.
         return Profile { damping: DAMPING, ..production };
     }
     let mut either = |small: u64, usual: u64| if rng.below(2) == 0 { small } else { usual };

@@ -38,6 +38,10 @@ pub struct Layout {
     pub has_control_thread: bool,
     /// Whether slow commands or bad log disks are the only faults until a node is killed, so that none may be declared down.
     pub is_only_busy: bool,
+    /// Whether nothing is worse than a stall below the default `node-timeout`, so that clients may see nothing but delays.
+    pub is_only_stalled: bool,
+    /// Whether `node-timeout` is at its minimum, so that short faults cause failovers. Otherwise the seed decides that.
+    pub has_short_timeout: bool,
     /// Whether all tenants are async, so that a partition waits for its last holder only for `lost-after`.
     pub is_async_only: bool,
     /// Whether clients append to lists, which shows writes that were lost, repeated or applied in part.

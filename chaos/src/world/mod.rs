@@ -141,6 +141,7 @@ impl World {
             layout.regions =
                 layout.region_choices[self.rng.below(layout.region_choices.len() as u64) as usize];
         }
+        layout.has_short_timeout |= !layout.is_only_stalled && self.rng.below(3) > 0;
         let (least, most) = layout.round_trip_ms;
         let more = if most > least { self.rng.below(most - least + 1) } else { 0 };
         self.map = Map { layout, round_trip_ms: u32::try_from(least + more).unwrap_or_default() };

@@ -83,6 +83,7 @@ impl Boot {
             Arc::new(DeviceQueue::inline(device, self.clock.clone()).taking_all())
         });
         let io = Io {
+            machine_memory_bytes: None,
             binder: net.clone(),
             connector: net,
             clock: self.clock,

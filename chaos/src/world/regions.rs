@@ -45,6 +45,16 @@ impl World {
             && is_settled(state, &DAMPING, host.clock().wall_ms())
     }
 
+    /// Checks that all nodes have joined and vote, and that all partitions are in place.
+    pub(crate) fn check_settled(&self) -> Result<(), String> {
+        let state = self.latest_metadata().ok_or("no node runs")?.state;
+        let is_ready = |host: &Host| host.has_lease() && is_settled(&state, &DAMPING, host.clock().wall_ms());
+        if self.voters().len() == self.hosts.len() && self.hosts.values().all(is_ready) {
+            return Ok(());
+        }
+        Err("the cluster has not settled".to_owned())
+    }
+
     /// Checks that all nodes have joined, and that the layout's settings have taken effect.
     pub(crate) fn check_regions_ready(&self) -> Result<(), String> {
         if let Some(host) = self.hosts.values().find(|host| !host.has_lease()) {

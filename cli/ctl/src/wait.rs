@@ -1,6 +1,7 @@
-//! `predis ctl cluster wait`: waits until every partition is on its intended nodes with all replicas in sync.
+//! `predis ctl cluster wait`: waits until every partition is on its intended nodes with all replicas in sync, and the
+//! cluster has the voters that it should have.
 //!
-//! The result comes from the cluster metadata, which takes about a second to reflect a node that has just died.
+//! The result comes from the cluster metadata, which does not yet reflect a node that has just died or fallen silent.
 //! Asynchronous replicas are never in an in-sync set. They count as in sync once they have every write from before the wait.
 
 use super::{answer::Answer, bar::Steps, blocked, follow::Follow, session::Session, time::parse_duration};
@@ -103,6 +104,7 @@ struct Progress {
     copying: (usize, f64),
     /// Descriptions of whatever blocks progress.
     obstacles: Vec<String>,
+    voters_changing: bool,
 }
 
 impl Progress {
@@ -125,11 +127,20 @@ impl Progress {
         let absent =
             status.nodes.iter().filter(|node| status.is_remote(node) && node.is_down() && node.seats > 0);
         let remote_down = absent.map(|node| node.name.clone()).collect();
-        Ok(Progress { partitions, in_place, copies_due, remote_due, remote_down, copying, obstacles })
+        Ok(Progress {
+            partitions,
+            in_place,
+            copies_due,
+            remote_due,
+            remote_down,
+            copying,
+            obstacles,
+            voters_changing: status.voters_changing,
+        })
     }
 
     fn is_settled(&self) -> bool {
-        self.in_place == self.partitions && self.remote_due == 0
+        self.in_place == self.partitions && self.remote_due == 0 && !self.voters_changing
     }
 }
 
@@ -145,6 +156,9 @@ impl fmt::Display for Progress {
         }
         if *count > 0 {
             write!(f, ", {count} syncing ({:.0}% done)", 100.0 * there / *count as f64)?;
+        }
+        if self.voters_changing {
+            write!(f, ", the voters are changing")?;
         }
         obstacles.iter().try_for_each(|obstacle| write!(f, "; {obstacle}"))
     }
@@ -189,6 +203,8 @@ mod tests {
         assert_eq!((progress.to_string().as_str(), progress.is_settled()), (words, false));
         status.partitions_in_place = Some(16);
         assert!(Progress::of(&status).unwrap().is_settled());
+        status.voters_changing = true;
+        assert!(!Progress::of(&status).unwrap().is_settled());
         status.partitions_in_place = None;
         assert!(Progress::of(&status).unwrap_err().to_string().contains("older version"));
     }

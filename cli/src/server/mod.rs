@@ -9,7 +9,7 @@ pub(crate) mod device;
 pub(crate) mod founding;
 pub(crate) mod log_directory;
 mod reload;
-mod settings;
+pub(crate) mod settings;
 
 pub(crate) use predis_types::parse_size;
 pub(crate) use settings::{log_format, profile, tls};
@@ -48,8 +48,8 @@ pub(crate) struct ServerArgs {
     /// Configuration file in TOML; flags and PREDIS_* variables override it [env: PREDIS_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Create a new cluster, unless the data directory already belongs to one
-    #[arg(long, conflicts_with = "join")]
+    /// Create a new cluster, unless the data directory or a node in --join already belongs to one
+    #[arg(long)]
     bootstrap: bool,
     #[command(flatten)]
     flags: Flags,

@@ -43,11 +43,16 @@ pub(crate) fn log_format(file: &File) -> Format {
     if file.log_format == "json" { Format::Json } else { Format::Text }
 }
 
+/// Returns true if `bootstrap_node` names this node.
+pub(crate) fn is_bootstrap_node(file: &File) -> bool {
+    file.founder.is_some() && file.founder == file.name
+}
+
 /// The node that checked settings describe.
 pub(super) fn node(file: &File, bootstrap: bool) -> NodeConfig {
     let start = match &file.join {
-        _ if bootstrap => Start::Bootstrap(founding(file)),
-        seeds if file.founder.is_some() && file.founder == file.name => {
+        None if bootstrap => Start::Bootstrap(founding(file)),
+        seeds if bootstrap || is_bootstrap_node(file) => {
             Start::JoinOrBootstrap(seeds.clone().unwrap_or_default(), founding(file))
         }
         Some(seeds) => Start::Join(seeds.clone()),
@@ -136,8 +141,11 @@ mod tests {
         let seeds = vec!["192.0.2.1:7379".to_owned()];
         let file = File { join: Some(seeds.clone()), copies: 3, ..File::default() };
         assert_eq!(node(&File::default(), false).start, Start::Resume);
-        assert_eq!(node(&file, false).start, Start::Join(seeds));
-        let Start::Bootstrap(founding) = node(&file, true).start else { panic!("it founds") };
+        assert_eq!(node(&file, false).start, Start::Join(seeds.clone()));
+        let Start::JoinOrBootstrap(peers, founding) = node(&file, true).start else {
+            panic!("it asks its peers first")
+        };
+        assert_eq!(peers, seeds);
         assert_eq!((founding.copies, founding.partitions), (3, PartitionCount::default()));
     }
 

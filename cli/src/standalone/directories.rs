@@ -92,7 +92,7 @@ async fn replace_orphaned(orphaned: Orphaned, settings: &Settings) -> Result<(),
     let file = &settings.node.file;
     if file.join.is_some() {
         // The files stay in place unless another node is there to provide the keys.
-        join::admin_addresses(settings).await?;
+        join::admin_addresses(settings, false).await?;
     } else if orphaned.has_keys() {
         let alternative = match orphaned.rebuild_identity().await {
             Some(path) => format!("rename {path} to take its place"),

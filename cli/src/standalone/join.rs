@@ -10,6 +10,8 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use predis_cli_common::failure::Failure;
 use predis_client::{Tls, exchange};
+use predis_node::EmptyPeers;
+use predis_server::EMPTY_NODE_ERROR;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -28,6 +30,8 @@ enum Probe {
     Found(String),
     /// The node is loading its data.
     Loading,
+    /// The node belongs to no cluster yet.
+    Empty,
     /// Another attempt may succeed.
     Unavailable(String),
     /// The configuration of one of the two nodes has to change.
@@ -38,14 +42,19 @@ enum Probe {
 }
 
 /// Returns the gRPC addresses of the nodes in `--join`. A new node waits for one. A member asks only once, and gets `None` if
-/// nobody replies, because it already knows the other members.
-pub(super) async fn admin_addresses(settings: &Settings) -> Result<Option<Vec<String>>, Failure> {
+/// nobody replies, because it already knows the other members. A new node that `may_bootstrap` waits without a limit, and gets
+/// `None` once all have replied that they are empty.
+pub(super) async fn admin_addresses(
+    settings: &Settings,
+    may_bootstrap: bool,
+) -> Result<Option<Vec<String>>, Failure> {
     let file = &settings.node.file;
     let seeds = file.join.as_deref().unwrap_or_default();
     let is_member = has_identity(&file.data_dir);
     let tls = client_tls(settings)?;
     let login = login(settings);
     let mut deadline = Instant::now() + JOIN_TIMEOUT;
+    let mut peers = EmptyPeers::new(seeds.iter().cloned());
     let mut reported = String::new();
     loop {
         let probes = join_all(seeds.iter().map(|seed| probe(seed, tls.as_ref(), login.as_deref()))).await;
@@ -65,6 +74,10 @@ pub(super) async fn admin_addresses(settings: &Settings) -> Result<Option<Vec<St
                     deadline = Instant::now() + JOIN_TIMEOUT;
                     reasons.push(format!("{seed} is loading its data"));
                 }
+                Probe::Empty => {
+                    peers.record_empty(seed);
+                    reasons.push(format!("{seed} belongs to no cluster yet"));
+                }
                 Probe::Unavailable(reason) => reasons.push(format!("{seed}: {reason}")),
                 Probe::Rejected(reason) => {
                     is_rejected = true;
@@ -76,6 +89,10 @@ pub(super) async fn admin_addresses(settings: &Settings) -> Result<Option<Vec<St
                 }
             }
         }
+        if let Some(name) = file.founder.as_ref().filter(|_| !may_bootstrap && !is_rejected) {
+            let own = file.name.as_deref().unwrap_or_default();
+            reasons.push(format!("only the node called {name} may bootstrap, and this one is called {own}"));
+        }
         let reasons = reasons.join("; ");
         if is_member || !found.is_empty() {
             return Ok((!found.is_empty()).then_some(found));
@@ -83,7 +100,10 @@ pub(super) async fn admin_addresses(settings: &Settings) -> Result<Option<Vec<St
         if is_rejected {
             return Err(Failure::usage(anyhow!("cannot join {reasons}")));
         }
-        if Instant::now() >= deadline {
+        if may_bootstrap && peers.allow_bootstrap(&reasons) {
+            return Ok(None);
+        }
+        if !may_bootstrap && Instant::now() >= deadline {
             return Err(Failure::failed(anyhow!("could not join within {JOIN_TIMEOUT:?}: {reasons}")));
         }
         if reasons != reported {
@@ -124,6 +144,14 @@ async fn probe(seed: &str, tls: Option<&Tls>, login: Option<&[Bytes]>) -> Probe 
         transport = None;
         result = ask(seed, transport, None).await;
     }
+    // A TLS port that has only now begun to reply would otherwise be taken for a gRPC port.
+    if tls.is_some() && result == Probe::NotResp {
+        let second = ask(seed, tls, None).await;
+        if !matches!(second, Probe::Unavailable(_)) {
+            transport = tls;
+            result = second;
+        }
+    }
     match result {
         Probe::NeedsPassword if login.is_some() => ask(seed, transport, login).await,
         result => result,
@@ -159,6 +187,7 @@ fn interpret(replies: &str) -> Probe {
     let mut errors = replies.lines().filter_map(|line| line.strip_prefix('-'));
     if let Some(error) = errors.find(|error| !is_harmless(error)) {
         return match error.split(' ').next().unwrap_or_default() {
+            "LOADING" if error == EMPTY_NODE_ERROR => Probe::Empty,
             "LOADING" => Probe::Loading,
             "NOAUTH" => Probe::NeedsPassword,
             "WRONGPASS" => {

@@ -28,7 +28,7 @@ use predis_cli_common::{
     output,
     stop::{Hangups, Signals},
 };
-use predis_node::{ExitReason, Node, NodeConfig, Status};
+use predis_node::{ExitReason, Io, Node, NodeConfig, Status};
 use predis_redis_conf::Arguments;
 use predis_runtime::{allocator, threads};
 use predis_server::standalone::redis_primary;
@@ -66,6 +66,7 @@ const STARTER_WAIT: Duration = Duration::from_secs(5);
 
 Replicas and internal ports:
       --join <HOST:PORT>...         Become a replica of the node that has this client port
+      --bootstrap-node <NAME>       The --name of the node that starts the server if all in --join are empty
       --advertise <HOST>            Let nodes on other machines reach this one under this name or address
       --insecure                    Allow that without TLS and authentication; only for a trusted network
       --grpc <HOST:PORT>            Address of the admin API [default: a free port]
@@ -137,7 +138,7 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
                 redis_primary::ensure_is_redis(&*io.connector, &settings.server.settings, primary).await;
             checked.map_err(|reason| Failure::usage(anyhow!("replicaof: {reason}")))?;
         }
-        let mut config = node_config(&mut settings, storage).await?;
+        let mut config = node_config(&mut settings, &io, storage).await?;
         let import = Import::prepare(&settings, &io).await.map_err(Failure::failed)?;
         settings.server.is_loading = import.is_some();
         config.access = settings.access.clone();
@@ -193,16 +194,24 @@ async fn stop_signal(signals: &mut Signals, status: &Status) {
 }
 
 /// Settles the addresses that depend on the data directory and on other nodes, and returns what the node boots with.
-async fn node_config(settings: &mut Settings, storage: Storage) -> Result<NodeConfig, Failure> {
+async fn node_config(settings: &mut Settings, io: &Io, storage: Storage) -> Result<NodeConfig, Failure> {
     match storage {
         Storage::Disk => ports::reuse_previous(&mut settings.node.file, &settings.server),
         Storage::Memory => ports::prefer_defaults(&mut settings.node.file, &settings.server),
     }
-    let bootstraps = settings.node.file.join.is_none();
-    if !bootstraps {
-        settings.node.file.join = join::admin_addresses(settings).await?;
+    let file = &settings.node.file;
+    if file.join.is_none() {
+        return server::config(&settings.node, true);
     }
-    server::config(&settings.node, bootstraps)
+    let is_empty = !server::has_identity(&file.data_dir);
+    settings.node.file.join = tokio::select! {
+        biased;
+        error = predis_node::reply_as_empty(&settings.server.settings, io), if is_empty && file.founder.is_some() => {
+            return Err(server::boot_failure(error));
+        }
+        found = join::admin_addresses(settings, server::settings::is_bootstrap_node(file)) => found?,
+    };
+    server::config(&settings.node, false)
 }
 
 /// Logs the internal ports, and stores them where `predis ctl` and `predis health` look.

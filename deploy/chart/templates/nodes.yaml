@@ -158,7 +158,7 @@ spec:
             - {name: metrics, containerPort: 9090}
           startupProbe: {httpGet: {path: /healthz, port: metrics, scheme: HTTPS}, periodSeconds: 2, failureThreshold: 60}
           livenessProbe: {httpGet: {path: /healthz, port: metrics, scheme: HTTPS}, timeoutSeconds: 5}
-          # The failure threshold outlasts a Raft election, during which leases can lapse.
+          # The failure threshold outlasts a stall of the default node-timeout.
           {{- if eq (include "predis.readinessPath" (dict "root" $ "image" $group.image)) "/servingz" }}
           readinessProbe: {httpGet: {path: /servingz, port: metrics, scheme: HTTPS}, periodSeconds: 2, failureThreshold: 4}
           {{- else }}

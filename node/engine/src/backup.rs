@@ -16,6 +16,7 @@ use super::{
     },
     replication::{Replication, page_size_bytes},
 };
+use crate::lease::LeaseStatus;
 use bytes::Bytes;
 use predis_changes::{Changes, PageAssembler, encode_page, page, with_shifted_expiry};
 use predis_replica::{Cursor, Decision, EntryStore, may_reply};
@@ -277,11 +278,14 @@ pub(crate) async fn wait_until_committed(
     cut: Cut,
 ) -> Result<(), ReadError> {
     let partition = partitions.get(id).ok_or(ReadError::PrimaryChanged)?;
-    let outcome = |locked: &LockedPartition| {
+    let outcome = |locked: &LockedPartition, lease| {
+        let local = partitions.local_state_with_lease(locked, lease != LeaseStatus::Lost);
         let stream =
             locked.primary().map(|primary| &primary.stream).filter(|stream| stream.epoch() == cut.epoch);
-        match stream.filter(|_| may_reply(&partitions.local_state(locked), &locked.owner, cut.epoch)) {
-            Some(stream) => (stream.committed() >= cut.sequence).then_some(Ok(())),
+        match stream.filter(|_| may_reply(&local, &locked.owner, cut.epoch)) {
+            Some(stream) => {
+                (lease == LeaseStatus::Valid && stream.committed() >= cut.sequence).then_some(Ok(()))
+            }
             None => Some(Err(ReadError::PrimaryChanged)),
         }
     };

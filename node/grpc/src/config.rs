@@ -152,7 +152,7 @@ mod tests {
         let report_with = |judges_by_ms| {
             let members =
                 state.nodes().keys().map(|node| Heard { node_id: node.0, judges_by_ms, ..Heard::default() });
-            HeardReply { members: members.collect(), waits: Vec::new() }
+            HeardReply { members: members.collect(), ..HeardReply::default() }
         };
         let check = |value, local_ms, judges_by_ms| {
             let checked = check_round_trip(&state, value, local_ms, &report_with(judges_by_ms));

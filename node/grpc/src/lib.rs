@@ -33,6 +33,7 @@ mod tests;
 pub use codes::is_permanent_error;
 pub use membership::{join_request, join_through};
 pub use opaque::Opaque;
+pub use predis_transport::{is_empty_node, serve_empty};
 
 use guard::Guarded;
 use predis_access::Access;

@@ -4,7 +4,7 @@ use super::{Shared, codes};
 use predis_cluster::{
     agent::{WRONG_CLOCK, denial_name, utilization},
     links,
-    supervisor::{LeaseManager, RenewalReport, RenewalResult},
+    supervisor::{RenewalReport, RenewalResult, are_voters_changing},
     vitals,
 };
 use predis_io::Pending;
@@ -59,8 +59,9 @@ pub fn join_through<'a>(
     })
 }
 
-/// Reports what this node has learned about members from their lease renewals, and which partitions wait for a primary.
-fn local_report(lease_manager: &LeaseManager) -> HeardReply {
+/// Reports what this node has learned about members from their lease renewals, and what it has yet to do as the leader.
+fn local_report(shared: &Shared) -> HeardReply {
+    let lease_manager = &shared.lease_manager;
     let offsets = lease_manager.clock_offsets();
     let alive = lease_manager.alive();
     let members = lease_manager.reports().into_iter().map(|(node, report)| Heard {
@@ -71,14 +72,18 @@ fn local_report(lease_manager: &LeaseManager) -> HeardReply {
         furthest_us: report.furthest.map_or(0, |(_, us)| us),
         alive: alive.iter().find(|replica| replica.node == node).map_or(0, |replica| replica.incarnation.0),
     });
-    HeardReply { members: members.collect(), waits: lease_manager.waits() }
+    HeardReply {
+        members: members.collect(),
+        waits: lease_manager.waits(),
+        voters_changing: are_voters_changing(&shared.meta),
+    }
 }
 
 /// Fetches the leader's [`local_report`]. Returns an empty report if the leader does not reply within `timeout`.
 pub(super) async fn fetch_leader_report(shared: &Shared, timeout: Duration) -> HeardReply {
     let leadership = shared.meta.leadership();
     if leadership.is_me {
-        return local_report(&shared.lease_manager);
+        return local_report(shared);
     }
     let Some(addr) = leadership.leader.and_then(|leader| shared.meta.address(leader)) else {
         return HeardReply::default();
@@ -99,6 +104,28 @@ fn is_repeated_join(member: &Member, request: &JoinRequest) -> bool {
 }
 
 impl Membership {
+    /// Makes a replacement retry while the member whose name it takes is gone, but has not been declared dead yet.
+    async fn ensure_predecessor_is_down(
+        &self,
+        state: &ClusterState,
+        request: &JoinRequest,
+    ) -> Result<(), Status> {
+        let Some(member) =
+            state.nodes().values().find(|member| member.is_up() && member.name == request.name)
+        else {
+            return Ok(());
+        };
+        let call =
+            |channel| async move { NodeClient::new(channel).identify(IdentifyRequest::default()).await };
+        match self.0.meta.channels().call(&member.addrs.grpc, self.0.timeout / 2, call).await {
+            Ok(reply) if reply.node_id == member.id.0 => Ok(()),
+            _ => Err(Status::unavailable(format!(
+                "the previous node called {} has not been declared dead yet",
+                member.name
+            ))),
+        }
+    }
+
     /// Adds the node to the cluster metadata and returns its id. A repeated request gets the same id.
     async fn issue_node_id(&self, request: &JoinRequest) -> Result<NodeId, Status> {
         let shared = &self.0;
@@ -120,6 +147,7 @@ impl Membership {
             {
                 return Ok(member.id);
             }
+            self.ensure_predecessor_is_down(&read.state, request).await?;
             let member = NewMember {
                 id: read.state.next_node_id(),
                 name: request.name.clone(),
@@ -219,13 +247,14 @@ impl Node for Membership {
         let furthest = (request.furthest != 0).then_some((NodeId(request.furthest), request.furthest_us));
         let report = RenewalReport { sent, round_trip_ms: request.judges_by_ms, furthest };
         let result = match self.0.lease_manager.renew(renewal, report).await {
-            RenewalResult::Granted { lease_us, moves } => {
+            RenewalResult::Granted { lease_us, moves, metadata_index } => {
                 let encode = |planned: predis_leader::placement::Move| Move {
                     partition: u32::from(planned.partition.0),
                     to: planned.to.0,
                 };
                 renew_reply::Result::Granted(Granted {
                     lease_us,
+                    metadata_index,
                     moves: moves.into_iter().map(encode).collect(),
                 })
             }
@@ -288,6 +317,6 @@ impl Node for Membership {
     }
 
     async fn heard(&self, _: Request<HeardRequest>) -> Result<Response<HeardReply>, Status> {
-        Ok(Response::new(local_report(&self.0.lease_manager)))
+        Ok(Response::new(local_report(&self.0)))
     }
 }

@@ -50,6 +50,7 @@ pub(super) fn reply(shared: &Shared, published: &Published, report: &HeardReply)
         advised_round_trip_ms: links::advised_ms(round_trip_ms, furthest).unwrap_or(0),
         partitions_in_place: Some(in_place as u32),
         copies_due: copies_due as u32,
+        voters_changing: report.voters_changing,
         waits: report.waits.iter().filter_map(|report| wait(state, report)).collect(),
         home_region: regions::home(state).unwrap_or_default().to_owned(),
     })

@@ -7,6 +7,7 @@ mod connector;
 pub mod directory;
 pub mod disk;
 mod listener;
+mod name_cache;
 pub mod system;
 mod text_file;
 
@@ -14,6 +15,7 @@ pub use connector::{BoxedStream, CallFaults, Connector, RpcInterceptor, Stream};
 pub use directory::{Directory, FileDirectory, MemoryDirectory, WriteError};
 pub use disk::{Disk, DiskFaults, MemoryDisk};
 pub use listener::{Binder, DescriptorSlot, Incoming, Listener, Peer, SharedListener};
+pub use name_cache::{NameCache, Resolver};
 pub use text_file::TextFile;
 
 use std::pin::Pin;

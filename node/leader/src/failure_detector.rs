@@ -3,6 +3,11 @@
 //! The [`Grantor`] knows which leases have expired, which makes a failover safe. This module avoids needless failovers: an
 //! expired lease says nothing about a node if the leader was paused, cut off from the majority, or unreachable. All times are
 //! microseconds on the leader's monotonic clock.
+//!
+//! | the node | is declared dead |
+//! |---|---|
+//! | seems to have crashed, has restarted, or has a wrong clock | as soon as its lease has expired |
+//! | is silent | after `node-timeout`, not counting the time in which the leader could not have heard it |
 
 use crate::{
     clocks::ClockMonitor,
@@ -11,8 +16,12 @@ use crate::{
     step_down::{StepDownAttempts, is_unreachable},
 };
 use predis_meta::ClusterState;
-use predis_replica::{Grantor, LeaseConfig, LeaseDenial, Renewal};
-use predis_types::{Incarnation, NodeId, Replica};
+use predis_replica::{Grantor, LeaseConfig, LeaseDenial, MemberLease, Renewal};
+use predis_settings::NODE_TIMEOUT;
+use predis_types::{
+    Incarnation, NodeId, Replica,
+    planted::{self, Bug},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One member's failure detector. It is idle unless the member is the leader.
@@ -30,8 +39,27 @@ pub struct FailureDetector {
     step_downs: StepDownAttempts,
     /// When each member last requested a lease while starting up, before its start was committed.
     starting_us: BTreeMap<NodeId, u64>,
+    /// When each member's address last refused a connection.
+    refused_us: BTreeMap<NodeId, u64>,
+    /// The members whose silence does not count from their last renewal.
+    silences: BTreeMap<NodeId, Silence>,
+    /// The end of the last period that was deducted from the members' silence.
+    deducted_until_us: u64,
+    node_timeout_us: u64,
     /// The cluster's member, if it has only one.
     sole_member: Option<NodeId>,
+}
+
+/// The time from which a member's silence counts. It applies until the member renews its lease again.
+#[derive(Clone, Copy, Debug)]
+struct Silence {
+    renewed_at: u64,
+    since_us: u64,
+}
+
+fn silent_since_us(silence: Option<&Silence>, member: &MemberLease) -> u64 {
+    let current = silence.filter(|silence| silence.renewed_at == member.renewed_at);
+    current.map_or(member.renewed_at, |silence| silence.since_us)
 }
 
 impl FailureDetector {
@@ -40,12 +68,32 @@ impl FailureDetector {
         FailureDetector { config, ..FailureDetector::default() }
     }
 
-    /// Resets the lease and clock records. `term` is the Raft term in which this member leads, or `None` if it is not the leader.
+    /// Sets the Raft term in which this member leads, or `None` if it is not the leader. A change resets all records.
     pub fn set_term(&mut self, term: Option<u64>, now: u64) {
+        if term == self.grantor.as_ref().map(Grantor::term) {
+            return;
+        }
         self.confirmed_us = now;
         self.clocks = ClockMonitor::new(self.config.wait_us());
         self.grantor = term.map(|term| Grantor::new(term, now, self.config));
         self.starting_us.clear();
+        self.refused_us.clear();
+        self.silences.clear();
+    }
+
+    /// Records that `node` was the previous leader, and has been silent for `silent_us`. The election then counts towards its
+    /// timeout. Any time beyond a usual election does not, because this member may have been the one that was paused.
+    pub fn record_predecessor(&mut self, node: NodeId, silent_us: u64, now: u64) {
+        if let Some(member) = self.grantor.as_ref().and_then(|grantor| grantor.member(node)) {
+            let since_us = now.saturating_sub(silent_us.min(2 * self.config.lease_us));
+            self.silences.insert(node, Silence { renewed_at: member.renewed_at, since_us });
+        }
+    }
+
+    /// Records that the address of `node` has refused a connection. Another process may listen there by the time that its lease
+    /// has expired, so this counts until the next renewal.
+    pub fn record_refusal(&mut self, node: NodeId, now: u64) {
+        self.refused_us.insert(node, now);
     }
 
     /// Records that another member has become the leader, and resets the count of this member's attempts to step down.
@@ -71,7 +119,14 @@ impl FailureDetector {
         if gap_us <= self.config.lease_us / 4 || self.is_alone_and_alive(now) {
             return None;
         }
-        self.grantor.as_mut()?.suspend_detection(now);
+        let grantor = self.grantor.as_mut()?;
+        grantor.suspend_detection(now);
+        // A pause is also a gap between confirmations, and must be deducted only once.
+        let deducted_us = gap_us.min(now.saturating_sub(std::mem::replace(&mut self.deducted_until_us, now)));
+        for (node, member) in grantor.members() {
+            let since_us = now.min(silent_since_us(self.silences.get(&node), &member) + deducted_us);
+            self.silences.insert(node, Silence { renewed_at: member.renewed_at, since_us });
+        }
         Some(gap_us)
     }
 
@@ -96,6 +151,7 @@ impl FailureDetector {
     pub fn observe(&mut self, state: &ClusterState, longest_lease_us: u64, now: u64) {
         let Some(grantor) = &mut self.grantor else { return };
         self.sole_member = state.nodes().keys().next().copied().filter(|_| state.nodes().len() == 1);
+        self.node_timeout_us = NODE_TIMEOUT.duration(state).as_micros() as u64;
         grantor.wait_for_earlier_leases(longest_lease_us);
         grantor.retain_members(|node| state.node(node).is_some());
         for member in state.nodes().values() {
@@ -141,6 +197,7 @@ impl FailureDetector {
         let is_remote =
             |node: &NodeId| state.node(*node).is_some_and(|member| regions::is_remote(home, member));
         let mut up = members_up(state);
+        up.extend(voters.iter().copied().filter(is_starting));
         if home.is_some() && !is_remote(&leader) {
             if suspects.iter().all(is_remote) {
                 return false;
@@ -150,10 +207,45 @@ impl FailureDetector {
         is_unreachable(leader, voters, &up, &suspects) && self.step_downs.try_again()
     }
 
-    /// Declares dead the nodes whose leases have expired, and returns them. Call it only right after a majority has confirmed the
-    /// leader. A leader that is cut off would otherwise declare every node dead, itself included, and deny them all leases.
-    pub fn declare_dead(&mut self, now: u64) -> Vec<(NodeId, Incarnation)> {
-        self.grantor.as_mut().map(|grantor| grantor.declare_dead(now)).unwrap_or_default()
+    /// Declares dead the nodes that have failed, and returns them. The members in `disconnected` have closed a connection, and
+    /// have been silent since.
+    ///
+    /// While one of the `logged_primaries` is silent, a crashed node gets the timeout too. They may have lost power together, and
+    /// a replica's append-only log counts as complete only if it is not declared dead before its primary.
+    ///
+    /// Call it only right after a majority has confirmed the leader. A leader that is cut off would otherwise declare every node
+    /// dead, itself included, and deny them all leases.
+    pub fn declare_dead(
+        &mut self,
+        disconnected: &BTreeSet<NodeId>,
+        logged_primaries: &BTreeSet<NodeId>,
+        now: u64,
+    ) -> Vec<(NodeId, Incarnation)> {
+        let Some(grantor) = &mut self.grantor else { return Vec::new() };
+        // A stall can begin one interval after a renewal, and the next renewal can take another.
+        let timeout_us = self.node_timeout_us + 2 * self.config.renew_every_us;
+        let has_timed_out = |node: NodeId, member: &MemberLease| {
+            now >= silent_since_us(self.silences.get(&node), member) + timeout_us
+                || planted::active(Bug::SilenceIsDeath)
+        };
+        let has_crashed = |node: NodeId, member: &MemberLease| {
+            let is_recent = |times: &BTreeMap<NodeId, u64>| {
+                times.get(&node).is_some_and(|at_us| *at_us >= member.renewed_at)
+            };
+            disconnected.contains(&node)
+                || is_recent(&self.refused_us)
+                || is_recent(&self.starting_us)
+                || self.clocks.was_recently_denied(node, now)
+        };
+        let is_primary_silent = grantor.members().any(|(node, member)| {
+            logged_primaries.contains(&node)
+                && now >= member.renewed_at + self.config.wait_us()
+                && !has_timed_out(node, &member)
+                && !has_crashed(node, &member)
+        });
+        grantor.declare_dead_if(now, |node, member| {
+            has_timed_out(node, member) || has_crashed(node, member) && !is_primary_silent
+        })
     }
 
     /// Returns the node's ID and boot counter if it is up, and renewed its lease or first appeared in the last half lease period.

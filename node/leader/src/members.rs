@@ -16,6 +16,20 @@ pub fn declared_itself_down(state: &ClusterState, member: &Member) -> bool {
     state.audit().iter().rev().find(down).is_some_and(|entry| entry.actor == node_actor(member.id))
 }
 
+/// Returns the live member that has taken the name or the address of the dead `member`, as a node does after it has lost its disk.
+pub fn replacement(state: &ClusterState, member: &Member) -> Option<NodeId> {
+    let mut later =
+        state.nodes().values().filter(|other| !member.is_up() && other.id > member.id && other.is_up());
+    later
+        .find(|other| other.name == member.name || other.addrs.grpc == member.addrs.grpc)
+        .map(|other| other.id)
+}
+
+/// Returns true if `node` is the [`replacement`] of one of the `voters`.
+pub fn replaces_voter(state: &ClusterState, voters: &BTreeSet<NodeId>, node: NodeId) -> bool {
+    voters.iter().filter_map(|voter| state.node(*voter)).any(|voter| replacement(state, voter) == Some(node))
+}
+
 /// Returns the members that are up.
 pub fn members_up(state: &ClusterState) -> BTreeSet<NodeId> {
     state.nodes().values().filter(|member| member.is_up()).map(|member| member.id).collect()

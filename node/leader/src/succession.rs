@@ -66,11 +66,13 @@ pub fn choose(
     Some(Successor::Home(best.id))
 }
 
-/// Returns a voter in the home region that can take over from a leader that is stopping.
-pub fn voter_at_home(state: &ClusterState, leader: NodeId, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
-    let home = regions::home(state)?;
-    let mut others = voters.iter().filter(|node| **node != leader).filter_map(|node| state.node(*node));
-    others.find(|member| member.region == home && member.is_up() && !member.stopping).map(|member| member.id)
+/// Returns the voters that can take over from a leader that is stopping. They are in the home region, if there is one.
+pub fn staying_voters(state: &ClusterState, leader: NodeId, voters: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    let home = regions::home(state);
+    let others = voters.iter().filter(|node| **node != leader).filter_map(|node| state.node(*node));
+    let staying =
+        others.filter(|member| !regions::is_remote(home, member) && member.is_up() && !member.stopping);
+    staying.map(|member| member.id).collect()
 }
 
 /// Returns true if a failover is under way or about to begin. A new leader would first wait for a lease period, and so delay it.

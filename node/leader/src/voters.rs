@@ -8,7 +8,10 @@
 //! A region keeps its share while it is down, because it may only be cut off, and the region that took its votes could be the next
 //! to fail. It loses its share when an operator gives up its members.
 
-use crate::{members::is_departing, regions};
+use crate::{
+    members::{is_departing, replacement, replaces_voter},
+    regions,
+};
 use predis_meta::{ClusterState, Member};
 use predis_types::NodeId;
 use std::collections::BTreeSet;
@@ -59,16 +62,19 @@ impl<'a> Electorate<'a> {
             && 2 * wanted.intersection(self.alive).count() > wanted.len()
     }
 
-    /// Returns the members that have started, and that no operator has given up.
+    /// Returns the members that have started, and that no operator has given up or replaced.
     fn members(&self) -> impl Iterator<Item = &'a Member> {
         let state = self.state;
         state.nodes().values().filter(move |member| {
-            member.incarnation.0 > 0 && !is_departing(state, member) && !regions::is_abandoned(state, member)
+            member.incarnation.0 > 0
+                && !is_departing(state, member)
+                && !regions::is_abandoned(state, member)
+                && replacement(state, member).is_none()
         })
     }
 
-    /// A member that is stopping gives up its vote while it can still take part in the change.
-    fn is_eligible(&self, member: &Member) -> bool {
+    /// Returns true if a member may vote. One that is stopping gives up its vote while it can still take part in the change.
+    pub fn is_eligible(&self, member: &Member) -> bool {
         self.eligible.contains(&member.id) && !member.stopping
     }
 
@@ -114,6 +120,7 @@ impl<'a> Electorate<'a> {
                     !is_leader,
                     count_in(&chosen, &member.region),
                     !self.voters.contains(&member.id),
+                    !replaces_voter(self.state, self.voters, member.id),
                     chosen.iter().any(|other| (&other.region, &other.zone) == (&member.region, &member.zone)),
                     member.id,
                 )

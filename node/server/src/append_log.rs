@@ -100,7 +100,7 @@ mod tests {
                 .iter()
                 .map(|row| row.normalized_default())
                 .collect::<Vec<_>>(),
-            ["everysec", "67108864", "100", "no"]
+            ["everysec", "67108864", "100", "no", "5000"]
         );
         for (parameter, value, normalized) in [
             (APPENDONLY, "YES", "yes"),

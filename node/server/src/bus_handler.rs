@@ -62,7 +62,12 @@ impl Server {
 
             // Client-side caching.
             (Topic::TrackPrefixes, _) => {
-                context.tracking.remote.register(tenant, &message.args, context.clock.mono_us());
+                context.tracking.remote.register(
+                    tenant,
+                    &message.args,
+                    context.stall_timeout(),
+                    context.clock.mono_us(),
+                );
                 // The sender compares these with the previous reply to detect invalidations that it may have missed.
                 let dropped = channels.bus.dropped();
                 reply.counts.extend([context.node().0, context.identity.incarnation.0, dropped]);

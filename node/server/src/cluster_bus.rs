@@ -15,10 +15,12 @@ use bytes::Bytes;
 use predis_io::Pending;
 use predis_meta::ClusterState;
 use predis_proto::replica::{Note, NoteAnswer, RelayRequest, Topic, replica_client::ReplicaClient};
+use predis_resp::FOR_EVER;
 use predis_shard::Kind;
 use predis_types::{NodeId, Replica, TenantId, limits::MAX_MESSAGE_BYTES, lock};
 use std::{
     collections::BTreeMap,
+    pin::pin,
     sync::{
         Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -39,6 +41,9 @@ const MAX_QUEUE_BYTES: usize = 32 << 20;
 
 /// The timeout of one call, not including the allowance for round trips.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long publishers wait for a silent member in their region. Their messages stay queued, but its subscribers are not counted.
+const PUBLISH_WAIT: Duration = Duration::from_secs(1);
 
 /// How soon a [`Topic::Gap`] whose call has failed is sent again, unless another message takes it along earlier.
 const GAP_RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -102,6 +107,8 @@ struct Queue {
     size_bytes: usize,
     /// The narrowest scope that includes the member.
     scope: Scope,
+    /// Whether the call in flight has taken longer than [`PUBLISH_WAIT`].
+    is_silent: bool,
     /// Wakes the member's sender task when a message is added.
     wakeup: Arc<Notify>,
 }
@@ -132,6 +139,20 @@ impl Queue {
             self.size_bytes += size_bytes(&message);
             self.messages.insert(index, QueuedMessage { message, reply_to: None });
         }
+    }
+
+    /// Returns true if the sender of a message should not wait for the member. It has to if the queue could otherwise overflow.
+    fn skips_reply(&self, topic: Topic) -> bool {
+        self.is_silent && topic == Topic::Publish && self.size_bytes <= BACKPRESSURE_BYTES
+    }
+
+    /// Records that the member is silent, and ends the wait of the publishers whose messages are queued or `in_flight`.
+    fn release_publishers(&mut self, in_flight: &mut [QueuedMessage]) {
+        self.is_silent = true;
+        let messages = self.messages.iter_mut().chain(in_flight);
+        messages
+            .filter(|queued| queued.message.topic() == Topic::Publish)
+            .for_each(|queued| queued.reply_to = None);
     }
 
     /// Returns the timeout of a call that sends the queued messages.
@@ -279,6 +300,23 @@ impl ClusterBus {
         queue.wakeup.clone()
     }
 
+    /// Awaits the `call` that sends `in_flight` to `node`, and treats that member as silent while the call is overdue.
+    async fn watch_call<T>(
+        &self,
+        node: NodeId,
+        in_flight: &mut [QueuedMessage],
+        call: impl Future<Output = T>,
+    ) -> T {
+        let mut call = pin!(call);
+        if let Ok(result) = tokio::time::timeout(PUBLISH_WAIT, &mut call).await {
+            return result;
+        }
+        lock(&self.queues).entry(node).and_modify(|queue| queue.release_publishers(in_flight));
+        let result = call.await;
+        lock(&self.queues).entry(node).and_modify(|queue| queue.is_silent = false);
+        result
+    }
+
     /// Adds a message to each recipient's queue that is not full. Returns a receiver for each such queue whose member is in
     /// the `awaited` scope.
     fn enqueue(
@@ -312,7 +350,8 @@ impl ClusterBus {
                 }
                 continue;
             }
-            let wants_reply = awaited.is_some_and(|scope| queue.scope <= scope);
+            let wants_reply =
+                awaited.is_some_and(|scope| queue.scope <= scope) && !queue.skips_reply(message.topic());
             let (reply_to, receiver) = wants_reply.then(oneshot::channel).unzip();
             receivers.extend(receiver);
             queue.size_bytes += size_bytes(message);
@@ -387,6 +426,9 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
     let meta = &context.meta;
     // A burst can occupy a link between regions for seconds, and must not hold up Raft's connection.
     let remote_channels = meta.channels().separate_pool();
+    // Raft drops its connection to a stalled member, and gives up on a new one before the TLS handshake is done.
+    let local_channels = meta.channels().separate_pool().connect_within(FOR_EVER);
+    let mut has_failed = false;
     let mut remote_call_bytes = MIN_CALL_BYTES;
     let mut min_latency = Duration::MAX;
     let mut has_gap = false;
@@ -399,11 +441,18 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         let queue = lock(&bus.queues).get_mut(&node).map(|queue| {
             queue.take(if queue.scope == Scope::Region { usize::MAX } else { remote_call_bytes })
         });
-        let Some(queue) = queue else { continue };
+        let Some(mut queue) = queue else { continue };
         let scope = queue.scope;
-        let timeout = queue.call_timeout(context.round_trip);
-        let (messages, reply_senders): (Vec<Note>, Vec<_>) =
-            queue.messages.into_iter().map(|queued| (queued.message, queued.reply_to)).unzip();
+        // The messages of a failed call are lost, so it outlasts a stall. But queries must not wait that long again and again
+        // for a member that stays unreachable.
+        let (channels, timeout) = match scope {
+            Scope::Region if !has_failed => (&local_channels, context.stall_timeout()),
+            Scope::Region => (&**meta.channels(), queue.call_timeout(context.round_trip)),
+            Scope::Serving | Scope::Cluster => (&remote_channels, queue.call_timeout(context.round_trip)),
+        };
+        let take_args = |message: &mut Note| Note { args: std::mem::take(&mut message.args), ..*message };
+        let messages: Vec<Note> =
+            queue.messages.iter_mut().map(|queued| take_args(&mut queued.message)).collect();
         let Some(addr) = meta.address(node).filter(|_| !messages.is_empty()) else { continue };
         let concerns_subscribers = messages.iter().any(is_for_subscribers);
         let count = messages
@@ -423,16 +472,22 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         let call = |channel| async move {
             ReplicaClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).relay(request).await
         };
-        let channels = if scope == Scope::Region { &**meta.channels() } else { &remote_channels };
         let sent_at = Instant::now();
-        match channels.call(&addr, timeout, call).await {
+        let call = channels.call(&addr, timeout, call);
+        let result = if scope == Scope::Region {
+            bus.watch_call(node, &mut queue.messages, call).await
+        } else {
+            call.await
+        };
+        has_failed = result.is_err();
+        match result {
             Ok(response) => {
                 let latency = sent_at.elapsed();
                 min_latency = min_latency.min(latency);
                 remote_call_bytes =
                     next_call_bytes(queue.size_bytes, latency, context.round_trip.max(min_latency));
-                for (reply_to, reply) in reply_senders.into_iter().zip(response.answers) {
-                    if let Some(reply_to) = reply_to {
+                for (queued, reply) in queue.messages.into_iter().zip(response.answers) {
+                    if let Some(reply_to) = queued.reply_to {
                         // The task that sent the query may have ended.
                         let _ = reply_to.send(reply);
                     }

@@ -11,9 +11,10 @@ use predis_access::Access;
 use predis_device::Rings;
 use predis_engine::{Engine, Lease, steady::SteadyTime};
 use predis_io::{Connector, Pending};
-use predis_meta::{Action, MetaCommand};
+use predis_meta::{Action, ClusterState, MetaCommand};
 use predis_raft::{CommittedCommand, MetaRaft, ProposeError};
 use predis_router::{Topology, colocated_partition};
+use predis_settings::NODE_TIMEOUT;
 use predis_types::{Clock, NodeId, PartitionId, Replica, Rng, TenantId, lock};
 use std::{
     sync::{
@@ -80,7 +81,23 @@ pub struct NodeContext {
     pub rng: Mutex<Box<dyn Rng>>,
 }
 
+/// The time that members may need after a stall to reconnect and to elect a leader, on a local network.
+const STALL_RECOVERY: Duration = Duration::from_secs(1);
+
+/// How much longer than [`NodeContext::stall_timeout`] a request is retried, so that it outlasts the failover of a silent node.
+pub(crate) const FAILOVER_ALLOWANCE: Duration = Duration::from_secs(2);
+
+/// Returns [`NodeContext::stall_timeout`] for the given metadata.
+pub(crate) fn stall_timeout(state: &ClusterState, round_trip: Duration) -> Duration {
+    NODE_TIMEOUT.duration(state) + STALL_RECOVERY + 4 * round_trip
+}
+
 impl NodeContext {
+    /// Returns how long a request waits for something that may only be stalled: `node-timeout`, and the time to recover from it.
+    pub fn stall_timeout(&self) -> Duration {
+        stall_timeout(&self.meta.published().state, self.round_trip)
+    }
+
     /// Returns the node's id.
     pub fn node(&self) -> NodeId {
         self.identity.node

@@ -67,7 +67,7 @@ pub use channels::Channels;
 pub use connection::handover::Handover;
 pub use context::{NodeContext, UNKNOWN_COMMIT};
 pub use inheritance::{BufferCounts, InheritedCounters};
-pub use loading::reject_all_commands;
+pub use loading::{EMPTY_NODE_ERROR, reject_all_commands, reject_as_empty};
 pub use predis_access::PROBE_USER;
 pub use proxy::Failovers;
 pub use server::Server;

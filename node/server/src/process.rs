@@ -1,6 +1,6 @@
 //! Reads this process's memory usage and CPU time from `/proc`, for INFO and metrics.
 //!
-//! On systems without `/proc`, INFO omits these fields. The node's behaviour never depends on these numbers.
+//! On systems without `/proc`, INFO omits these fields. A number on which the node's behaviour depends comes in through its `Io`.
 
 /// Returns the resident set size in bytes.
 pub fn resident_bytes() -> Option<u64> {

@@ -25,7 +25,9 @@ use predis_io::{Directory, Pending};
 use predis_meta::{Action, ClusterState, Expect, TenantSettings};
 use predis_policy::PolicyKind;
 use predis_rdb::Dialect;
-use predis_settings::{APPENDFSYNC, APPENDONLY, RdbDialect, cluster_parameters};
+use predis_settings::{
+    APPENDFSYNC, APPENDONLY, NODE_TIMEOUT, RdbDialect, cluster_parameters, find_directive,
+};
 use predis_types::{TenantId, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -80,8 +82,8 @@ pub struct Standalone {
     policy: Option<PolicyKind>,
     /// The `notify-keyspace-events` that the node was started with, if it was given.
     notifications: Option<notifications::EventClasses>,
-    /// The settings of the append-only log that the node was started with, by name.
-    log_settings: BTreeMap<&'static str, String>,
+    /// The cluster settings that the node was started with, by name.
+    cluster_settings: BTreeMap<&'static str, String>,
     /// The Redis that the node was told to follow at its start.
     replicaof: Option<RedisPrimary>,
     /// The state of the link to the Redis that the node follows.
@@ -116,7 +118,7 @@ impl Standalone {
             incarnation_parameters: Mutex::default(),
             policy: None,
             notifications: None,
-            log_settings: BTreeMap::new(),
+            cluster_settings: BTreeMap::new(),
             replicaof: config.replicaof,
             link: Mutex::default(),
             scratch,
@@ -129,7 +131,9 @@ impl Standalone {
                 Change::Policy(policy) => standalone.policy = Some(policy),
                 Change::Notify(classes) => standalone.notifications = Some(classes),
                 Change::Cluster(value) => {
-                    standalone.log_settings.insert(name, value);
+                    standalone
+                        .cluster_settings
+                        .insert(find_directive(name).map_or(name, |row| row.name), value);
                 }
                 Change::Tunable(change) => change.apply(tunables),
                 Change::MaxMemory(bytes) => tunables.set_memory_bytes(bytes),
@@ -214,7 +218,7 @@ impl Standalone {
         if self.replicaof.is_some() {
             redis_primary::ensure_supported(state).map_err(|reason| format!("replicaof: {reason}"))?;
         }
-        if self.keeps_clusters_log(state) && self.log_settings.contains_key(APPENDONLY.name) {
+        if self.keeps_clusters_log(state) && self.cluster_settings.contains_key(APPENDONLY.name) {
             tracing::warn!(
                 "ignoring `appendonly no`, because the other nodes use the log: CONFIG SET turns it off on all"
             );
@@ -225,7 +229,11 @@ impl Standalone {
                 "keeping the cluster's appendfsync, which is stricter than this node's: CONFIG SET changes it on all"
             );
         }
-        self.log_settings.iter().try_for_each(|(name, value)| {
+        let previous_ms = NODE_TIMEOUT.normalized(state);
+        if let Some(ms) = self.cluster_settings.get(NODE_TIMEOUT.name).filter(|ms| **ms != previous_ms) {
+            tracing::info!(%previous_ms, %ms, "this node's configuration changes {NODE_TIMEOUT} on all nodes");
+        }
+        self.cluster_settings.iter().try_for_each(|(name, value)| {
             append_log::ensure_supported(state.metadata_version(), name, value)
                 .map_err(|reason| format!("{name}: {reason}"))
         })
@@ -234,7 +242,7 @@ impl Standalone {
     /// Returns true if this node was started with a weaker `appendfsync` than the other nodes' clients rely on.
     fn would_weaken_sync(&self, state: &ClusterState) -> bool {
         let strength = |policy: &str| ["no", "everysec", "always"].iter().position(|known| *known == policy);
-        let given = self.log_settings.get(APPENDFSYNC.name);
+        let given = self.cluster_settings.get(APPENDFSYNC.name);
         state.nodes().len() > 1
             && given.is_some_and(|given| strength(given) < strength(&APPENDFSYNC.normalized(state)))
     }
@@ -242,7 +250,7 @@ impl Standalone {
     /// Returns true if the cluster's log stays on although this node was not started with `appendonly yes`. Turning it off
     /// deletes it, which neither a forgotten flag nor a stock `redis.conf` on a further node should do.
     fn keeps_clusters_log(&self, state: &ClusterState) -> bool {
-        let given = self.log_settings.get(APPENDONLY.name);
+        let given = self.cluster_settings.get(APPENDONLY.name);
         append_log::is_enabled(state) && given.is_none_or(|value| value == "no" && state.nodes().len() > 1)
     }
 
@@ -266,13 +274,15 @@ impl Standalone {
             return Some(action);
         }
         let keeps_log = self.keeps_clusters_log(state);
-        // If `appendonly no` is ignored, so are the directives beside it.
-        let is_ignored = keeps_log && self.log_settings.contains_key(APPENDONLY.name);
-        for parameter in cluster_parameters().into_iter().filter(|_| !is_ignored) {
+        // If `appendonly no` is ignored, so are the other directives of the log.
+        let is_ignored = keeps_log && self.cluster_settings.contains_key(APPENDONLY.name);
+        for parameter in
+            cluster_parameters().into_iter().filter(|row| !is_ignored || row.id == NODE_TIMEOUT.id)
+        {
             if parameter.name == APPENDFSYNC.name && self.would_weaken_sync(state) {
                 continue;
             }
-            let given = self.log_settings.get(parameter.name).cloned();
+            let given = self.cluster_settings.get(parameter.name).cloned();
             let value = given.or_else(|| (is_alone && !keeps_log).then(|| parameter.normalized_default()));
             if let Some(action) = value.and_then(|value| parameter.action_to_set(state, &value)) {
                 return Some(action);

@@ -1,6 +1,5 @@
 //! Reads and validates the settings that are stored in the cluster metadata.
 
-use crate::grammar::parse_duration;
 use crate::{ALL, Access, Scope, Setting};
 use predis_meta::{Action, ClusterState, Expect};
 use std::time::Duration;
@@ -56,12 +55,14 @@ impl Setting {
 
     /// Returns the cluster's value of a duration, or the default if it is unset or invalid.
     pub fn duration(&self, state: &ClusterState) -> Duration {
-        self.stored(state).and_then(parse_duration).unwrap_or_else(|| self.default_duration())
+        self.stored(state)
+            .and_then(|text| self.kind.duration(text))
+            .unwrap_or_else(|| self.default_duration())
     }
 
     /// Returns the default of a duration.
     pub fn default_duration(&self) -> Duration {
-        self.default.and_then(parse_duration).unwrap_or_default()
+        self.default.and_then(|text| self.kind.duration(text)).unwrap_or_default()
     }
 
     /// Returns the cluster's value as CONFIG GET shows it, or the default if it is unset or invalid.

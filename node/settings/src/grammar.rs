@@ -37,6 +37,9 @@ pub enum Type {
         /// The minimum, in seconds.
         min_s: u64,
     },
+    /// A duration whose plain number is in milliseconds, as in Redis. Redis's grammar moves a value into the range, because
+    /// Redis accepts any.
+    Milliseconds(i64, i64),
     /// Text that the setting's reader parses.
     Text,
     /// A list of words.
@@ -96,6 +99,9 @@ impl Type {
             | Type::SizeInAnyUnit => self.parse(text.as_bytes()).is_ok(),
             Type::Size(min, max) => parse_size(text).is_ok_and(|bytes| (min..=max).contains(&bytes)),
             Type::Duration { min_s } => parse_duration(text).is_some_and(|time| time.as_secs() >= min_s),
+            Type::Milliseconds(min, max) => {
+                parse_milliseconds(text).is_some_and(|ms| (min..=max).contains(&ms))
+            }
             Type::Name => limits::name("name", text).is_ok(),
             Type::Location => limits::location("location", text).is_ok(),
             Type::Digest => is_256_bit_hex(text),
@@ -128,6 +134,9 @@ impl Type {
                 let size = || i64::try_from(parse_memory_size(text)?).ok();
                 parse_integer(value).or_else(size).ok_or(NOT_AN_INTEGER)?
             }
+            Type::Milliseconds(min, max) => {
+                within(Some(parse_milliseconds(text).ok_or(NOT_AN_INTEGER)?), 0, i64::MAX)?.clamp(min, max)
+            }
             Type::Count(unit) => {
                 text.parse::<u64>().map_err(|_| format!("argument must be a number of {unit}"))? as i64
             }
@@ -140,6 +149,16 @@ impl Type {
             }
             _ => return Err("the parameter is not a number".to_owned()),
         })
+    }
+
+    /// Parses a value of one of the two types of duration.
+    pub(crate) fn duration(self, text: &str) -> Option<Duration> {
+        match self {
+            Type::Milliseconds(..) => {
+                Some(Duration::from_millis(self.parse(text.as_bytes()).ok()?.unsigned_abs()))
+            }
+            _ => parse_duration(text),
+        }
     }
 
     /// Returns a result of [`Type::parse`] as CONFIG GET shows it: a keyword in lowercase, or a number without a unit.
@@ -189,8 +208,12 @@ pub fn parse_memory_size(value: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(scale)
 }
 
+fn parse_milliseconds(text: &str) -> Option<i64> {
+    text.parse().ok().or_else(|| i64::try_from(parse_duration(text)?.as_millis()).ok())
+}
+
 /// Parses a number of seconds, or a whole number with one of the units `ms`, `s`, `m`, `h` and `d`.
-pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+fn parse_duration(text: &str) -> Option<Duration> {
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     let unit_ms = match unit.trim() {
         "ms" => 1,
@@ -206,6 +229,18 @@ pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn milliseconds_out_of_range_are_clamped_only_in_the_grammar_of_redis() {
+        let kind = Type::Milliseconds(1_000, 60_000);
+        for (text, ms, is_accepted) in
+            [("15000", 15_000, true), ("5s", 5_000, true), ("5", 1_000, false), ("2m", 60_000, false)]
+        {
+            assert_eq!(kind.duration(text), Some(Duration::from_millis(ms)), "{text}");
+            assert_eq!(kind.accepts(text), is_accepted, "{text}");
+        }
+        assert!(["", "-1", "soon"].iter().all(|text| kind.normalize(text).is_err()));
+    }
 
     #[test]
     fn a_plain_number_means_seconds() {

@@ -67,11 +67,11 @@ crate::declare::settings! {
     /// `append-log` in the data directory.
     APPEND_LOG_DIR, File.append_log_dir: Option<PathBuf> = node(Path).placeholder("DIR").standalone_flag();
     /// gRPC addresses of nodes in the cluster to join, tried in turn for up to 60 seconds. Comma-separated in a flag or
-    /// variable. Ignored with --bootstrap. Unset by default.
+    /// variable. Unset by default.
     JOIN, File.join: Option<Vec<String>> = node(Seeds).standalone_flag();
-    /// Name of the node that bootstraps the cluster if no address in `join` belongs to a cluster yet. This lets all nodes share
-    /// one configuration. Unset by default.
-    BOOTSTRAP_NODE, File.founder: Option<String> = node(Name).preferred_key("bootstrap_node");
+    /// Name of the node that bootstraps the cluster once every address in `join` has replied that it belongs to none. This lets
+    /// all nodes share one configuration. Unset by default.
+    BOOTSTRAP_NODE, File.founder: Option<String> = node(Name).preferred_key("bootstrap_node").standalone_flag();
     /// Deployment group of the node, for blue-green rollouts. Partitions stay in the first node's group until a rollout moves
     /// them.
     GROUP, File.group: String = node(Name).default("blue");
@@ -251,8 +251,15 @@ crate::declare::settings! {
         .ctl("none or 1 to 86400000");
     /// How many replicas, including the primary, must be in sync for quorum writes; auto is a majority.
     MIN_IN_SYNC = cluster(Or("auto", &Integer(1, 5))).named("min-in-sync").default("auto").ctl("auto or 1 to 5");
-    /// Whether the proxy endpoint closes the connection instead of returning an error caused by a failover; in standalone mode
-    /// the default is yes.
+    /// How long a node may be silent before its partitions fail over. A node whose process has ended fails over sooner.
+    NODE_TIMEOUT = cluster(Milliseconds(1_000, 600_000))
+        .named("node-timeout")
+        .other_names(&["cluster-node-timeout"])
+        .default("5s")
+        .ctl("a duration from 1s to 10m; a plain number is in milliseconds")
+        .config(Writable);
+    /// Whether the proxy endpoint closes the connection instead of returning an error caused by a failover. A new cluster sets it
+    /// to yes, which is also the default in standalone mode.
     PROXY_DISCONNECT =
         cluster(Switch).named("proxy-disconnect").default("no").ctl("yes or no").standalone_default("yes");
     /// Whether connections to the proxy endpoint read from their region's replicas without sending READONLY; remote does so

@@ -73,7 +73,8 @@ fn the_largest_size_is_read_back_unchanged() {
 #[test]
 fn an_exact_directive_takes_precedence_over_its_family() {
     assert_eq!(find_directive("cluster-enabled").unwrap().id, Id::CLUSTER_ENABLED);
-    assert_eq!(find_directive("cluster-node-timeout").unwrap().id, Id::TUNING_FAMILIES);
+    assert_eq!(find_directive("cluster-migration-barrier").unwrap().id, Id::TUNING_FAMILIES);
+    assert_eq!(find_directive("cluster-node-timeout").unwrap().id, Id::NODE_TIMEOUT);
     assert_eq!(find_directive("stream-node-max-entries").unwrap().conf, None);
 }
 

@@ -1,13 +1,13 @@
 //! Determines a node's identity: loads it from the data directory, or creates it by joining or bootstrapping a cluster.
 
-use super::{BootError, duplicate};
+use super::{BootError, EmptyPeers, duplicate};
 use crate::{
     config::{NodeConfig, Start},
     identity::Identity,
     io::Io,
 };
-use predis_grpc::{is_permanent_error, join_request, join_through};
-use predis_io::Disk;
+use predis_grpc::{is_empty_node, is_permanent_error, join_request, join_through, serve_empty};
+use predis_io::{Disk, SharedListener};
 use predis_meta::Addresses;
 use predis_proto::node::{IdentifyRequest, node_client::NodeClient};
 use predis_raft::{CallError, Channels, Generation, is_raft_state_intact};
@@ -21,8 +21,16 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for one call to a seed.
 const JOIN_CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The pause before the bootstrap node asks its peers again.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
 /// Returns the node's identity. Its boot counter does not include this boot yet.
-pub(super) async fn identify(config: &NodeConfig, addrs: &Addresses, io: &Io) -> Result<Identity, BootError> {
+pub(super) async fn identify(
+    config: &NodeConfig,
+    addrs: &Addresses,
+    grpc: &SharedListener,
+    io: &Io,
+) -> Result<Identity, BootError> {
     // The cluster's round-trip time is unknown until a member replies, so the connect timeout assumes the maximum.
     let farthest = config.profile.with_round_trip(Duration::from_millis(MAX_ROUND_TRIP_MS.into()));
     let channels = &Channels::new(io.connector.clone()).connect_within(farthest.raft.connect);
@@ -32,7 +40,11 @@ pub(super) async fn identify(config: &NodeConfig, addrs: &Addresses, io: &Io) ->
             duplicate::ensure_no_duplicate(&identity, &addrs.grpc, &io.disk, channels).await?;
             identity
         }
-        None => create_identity(config, addrs, io, channels).await?,
+        None => tokio::select! {
+            biased;
+            created = create_identity(config, addrs, io, channels) => created?,
+            never = serve_empty(Box::new(grpc.clone())) => match never {},
+        },
     };
     if is_raft_state_intact(io.disk.as_ref(), identity.boots > 0).await? {
         Ok(identity)
@@ -56,7 +68,8 @@ async fn check_existing(
         Start::Resume | Start::Bootstrap(_) => {}
         Start::Join(seeds) | Start::JoinOrBootstrap(seeds, _) => {
             // An unreachable seed does not prevent the start.
-            let mut clusters = clusters(seeds, addrs, channels).await.into_iter();
+            let replies = query_clusters(seeds, addrs, channels).await.into_iter();
+            let mut clusters = replies.filter_map(|(addr, reply)| Some((addr, reply.ok()?)));
             if let Some((addr, theirs)) = clusters.find(|(_, theirs)| *theirs != identity.cluster.to_string())
             {
                 return Err(BootError::OtherCluster {
@@ -79,7 +92,7 @@ async fn create_identity(
     channels: &Channels,
 ) -> Result<Identity, BootError> {
     let start = match &config.start {
-        Start::JoinOrBootstrap(seeds, bootstrap) if clusters(seeds, addrs, channels).await.is_empty() => {
+        Start::JoinOrBootstrap(seeds, bootstrap) if are_all_empty(seeds, addrs, channels).await => {
             &Start::Bootstrap(bootstrap.clone())
         }
         start => start,
@@ -145,12 +158,35 @@ async fn join(
     }
 }
 
-/// Returns the address and cluster id of each seed that replies. The node's own address may be a seed, and is skipped.
-async fn clusters(seeds: &[String], own: &Addresses, channels: &Channels) -> Vec<(String, String)> {
+/// Waits until every seed has replied that it is empty (returns true), or one that it belongs to a cluster.
+async fn are_all_empty(seeds: &[String], own: &Addresses, channels: &Channels) -> bool {
+    let mut peers = EmptyPeers::new(seeds.iter().filter(|addr| **addr != own.grpc).cloned());
+    loop {
+        let mut errors = Vec::new();
+        for (addr, reply) in query_clusters(seeds, own, channels).await {
+            match reply {
+                Ok(_) => return false,
+                Err(error) if is_empty_node(&error) => peers.record_empty(&addr),
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        if peers.allow_bootstrap(&errors.join("; ")) {
+            return true;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Asks each seed for its cluster id. The node's own address may be a seed, and is skipped.
+async fn query_clusters(
+    seeds: &[String],
+    own: &Addresses,
+    channels: &Channels,
+) -> Vec<(String, Result<String, CallError>)> {
     let queries = seeds.iter().filter(|addr| **addr != own.grpc).map(|addr| async move {
         let call =
             |channel| async move { NodeClient::new(channel).identify(IdentifyRequest::default()).await };
-        Some((addr.clone(), channels.call(addr, JOIN_CALL_TIMEOUT, call).await.ok()?.cluster))
+        (addr.clone(), channels.call(addr, JOIN_CALL_TIMEOUT, call).await.map(|reply| reply.cluster))
     });
-    futures_util::future::join_all(queries).await.into_iter().flatten().collect()
+    futures_util::future::join_all(queries).await
 }

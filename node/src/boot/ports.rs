@@ -14,7 +14,7 @@ pub(super) struct Ports {
     pub(super) proxy: Option<SharedListener>,
     /// The sockets on which a standalone node accepts clients. The `proxy` listener accepts from all of them.
     pub(super) user_sockets: Option<Arc<UserSockets>>,
-    pub(super) grpc: Box<dyn Listener>,
+    pub(super) grpc: SharedListener,
     pub(super) metrics: Box<dyn Listener>,
     /// The advertised addresses.
     pub(super) addrs: Addresses,
@@ -59,7 +59,15 @@ impl Ports {
             grpc: overrides.grpc.unwrap_or(advertised(config, &config.grpc, grpc.as_ref())?),
             metrics: overrides.metrics.unwrap_or(advertised(config, &config.metrics, metrics.as_ref())?),
         };
-        Ok(Ports { resp: SharedListener::new(resp), proxy, user_sockets, grpc, metrics, addrs, inner_resp })
+        Ok(Ports {
+            resp: SharedListener::new(resp),
+            proxy,
+            user_sockets,
+            grpc: SharedListener::new(grpc),
+            metrics,
+            addrs,
+            inner_resp,
+        })
     }
 }
 

@@ -5,7 +5,7 @@ use crate::identity::Founded;
 use predis_meta::{
     Action, ClusterInfo, NewMember, NewTenant, NewToken, NewUser, TenantSettings, UserRole, VERSION,
 };
-use predis_settings::{REQUIRE_AUTH, ROUND_TRIP};
+use predis_settings::{PROXY_DISCONNECT, REQUIRE_AUTH, ROUND_TRIP};
 use predis_types::{Incarnation, TenantId};
 use std::collections::BTreeMap;
 
@@ -38,6 +38,8 @@ impl Lifecycle {
     fn create_cluster_action(&self, record: &Founded, incarnation: Incarnation) -> Action {
         let settings = TenantSettings::unlimited(record.ack, &record.policy);
         let (mut config, users) = record.admin.as_deref().map(initial_auth).unwrap_or_default();
+        // This is not the setting's default, because the applications of an existing cluster may rely on the errors.
+        config.insert(PROXY_DISCONNECT.name.to_owned(), "yes".to_owned());
         if self.identity.round_trip_ms > 0 {
             config.insert(ROUND_TRIP.name.to_owned(), self.identity.round_trip_ms.to_string());
         }

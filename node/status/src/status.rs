@@ -179,7 +179,8 @@ impl Status {
             return Err("the node is about to stop".to_owned());
         }
         let lease = &running.serving.lease;
-        if !lease.is_valid() {
+        // Requests wait for a lease that has only lapsed, so a stall must not take the node out of a load balancer.
+        if lease.is_lost() {
             return Err(lease.not_ready_reason());
         }
         if running.serving.engine.log.is_loading() {

@@ -83,7 +83,8 @@ async fn a_cluster_can_be_bootstrapped_with_authentication() {
     let open = tempfile::tempdir().unwrap();
     let node = bootstrap_node(open.path(), BootstrapConfig::default()).await;
     let state = node.meta().published().state;
-    assert!(state.users().is_empty() && state.config().is_empty());
+    assert!(state.users().is_empty());
+    assert_eq!(Vec::from_iter(state.config().keys()), ["proxy-disconnect"]);
     node.shutdown().await.unwrap();
 }
 

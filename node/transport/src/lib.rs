@@ -4,13 +4,16 @@
 //! which is optimised for a short build.
 
 mod data_plane;
+mod empty;
 mod members_only;
 mod replica;
 mod traced;
 
+pub use empty::{is_empty_node, serve_empty};
 pub use members_only::MembersOnly;
 pub use replica::Replication;
 
+use futures_util::stream::{self, BoxStream};
 use predis_cluster::replication::receive_window_bytes;
 use predis_io::{Incoming, Listener, Peer, Pending};
 use predis_proto::replica::replica_server::ReplicaServer;
@@ -56,10 +59,6 @@ impl Transport {
         let Transport { replication, routes, members, round_trip_ms, data_runtime } = self;
         let status = replication.status.clone();
         let mut stop = replication.stop.clone();
-        let incoming = futures_util::stream::unfold(listener, |mut listener| async {
-            let accepted = accept(listener.as_mut()).await;
-            Some((Ok::<_, io::Error>(accepted), listener))
-        });
         let replica = ReplicaServer::new(replication)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -78,11 +77,18 @@ impl Transport {
             .http2_keepalive_interval(Some(KEEP_ALIVE))
             .http2_keepalive_timeout(Some(KEEP_ALIVE))
             .add_routes(routes.add_service(members.restrict(replica)));
-        Box::pin(server.serve_with_incoming_shutdown(Box::pin(incoming), async move {
+        Box::pin(server.serve_with_incoming_shutdown(incoming(listener), async move {
             // If the sender was dropped, the node has stopped too.
             let _ = stop.wait_for(|stop| *stop).await;
         }))
     }
+}
+
+fn incoming(listener: Box<dyn Listener>) -> BoxStream<'static, io::Result<Accepted<Caller>>> {
+    Box::pin(stream::unfold(listener, |mut listener| async {
+        let accepted = accept(listener.as_mut()).await;
+        Some((Ok(accepted), listener))
+    }))
 }
 
 /// Accepts the next connection. An error is either transient or a lack of file descriptors, so it is retried after a pause.

@@ -72,6 +72,9 @@ pub struct StatusReply {
     /// The region that holds the primaries. Empty if there is none, or if the node runs a release that does not report it.
     #[prost(string, tag = "21")]
     pub home_region: ::prost::alloc::string::String,
+    /// Whether the Raft voters are not yet those that the members should have.
+    #[prost(bool, tag = "22")]
+    pub voters_changing: bool,
 }
 /// A set of partitions that have no in-sync replica and wait for the same reason.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -127,6 +127,9 @@ pub struct Granted {
     /// The partitions that the node should switch over to other nodes.
     #[prost(message, repeated, tag = "2")]
     pub moves: ::prost::alloc::vec::Vec<Move>,
+    /// The index of the metadata that the node must apply first, if its previous lease has expired.
+    #[prost(uint64, tag = "3")]
+    pub metadata_index: u64,
 }
 /// A switchover that the Raft leader requests.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -157,6 +160,9 @@ pub struct HeardReply {
     pub members: ::prost::alloc::vec::Vec<Heard>,
     #[prost(message, repeated, tag = "2")]
     pub waits: ::prost::alloc::vec::Vec<Wait>,
+    /// Whether the leader has yet to change the voters. Only it can tell, because releases differ in the voters that they choose.
+    #[prost(bool, tag = "3")]
+    pub voters_changing: bool,
 }
 /// A set of partitions that wait for the same reason. See predis.admin.v1.Wait.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

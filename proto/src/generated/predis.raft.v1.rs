@@ -87,6 +87,9 @@ pub struct PreVoteRequest {
     pub cluster: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub to: u64,
+    /// The id of the sender's last log entry, as JSON. Empty in releases that do not send it.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub last_log_id: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PreVoteReply {

@@ -94,6 +94,14 @@ pub enum Bug {
     ScriptReleasesLocks,
     /// A blocked pop across slots takes an element from every key that has one, and returns only the first.
     PopFromEveryKey,
+    /// The leader declares a silent node dead as soon as its lease has expired.
+    SilenceIsDeath,
+    /// A node rejects requests as soon as its lease has expired.
+    LapsedLeaseRejects,
+    /// A replica times out on a partition whose changes are only waiting for their turn on a busy link.
+    LinkProgressIgnored,
+    /// Election timeouts neither allow for slow disks nor back off.
+    ElectionsIgnoreDisks,
     /// Under `appendfsync always`, a primary commits changes that its own log has not synced.
     ReplyBeforeLogSync,
     /// Under `appendfsync always`, a replica acknowledges changes that its log has not synced.
@@ -142,7 +150,7 @@ pub enum Bug {
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 66] = [
+    pub const ALL: [Bug; 70] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -187,6 +195,10 @@ impl Bug {
         Bug::MoveBeforeReplication,
         Bug::ScriptReleasesLocks,
         Bug::PopFromEveryKey,
+        Bug::SilenceIsDeath,
+        Bug::LapsedLeaseRejects,
+        Bug::LinkProgressIgnored,
+        Bug::ElectionsIgnoreDisks,
         Bug::ReplyBeforeLogSync,
         Bug::ReplicaAckBeforeLogSync,
         Bug::LogNeverSynced,

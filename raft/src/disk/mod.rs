@@ -4,9 +4,11 @@ mod backend;
 mod files;
 mod metadata;
 mod sled;
+mod sync_timer;
 
 pub use files::FileDisk;
 pub use metadata::MetadataDisk;
+pub(crate) use sync_timer::SyncTimer;
 
 use std::io;
 

@@ -1,51 +1,99 @@
-//! Pre-Vote (Ongaro's dissertation, section 9.6): a voter campaigns only once a majority has lost its leader too.
+//! Decides when a voter campaigns. This replaces openraft's election timer, and safety does not depend on it.
 //!
-//! Without it, a voter in a region that is cut off raises its term with every futile election, and deposes the leader when the
-//! link heals. An election over long links outlasts the leases, so that would interrupt the regions that were healthy. openraft
-//! has no Pre-Vote, so this module switches its election timer off and on. Safety does not depend on it.
+//! - **Pre-Vote** (Ongaro's dissertation, section 9.6). A voter campaigns only once a majority would vote for it. Otherwise one
+//!   that was paused or cut off would depose a healthy leader on its return.
+//! - **Slow disks.** A member sends and answers no Raft message while it syncs its disk, and an election takes four syncs in a row.
+//!   So each member extends its timeouts by the latency of its own disk. That also lets the members with fast disks win.
+//! - **Backoff.** The timeout doubles with each campaign that elects no leader.
 
 use super::MetaRaft;
-use crate::transport::CallError;
+use crate::{
+    transport::{CallError, decode, encode},
+    types::LogId,
+};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use predis_io::Pending;
 use predis_proto::raft::{PreVoteRequest, raft_client::RaftClient};
-use predis_types::NodeId;
+use predis_types::{
+    NodeId, Rng, SplitMix64,
+    planted::{self, Bug},
+};
 use std::{collections::BTreeSet, sync::atomic::Ordering::SeqCst, time::Duration};
+use tokio::time::{Instant, sleep_until};
 
-/// How often a member of a cluster in one region checks whether that is still so.
-const REGIONS_INTERVAL: Duration = Duration::from_secs(3);
+/// How often the election timeout can double.
+const MAX_DOUBLINGS: u32 = 3;
 
 impl MetaRaft {
-    /// Allows elections only after a successful Pre-Vote, from the time when the cluster spans several regions. Never returns.
-    pub fn guard_elections(&self) -> Pending<'_, ()> {
+    /// Campaigns whenever a majority has lost its leader, until Raft stops.
+    pub fn run_elections(&self) -> Pending<'_, ()> {
         Box::pin(async move {
-            while !self.published().state.spans_regions() {
-                tokio::time::sleep(REGIONS_INTERVAL).await;
-            }
+            let mut server = self.raft.server_metrics();
+            let mut rng = SplitMix64::new(self.election_seed);
+            let mut campaigns = 0;
             loop {
-                // The election timer runs for at least `election_min` longer, so a Pre-Vote that succeeds delays nothing.
-                let may_campaign = !self.leadership().is_me
-                    && self.last_leader_contact().elapsed() >= self.timing.election_max
-                    && self.wins_pre_vote().await;
-                self.raft.runtime_config().elect(may_campaign);
-                tokio::time::sleep(self.timing.heartbeat).await;
+                let metrics = server.borrow_and_update().clone();
+                let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
+                // A sole voter has nobody to ask or to disturb, and openraft elects it at once.
+                self.raft.runtime_config().elect(voters.len() == 1);
+                if metrics.vote.is_committed() || planted::active(Bug::ElectionsIgnoreDisks) {
+                    campaigns = 0;
+                }
+                let may_campaign =
+                    !metrics.state.is_leader() && voters.len() > 1 && voters.contains(&self.node.0);
+                let spread_us = (self.timing.election_max - self.timing.election_min).as_micros() as u64;
+                let timeout = self.timing.election_min + Duration::from_micros(rng.below(spread_us + 1));
+                tokio::select! {
+                    biased;
+                    changed = server.changed() => if changed.is_err() {
+                        return;
+                    },
+                    () = self.wait_until_electable(timeout * (1 << campaigns)), if may_campaign => {
+                        campaigns = MAX_DOUBLINGS.min(campaigns + 1);
+                        self.campaign(metrics.vote.leader_id().term).await;
+                    }
+                }
             }
         })
     }
 
-    /// Returns true as soon as a majority agrees. During joint consensus, that takes both the old and the new voters.
+    /// Waits until neither a leader nor an election has been active for `timeout`, and a Pre-Vote succeeds.
+    async fn wait_until_electable(&self, timeout: Duration) {
+        let due = || self.leader_expected_until() + timeout;
+        let mut wake_at = Instant::now() + timeout;
+        loop {
+            sleep_until(wake_at).await;
+            // This process was paused, so the leader's heartbeats may be waiting in its sockets.
+            if wake_at.elapsed() > self.timing.election_min {
+                tokio::time::sleep(self.timing.election_min).await;
+            }
+            if due() <= Instant::now() && self.wins_pre_vote().await && due() <= Instant::now() {
+                return;
+            }
+            wake_at = due().max(Instant::now() + self.timing.heartbeat);
+        }
+    }
+
+    /// Returns the time until which the silence of a leader, or of a candidate that this member has voted for, means nothing.
+    fn leader_expected_until(&self) -> Instant {
+        // openraft denies votes for `election_max` after a heartbeat.
+        let loyal_until = self.last_leader_contact() + self.timing.election_max;
+        let syncs = self.log.sync_timer();
+        loyal_until.max(syncs.last_activity()) + syncs.allowance()
+    }
+
+    /// Returns true as soon as a majority agrees.
     async fn wins_pre_vote(&self) -> bool {
-        let configs = self.raft.metrics().borrow().membership_config.membership().get_joint_config().clone();
         let (mut others, _) = self.members();
         if !others.remove(&self.node) {
             return false;
         }
         let mut replies: FuturesUnordered<_> = others
             .into_iter()
-            .map(|node| async move { self.request_pre_vote(node).await.then_some(node.0) })
+            .map(|node| async move { self.request_pre_vote(node).await.then_some(node) })
             .collect();
-        let mut granted = BTreeSet::from([self.node.0]);
-        while !configs.iter().all(|voters| 2 * voters.intersection(&granted).count() > voters.len()) {
+        let mut granted = BTreeSet::from([self.node]);
+        while !self.is_majority(&granted) {
             let Some(reply) = replies.next().await else { return false };
             granted.extend(reply);
         }
@@ -54,10 +102,11 @@ impl MetaRaft {
 
     async fn request_pre_vote(&self, node: NodeId) -> bool {
         let Some(addr) = self.address(node) else { return false };
-        let request = PreVoteRequest { cluster: self.cluster.to_string(), to: node.0 };
+        let last_log_id = self.log.last_log_id().ok().and_then(|id| encode(&id).ok()).unwrap_or_default();
+        let request =
+            PreVoteRequest { cluster: self.cluster.to_string(), to: node.0, last_log_id: last_log_id.into() };
         let call = |channel| async move { RaftClient::new(channel).pre_vote(request).await };
-        // This is the timeout of a real vote, so Pre-Vote works on every link on which an election does.
-        match self.channels.call(&addr, self.timing.election_min, call).await {
+        match self.channels.call(&addr, self.timing.election_max, call).await {
             Ok(reply) => reply.is_granted,
             // A member of an older release decides in the election itself.
             Err(CallError::Failed { status, .. }) => status.code() == tonic::Code::Unimplemented,
@@ -65,12 +114,15 @@ impl MetaRaft {
         }
     }
 
-    /// Returns true unless this member follows a leader, or is one that a majority follows.
-    pub(crate) fn grants_pre_vote(&self) -> bool {
-        if !self.leadership().is_me {
-            return self.last_leader_contact().elapsed() >= self.timing.election_min;
+    /// Returns true unless this member would deny the vote, expects to hear from a leader, or is one that a majority follows.
+    pub(crate) fn grants_pre_vote(&self, request: &PreVoteRequest) -> bool {
+        if let (Ok(theirs), Ok(own)) = (decode::<Option<LogId>>(&request.last_log_id), self.log.last_log_id())
+            && theirs < own
+        {
+            return false;
         }
-        self.is_yielding.load(SeqCst) || !self.has_majority()
+        let is_followed = self.leadership().is_me && self.has_majority();
+        self.is_yielding.load(SeqCst) || !is_followed && self.leader_expected_until() <= Instant::now()
     }
 
     /// Returns true if this member leads, and a majority has acknowledged that within the last election timeout.

@@ -3,9 +3,16 @@
 use super::{MetaRaft, majority::GENERATION};
 use crate::generation::Generation;
 use predis_io::Pending;
-use predis_types::lock;
+use predis_types::{NodeId, lock};
+use std::time::Duration;
 use tokio::{sync::RwLockReadGuard, time::Instant};
 use tonic::{Request, Status};
+
+/// The last message from a leader.
+pub(super) struct LeaderContact {
+    pub(super) leader: Option<NodeId>,
+    pub(super) at: Instant,
+}
 
 impl MetaRaft {
     /// Returns this member's generation, which changes each time that the cluster recovers from a lost Raft majority.
@@ -42,13 +49,19 @@ impl MetaRaft {
         own.is_first() || published.state.config().get(GENERATION) == Some(&own.to_string())
     }
 
-    /// Records that this member has just heard from a leader.
-    pub(crate) fn record_leader_contact(&self) {
-        *lock(&self.last_leader_contact) = Instant::now();
+    /// Records that this member has just heard from `leader`.
+    pub(crate) fn record_leader_contact(&self, leader: NodeId) {
+        *lock(&self.last_leader_contact) = LeaderContact { leader: Some(leader), at: Instant::now() };
     }
 
     /// Returns when this member last heard from a leader, or when it started if it has heard from none.
     pub(super) fn last_leader_contact(&self) -> Instant {
-        *lock(&self.last_leader_contact)
+        lock(&self.last_leader_contact).at
+    }
+
+    /// Returns the last other leader from which this member has heard, and how long ago that was.
+    pub fn last_followed(&self) -> Option<(NodeId, Duration)> {
+        let contact = lock(&self.last_leader_contact);
+        Some((contact.leader?, contact.at.elapsed()))
     }
 }

@@ -4,10 +4,10 @@
 //! with shards, leases or placement.
 
 mod address_hints;
+mod elections;
 mod fencing;
 mod leader;
 mod majority;
-mod pre_vote;
 mod succession;
 mod trace;
 
@@ -26,6 +26,7 @@ use crate::{
     transport::{Channels, MAX_MESSAGE_BYTES, Network, Service},
     types::{Proposal, Raft, Response},
 };
+use fencing::LeaderContact;
 use openraft::{BasicNode, ChangeMembers, ServerState};
 use predis_io::Pending;
 use predis_meta::{Action, MetaCommand, Outcome, Rejected};
@@ -82,7 +83,9 @@ pub struct MetaRaft {
     // Majority recovery reads the log and the state machine directly, bypassing openraft.
     log: LogStore,
     machine: StateMachine,
-    last_leader_contact: Arc<Mutex<Instant>>,
+    last_leader_contact: Arc<Mutex<LeaderContact>>,
+    /// The seed of the random election timeouts.
+    election_seed: u64,
 }
 
 impl MetaRaft {
@@ -114,7 +117,7 @@ impl MetaRaft {
             let config = Arc::new(options.config()?);
             let raft = Raft::new(options.node.0, config, network, log.clone(), machine.clone()).await?;
             if was_leader {
-                succession::campaign_after_restart(&raft, options.timing.election_max).await?;
+                succession::campaign_after_restart(&raft).await?;
             }
             Ok(MetaRaft {
                 raft,
@@ -132,7 +135,8 @@ impl MetaRaft {
                 disk: options.disk,
                 log,
                 machine,
-                last_leader_contact: Arc::new(Mutex::new(Instant::now())),
+                last_leader_contact: Arc::new(Mutex::new(LeaderContact { leader: None, at: Instant::now() })),
+                election_seed: crate::runtime::next_random(),
             })
         })
     }
@@ -172,6 +176,12 @@ impl MetaRaft {
     /// Returns the disk on which this member stores its state.
     pub fn disk(&self) -> &MetadataDisk {
         &self.disk
+    }
+
+    /// Returns how much longer than usual a commit may take, judging by the recent syncs of this member's disk. Proposals add it
+    /// to their timeouts, because each needless retry would occupy the disks for another sync.
+    pub fn disk_allowance(&self) -> Duration {
+        self.log.sync_timer().allowance()
     }
 
     /// Returns the metadata that this member has applied, which may lag behind the leader's.
@@ -233,6 +243,14 @@ impl MetaRaft {
         (voters, membership.nodes().map(|(id, _)| NodeId(*id)).collect())
     }
 
+    /// Returns true if `nodes` are a majority of the voters. During joint consensus, that takes both the old and the new voters.
+    pub fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        let mut configs = metrics.membership_config.membership().get_joint_config().iter();
+        configs.all(|voters| 2 * nodes.iter().filter(|node| voters.contains(&node.0)).count() > voters.len())
+    }
+
     /// Returns true during joint consensus, which needs majorities of both the old and the new voters. Another call of
     /// [`MetaRaft::set_voters`] completes an interrupted change.
     pub fn is_joint(&self) -> bool {
@@ -251,6 +269,7 @@ impl MetaRaft {
         timeout: Duration,
     ) -> Pending<'a, Result<CommittedCommand, ProposeError>> {
         Box::pin(async move {
+            let timeout = timeout + self.disk_allowance();
             let proposal = Proposal { command: leader::encode(command, &self.published())?, term: None };
             // A failure can be ignored here, because `disk.error()` keeps reporting it until a flush succeeds.
             let _ = self.disk.flush().await;
@@ -288,6 +307,7 @@ impl MetaRaft {
         timeout: Duration,
     ) -> Pending<'a, Result<CommittedCommand, ProposeError>> {
         Box::pin(async move {
+            let timeout = timeout + self.disk_allowance();
             let command = leader::encode(command, &self.published())?;
             let proposal = Proposal { command, term: Some(term) };
             let work = async {

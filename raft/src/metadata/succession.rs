@@ -93,19 +93,11 @@ impl MetaRaft {
     }
 }
 
-/// Schedules the first election of a member that was the leader before it restarted. A sole voter campaigns at once. Otherwise
-/// the member waits for `stickiness`, the time for which voters deny votes after a heartbeat, so that any new leader can contact
-/// it first. Campaigning against that leader with a shorter log would fail, and openraft would then delay the next campaign.
-pub(super) async fn campaign_after_restart(raft: &Raft, stickiness: Duration) -> Result<(), Fatal<u64>> {
+/// Starts the election of a sole voter that was the leader before it restarted, without waiting for openraft's next tick.
+pub(super) async fn campaign_after_restart(raft: &Raft) -> Result<(), Fatal<u64>> {
     if raft.with_raft_state(|state| state.membership_state.effective().voter_ids().count() == 1).await? {
-        return raft.trigger().elect().await;
+        raft.trigger().elect().await?;
     }
-    raft.runtime_config().elect(false);
-    let raft = raft.clone();
-    tokio::spawn(async move {
-        tokio::time::sleep(stickiness).await;
-        raft.runtime_config().elect(true);
-    });
     Ok(())
 }
 

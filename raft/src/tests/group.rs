@@ -192,7 +192,7 @@ impl Group {
         let service = member.service();
         tokio::spawn({
             let member = member.clone();
-            async move { member.announce_address(TIMEOUT).await }
+            async move { tokio::join!(member.announce_address(TIMEOUT), member.run_elections()) }
         });
         tokio::spawn(async move {
             let _ = tonic::transport::Server::builder()

@@ -338,10 +338,10 @@ async fn pre_votes_are_granted_only_without_a_working_leader() {
     for survivor in [0, 1] {
         let group = Group::start(3).await;
         tokio::time::sleep(TIMEOUT).await;
-        assert!(group.members.iter().all(|member| !member.grants_pre_vote()));
+        assert!(group.members.iter().all(|member| !member.grants_pre_vote(&Default::default())));
         group.members[2].shutdown().await;
         group.members[1 - survivor].shutdown().await;
         tokio::time::sleep(TIMEOUT).await;
-        assert!(group.members[survivor].grants_pre_vote());
+        assert!(group.members[survivor].grants_pre_vote(&Default::default()));
     }
 }

@@ -21,10 +21,10 @@ pub use accepted::Accepted;
 pub(crate) use append_timeouts::{AppendTimeouts, MAX_APPEND_TIMEOUT};
 pub use channels::{CallError, Channels};
 pub use interceptor::PeerChannel;
-pub(crate) use network::{Network, SnapshotMessage};
+pub(crate) use network::{Network, SnapshotMessage, VOTE_SYNC_TIMEOUT};
 pub use round_trips::RoundTrips;
 pub(crate) use service::Service;
-pub use traffic::{MeteredConnector, Traffic};
+pub use traffic::{Hangup, MeteredConnector, Traffic};
 
 use crate::types::{Entry, LogId};
 use openraft::raft::AppendEntriesRequest;

@@ -16,11 +16,15 @@ use openraft::{
 use predis_proto::raft::{Envelope, raft_client::RaftClient};
 use predis_types::{
     ClusterId, NodeId,
+    planted::{self, Bug},
     probe::{Event, Probe},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{future::Future, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
+
+/// How long a voter may take to sync its vote. Waiting delays nothing, because the next campaign does not wait for the reply.
+pub(crate) const VOTE_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 type RpcError = RPCError<u64, BasicNode, RaftError<u64>>;
 
@@ -194,7 +198,9 @@ impl RaftNetwork<TypeConfig> for Link {
         request: VoteRequest<u64>,
         option: RPCOption,
     ) -> Result<VoteResponse<u64>, RpcError> {
-        self.call(Method::Vote, &request, option.hard_ttl()).await
+        let allowance =
+            if planted::active(Bug::ElectionsIgnoreDisks) { Duration::ZERO } else { VOTE_SYNC_TIMEOUT };
+        self.call(Method::Vote, &request, option.hard_ttl() + allowance).await
     }
 
     async fn full_snapshot(

@@ -67,9 +67,10 @@ impl raft_server::Raft for Service {
         if !is_contiguous(&message) {
             return Err(Status::invalid_argument("entries do not follow the previous log id"));
         }
+        let leader = NodeId(message.vote.leader_id().node_id);
         let reply = self.raft.append_entries(message).await.map_err(internal)?;
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
-            self.metadata.record_leader_contact();
+            self.metadata.record_leader_contact(leader);
         }
         self.encode_reply(&reply)
     }
@@ -141,7 +142,7 @@ impl raft_server::Raft for Service {
         self.check_cluster(&request.get_ref().cluster)?;
         self.check_receiver(request.get_ref().to)?;
         self.metadata.check_generation(&request)?;
-        Ok(Response::new(PreVoteReply { is_granted: self.metadata.grants_pre_vote() }))
+        Ok(Response::new(PreVoteReply { is_granted: self.metadata.grants_pre_vote(request.get_ref()) }))
     }
 
     async fn trace(&self, request: Request<TraceRequest>) -> Result<Response<TraceReply>, Status> {

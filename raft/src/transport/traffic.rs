@@ -1,15 +1,15 @@
 //! Counts the bytes on the connections that a node opens, in both directions. Every connection between members is opened by one of
-//! them, so the sum over all members counts each byte once.
+//! them, so the sum over all members counts each byte once. It also notes how the connections end, which tells a crash from silence.
 
 use predis_io::{BoxedStream, Connector, Pending, RpcInterceptor};
 use predis_types::lock;
 use std::{
     collections::BTreeMap,
-    io::{self, IoSlice},
+    io::{self, ErrorKind, IoSlice},
     pin::Pin,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU8, AtomicU64, Ordering::Relaxed},
     },
     task::{Context, Poll},
 };
@@ -24,11 +24,39 @@ pub struct Traffic {
     pub received_bytes: u64,
 }
 
-/// The bytes of one address that have not been attributed to a region yet.
+/// A sign that the process at an address has ended. It is no proof, because a firewall can cause either.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hangup {
+    /// The address has refused a connection.
+    Refused = 1,
+    /// The other side has closed or reset a connection. After that, the address of a killed container is often silent.
+    Closed = 2,
+}
+
+/// The bytes of one address that have not been attributed to a region yet, and the last event on its connections.
 #[derive(Default)]
 struct Counters {
+    /// A [`Hangup`], or 0 if a connection has been opened or has received bytes since.
+    hangup: AtomicU8,
     sent_bytes: AtomicU64,
     received_bytes: AtomicU64,
+}
+
+impl Counters {
+    fn record_hangup(&self, hangup: Option<Hangup>) {
+        self.hangup.store(hangup.map_or(0, |hangup| hangup as u8), Relaxed);
+    }
+
+    #[cold]
+    fn record_error(&self, error: &io::Error) {
+        match error.kind() {
+            ErrorKind::ConnectionRefused => self.record_hangup(Some(Hangup::Refused)),
+            ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof => {
+                self.record_hangup(Some(Hangup::Closed));
+            }
+            _ => {}
+        }
+    }
 }
 
 /// A connector that counts the bytes on its connections.
@@ -43,6 +71,12 @@ impl MeteredConnector {
         MeteredConnector { inner, by_addr: Mutex::default(), by_region: Mutex::default() }
     }
 
+    /// Returns how a connection to `addr` has ended, if nothing has been heard from there since.
+    pub fn hangup(&self, addr: &str) -> Option<Hangup> {
+        let stored = lock(&self.by_addr).get(addr)?.hangup.load(Relaxed);
+        [Hangup::Refused, Hangup::Closed].into_iter().find(|hangup| *hangup as u8 == stored)
+    }
+
     /// Returns the totals for each region. `regions` maps the members' current addresses to their regions. No total falls when a
     /// member leaves or moves.
     pub fn traffic(&self, regions: &BTreeMap<String, &str>) -> BTreeMap<String, Traffic> {
@@ -54,7 +88,7 @@ impl MeteredConnector {
                 total.sent_bytes += counters.sent_bytes.swap(0, Relaxed);
                 total.received_bytes += counters.received_bytes.swap(0, Relaxed);
             }
-            is_connected
+            is_connected || regions.contains_key(addr)
         });
         totals.clone()
     }
@@ -65,7 +99,9 @@ impl Connector for MeteredConnector {
         let counters = lock(&self.by_addr).entry(addr.to_owned()).or_default().clone();
         let connecting = self.inner.connect(addr);
         Box::pin(async move {
-            connecting.await.map(|inner| Box::new(MeteredStream { inner, counters }) as BoxedStream)
+            let inner = connecting.await.inspect_err(|error| counters.record_error(error))?;
+            counters.record_hangup(None);
+            Ok(Box::new(MeteredStream { inner, counters }) as BoxedStream)
         })
     }
 
@@ -93,8 +129,11 @@ impl AsyncRead for MeteredStream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
-        std::task::ready!(Pin::new(&mut self.inner).poll_read(cx, buf))?;
-        self.counters.received_bytes.fetch_add((buf.filled().len() - before) as u64, Relaxed);
+        let result = std::task::ready!(Pin::new(&mut self.inner).poll_read(cx, buf));
+        result.inspect_err(|error| self.counters.record_error(error))?;
+        let bytes = buf.filled().len() - before;
+        self.counters.received_bytes.fetch_add(bytes as u64, Relaxed);
+        self.counters.record_hangup((bytes == 0 && buf.remaining() > 0).then_some(Hangup::Closed));
         Poll::Ready(Ok(()))
     }
 }

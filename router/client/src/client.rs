@@ -19,6 +19,7 @@ use crate::{
     redirect::{Told, told},
     relayed::Relayed,
     settings::{Config, Settings},
+    silence::SilenceLimit,
     streams::needs_pinning,
     tls::Tls,
     upstream::{Mode, Reach},
@@ -179,7 +180,9 @@ impl Client {
         let settings = parts.settings.clamped();
         let limit = settings.deadline;
         let near = settings.near.map(|settings| Arc::new(Near::new(settings)));
+        let inherited = first.as_ref().map(|first| first.silence_limit().clone());
         let reach = Reach {
+            silence_limit: inherited.unwrap_or_else(|| SilenceLimit::new(settings.silence_limit)),
             connector: parts.connector,
             tls: parts.tls,
             credentials: parts.credentials,
@@ -205,6 +208,11 @@ impl Client {
     /// Returns the same client with reads that bypass replicas and the near cache, so that they see every acknowledged write.
     pub fn on_primary(&self) -> Client {
         Client { needs_primary: true, ..self.clone() }
+    }
+
+    /// Returns how long this client, and those of its other databases, wait for a silent node.
+    pub fn silence_limit(&self) -> &SilenceLimit {
+        &self.inner.core.reach.silence_limit
     }
 
     /// The cluster as the client sees it now.

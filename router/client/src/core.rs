@@ -100,6 +100,7 @@ impl Core {
             let known = self.routing.load().view.clone();
             if view != known {
                 let is_other_cluster = view.topology.cluster != known.topology.cluster;
+                self.upstreams.report_failures(&known, &view);
                 self.upstreams.keep_members(&view);
                 self.routing.store(Arc::new(Routing::new(view, &self.upstreams)));
                 // Epochs restart in a new cluster, so they do not invalidate the values of the old one.
@@ -302,8 +303,8 @@ impl Core {
         deadline: &Deadline,
         trail: &mut Trail,
     ) -> Result<Reply, Failed> {
-        let Reach { settings, is_proxy, .. } = &*self.reach;
-        let soon = Instant::now() + settings.silence_limit;
+        let Reach { silence_limit, is_proxy, .. } = &*self.reach;
+        let soon = Instant::now() + silence_limit.get();
         let blocks = call.timeout().is_some() || trail.runs_long;
         let is_dedicated = blocks || call.spec.travel() == Travel::Dedicated;
         // A blocking command can outlast its timeout, because it runs long or queues behind a command that does. The proxy's
@@ -321,7 +322,7 @@ impl Core {
             mode => mode,
         };
         // A replica must leave the primary enough time to serve the read instead.
-        let replica_timeout = deadline.half().min(settings.silence_limit);
+        let replica_timeout = deadline.half().min(silence_limit.short());
         let connection = if is_dedicated {
             upstream.lend().await?
         } else if mode == Mode::Replica {
@@ -366,7 +367,7 @@ impl Core {
         let Place::Partition { partition, .. } = place else { return std::future::pending().await };
         let mut looks = 0;
         while looks < 3 {
-            tokio::time::sleep(self.reach.settings.silence_limit / 4).await;
+            tokio::time::sleep(self.reach.silence_limit.short() / 4).await;
             let serves =
                 self.routing().primary(partition).is_some_and(|primary| primary.addr == upstream.addr);
             looks = if serves { 0 } else { looks + 1 };
@@ -375,11 +376,11 @@ impl Core {
 
     /// Resolves when a node fails to reply to a PING. The first one is sent at `from`.
     pub(crate) async fn unreachable(&self, upstream: &Arc<Upstream>, from: Instant) {
-        let settings = &self.reach.settings;
+        let silence_limit = &self.reach.silence_limit;
         tokio::time::sleep_until(from).await;
         // Boxed, so that every call's future does not carry the size of this rare one.
-        while Box::pin(upstream.ping(Mode::Primary, settings.deadline)).await.is_some() {
-            tokio::time::sleep(settings.silence_limit).await;
+        while Box::pin(upstream.ping(Mode::Primary, silence_limit.get())).await.is_some() {
+            tokio::time::sleep(silence_limit.short()).await;
         }
     }
 

@@ -47,7 +47,7 @@ impl ExclusiveConnection {
             biased;
             reply = reply => reply.ok(),
             () = self.declared_down() => None,
-            () = self.core.unreachable(&self.upstream, now + self.core.reach.settings.silence_limit) => None,
+            () = self.core.unreachable(&self.upstream, now + self.core.reach.silence_limit.short()) => None,
         };
         match reply {
             Some(Ok(reply)) => {

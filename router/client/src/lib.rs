@@ -55,6 +55,7 @@ mod retry;
 mod routing;
 mod scan;
 mod settings;
+mod silence;
 mod streams;
 mod subscriber;
 mod tls;
@@ -87,6 +88,7 @@ pub use predis_types::{
 pub use relayed::{PlainReply, Relayed};
 pub use scan::Scan;
 pub use settings::{BreakerSettings, Config, NearSettings, ReadFrom, RetrySettings, Settings};
+pub use silence::SilenceLimit;
 pub use subscriber::{Event, Message, Subscriber, Topic};
 pub use tls::{Tls, TlsError};
 pub use trace::traced;

@@ -166,6 +166,18 @@ impl Upstreams {
         upstream
     }
 
+    /// Notifies the connections to the nodes that have gone down between two views.
+    pub(crate) fn report_failures(&self, before: &View, after: &View) {
+        let known = lock(&self.known);
+        for (node, info) in after.topology.nodes.iter().filter(|(_, info)| !info.up) {
+            if before.topology.node(*node).is_some_and(|info| info.up)
+                && let Some(upstream) = known.get(&dialled(&info.resp))
+            {
+                upstream.declared_dead.send_replace(());
+            }
+        }
+    }
+
     /// Forgets nodes that are no members any more. Calls under way to them go on.
     pub(crate) fn keep_members(&self, view: &View) {
         let members: Vec<String> = view.topology.nodes.values().map(|info| dialled(&info.resp)).collect();

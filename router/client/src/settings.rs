@@ -24,13 +24,14 @@ pub enum ReadFrom {
 /// How a client behaves, whatever cluster it talks to.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// How long a call may take when nothing else is said.
+    /// The default timeout of a call. It should outlast the failover of a silent node, which takes `node-timeout` and up to 2 s.
     pub deadline: Duration,
     /// How many connections to each node; calls on one key share one.
     pub connections: usize,
     /// How long opening a connection may take, TLS and authentication included.
     pub connect_limit: Duration,
-    /// How long a connection with unanswered calls on keys may make no progress before it is abandoned.
+    /// How long a connection with unanswered calls on keys may make no progress before it is abandoned. It should exceed the
+    /// cluster's `node-timeout`. A node that the cluster has declared dead is abandoned sooner.
     pub silence_limit: Duration,
     /// The most unanswered calls on one connection; more wait.
     pub max_in_flight: usize,
@@ -51,10 +52,10 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         Settings {
-            deadline: Duration::from_secs(5),
+            deadline: Duration::from_secs(8),
             connections: 1,
             connect_limit: Duration::from_secs(1),
-            silence_limit: Duration::from_secs(2),
+            silence_limit: Duration::from_secs(6),
             max_in_flight: 16 * 1024,
             read_from: ReadFrom::Primary,
             zone: String::new(),

@@ -80,7 +80,7 @@ impl Client {
     fn send_at_once(&self, commands: &[RoutedCommand<'_>], now: Instant) -> Vec<Option<FirstAttempt>> {
         let reach = &self.core().reach;
         let routing = self.core().routing();
-        let due = now + reach.settings.silence_limit;
+        let due = now + reach.silence_limit.get();
         let mut connections = SmallVec::<[(Arc<Upstream>, Arc<Connection>); 4]>::new();
         let send = |command: &RoutedCommand<'_>| {
             // An application's call also has to update its near cache and its records for WAIT.

@@ -15,6 +15,7 @@ use crate::{
     near::{Near, Source, watch_over},
     net::Connector,
     settings::Settings,
+    silence::{SilenceLimit, Watchdog},
     tls::Tls,
 };
 use arc_swap::ArcSwapOption;
@@ -47,6 +48,7 @@ pub(crate) struct Reach {
     pub(crate) tls: Option<Tls>,
     pub(crate) credentials: Credentials,
     pub(crate) settings: Settings,
+    pub(crate) silence_limit: SilenceLimit,
     pub(crate) database: Database,
     /// See [`crate::Client::for_proxy`].
     pub(crate) is_proxy: bool,
@@ -151,6 +153,8 @@ pub(crate) struct Upstream {
     spare: Mutex<Vec<Arc<Connection>>>,
     /// Whether the node has failed as a replica, and has not replied to a probe since.
     are_reads_suspended: AtomicBool,
+    /// Tells the open connections that the cluster has declared the node dead.
+    pub(crate) declared_dead: tokio::sync::watch::Sender<()>,
 }
 
 impl Upstream {
@@ -169,6 +173,7 @@ impl Upstream {
             script_pipeline_lanes: lanes(),
             spare: Mutex::default(),
             are_reads_suspended: AtomicBool::new(false),
+            declared_dead: Default::default(),
             reach,
         }
     }
@@ -227,7 +232,7 @@ impl Upstream {
             loop {
                 sleep(PROBE_INTERVAL).await;
                 let Some(upstream) = upstream.upgrade() else { return };
-                if upstream.ping(Mode::Replica, upstream.reach.settings.silence_limit).await.is_some() {
+                if upstream.ping(Mode::Replica, upstream.reach.silence_limit.short()).await.is_some() {
                     upstream.are_reads_suspended.store(false, Relaxed);
                     upstream.succeeded();
                     return;
@@ -308,7 +313,11 @@ impl Upstream {
         let dialled_at = Instant::now();
         let mut link = self.dial(mode).await?;
         let queue = Arc::new(Queue::new(self.reach.settings.max_in_flight));
-        let (driven, silence_limit) = (queue.clone(), self.reach.settings.silence_limit);
+        let driven = queue.clone();
+        let watchdog = Watchdog {
+            limit: self.reach.silence_limit.clone(),
+            declared_dead: self.declared_dead.subscribe(),
+        };
         // The node outlives its connections unless the client is dropped: then nobody counts failures.
         let upstream: Weak<Upstream> = Arc::downgrade(self);
         let near = self.reach.near.clone().filter(|_| mode == Mode::Tracked);
@@ -316,7 +325,7 @@ impl Upstream {
         let (heard, origin) = (near.clone(), source.clone());
         let is_proxy = self.reach.is_proxy;
         let driver = tokio::spawn(async move {
-            let unanswered = drive(&mut link, &driven, silence_limit, heard.as_deref(), is_proxy).await;
+            let unanswered = drive(&mut link, &driven, watchdog, heard.as_deref(), is_proxy).await;
             drop(link);
             if let Some(source) = origin {
                 source.end();

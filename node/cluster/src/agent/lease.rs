@@ -13,7 +13,7 @@ use predis_types::{
     probe::{Event, Probe},
 };
 use std::{sync::Arc, time::Duration};
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 
 /// The dependencies of [`hold_lease`].
 pub(super) struct LeaseAgent {
@@ -36,17 +36,22 @@ pub(super) async fn hold_lease(agent: LeaseAgent) -> LeaseDenial {
     let mut holder = Holder::new(identity.node, identity.incarnation, agent.config);
     let mut last_reply = None;
     let mut was_stuck = false;
+    let renewal_interval = Duration::from_micros(agent.config.renew_every_us);
+    let mut timeout = renewal_interval;
     loop {
+        node.lease.notice_expiry();
         let is_stuck = super::busy::is_stuck(node);
         if !std::mem::replace(&mut was_stuck, is_stuck) && is_stuck {
             tracing::warn!(
                 "the data plane has stalled for longer than busy-timeout: the node stops renewing its lease"
             );
         }
-        // While Raft waits for disk space, the node cannot follow the metadata, so its partitions have to fail over.
-        if is_stuck || node.meta.disk().is_stalled() {
+        // A node that cannot follow the metadata falls silent, so that its partitions fail over.
+        let is_behind =
+            node.meta.disk().is_stalled() || node.meta.published().index < holder.required_index();
+        if is_stuck || is_behind {
             node.engine.activity.record();
-            tokio::time::sleep(Duration::from_micros(agent.config.renew_every_us / 4)).await;
+            tokio::time::sleep(renewal_interval / 4).await;
             continue;
         }
         let Some(renewal) = holder.poll(node.clock.mono_us()) else {
@@ -58,14 +63,24 @@ pub(super) async fn hold_lease(agent: LeaseAgent) -> LeaseDenial {
             tokio::time::sleep(Duration::from_micros(wait_us.max(1))).await;
             continue;
         };
-        let result = agent.send_renewal(renewal, &mut last_reply).await;
+        let sent_at = Instant::now();
+        let result = agent.send_renewal(renewal, timeout, &mut last_reply).await;
+        // On a slow machine, every reply could miss a fixed timeout. One that takes longer than the lease is of no use.
+        timeout =
+            (2 * sent_at.elapsed()).min(Duration::from_micros(agent.config.lease_us)).max(renewal_interval);
         // Background tasks, such as the health report, have to notice promptly if the lease expires.
         if !matches!(result, Some(RenewalResult::Granted { .. })) {
             node.engine.activity.record();
         }
         match result {
-            Some(RenewalResult::Granted { lease_us, moves }) => {
+            Some(RenewalResult::Granted { lease_us, moves, metadata_index }) => {
+                holder.record_grant_index(metadata_index, node.clock.mono_us());
                 holder.granted(renewal.seq, node.clock.mono_us(), lease_us);
+                let is_applied = agent.wait_for_metadata(holder.required_index(), renewal_interval).await;
+                // A lease that has expired on its way would only make requests wait all over again.
+                if !is_applied || !holder.is_valid(node.clock.mono_us()) {
+                    continue;
+                }
                 node.lease.set(holder.expires_at());
                 node.lease.set_clock_skew_ms(0);
                 let incarnation = identity.incarnation;
@@ -102,6 +117,7 @@ impl LeaseAgent {
     async fn send_renewal(
         &self,
         renewal: Renewal,
+        timeout: Duration,
         last_reply: &mut Option<LastReply>,
     ) -> Option<RenewalResult> {
         let meta = &self.node.meta;
@@ -142,17 +158,21 @@ impl LeaseAgent {
             furthest_us: furthest.map_or(0, |(_, us)| us),
             steady_ms: self.node.time.synchronized_ms_at(now_us),
         };
-        let timeout = Duration::from_micros(self.config.renew_every_us);
         let call = meta
             .channels()
             .call(&addr, timeout, |channel| async move { NodeClient::new(channel).renew(request).await });
-        let reply = call.await.ok()?;
+        let reply = tokio::select! {
+            biased;
+            reply = call => reply.ok()?,
+            _ = meta.leadership_changed(leadership), if timeout.as_micros() > u128::from(self.config.renew_every_us) => return None,
+        };
         let received_us = clock.mono_us();
         *last_reply = Some(LastReply { leader, at_us: reply.at_us, received_us });
         match reply.result? {
             renew_reply::Result::Granted(granted) => {
                 if reply.steady_ms > 0 {
-                    let has_keys = self.node.lease.is_valid();
+                    // A reply that has waited out a stall says little about the time, so it must not make the clock jump.
+                    let has_keys = self.node.lease.expired_for_us().is_some();
                     self.node.time.sync_with_leader(reply.steady_ms, now_us, received_us, has_keys);
                 } else {
                     self.node.time.adopt_wall_clock();
@@ -161,7 +181,11 @@ impl LeaseAgent {
                     let partition = PartitionId(u16::try_from(requested.partition).ok()?);
                     Some(Move { partition, to: NodeId(requested.to) })
                 });
-                Some(RenewalResult::Granted { lease_us: granted.lease_us, moves: moves.collect() })
+                Some(RenewalResult::Granted {
+                    lease_us: granted.lease_us,
+                    moves: moves.collect(),
+                    metadata_index: granted.metadata_index,
+                })
             }
             renew_reply::Result::Refused(refused) if refused.reason == WRONG_CLOCK => {
                 Some(RenewalResult::WrongClock { offset_us: refused.clock_off_us })
@@ -171,6 +195,15 @@ impl LeaseAgent {
                 Some(RenewalResult::NotLeader((leader != 0).then_some(NodeId(leader))))
             }
         }
+    }
+
+    /// Returns true if the partitions reflect the metadata at `index` within `timeout` (rule R8 of the lease proof).
+    async fn wait_for_metadata(&self, index: u64, timeout: Duration) -> bool {
+        let mut applied = self.node.engine.replicas.watch_metadata_index();
+        matches!(
+            tokio::time::timeout(timeout, applied.wait_for(|applied| *applied >= index)).await,
+            Ok(Ok(_))
+        )
     }
 
     /// Waits, for at most one renewal interval, until a leader that has just started knows the shared time by which keys expire.

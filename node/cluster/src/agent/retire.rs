@@ -1,7 +1,7 @@
 //! The clean stop of a node: other nodes take over its partitions without waiting for its lease to expire.
 //!
 //! ```text
-//! switch primaries over -> transfer Raft leadership -> commit that the node is down
+//! switch primaries over -> leave a majority behind -> transfer Raft leadership -> commit that the node is down
 //! ```
 //! Other nodes may be stopping at the same time. So a stopping node flags its replication replies, which keeps primaries from
 //! choosing it as their successor. The node also gives up on commits once the Raft majority is gone.
@@ -9,7 +9,7 @@
 use super::switchover::propose_switchovers;
 use crate::NodeState;
 use predis_io::Pending;
-use predis_leader::{placement::Move, succession::voter_at_home};
+use predis_leader::{placement::Move, succession::staying_voters};
 use predis_meta::{
     Action, ClusterState, HOLDERS_VERSION, Member, Mode, PartitionState, limits::CHANGES_PER_COMMAND,
     node_actor,
@@ -48,6 +48,7 @@ pub fn retire(node: &NodeState) -> Pending<'_, ()> {
             .await
         };
         let _ = tokio::join!(announce_stop(node), switch_over);
+        wait_until_vote_has_moved(node).await;
         // If this node may have a partition's only replica and will save it to disk, its peers may be stopping too. So skip the
         // leadership transfer and `NodeDown`, which need them.
         if saves_at_stop(node)
@@ -64,6 +65,8 @@ pub fn retire(node: &NodeState) -> Pending<'_, ()> {
         }
         wait_until_vote_has_moved(node).await;
         if commit_node_down(node).await {
+            // The leader may have made this node a voter just before it learned of the stop.
+            wait_until_vote_has_moved(node).await;
             transfer_leadership(node).await;
         }
     })
@@ -78,31 +81,35 @@ async fn transfer_leadership(node: &NodeState) {
         |state: &ClusterState| state.partitions().iter().all(|partition| !awaits_promotion(partition));
     let mut published = node.meta.watch();
     let _ = tokio::time::timeout(STEP_TIMEOUT, published.wait_for(|now| served(&now.state))).await;
-    let successor = voter_at_home(&node.meta.published().state, node.node(), &node.meta.members().0);
+    let staying = staying_voters(&node.meta.published().state, node.node(), &node.meta.members().0);
+    let successor = staying.into_iter().max_by_key(|voter| node.meta.match_index(*voter));
     if !node.meta.transfer_leadership(successor, STEP_TIMEOUT + 8 * node.round_trip).await {
         tracing::info!("no other member has taken over Raft leadership yet");
     }
 }
 
-/// A region keeps its votes while it is down, so the majority may depend on this node. If another member of its region can vote
-/// instead, waits for a while until the leader has made that change.
+/// If the members that keep running lack a majority without this node, waits for a while until the leader has given them one.
+/// That happens when several nodes stop together, and when a region is down, because it keeps its votes.
 async fn wait_until_vote_has_moved(node: &NodeState) {
     let is_needed = || {
         let state = node.meta.published().state;
         let (voters, _) = node.meta.members();
-        let others = state
+        let staying = state
             .nodes()
             .values()
             .filter(|member| member.id != node.node() && member.is_up() && !member.stopping);
-        let (voting, learners): (Vec<&Member>, Vec<&Member>) =
-            others.partition(|member| voters.contains(&member.id));
-        let can_be_replaced = learners.iter().any(|member| node.shares_region_with(member.id));
-        state.spans_regions()
-            && voters.contains(&node.node())
-            && !node.meta.leadership().is_me
-            && (node.meta.is_joint() || 2 * voting.len() <= voters.len() && can_be_replaced)
+        let staying: BTreeSet<NodeId> = staying.map(|member| member.id).collect();
+        let can_get_majority = if state.spans_regions() {
+            !node.meta.leadership().is_me
+                && staying.difference(&voters).any(|learner| node.shares_region_with(*learner))
+        } else {
+            // There are never fewer than three voters after clean stops.
+            staying.len() >= 2
+        };
+        voters.contains(&node.node())
+            && (node.meta.is_joint() || !node.meta.is_majority(&staying) && can_get_majority)
     };
-    let deadline = Instant::now() + 2 * STEP_TIMEOUT + 16 * node.round_trip;
+    let deadline = Instant::now() + 4 * STEP_TIMEOUT + 16 * node.round_trip;
     while is_needed() && Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -118,7 +125,7 @@ pub fn wait_for_last_replicas_to_move(node: &NodeState) -> Pending<'_, ()> {
         let is_needed = || {
             let state = node.meta.published().state;
             !saves_at_stop(node)
-                && node.lease.is_valid()
+                && !node.lease.is_lost()
                 && state.nodes().values().any(can_take)
                 && node.engine.replicas.has_last_replicas()
         };
@@ -156,10 +163,7 @@ async fn announce_stop(node: &NodeState) {
     let state = node.meta.published().state;
     let me = node.identity;
     let is_known = state.node(me.node).is_none_or(|member| member.stopping);
-    if is_known
-        || state.metadata_version() < HOLDERS_VERSION
-        || !has_live_peers(node)
-        || !node.lease.is_valid()
+    if is_known || state.metadata_version() < HOLDERS_VERSION || !has_live_peers(node) || node.lease.is_lost()
     {
         return;
     }

@@ -21,6 +21,8 @@ const BYTES_PER_MS: u64 = 10_000;
 pub(super) struct ReplicaConnection {
     channels: Arc<Channels>,
     round_trip: Duration,
+    /// How much longer than usual a reply may take.
+    pub(super) extra_timeout: Duration,
     open: Option<OpenStream>,
     /// Whether the replica accepts only unary calls. Every release has streams, but the simulator disables them on some nodes
     /// so that it can delay and duplicate calls.
@@ -40,7 +42,13 @@ struct OpenStream {
 impl ReplicaConnection {
     /// Creates a connection that opens its stream on first use. `round_trip` is the longest round trip that timeouts allow for.
     pub(super) fn new(channels: Arc<Channels>, round_trip: Duration) -> ReplicaConnection {
-        ReplicaConnection { channels, round_trip, open: None, is_unary_only: false }
+        ReplicaConnection {
+            channels,
+            round_trip,
+            extra_timeout: Duration::ZERO,
+            open: None,
+            is_unary_only: false,
+        }
     }
 
     /// Returns the pool of connections, if the replica accepts streams.
@@ -64,8 +72,10 @@ impl ReplicaConnection {
         }
         let size_bytes: usize = message.parts.iter().map(Bytes::len).sum();
         let all_bytes = size_bytes + long_part.iter().map(Bytes::len).sum::<usize>();
-        let timeout =
-            REPLY_TIMEOUT + 4 * self.round_trip + Duration::from_millis(all_bytes as u64 / BYTES_PER_MS);
+        let timeout = REPLY_TIMEOUT
+            + self.extra_timeout
+            + 4 * self.round_trip
+            + Duration::from_millis(all_bytes as u64 / BYTES_PER_MS);
         let reply = self.send_within(timeout, addr, generation, message, &long_part).await?;
         self.channels.round_trips().record(addr, started.elapsed());
         // Both ends of a stream keep buffers as big as its largest message, so closing the stream frees that memory.

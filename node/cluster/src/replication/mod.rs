@@ -16,6 +16,7 @@ mod exchange;
 mod in_sync;
 mod liveness;
 mod pieces;
+mod progress;
 mod receiver;
 mod remote;
 mod schedule;

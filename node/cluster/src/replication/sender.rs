@@ -5,6 +5,7 @@ use super::{
     LARGE_MESSAGE_BYTES, REMOTE_MESSAGE_BYTES,
     connection::ReplicaConnection,
     exchange::{Exchange, RETRY_DELAY, SentPart},
+    progress::{LinkProgress, POLL_INTERVAL},
     remote::RemoteSender,
     window::{NearbyLimit, SendWindow},
 };
@@ -13,8 +14,11 @@ use predis_engine::{PartitionUpdate, ReplicationQueue};
 use predis_proto::replica::ReplicateReply;
 use predis_replica::EntryStore;
 use predis_types::Replica;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::task::{AbortHandle, JoinSet};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
+use tokio::{
+    task::{AbortHandle, JoinSet},
+    time::Instant,
+};
 
 /// The throughput that is assumed when extending a replica's acknowledgement timeout for a large message, in bytes per ms.
 const LARGE_BYTES_PER_MS: u64 = 50_000;
@@ -45,6 +49,7 @@ pub(crate) async fn send(node: Arc<NodeState>) -> String {
                 got_reply: false,
                 window: SendWindow::default(),
                 nearby_limit: NearbyLimit::default(),
+                progress: LinkProgress::default(),
             };
             running.insert(replica, senders.spawn(sender.run()));
         }
@@ -69,6 +74,7 @@ struct Sender {
     /// The size limit of messages, which shrinks after failed sends and grows after successful ones.
     window: SendWindow,
     nearby_limit: NearbyLimit,
+    progress: LinkProgress,
 }
 
 impl Sender {
@@ -90,7 +96,7 @@ impl Sender {
                 outgoing.iter().map(|update| update.part.entries.payloads().size_bytes()).sum();
             let page_bytes: usize =
                 outgoing.iter().flat_map(|update| &update.page).map(|page| page.change.len()).sum();
-            let started = tokio::time::Instant::now();
+            let started = Instant::now();
             let result = self.send(outgoing).await;
             let engine = &self.exchange.node.engine;
             self.nearby_limit.record(change_bytes, started.elapsed());
@@ -110,6 +116,7 @@ impl Sender {
                         && let Some(channels) = self.connection.streaming_channels()
                     {
                         drop(self.connection);
+                        self.exchange.queue.set_overdue(None);
                         return RemoteSender::new(self.exchange, channels).run().await;
                     }
                 }
@@ -152,7 +159,23 @@ impl Sender {
         }
         let (request, long_part) = self.exchange.request(outgoing);
         let generation = self.exchange.node.meta.generation();
-        let result = self.connection.send(&addr, generation, request, long_part).await;
+        self.connection.extra_timeout = self.progress.extra_timeout();
+        let sent_at = Instant::now();
+        let result = {
+            let mut reply = pin!(self.connection.send(&addr, generation, request, long_part));
+            let mut now = sent_at;
+            loop {
+                self.exchange.queue.set_overdue(Some(self.progress.record_silence(now)));
+                match tokio::time::timeout_at(now + POLL_INTERVAL, &mut reply).await {
+                    Ok(result) => break result,
+                    Err(_) => now = Instant::now(),
+                }
+            }
+        };
+        if result.is_ok() {
+            self.progress.record_reply(sent_at.elapsed());
+            self.exchange.queue.set_overdue(Some(Duration::ZERO));
+        }
         self.got_reply = result.is_ok();
         self.window.record(size_bytes, self.max_message_bytes(), self.got_reply);
         if is_large {

@@ -3,8 +3,9 @@
 use super::{MIN_MESSAGE_BYTES, NEARBY_MESSAGE_BYTES, REMOTE_MESSAGE_BYTES};
 use std::time::Duration;
 
-/// Messages to a replica in the same region grow only while replies come within this time, far below the replica's timeout.
-const QUICK_REPLY: Duration = Duration::from_millis(100);
+/// Messages to a replica in the same region grow only while replies come within this time, which is below the replica's timeout.
+/// A lower value would starve a busy replica, whose replies take long however small the message is.
+const QUICK_REPLY: Duration = Duration::from_millis(500);
 
 /// A size limit that works like a congestion window. It halves after a failed send, and doubles after a successful one that
 /// filled at least half of it, because a new connection carries more with every round trip. Smaller messages, such as the probe

@@ -16,7 +16,7 @@ use predis_leader::{
 };
 use predis_meta::ClusterState;
 use predis_proto::node::Wait;
-use predis_raft::MetaRaft;
+use predis_raft::{Hangup, MetaRaft};
 use predis_replica::{LeaseDenial, Renewal, RenewalOutcome};
 use predis_types::{Clock, Incarnation, NodeId, Replica, lock};
 use std::{
@@ -40,6 +40,8 @@ pub enum RenewalResult {
         lease_us: u64,
         /// The switchovers that the node should start.
         moves: Vec<Move>,
+        /// The index of the metadata on which the grant is based.
+        metadata_index: u64,
     },
     /// The lease is denied.
     Denied(LeaseDenial),
@@ -202,7 +204,11 @@ impl LeaseManager {
                     let window = (renewal.seq % windows as u64) as usize;
                     let moves =
                         moves.iter().copied().skip(window * MOVES_PER_GRANT).take(MOVES_PER_GRANT).collect();
-                    RenewalResult::Granted { lease_us: grant.lease_us, moves }
+                    RenewalResult::Granted {
+                        lease_us: grant.lease_us,
+                        moves,
+                        metadata_index: published.index,
+                    }
                 }
                 Some(RenewalOutcome::Denied(LeaseDenial::NotLeader)) | None => self.not_leader(),
                 Some(RenewalOutcome::Denied(denial)) => {
@@ -259,6 +265,10 @@ impl LeaseManager {
         let now = self.clock.mono_us();
         let mut inner = self.lock();
         inner.detector.set_term(term, now);
+        self.observe(&mut inner.detector, &self.meta.published().state, now);
+        if let Some((predecessor, silence)) = self.meta.last_followed() {
+            inner.detector.record_predecessor(predecessor, silence.as_micros() as u64, now);
+        }
         inner.should_step_down = false;
         inner.reports.clear();
         inner.moves.clear();
@@ -281,10 +291,13 @@ impl LeaseManager {
         self.lock().detector.is_detecting(now)
     }
 
-    /// Declares dead the nodes whose leases have expired (rule R4 of the lease proof), and returns them. Declares none dead if no
+    /// Declares dead the nodes that have failed (rule R4 of the lease proof), and returns them. Declares none dead if no
     /// majority confirms this leader, or if it should step down instead.
     pub(super) async fn declare_dead(&self) -> Vec<(NodeId, Incarnation)> {
         let now = self.clock.mono_us();
+        for node in self.members_with(Hangup::Refused) {
+            self.lock().detector.record_refusal(node, now);
+        }
         let needs_confirmation = self.lock().detector.needs_confirmation(now);
         if needs_confirmation && !self.confirm().await {
             return Vec::new();
@@ -306,7 +319,21 @@ impl LeaseManager {
             return Vec::new();
         }
         self.observe(&mut inner.detector, &state, now);
-        inner.detector.declare_dead(now)
+        let mut logged_primaries = BTreeSet::new();
+        if predis_server::append_log::is_enabled(&state) {
+            logged_primaries
+                .extend(state.partitions().iter().filter_map(|partition| Some(partition.primary?.node)));
+        }
+        inner.detector.declare_dead(&self.members_with(Hangup::Closed), &logged_primaries, now)
+    }
+
+    /// Returns the members that are up, and on whose gRPC connections `hangup` was the last event.
+    fn members_with(&self, hangup: Hangup) -> BTreeSet<NodeId> {
+        let connector = self.meta.channels().connector();
+        let mut members = members_up(&self.meta.published().state);
+        members
+            .retain(|node| self.meta.address(*node).and_then(|addr| connector.hangup(&addr)) == Some(hangup));
+        members
     }
 
     /// Returns the report from each member's last renewal. Only the leader has any.
@@ -321,9 +348,9 @@ impl LeaseManager {
         self.lock().detector.clocks.offsets(&up, now)
     }
 
-    /// Returns true if this leader should step down, because its followers cannot reach it.
-    pub(super) fn should_step_down(&self) -> bool {
-        self.lock().should_step_down
+    /// Returns true, once, if this leader should step down because its followers cannot reach it.
+    pub(super) fn take_step_down(&self) -> bool {
+        std::mem::take(&mut self.lock().should_step_down)
     }
 
     /// Returns the nodes that renewed their leases within the last half lease period. The set is empty except on the leader.

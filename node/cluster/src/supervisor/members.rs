@@ -5,7 +5,7 @@
 //! from the cluster.
 
 use predis_leader::{
-    members::{declared_itself_down, is_departing},
+    members::{declared_itself_down, is_departing, members_up, replacement, replaces_voter},
     voters::Electorate,
 };
 use predis_meta::{ClusterState, Member, Mode};
@@ -85,13 +85,7 @@ impl RaftMembership {
         let nodes = published.state.nodes();
         self.down_since_us.retain(|node, _| nodes.get(node).is_some_and(|member| !member.is_up()));
         for member in nodes.values().filter(|member| !member.is_up()) {
-            // Replace a cleanly stopped voter at once, so that a majority remains if a second voter stops before it returns.
-            self.down_since_us.entry(member.id).or_insert_with(|| {
-                match declared_itself_down(&published.state, member) {
-                    true => now_us.saturating_sub(self.replace_after.as_micros() as u64),
-                    false => now_us,
-                }
-            });
+            self.down_since_us.entry(member.id).or_insert(now_us);
         }
         let (voters, known) = meta.members();
         self.removed.retain(|node, _| known.contains(node));
@@ -119,16 +113,18 @@ impl RaftMembership {
                 return meta.remove_learner(*node).await;
             }
             let state = &published.state;
-            let candidates = self.candidates(state, &voters, now_us);
-            let eligible = candidates.iter().filter(|candidate| candidate.is_eligible);
-            let eligible = eligible.map(|candidate| candidate.node).collect();
+            let is_briefly_down = |node| {
+                self.down_since_us
+                    .get(&node)
+                    .is_some_and(|since_us| now_us < since_us + self.replace_after.as_micros() as u64)
+            };
+            let eligible = eligible(state, &voters, is_briefly_down);
             let electorate =
                 Electorate { state, leader: me, voters: &voters, eligible: &eligible, alive, voters_for };
-            let wanted = match electorate.choose(successor) {
-                Some(wanted) if wanted == voters || electorate.can_change_to(&wanted) => wanted,
-                Some(_) => return Ok(()),
-                None => choose_without_shares(state, &voters, &candidates, me),
-            };
+            let wanted = wanted_voters(&electorate, successor);
+            if wanted != voters && !electorate.can_change_to(&wanted) {
+                return Ok(());
+            }
             if wanted == voters && !meta.is_joint() {
                 if !voters.contains(&me) && nodes.get(&me).is_some_and(|m| is_departing(&published.state, m))
                 {
@@ -148,35 +144,59 @@ impl RaftMembership {
             Err(_) => tracing::info!("a Raft membership change is taking longer than expected"),
         }
     }
+}
 
-    fn candidates(&self, state: &ClusterState, voters: &BTreeSet<NodeId>, now_us: u64) -> Vec<Candidate> {
-        let staying = state.nodes().values().filter(|member| !is_departing(state, member));
-        staying
-            .map(|member| {
-                // A voter keeps its vote through a short outage, but a learner that is down is never promoted.
-                let down_us =
-                    self.down_since_us.get(&member.id).map_or(0, |since| now_us.saturating_sub(*since));
-                let keeps_vote =
-                    voters.contains(&member.id) && down_us < self.replace_after.as_micros() as u64;
-                let is_eligible = (member.is_up() || keeps_vote) && member.mode != Mode::Leaving;
-                Candidate {
-                    node: member.id,
-                    is_eligible,
-                    region: member.region.clone(),
-                    zone: member.zone.clone(),
-                }
-            })
-            .collect()
-    }
+/// Returns true if the leader has yet to give the cluster the voters that it should have. A voter that has failed may return, so
+/// its replacement after a while is not counted.
+pub fn are_voters_changing(meta: &MetaRaft) -> bool {
+    let state = &meta.published().state;
+    let Some(leader) = meta.leadership().leader else { return false };
+    let (voters, _) = meta.members();
+    let eligible = eligible(state, &voters, |_| true);
+    let alive = members_up(state);
+    let electorate =
+        Electorate { state, leader, voters: &voters, eligible: &eligible, alive: &alive, voters_for };
+    let wanted = wanted_voters(&electorate, None);
+    meta.is_joint() || wanted != voters && electorate.can_change_to(&wanted)
+}
+
+/// Returns the members that may vote. A voter keeps its vote through a short outage, but a learner that is down is never promoted.
+fn eligible(
+    state: &ClusterState,
+    voters: &BTreeSet<NodeId>,
+    is_briefly_down: impl Fn(NodeId) -> bool,
+) -> BTreeSet<NodeId> {
+    // A cleanly stopped voter is replaced at once, so that a majority remains if a second voter stops before it returns.
+    let keeps_vote = |member: &Member| {
+        voters.contains(&member.id) && is_briefly_down(member.id) && !declared_itself_down(state, member)
+    };
+    let members = state.nodes().values().filter(|member| member.mode != Mode::Leaving);
+    members.filter(|member| member.is_up() || keeps_vote(member)).map(|member| member.id).collect()
+}
+
+fn wanted_voters(electorate: &Electorate<'_>, successor: Option<NodeId>) -> BTreeSet<NodeId> {
+    electorate.choose(successor).unwrap_or_else(|| choose_without_shares(electorate))
 }
 
 /// Chooses the voters of a cluster whose regions have no fixed shares of them.
-fn choose_without_shares(
-    state: &ClusterState,
-    voters: &BTreeSet<NodeId>,
-    candidates: &[Candidate],
-    leader: NodeId,
-) -> BTreeSet<NodeId> {
+fn choose_without_shares(electorate: &Electorate<'_>) -> BTreeSet<NodeId> {
+    let Electorate { state, voters, leader, .. } = *electorate;
+    let candidate = |member: &Member| Candidate {
+        node: member.id,
+        is_eligible: electorate.is_eligible(member),
+        is_replacement: replaces_voter(state, voters, member.id),
+        region: member.region.clone(),
+        zone: member.zone.clone(),
+    };
+    // A dead voter is given up only for a replacement that can vote, or the group would shrink.
+    let is_replaced = |member: &Member| {
+        replacement(state, member)
+            .and_then(|node| state.node(node))
+            .is_some_and(|other| electorate.is_eligible(other))
+    };
+    let staying =
+        state.nodes().values().filter(|member| !is_departing(state, member) && !is_replaced(member));
+    let candidates: &[Candidate] = &staying.map(candidate).collect::<Vec<_>>();
     let stays = |node: &NodeId| candidates.iter().any(|candidate| candidate.node == *node);
     if stays(&leader) {
         return choose_voters(voters, candidates, leader);

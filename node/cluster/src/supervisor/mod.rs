@@ -21,6 +21,7 @@ pub(crate) mod tests;
 mod vacancies;
 
 pub use lease_manager::{LeaseManager, RenewalReport, RenewalResult};
+pub use members::are_voters_changing;
 pub use rollout::drive_rollouts;
 pub use survey::query_positions;
 
@@ -158,7 +159,6 @@ impl Supervisor {
     }
 
     async fn tick(&mut self) {
-        let published = self.meta.published();
         let dead = self.leases.declare_dead().await;
         if !self.depose(&dead).await {
             return;
@@ -168,11 +168,11 @@ impl Supervisor {
                 return;
             }
         }
-        if self.leases.should_step_down() {
+        if self.leases.take_step_down() {
             self.step_down().await;
             return;
         }
-        if self.update_raft_group(&published).await {
+        if self.update_raft_group(&self.meta.published()).await {
             return;
         }
         self.remove_departed().await;
@@ -217,13 +217,10 @@ impl Supervisor {
         false
     }
 
-    /// Steps down, so that a reachable member can be elected. If none is, this leader grants leases again as if newly elected.
+    /// Steps down, so that a reachable member can be elected. No ReadIndex round succeeds meanwhile, so no lease is granted.
     async fn step_down(&self) {
         tracing::warn!("members receive this Raft leader's heartbeats but cannot reach it: stepping down");
-        self.leases.set_term(None);
-        if !self.meta.yield_leadership(step_down_timeout(self.profile.round_trip)).await {
-            self.leases.set_term(Some(self.term));
-        }
+        self.meta.yield_leadership(step_down_timeout(self.profile.round_trip)).await;
     }
 
     /// Takes the primary roles from nodes that died together, before `NodeDown` shrinks any in-sync set. Each node's append-only

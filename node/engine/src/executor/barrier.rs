@@ -5,8 +5,9 @@
 
 use super::{Executor, Rejection};
 use crate::{
+    lease::LeaseStatus,
     memory::PendingEviction,
-    partitions::{LockedPartition, Partition},
+    partitions::{LockedPartition, Partition, Partitions},
     replication::WriteDelay,
 };
 use predis_replica::{Decision, PrimaryStream, Switchover, may_reply};
@@ -15,7 +16,7 @@ use predis_types::{
     planted::{self, Bug},
     probe::Event,
 };
-use std::{collections::BTreeSet, pin::pin, time::Duration};
+use std::{collections::BTreeSet, pin::pin, sync::atomic::Ordering::Relaxed, time::Duration};
 
 /// How often a request that waits for a slot lock is retried although no lock was released, because locks also expire.
 pub(super) const SLOT_LOCK_POLL: Duration = Duration::from_millis(10);
@@ -53,7 +54,7 @@ pub(super) struct Observation {
 enum CommitStatus {
     /// The replies may be sent now.
     Committed,
-    /// The replies must wait until the in-sync replicas have what they observed.
+    /// The replies must wait until the in-sync replicas have what they observed, or until the lease is renewed.
     Pending,
     /// The replies may never be sent, because this node has lost the partition or too many replicas, or cannot write its log.
     Lost,
@@ -106,7 +107,7 @@ impl ReplyBarrier {
 }
 
 impl Executor {
-    /// Returns what [`Executor::wait_for`] would, if the barrier depends only on the lease.
+    /// Returns what [`Executor::wait_for`] would, if the barrier depends only on the lease, and that is valid.
     #[inline]
     pub fn try_release(&self, barrier: &ReplyBarrier) -> Option<Release> {
         let ReplyBarrier {
@@ -120,15 +121,26 @@ impl Executor {
         else {
             return None;
         };
-        observations.is_empty().then(|| self.check_lease(*needs_lease))
+        if observations.is_empty() { self.check_lease(*needs_lease) } else { None }
     }
 
-    /// Suppresses all replies if they need the lease and it has expired.
+    /// Releases the replies, unless they need the lease and it has expired.
     #[inline]
-    fn check_lease(&self, needs_lease: bool) -> Release {
+    fn check_lease(&self, needs_lease: bool) -> Option<Release> {
         let at_us = self.partitions.clock.mono_us();
-        let may_reply = !needs_lease || self.partitions.lease.is_valid_at(at_us);
-        Release { suppressed: if may_reply { Suppressed::Nothing } else { Suppressed::All }, at_us }
+        (!needs_lease || self.partitions.lease.is_valid_at(at_us))
+            .then_some(Release { suppressed: Suppressed::Nothing, at_us })
+    }
+
+    /// Releases the replies once the lease is renewed, unless a partition was taken from this node meanwhile.
+    async fn wait_for_lease(&self) -> Release {
+        let Partitions { lease, deposed_at_us, clock, .. } = &*self.partitions;
+        let may_reply =
+            lease.wait_while_lapsed().await && deposed_at_us.load(Relaxed) <= lease.last_expiry_us();
+        Release {
+            suppressed: if may_reply { Suppressed::Nothing } else { Suppressed::All },
+            at_us: clock.mono_us(),
+        }
     }
 
     /// Waits until the replies of a batch may be sent, or it is certain that some of them never may.
@@ -147,7 +159,10 @@ impl Executor {
         if let Some(tenant) = barrier.flushed {
             Box::pin(self.partitions.flushes.persist(tenant, None)).await;
         }
-        let release = self.check_lease(barrier.needs_lease);
+        let release = match self.check_lease(barrier.needs_lease) {
+            Some(release) => release,
+            None => Box::pin(self.wait_for_lease()).await,
+        };
         if barrier.observations.is_empty() || release.suppressed == Suppressed::All {
             return release;
         }
@@ -156,7 +171,7 @@ impl Executor {
         let mut pending = Vec::new();
         for observation in &barrier.observations {
             let Some(partition) = self.partitions.get(observation.partition) else { continue };
-            match self.commit_status(&partition.lock(), observation) {
+            match self.commit_status(&partition.lock(), self.partitions.lease.status(), observation) {
                 CommitStatus::Committed => {}
                 CommitStatus::Pending => pending.push((partition, observation)),
                 CommitStatus::Lost => drop(lost.insert(observation.partition)),
@@ -168,11 +183,12 @@ impl Executor {
             self.replication.request_flush();
         }
         for (partition, observation) in pending {
-            let is_committed = |locked: &LockedPartition| match self.commit_status(locked, observation) {
-                CommitStatus::Committed => Some(true),
-                CommitStatus::Pending => None,
-                CommitStatus::Lost => Some(false),
-            };
+            let is_committed =
+                |locked: &LockedPartition, lease| match self.commit_status(locked, lease, observation) {
+                    CommitStatus::Committed => Some(true),
+                    CommitStatus::Pending => None,
+                    CommitStatus::Lost => Some(false),
+                };
             if !self.partitions.poll_on_commit(partition, is_committed).await {
                 lost.insert(observation.partition);
             }
@@ -217,12 +233,21 @@ impl Executor {
     }
 
     /// Decides whether the replies that depend on an observation may be sent.
-    fn commit_status(&self, locked: &LockedPartition, observation: &Observation) -> CommitStatus {
+    fn commit_status(
+        &self,
+        locked: &LockedPartition,
+        lease: LeaseStatus,
+        observation: &Observation,
+    ) -> CommitStatus {
         let &Observation { partition, epoch, observed, wrote } = observation;
         // A primary that is stepping down acknowledges nothing more, because another node may have been promoted already.
         let is_stepping_down = locked.switchover.as_ref().is_some_and(Switchover::is_stepping_down);
-        if is_stepping_down || !may_reply(&self.partitions.local_state(locked), &locked.owner, epoch) {
+        let local = self.partitions.local_state_with_lease(locked, lease != LeaseStatus::Lost);
+        if is_stepping_down || !may_reply(&local, &locked.owner, epoch) {
             return CommitStatus::Lost;
+        }
+        if lease != LeaseStatus::Valid {
+            return CommitStatus::Pending;
         }
         let stream = locked.primary().map(|primary| &primary.stream);
         if observed > stream.map_or(Sequence(0), PrimaryStream::committed) {
@@ -232,7 +257,11 @@ impl Executor {
         }
         // A write also counts as committed when the replicas that lack it leave the in-sync set, so they are counted again.
         if wrote && !stream.is_some_and(|stream| self.replication.has_min_in_sync(stream)) {
-            return CommitStatus::Lost;
+            return if self.replication.expects_min_in_sync(locked) {
+                CommitStatus::Pending
+            } else {
+                CommitStatus::Lost
+            };
         }
         if self.partitions.probe.is_watching() {
             self.partitions.probe.event(Event::Acknowledged { partition, epoch, sequence: observed.0 });
@@ -253,6 +282,10 @@ impl Executor {
     ) -> Result<(), Rejection> {
         let Some(partition) = self.partitions.get(id) else { return Ok(()) };
         self.partitions.write_gate().wait_while_paused().await;
+        if !self.partitions.lease.is_valid() {
+            Box::pin(self.partitions.lease.wait_while_lapsed()).await;
+            return Ok(());
+        }
         let mut has_waited = false;
         loop {
             // Subscribe before checking the partition, so that a release in between is not missed.
@@ -260,10 +293,12 @@ impl Executor {
             released.as_mut().enable();
             let wait = match &*partition.lock() {
                 locked if self.partitions.decide(locked) != Decision::Wait => {
-                    if has_waited || locked.slot_locks.is_empty() {
+                    if has_waited
+                        || locked.slot_locks.is_empty() && !self.replication.expects_min_in_sync(locked)
+                    {
                         return Ok(());
                     }
-                    // Only a retry can tell whether the request's own slot is still locked.
+                    // Only a retry can tell whether the request's own slot is still locked, or whether it needs more replicas.
                     let deadline_us = self.partitions.clock.mono_us() + SLOT_LOCK_POLL.as_micros() as u64;
                     Some((deadline_us, Ok(())))
                 }

@@ -380,6 +380,9 @@ impl<'e> Batch<'e> {
             self.decide_with_slot_locks(locked, &scope())?
         };
         let (Decision::Serve { epoch }, Some(primary)) = (decision, locked.primary()) else {
+            if decision == Decision::ClusterDown && !self.lease_valid && partitions.expects_lease(locked) {
+                return Err(Rejection::Wait);
+            }
             let would_block = decision == Decision::Wait
                 && !self.caller.may_block
                 && locked.is_occupied_for_long(partitions.clock.mono_us());
@@ -390,7 +393,11 @@ impl<'e> Batch<'e> {
             && self.caller.needs_min_in_sync
             && !replication.has_min_in_sync(&primary.stream)
         {
-            return Err(Rejection::NoReplicas);
+            return Err(if replication.expects_min_in_sync(locked) {
+                Rejection::Wait
+            } else {
+                Rejection::NoReplicas
+            });
         }
         if writes && !partitions.write_gate().is_open() {
             // A pause ends with a reason to reject writes, so it has to be read first.

@@ -157,7 +157,7 @@ impl Executor {
     /// Resolves when the node has lost its lease, or when `retry_after` has passed.
     async fn retry_is_due(&self, retry_after: Option<Duration>) {
         let mut left = retry_after.unwrap_or(Duration::MAX);
-        while !left.is_zero() && self.partitions.lease.is_valid() {
+        while !left.is_zero() && !self.partitions.lease.is_lost() {
             tokio::time::sleep(left.min(LEASE_POLL)).await;
             left = left.saturating_sub(LEASE_POLL);
         }

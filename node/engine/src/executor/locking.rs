@@ -161,6 +161,7 @@ impl Executor {
                         return Ok(epoch);
                     }
                     Decision::Serve { .. } | Decision::Wait => {}
+                    Decision::ClusterDown if self.partitions.expects_lease(&locked) => {}
                     decision => return Err(decision.into()),
                 }
             }

@@ -84,8 +84,8 @@ pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'max
 /// Why a command has no reply. It was not executed, unless [`Rejection::was_executed`] returns true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
-    /// A switchover, a script or a long command holds the partition, or a transaction has locked the slot. Retry after
-    /// [`super::Executor::wait_for_partition`].
+    /// A switchover, a script or a long command holds the partition, a transaction has locked the slot, the lease has lapsed,
+    /// or a quorum write needs a stalled replica. Retry after [`super::Executor::wait_for_partition`].
     Wait,
     /// A script has held the partition for longer than [`super::Executor::busy_ms`].
     Busy,

@@ -29,6 +29,9 @@ const OVERSHOOT_DIVISOR: u64 = 50;
 /// and admitting it costs no keys.
 const NOEVICTION_OVERSHOOT_DIVISOR: u64 = 8;
 
+/// Outdated replicas are given up when less than the budget divided by this number is free, so that they never cause an eviction.
+const SPARE_DIVISOR: u64 = 8;
+
 /// Controls whether keys may be evicted to free memory for a replica that moves to this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum MoveEviction {
@@ -84,6 +87,7 @@ pub(super) struct SyncAdmission {
     reservations: BTreeMap<PartitionId, BTreeMap<TenantId, Reservation>>,
     /// The most recent period in which syncs did not fit, which may have ended.
     blocked: Option<BlockedPeriod>,
+    machine_bytes: Option<u64>,
 }
 
 impl SyncAdmission {
@@ -204,6 +208,25 @@ impl Memory {
             lock(&self.counters).by_tenant.entry(tenant).or_default().evicting_syncs += 1;
         }
         true
+    }
+
+    /// Sets the size of the machine's memory, which is all that bounds a node without a limit.
+    pub fn set_machine_bytes(&self, bytes: Option<u64>) {
+        lock(&self.admission).machine_bytes = bytes;
+    }
+
+    /// Returns true if the full sync into `shard` can continue while the replica that it replaces stays in memory.
+    pub(crate) fn has_spare_memory(&self, shard: &Shard) -> bool {
+        let table = self.tenants.load();
+        let admission = lock(&self.admission);
+        shard.tenants().all(|tenant| match table.budget_split(tenant) {
+            Some(split) => {
+                let needed = split.primaries + split.replicas + admission.outstanding_bytes(tenant);
+                needed <= split.total - split.total / SPARE_DIVISOR
+            }
+            // The node does not know what else runs on the machine.
+            None => admission.machine_bytes.is_none_or(|bytes| table.used_bytes() <= bytes / 2),
+        })
     }
 
     /// Records how much of a partition's full sync has arrived in `shard`, so that those bytes are not counted twice.

@@ -158,6 +158,11 @@ impl TenantTable {
         self.tenants.get(&tenant)?.budget_split()
     }
 
+    /// Returns the memory that the keys of all tenants use.
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.tenants.values().map(|tenant| tenant.primary_pool.used() + tenant.replica_pool.used()).sum()
+    }
+
     /// Returns when one of the tenant's writes last caused an eviction, in microseconds, or 0 if none has.
     pub(super) fn last_eviction_us(&self, tenant: TenantId) -> u64 {
         self.tenants.get(&tenant).map_or(0, |tenant| tenant.last_eviction_us.load(Relaxed))

@@ -35,9 +35,10 @@ impl BufferLimits {
         (self.share(64).max(2 * MIB) / partition_count).max(key_bytes / 64)
     }
 
-    /// Returns how far the in-sync replicas of all partitions together may be behind before writers wait.
+    /// Returns how far the in-sync replicas of all partitions together may be behind before writers wait. A crash loses
+    /// that much, so it has a maximum.
     pub(crate) fn window_bytes(&self) -> usize {
-        self.share(128).max(2 * MIB)
+        self.share(128).clamp(2 * MIB, 16 * MIB)
     }
 
     /// Returns the limit for the replication logs of all primaries together.
@@ -57,7 +58,7 @@ impl BufferLimits {
 
     /// Returns the size to which messages to a nearby replica may grow. Both ends of a stream keep buffers of that size.
     pub(crate) fn message_bytes(&self) -> usize {
-        (self.window_bytes() / 4).min(4 * MIB)
+        self.window_bytes() / 4
     }
 
     /// Returns how much may be in flight to a replica in another region, if the node sends to `replica_count` replicas.

@@ -76,6 +76,8 @@ pub(crate) struct PrimaryState {
     pub(crate) replicas_synced: BTreeMap<Replica, Sequence>,
     /// Since when each replica has only replied that its disk is busy, in microseconds of the monotonic clock.
     pub(crate) disk_busy_since_us: BTreeMap<Replica, u64>,
+    /// When each replica that is expected back left the in-sync set, in microseconds of the monotonic clock.
+    pub(crate) left_behind_us: BTreeMap<Replica, u64>,
 }
 
 impl PrimaryState {
@@ -95,6 +97,7 @@ impl PrimaryState {
             out_of_memory: BTreeSet::new(),
             replicas_synced: BTreeMap::new(),
             disk_busy_since_us: BTreeMap::new(),
+            left_behind_us: BTreeMap::new(),
         }
     }
 

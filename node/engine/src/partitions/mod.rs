@@ -36,5 +36,6 @@ pub(super) use log_usage::LogTotals;
 pub(super) use partition::{LockedPartition, Partition};
 pub(super) use slot_locks::{LockLease, SlotScope};
 pub(super) use table::NodeEnvironment;
+pub(super) use throttle::WriteThrottle;
 pub(super) use timestamp::Timestamp;
 pub(super) use waiters::{Waiter, Waiters};

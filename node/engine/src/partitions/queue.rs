@@ -97,6 +97,8 @@ pub struct ReplicationQueue {
     overloaded: AtomicBool,
     /// Until when the replica's acknowledgement timeout is suspended, in microseconds of the monotonic clock.
     timeout_suspended_until_us: AtomicU64,
+    /// How long a reply has been overdue, in microseconds, or `u64::MAX` if the sender does not measure that.
+    overdue_us: AtomicU64,
 }
 
 impl ReplicationQueue {
@@ -114,6 +116,7 @@ impl ReplicationQueue {
             stopping: AtomicBool::new(false),
             overloaded: AtomicBool::new(false),
             timeout_suspended_until_us: AtomicU64::new(0),
+            overdue_us: AtomicU64::new(u64::MAX),
         }
     }
 
@@ -167,6 +170,17 @@ impl ReplicationQueue {
     /// Returns true if the replica's acknowledgement timeout is suspended at `now_us`.
     pub(crate) fn is_timeout_suspended(&self, now_us: u64) -> bool {
         now_us < self.timeout_suspended_until_us.load(Ordering::Relaxed)
+    }
+
+    /// Records how long the replica's reply has been overdue. With `None`, each partition's acknowledgements are judged alone.
+    pub fn set_overdue(&self, overdue: Option<Duration>) {
+        self.overdue_us
+            .store(overdue.map_or(u64::MAX, |overdue| overdue.as_micros() as u64), Ordering::Relaxed);
+    }
+
+    /// Returns the time until which the link is known to have made progress.
+    pub(crate) fn progress_until_us(&self, now_us: u64) -> u64 {
+        now_us.saturating_sub(self.overdue_us.load(Ordering::Relaxed))
     }
 
     /// Records whether the replica's node is shutting down. The node reports this in every reply.

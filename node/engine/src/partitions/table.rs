@@ -11,6 +11,7 @@ use super::{
     prefetch::DirectoryLock,
     timestamp::Timestamp,
 };
+use crate::lease::LeaseStatus;
 use crate::{
     append_log::{AppendLog, ReadOnlyReason, WriteGate},
     cadence::Activity,
@@ -22,7 +23,10 @@ use predis_replica::{Decision, Local, decide};
 use predis_resp::CommandSpec;
 use predis_shard::{KeyHasher, Shard, Tuning};
 use predis_types::{Clock, Epoch, PartitionCount, PartitionId, Replica, Rng, mix64, probe::Probe};
-use std::{pin::pin, sync::Arc};
+use std::{
+    pin::pin,
+    sync::{Arc, atomic::AtomicU64},
+};
 
 /// The node-wide state and services that all partitions share. [`Partitions`] describes the fields.
 pub(crate) struct NodeEnvironment {
@@ -59,6 +63,8 @@ pub struct Partitions {
     time: Arc<SteadyTime>,
     /// The lease without which this node may not act as a primary.
     pub(crate) lease: Arc<Lease>,
+    /// When this node last lost a primary role other than by a switchover, in microseconds of the monotonic clock.
+    pub(crate) deposed_at_us: AtomicU64,
     /// Receives the events that tests and the simulator observe.
     pub(crate) probe: Arc<dyn Probe>,
     /// The device that stores string values, if the node has one.
@@ -94,6 +100,7 @@ impl Partitions {
             tuning,
             log: previous.map_or_else(|| Arc::new(AppendLog::new(count)), |previous| previous.log.clone()),
             flushes: Flushes::default(),
+            deposed_at_us: AtomicU64::new(0),
             buffer_limits: BufferLimits::default(),
             identity,
             clock,
@@ -238,27 +245,34 @@ impl Partitions {
     }
 
     /// Calls `check` under the partition's lock until it returns a value. `check` runs once immediately, and again whenever
-    /// the partition's commit position advances or the lease may have expired.
+    /// the partition's commit position advances or the status of the lease may have changed.
     pub(crate) async fn poll_on_commit<T>(
         &self,
         partition: &Partition,
-        mut check: impl FnMut(&LockedPartition) -> Option<T>,
+        mut check: impl FnMut(&LockedPartition, LeaseStatus) -> Option<T>,
     ) -> T {
         loop {
             let mut committed = pin!(partition.committed.notified());
             // Register for the notification before checking, so that a commit in between is not missed.
             committed.as_mut().enable();
-            {
+            let lease = {
                 let locked = partition.lock();
-                if let Some(result) = check(&locked) {
+                let lease = self.lease.status();
+                if let Some(result) = check(&locked, lease) {
                     return result;
                 }
                 // The flush is requested here and not at each write, so that all writes of the caller's pipeline can
                 // share one message.
                 locked.request_flush();
-            }
-            // An expiring lease sends no notification, so the wait must end when the lease does.
-            let _ = tokio::time::timeout(self.lease.remaining(), committed).await;
+                lease
+            };
+            self.lease.wait_for_change_or(lease, committed).await;
         }
+    }
+
+    /// Returns true if a request that found the lease expired should be retried, because this node is still the primary.
+    #[cold]
+    pub(crate) fn expects_lease(&self, locked: &LockedPartition) -> bool {
+        locked.owner.primary == Some(self.identity) && !self.lease.is_lost()
     }
 }

@@ -13,7 +13,7 @@ const MIN_BYTES_PER_SECOND: u64 = 4 << 20;
 /// Writers may be this far ahead of the limit without waiting, because timers cannot wait for less.
 const BURST_US: u64 = 1_000;
 
-/// The write rate limit of one partition.
+/// A limit on the rate of writes.
 #[derive(Debug, Default)]
 pub(crate) struct WriteThrottle {
     /// The time at which the changes made so far are paid for.
@@ -36,6 +36,13 @@ impl WriteThrottle {
         let cost_us = (slowest_us * excess_bytes as u128).div_ceil(ramp_bytes as u128) as u64;
         self.paid_at_us = self.paid_at_us.max(now_us).saturating_add(cost_us);
         Some(self.paid_at_us.saturating_sub(BURST_US)).filter(|resume_at_us| *resume_at_us > now_us)
+    }
+
+    /// Charges a change at the lowest rate. Returns the time at which it is paid for, but no later than `max_wait_us` from now.
+    pub(crate) fn charge_at_floor(&mut self, change_bytes: usize, max_wait_us: u64, now_us: u64) -> u64 {
+        self.charge(change_bytes, usize::MAX, 1, now_us);
+        self.paid_at_us = self.paid_at_us.min(now_us + max_wait_us);
+        self.paid_at_us
     }
 
     /// Forgives all charges. Call it when the consumers have caught up.

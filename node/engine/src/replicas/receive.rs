@@ -6,7 +6,7 @@
 use super::{Replicas, logging::BeforePart};
 use crate::{
     memory::Memory,
-    partitions::{Admission, Flush, LocalReplica, ReplicaRole, ReplicaState, Timestamp},
+    partitions::{Admission, Flush, LocalReplica, LockedPartition, ReplicaRole, ReplicaState, Timestamp},
     replication::{PartitionUpdate, ReplicaReply},
     steady::SteadyTimestamp,
 };
@@ -65,6 +65,10 @@ impl Replicas {
         let owner = locked.owner;
         let rng = locked.random();
         let is_from_current_primary = may_replicate(&owner, from, part.epoch);
+        let mut garbage = Vec::new();
+        if is_from_current_primary && part.page.is_some() {
+            garbage = self.retain_before_full_sync(id, &mut locked, &part);
+        }
         let Some(replica) = locked.replica.as_mut().filter(|_| is_from_current_primary) else {
             return ReplicaReply::OtherEpoch(owner.epoch);
         };
@@ -77,7 +81,9 @@ impl Replicas {
         if received.page || !received.apply.is_empty() {
             self.partitions.activity.record_at(now.mono_us);
         }
-        let mut garbage = if received.starts_full_sync { self.begin_full_sync(replica) } else { Vec::new() };
+        if received.starts_full_sync {
+            garbage.extend(self.begin_full_sync(replica));
+        }
 
         // During a full sync, the changes apply only to the keys of earlier pages, so the cursor is read before it advances.
         let cursor = replica.as_replica_mut().and_then(|state| state.cursor);
@@ -132,7 +138,7 @@ impl Replicas {
                 log.add_page(header.at, page.next, Changes::of_encoded(page.change));
             }
         }
-        garbage.extend(self.track_first_sync(id, replica, &part));
+        garbage.extend(self.track_sync(id, replica, &part));
         // Freeing the discarded keys can take a while, so it happens after the lock is released.
         drop(locked);
         drop(garbage);
@@ -162,9 +168,33 @@ impl Replicas {
         true
     }
 
-    /// Keeps the memory reservation of a replica's first sync up to date, and discards the partition's retained replica once
-    /// the sync supersedes it. Returns the discarded keys, which the caller drops after unlocking the partition.
-    fn track_first_sync(
+    /// Retains a replica that `part` would erase, and puts an empty one in its place. If the primary fails during the full sync,
+    /// the old data may be all that is left. Returns discarded keys, which the caller drops after unlocking the partition.
+    fn retain_before_full_sync(
+        &self,
+        id: PartitionId,
+        locked: &mut LockedPartition,
+        part: &Part<Changes>,
+    ) -> Vec<Discarded> {
+        let Some(state) = locked.replica.as_mut().and_then(LocalReplica::as_replica_mut) else {
+            return Vec::new();
+        };
+        let is_intact = state.stream.is_complete() && !state.is_blank() && !state.stream.needs_resync();
+        // The append-only log keeps the old data on disk instead.
+        if !is_intact || !state.stream.would_start_full_sync(part) || self.partitions.log.is_active() {
+            return Vec::new();
+        }
+        // This ends a snapshot of the old keys.
+        state.captures.clear();
+        let empty = self.empty_replica(id, state.stream.epoch(), state.lost, Admission::Reserved);
+        let garbage = self.retain_outdated(id, locked);
+        locked.replica = Some(empty);
+        garbage
+    }
+
+    /// Keeps the memory reservation of a sync up to date, and discards the partition's retained replica once the sync is complete
+    /// or needs its memory. Returns the discarded keys, which the caller drops after unlocking the partition.
+    fn track_sync(
         &self,
         id: PartitionId,
         replica: &mut LocalReplica,
@@ -181,7 +211,12 @@ impl Replicas {
         } else {
             self.memory.record_sync_progress(id, &replica.shard);
         }
-        if is_done || !state.is_blank() { self.discard_retained(id) } else { Vec::new() }
+        let may_keep_both = || {
+            !state.stream.is_complete()
+                && !self.partitions.log.is_active()
+                && self.memory.has_spare_memory(&replica.shard)
+        };
+        if is_done || !state.is_blank() && !may_keep_both() { self.discard_retained(id) } else { Vec::new() }
     }
 
     /// Clears a replica at the start of a full sync. Returns its keys, which the caller drops after unlocking the partition.

@@ -1,4 +1,5 @@
-//! Manages retained replicas: those that a previous incarnation left in memory, and those that were loaded from disk.
+//! Manages retained replicas: those that a previous incarnation left in memory, those that were loaded from disk, and those
+//! that a full sync is replacing.
 //!
 //! ```text
 //! incarnation ends --> retained <--> disk (persistence.rs)
@@ -201,6 +202,15 @@ impl Replicas {
         self.memory.migrate_pools(&mut replica, locked.random());
         let replaced = retained.insert(id, Retained { saved, replica, is_loaded: true });
         replaced.map_or_else(Vec::new, |mut replaced| self.memory.clear_replica(&mut replaced.replica))
+    }
+
+    /// Like [`Replicas::retain`], for a replica that is known to lack writes.
+    pub(super) fn retain_outdated(&self, id: PartitionId, locked: &mut LockedPartition) -> Vec<Discarded> {
+        let garbage = self.retain(id, locked);
+        if let Some(retained) = lock(&self.retained).get_mut(&id) {
+            retained.saved.may_be_outdated = true;
+        }
+        garbage
     }
 
     /// Removes a partition's retained replica, if it has one. Returns the keys, which the caller drops after unlocking the

@@ -13,7 +13,7 @@ use crate::{
 };
 use predis_changes::Changes;
 use predis_replica::{
-    Freshness, Members, Ownership, PrimaryStream, ReplicaStream, ReplicaTransition, replica_transition,
+    Freshness, Members, Ownership, PrimaryStream, ReplicaStream, ReplicaTransition, Role, replica_transition,
 };
 use predis_types::{
     Epoch, PartitionId, lock, mix64,
@@ -84,6 +84,7 @@ impl Replicas {
             }
         }
         self.replication.retain_queues(&targets);
+        self.replication.log_left_behind();
         self.memory.update_placement(counts, &targets);
     }
 
@@ -121,6 +122,9 @@ impl Replicas {
         {
             sink.shard_dropped(partition.id);
         }
+        if ends_primary && current.is_some_and(|current| current.role == Role::Primary { drained: false }) {
+            self.partitions.deposed_at_us.store(self.partitions.clock.mono_us(), Relaxed);
+        }
         if ends_primary && locked.is_occupied() {
             // The running script or long command loses the partition, so the requests behind it need not wait any longer.
             locked.script = None;
@@ -149,13 +153,8 @@ impl Replicas {
                 self.start_primary(partition.id, &mut locked, owner.epoch, members)
             }
             ReplicaTransition::Replica { empty: true } => {
-                let stream = ReplicaStream::new(owner.epoch, self.replication.config);
-                let state = ReplicaState {
-                    admission: Admission::Pending,
-                    ..ReplicaState::complete(stream, Freshness::default(), members.lost)
-                };
-                let shard = self.partitions.empty_shard(partition.id);
-                locked.replica = Some(LocalReplica::new(shard, ReplicaRole::Replica(state)));
+                locked.replica =
+                    Some(self.empty_replica(partition.id, owner.epoch, members.lost, Admission::Pending));
             }
             ReplicaTransition::Primary { empty: false } => {
                 self.continue_as_primary(partition.id, &mut locked, owner.epoch, members)
@@ -172,6 +171,19 @@ impl Replicas {
         drop(garbage);
     }
 
+    /// Returns a replica that has received nothing yet.
+    pub(super) fn empty_replica(
+        &self,
+        id: PartitionId,
+        epoch: Epoch,
+        lost: u64,
+        admission: Admission,
+    ) -> LocalReplica {
+        let stream = ReplicaStream::new(epoch, self.replication.config);
+        let state = ReplicaState { admission, ..ReplicaState::complete(stream, Freshness::default(), lost) };
+        LocalReplica::new(self.partitions.empty_shard(id), ReplicaRole::Replica(state))
+    }
+
     /// Gives a primary its new members within the current epoch. Does nothing if this node is not the primary.
     fn update_members(&self, id: PartitionId, locked: &mut LockedPartition, members: Members) {
         if let Some(primary) = locked.replica.as_mut().and_then(LocalReplica::as_primary_mut)
@@ -181,6 +193,7 @@ impl Replicas {
             if !primary.stream.members().asynchronous.is_subset(&members.assigned) {
                 self.replication.start_remote_backlog(primary);
             }
+            self.replication.record_left_behind(primary, &members);
             primary.stream.update_members(members, self.partitions.clock.mono_us());
             if has_lost_replica {
                 // A backlog lets the replica that left the in-sync set return without a full sync.

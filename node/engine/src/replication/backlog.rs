@@ -87,7 +87,10 @@ impl Replication {
             self.partitions.buffer_limits.history_bytes(self.partitions.all().len(), key_bytes as usize);
         let bytes = share_bytes.min(self.backlog.max_history_bytes);
         match &mut replica.role {
-            ReplicaRole::Primary(primary) => primary.stream.keep_history(bytes, now_us),
+            ReplicaRole::Primary(primary) => {
+                self.record_link_progress(primary, now_us);
+                primary.stream.keep_history(bytes, now_us);
+            }
             ReplicaRole::Replica(state) => state.stream.keep_history(bytes),
         }
     }

@@ -1,16 +1,18 @@
 //! Decides when a partition's writers wait for the consumers of its changes, and performs the wait.
 //!
 //! A write is executed first, and only its reply is delayed. The client's connection then reads no further commands, which
-//! limits the rate of writes. Two mechanisms delay it:
+//! limits the rate of writes. Three mechanisms delay it:
 //!
 //! - A partition's throttle matches its write rate to its slowest consumer.
+//! - While the in-sync replicas of all partitions together are more than a window behind, writers wait for acknowledgements, but
+//!   no longer than the throttle's lowest rate allows.
 //! - While the logs of all partitions together take too much memory, writers wait for their replicas' acknowledgements, and
 //!   nothing is kept for replicas that have timed out.
 
 use super::primary::Replication;
 use crate::partitions::{LocalReplica, Partition, Partitions, PrimaryState};
 use predis_changes::EncodedChange;
-use predis_types::PartitionId;
+use predis_types::{PartitionId, lock};
 use std::time::Duration;
 
 /// How often a delayed writer checks whether the consumers have caught up.
@@ -35,6 +37,8 @@ pub(crate) struct WriteDelay {
     partition: PartitionId,
     /// When the throttle's delay ends at the latest, in microseconds of the monotonic clock.
     until_us: u64,
+    /// When the wait for space in the window ends at the latest.
+    window_until_us: u64,
 }
 
 /// Returns true if the partition has a reader, or if its log has grown. This is the only check on the usual path of a write.
@@ -66,10 +70,19 @@ impl Replication {
         now_us: u64,
     ) -> Option<WriteDelay> {
         primary.captures.iter_mut().for_each(|capture| capture.add(change));
+        self.record_link_progress(primary, now_us);
         primary.stream.trim(now_us);
         self.report_log(primary, now_us);
         self.shed_if_full(primary, now_us);
-        let mut until_us = self.must_await_replicas(primary, now_us).then_some(now_us);
+        let mut window_until_us = 0;
+        if self.exceeds_window(primary, now_us) {
+            window_until_us = lock(&self.window_floor).charge_at_floor(
+                change.size_bytes(),
+                self.config.ack_timeout_us,
+                now_us,
+            );
+        }
+        let mut until_us = self.must_await_replicas(primary, window_until_us, now_us).then_some(now_us);
         let pending_bytes = pending_bytes(primary, now_us);
         let allowed_bytes = self.partitions.buffer_limits.queue_bytes();
         let is_throttled = pending_bytes > allowed_bytes;
@@ -84,7 +97,7 @@ impl Replication {
         if is_throttled || until_us.is_some() {
             primary.flow_control_above_bytes = 0;
         }
-        until_us.map(|until_us| WriteDelay { partition, until_us })
+        until_us.map(|until_us| WriteDelay { partition, until_us, window_until_us })
     }
 
     /// Updates a partition's part of the node's totals.
@@ -145,21 +158,31 @@ impl Replication {
         self.report_log(primary, now_us);
     }
 
-    /// Returns true if the node's logs take too much memory, and an acknowledgement for this partition would free some.
-    fn must_await_replicas(&self, primary: &PrimaryState, now_us: u64) -> bool {
-        let is_window_full = self.log_totals.lag_bytes() > self.partitions.buffer_limits.window_bytes();
-        is_window_full && primary.stream.responsive_lag(now_us).in_sync_bytes > 0
+    /// Returns true if the in-sync replicas are too far behind, and an acknowledgement for this partition would help.
+    fn exceeds_window(&self, primary: &PrimaryState, now_us: u64) -> bool {
+        self.log_totals.lag_bytes() > self.partitions.buffer_limits.window_bytes()
+            && primary.stream.responsive_lag(now_us).in_sync_bytes > 0
+    }
+
+    /// Returns true if a writer has to wait for an acknowledgement, because the window or the node's logs are full.
+    fn must_await_replicas(&self, primary: &PrimaryState, window_until_us: u64, now_us: u64) -> bool {
+        now_us < window_until_us && self.exceeds_window(primary, now_us)
             || self.are_logs_full() && primary.stream.awaits_replica(now_us)
     }
 
     /// Waits while [`Replication::must_await_replicas`] holds for a partition, but no longer than a replica's timeout.
-    async fn await_replicas(&self, partition: &Partition) {
+    async fn await_replicas(&self, partition: &Partition, window_until_us: u64) {
         let deadline_us = self.partitions.clock.mono_us() + self.config.ack_timeout_us;
         loop {
             let reply = self.next_reply();
             let now_us = self.partitions.clock.mono_us();
             let must_wait =
-                partition.lock().primary().is_some_and(|primary| self.must_await_replicas(primary, now_us));
+                partition.lock().replica.as_mut().and_then(LocalReplica::as_primary_mut).is_some_and(
+                    |primary| {
+                        self.record_link_progress(primary, now_us);
+                        self.must_await_replicas(primary, window_until_us, now_us)
+                    },
+                );
             if !must_wait || now_us >= deadline_us {
                 return;
             }
@@ -171,7 +194,11 @@ impl Replication {
     /// Returns a delay that lasts for as long as the append-only log is too far behind, if it is.
     pub(crate) fn delay_for_disk(&self, partition: PartitionId) -> Option<WriteDelay> {
         let log = &self.partitions.log;
-        (log.delays_writers() || log.is_unwritable()).then_some(WriteDelay { partition, until_us: 0 })
+        (log.delays_writers() || log.is_unwritable()).then_some(WriteDelay {
+            partition,
+            until_us: 0,
+            window_until_us: 0,
+        })
     }
 
     /// Waits until a writer's delay has passed, or until the partition's consumers have caught up or gone away.
@@ -179,11 +206,11 @@ impl Replication {
         let Partitions { log, lease, .. } = &*self.partitions;
         // Without a lease, or with an unwritable log, the reply is suppressed anyway.
         let is_over = || !log.delays_writers() || log.is_unwritable();
-        while !is_over() && lease.is_valid() {
-            let _ = tokio::time::timeout(lease.remaining(), log.wait_until(is_over)).await;
+        while !is_over() && !lease.is_lost() {
+            lease.wait_for_change_or(lease.status(), log.wait_until(is_over)).await;
         }
         let Some(partition) = self.partitions.get(delay.partition) else { return };
-        self.await_replicas(partition).await;
+        self.await_replicas(partition, delay.window_until_us).await;
         let mut remaining =
             Duration::from_micros(delay.until_us.saturating_sub(self.partitions.clock.mono_us()));
         while !remaining.is_zero() {
@@ -194,9 +221,9 @@ impl Replication {
             let Some(primary) = locked.replica.as_mut().and_then(LocalReplica::as_primary_mut) else {
                 return;
             };
-            if pending_bytes(primary, self.partitions.clock.mono_us())
-                <= self.partitions.buffer_limits.queue_bytes()
-            {
+            let now_us = self.partitions.clock.mono_us();
+            self.record_link_progress(primary, now_us);
+            if pending_bytes(primary, now_us) <= self.partitions.buffer_limits.queue_bytes() {
                 primary.throttle.reset();
                 return;
             }

@@ -9,10 +9,14 @@
 //! ```
 
 use super::primary::Replication;
-use crate::partitions::{Partition, PrimaryState};
-use predis_replica::{SetChange, Switchover};
+use crate::partitions::{LockedPartition, Partition, PrimaryState};
+use predis_replica::{Members, SetChange, Switchover};
 use predis_types::{Clock, NodeId, PartitionId, Replica, lock};
-use std::{collections::BTreeSet, sync::Mutex, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 use tokio::sync::Notify;
 
 /// The delay before a check is repeated when it cannot be concluded now, for example because the node has no lease. In
@@ -32,6 +36,53 @@ pub enum InSyncAction {
 }
 
 impl Replication {
+    /// Sets how long a replica may only be stalled.
+    pub fn set_stall_timeout(&self, timeout: Duration) {
+        self.stall_timeout_us.store(timeout.as_micros() as u64, Relaxed);
+    }
+
+    /// Brings a partition's acknowledgement timers up to date with its links. Call it before judging its replicas.
+    pub(super) fn record_link_progress(&self, primary: &mut PrimaryState, now_us: u64) {
+        let max_wait_us = self.stall_timeout_us.load(Relaxed);
+        for queue in &primary.queues {
+            primary.stream.record_link_progress(queue.to, queue.progress_until_us(now_us), max_wait_us);
+        }
+    }
+
+    /// Records which replicas leave a partition's in-sync set with `members`, although they stay assigned and their nodes are up.
+    pub(crate) fn record_left_behind(&self, primary: &mut PrimaryState, members: &Members) {
+        let is_behind = |replica: &Replica| {
+            members.assigned.contains(replica)
+                && !members.in_sync.contains(replica)
+                && !members.asynchronous.contains(replica)
+        };
+        primary.left_behind_us.retain(|replica, _| is_behind(replica));
+        for replica in primary.stream.members().in_sync.iter().copied().filter(is_behind) {
+            primary.left_behind_us.insert(replica, self.partitions.clock.mono_us());
+            self.counts.left_behind.fetch_add(1, Relaxed);
+            *lock(&self.unlogged_left_behind).entry(replica.node).or_default() += 1;
+        }
+    }
+
+    /// Logs the replicas that were left behind since the last call, in one line for each node.
+    pub(crate) fn log_left_behind(&self) {
+        for (node, partitions) in std::mem::take(&mut *lock(&self.unlogged_left_behind)) {
+            tracing::warn!(%node, partitions, "replicas were left behind: they are not in sync until they have caught up");
+        }
+    }
+
+    /// Returns true if a partition has too few in-sync replicas for quorum writes, but the missing ones may only be stalled.
+    #[cold]
+    pub(crate) fn expects_min_in_sync(&self, locked: &LockedPartition) -> bool {
+        let Some(primary) = locked.primary().filter(|primary| !self.has_min_in_sync(&primary.stream)) else {
+            return false;
+        };
+        let now_us = self.partitions.clock.mono_us();
+        let timeout_us = self.stall_timeout_us.load(Relaxed);
+        let stalled = primary.left_behind_us.values().filter(|since_us| now_us < **since_us + timeout_us);
+        primary.stream.members().in_sync.len() + stalled.count() >= self.min_in_sync()
+    }
+
     /// Schedules a check for the earliest time at which the partition's in-sync set may have to change. Call it after any
     /// event that affects that time.
     pub(super) fn schedule_in_sync_check(&self, id: PartitionId, primary: &mut PrimaryState, now_us: u64) {
@@ -72,6 +123,7 @@ impl Replication {
             let is_stepping_aside = locked.switchover.as_ref().is_some_and(Switchover::is_stepping_down);
             let primary = locked.primary_in_epoch(epoch)?;
             primary.next_check_us = None;
+            self.record_link_progress(primary, now_us);
 
             // Restart the timeout of each replica whose replies are held up by a large message, or by this node's device. A
             // command that waits for a stalled device blocks the senders, and the replicas may soon have the only copies.

@@ -298,7 +298,11 @@ impl Replication {
         let partition = self.partitions.get(id)?;
         let mut locked = partition.lock();
         let primary = locked.primary_in_epoch(epoch)?;
+        self.record_link_progress(primary, now_us);
         let stream = &mut primary.stream;
+        if !matches!(reply, None | Some(ReplicaReply::Ack(_))) {
+            stream.record_rejection(queue.to);
+        }
         let commit_advanced = match reply {
             // The partition is not marked again: the next heartbeat retries.
             Some(ReplicaReply::OutOfMemory) => {

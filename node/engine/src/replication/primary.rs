@@ -10,11 +10,13 @@ use super::{
     in_sync::CheckSchedule,
     rate_limit::RateLimiter,
 };
-use crate::partitions::{LocalReplica, LogTotals, Partitions, PrimaryState, ReplicaRole, ReplicationQueue};
+use crate::partitions::{
+    LocalReplica, LogTotals, Partitions, PrimaryState, ReplicaRole, ReplicationQueue, WriteThrottle,
+};
 use predis_changes::{ChangeEncoder, Changes};
 use predis_replica::{Cursor, PrimaryStream, StreamConfig};
 use predis_shard::{POSITION_BITS, Shard};
-use predis_types::{Epoch, PartitionId, Replica, Sequence, lock};
+use predis_types::{Epoch, NodeId, PartitionId, Replica, Sequence, lock};
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
@@ -44,6 +46,8 @@ pub struct ReplicationCounts {
     pub promotions: AtomicU64,
     /// The number of times that a local replica could not apply a change and needed a resync.
     pub forced_resyncs: AtomicU64,
+    /// The number of times that a replica on a live node has left an in-sync set because it did not keep up.
+    pub left_behind: AtomicU64,
     /// The number of log entries that a previous primary was known to have, but that this node lacked when it was promoted.
     pub lost: AtomicU64,
 }
@@ -114,6 +118,12 @@ pub struct Replication {
     pub(crate) switching: Notify,
     /// Writes under quorum are rejected if a partition has fewer in-sync replicas than this, including the primary.
     min_in_sync: AtomicUsize,
+    /// How long quorum writes wait for a stalled replica, and a partition for its turn on a busy link, in microseconds.
+    pub(super) stall_timeout_us: AtomicU64,
+    /// Bounds the wait of writers while the in-sync replicas of all partitions together are too far behind.
+    pub(super) window_floor: Mutex<WriteThrottle>,
+    /// How many replicas on each node the current metadata update has left behind.
+    pub(super) unlogged_left_behind: Mutex<BTreeMap<NodeId, usize>>,
     pub(super) backlog: BacklogLimits,
     /// The memory of all primaries' logs.
     pub(super) log_totals: Arc<LogTotals>,
@@ -144,6 +154,9 @@ impl Replication {
             drained: Notify::new(),
             switching: Notify::new(),
             min_in_sync: AtomicUsize::new(1),
+            stall_timeout_us: AtomicU64::new(0),
+            window_floor: Mutex::default(),
+            unlogged_left_behind: Mutex::default(),
             backlog: BacklogLimits::new(config.keep_bytes),
             log_totals: Arc::default(),
             full_sync_limiter: RateLimiter::default(),

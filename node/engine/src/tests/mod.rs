@@ -20,6 +20,7 @@ mod replication;
 mod requests;
 mod scripts;
 mod slot_locks;
+mod stalls;
 mod switchover;
 mod tenancy;
 mod transaction;

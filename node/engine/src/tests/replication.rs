@@ -11,13 +11,13 @@ use std::sync::atomic::Ordering::Relaxed;
 const PARTITION: PartitionId = PartitionId(0);
 
 /// Two rigs of one partition; the first is the primary.
-struct Pair {
-    first: Rig,
-    second: Rig,
+pub(super) struct Pair {
+    pub(super) first: Rig,
+    pub(super) second: Rig,
 }
 
 impl Pair {
-    fn new() -> Pair {
+    pub(super) fn new() -> Pair {
         let (first, second) = (Rig::with_hold(1, HOLD_US), Rig::of(OTHER));
         let pair = Pair { first, second };
         pair.agree(ME, 2, members(1, &[ME]));
@@ -25,18 +25,18 @@ impl Pair {
     }
 
     /// Both apply a state, in which both are seated.
-    fn agree(&self, primary: Replica, epoch: u64, members: Members) {
+    pub(super) fn agree(&self, primary: Replica, epoch: u64, members: Members) {
         let members = Members { lost: 7, assigned: [ME, OTHER].into(), ..members };
         self.first.hold(0, Some(primary), epoch, members.clone());
         self.second.hold(0, Some(primary), epoch, members);
     }
 
-    fn queue(&self) -> Arc<ReplicationQueue> {
+    pub(super) fn queue(&self) -> Arc<ReplicationQueue> {
         self.first.engine.replication.queue_to(OTHER).unwrap()
     }
 
     /// Tells the second what is new until nothing is; `lost` says which calls do not arrive.
-    fn tell(&self, mut lost: impl FnMut() -> bool) -> usize {
+    pub(super) fn tell(&self, mut lost: impl FnMut() -> bool) -> usize {
         let mut calls = 0;
         loop {
             let (told, _) =
@@ -354,7 +354,7 @@ async fn writers_wait_for_a_replica_that_is_far_behind_only_while_it_responds() 
     let write = commands(&[&format!("SET k {}", "v".repeat(512 << 10))]);
     let is_delayed = || matches!(pair.first.submit(0, TENANT, write.clone()), Submitted::Waiting(_));
     let undelayed = (0..100).take_while(|_| !is_delayed()).count();
-    assert!((63..=66).contains(&undelayed), "{undelayed} writes of 512 KiB");
+    assert!((30..=33).contains(&undelayed), "{undelayed} writes of 512 KiB");
     pair.tell(|| false);
     assert!(!is_delayed(), "the replica has caught up");
     assert!((0..70).any(|_| is_delayed()));

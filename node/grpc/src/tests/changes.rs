@@ -267,7 +267,7 @@ async fn settings_are_listed_and_validated() {
             Code::NotFound,
             "name: must be one of appendfsync appendonly auto-aof-rewrite-min-size auto-aof-rewrite-percentage \
          busy-timeout copy-rate drift-thresholds evict-for-moves home-region lost-after max-staleness-ms \
-         min-in-sync model-signers proxy-disconnect proxy-replica-reads region-copies \
+         min-in-sync model-signers node-timeout proxy-disconnect proxy-replica-reads region-copies \
          require-auth round-trip-ms save, got \"colour\""
         )
     );

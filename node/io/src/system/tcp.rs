@@ -1,9 +1,13 @@
 //! TCP listeners and connections, with keepalive probes and without Nagle's algorithm.
 
 use super::BACKLOG;
-use crate::{Binder, BoxedStream, Connector, Incoming, Listener, Pending};
+use crate::{Binder, BoxedStream, Connector, Incoming, Listener, Pending, Resolver};
 use rustix::net::sockopt;
-use std::{io, net::SocketAddr, time::Duration};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// The idle time after which TCP keepalive probes start. As with Redis's `tcp-keepalive`, three probes are sent, at intervals
@@ -97,6 +101,13 @@ impl Connector for Tcp {
             enable_keepalive(&stream, OUTGOING_KEEPALIVE)?;
             Ok(Box::new(stream) as BoxedStream)
         })
+    }
+}
+
+impl Resolver for Tcp {
+    fn resolve(&self, host: &str) -> Pending<'static, io::Result<Vec<IpAddr>>> {
+        let lookup = tokio::net::lookup_host((host.to_owned(), 0));
+        Box::pin(async move { Ok(lookup.await?.map(|addr| addr.ip()).collect()) })
     }
 }
 

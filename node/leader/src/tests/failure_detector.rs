@@ -16,6 +16,10 @@ fn elected() -> (Fixture, FailureDetector) {
     (fixture, detector)
 }
 
+fn all_nodes() -> BTreeSet<NodeId> {
+    [1, 2, 3].map(NodeId).into()
+}
+
 fn renewal(node: u64) -> Renewal {
     Renewal { node: NodeId(node), incarnation: Incarnation(1), seq: 1 }
 }
@@ -28,8 +32,7 @@ fn renew(detector: &mut FailureDetector, node: u64, now: u64) {
 
 /// Returns true if node 1 steps down when the leases of both other voters have expired.
 fn steps_down(fixture: &Fixture, detector: &mut FailureDetector, now: u64) -> bool {
-    let voters = BTreeSet::from([1, 2, 3].map(NodeId));
-    detector.decide_step_down(&fixture.state, NodeId(1), &voters, [2, 3].map(NodeId).into(), now)
+    detector.decide_step_down(&fixture.state, NodeId(1), &all_nodes(), [2, 3].map(NodeId).into(), now)
 }
 
 #[test]
@@ -39,7 +42,84 @@ fn a_suspect_can_renew_until_it_is_declared_dead() {
     assert!(detector.suspects(LEASE_US - 1).is_empty());
     assert_eq!(detector.suspects(LEASE_US), BTreeSet::from([2, 3].map(NodeId)));
     renew(&mut detector, 2, LEASE_US);
-    assert_eq!(detector.declare_dead(LEASE_US), [(NodeId(3), Incarnation(1))]);
+    assert_eq!(
+        detector.declare_dead(&all_nodes(), &BTreeSet::new(), LEASE_US),
+        [(NodeId(3), Incarnation(1))]
+    );
+}
+
+/// Returns the nodes that are declared dead although none has closed a connection.
+fn dead(detector: &mut FailureDetector, now: u64) -> Vec<u64> {
+    detector
+        .declare_dead(&BTreeSet::new(), &BTreeSet::new(), now)
+        .into_iter()
+        .map(|(node, _)| node.0)
+        .collect()
+}
+
+#[test]
+fn a_crashed_node_gets_its_lease_and_a_silent_one_gets_the_node_timeout() {
+    let (_, mut detector) = elected();
+    detector.record_refusal(NodeId(2), 10);
+    detector.record_starting(NodeId(3), 10);
+    assert!(dead(&mut detector, LEASE_US - 1).is_empty());
+    assert_eq!(dead(&mut detector, LEASE_US), [2, 3]);
+    assert_eq!(dead(&mut detector, 5_499_999), [2, 3]);
+    assert_eq!(dead(&mut detector, 5_500_000), [1, 2, 3]);
+}
+
+#[test]
+fn a_restarted_replica_with_a_log_is_not_declared_dead_before_its_silent_primary() {
+    let (_, mut detector) = elected();
+    detector.record_starting(NodeId(2), 10);
+    let mut dead_at = |now| detector.declare_dead(&BTreeSet::new(), &[NodeId(3)].into(), now).len();
+    assert_eq!([dead_at(5_499_999), dead_at(5_500_000)], [0, 3]);
+}
+
+#[test]
+fn a_renewal_cancels_a_refusal_and_the_node_timeout_can_change() {
+    let (mut fixture, mut detector) = elected();
+    detector.record_refusal(NodeId(2), 10);
+    renew(&mut detector, 2, 20);
+    assert!(dead(&mut detector, 3_000_000).is_empty());
+    fixture.set("node-timeout", "2s");
+    detector.observe(&fixture.state, LEASE_US, 3_000_000);
+    assert_eq!(dead(&mut detector, 3_000_000), [1, 2, 3]);
+}
+
+#[test]
+fn a_pause_of_the_leader_is_deducted_from_the_silence_of_others_once() {
+    let (_, mut detector) = elected();
+    detector.record_awake(200_000);
+    detector.record_awake(9_200_000);
+    detector.record_confirmation(9_200_000, 9_200_000);
+    assert!(dead(&mut detector, 14_499_999).is_empty());
+    assert_eq!(dead(&mut detector, 14_500_000), [1, 2, 3]);
+}
+
+#[test]
+fn an_election_counts_towards_the_timeout_of_the_previous_leader() {
+    for (silent_us, dead_at) in [(1_500_000, 64_000_000), (50_000_000, 63_500_000)] {
+        let (fixture, mut detector) = elected();
+        detector.set_term(Some(2), 60_000_000);
+        detector.observe(&fixture.state, LEASE_US, 60_000_000);
+        detector.record_predecessor(NodeId(3), silent_us, 60_000_000);
+        assert!(dead(&mut detector, dead_at - 1).is_empty());
+        assert_eq!(dead(&mut detector, dead_at), [3]);
+    }
+}
+
+#[test]
+fn a_dead_node_stays_dead_for_the_whole_term() {
+    let (fixture, mut detector) = elected();
+    detector.declare_dead(&all_nodes(), &BTreeSet::new(), LEASE_US);
+    detector.set_term(Some(1), LEASE_US);
+    detector.observe(&fixture.state, LEASE_US, LEASE_US);
+    assert_eq!(dead(&mut detector, LEASE_US), [1, 2, 3]);
+    assert_eq!(
+        detector.grantor.unwrap().renewal_arrived(renewal(2), LEASE_US),
+        Err(LeaseDenial::DeclaredDead)
+    );
 }
 
 #[test]
@@ -55,8 +135,8 @@ fn a_pause_suspends_detection_for_one_lease() {
     let (_, mut detector) = elected();
     assert_eq!(detector.record_awake(250_000), None);
     assert_eq!(detector.record_awake(2_000_000), Some(1_750_000));
-    assert!(detector.declare_dead(2_999_999).is_empty());
-    assert_eq!(detector.declare_dead(3_000_000).len(), 3);
+    assert!(detector.declare_dead(&all_nodes(), &BTreeSet::new(), 2_999_999).is_empty());
+    assert_eq!(detector.declare_dead(&all_nodes(), &BTreeSet::new(), 3_000_000).len(), 3);
     detector.set_term(None, 3_000_000);
     assert_eq!(detector.record_awake(9_000_000), None, "a follower has nothing to suspend");
 }
@@ -68,7 +148,7 @@ fn a_gap_is_no_pause_for_a_sole_member_that_has_renewed_its_lease() {
     renew(&mut detector, 1, 900_000);
     assert_eq!(detector.record_awake(1_000_000), None);
     assert_eq!(detector.record_awake(3_000_000), Some(2_000_000));
-    assert!(detector.declare_dead(3_000_000).is_empty());
+    assert!(detector.declare_dead(&all_nodes(), &BTreeSet::new(), 3_000_000).is_empty());
     renew(&mut detector, 1, 3_900_000);
     detector.observe(&three_nodes.state, LEASE_US, 3_900_000);
     assert_eq!(detector.record_awake(4_000_000), Some(1_000_000));

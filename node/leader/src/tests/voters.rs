@@ -46,7 +46,7 @@ impl Group {
                 voters: &self.voters,
                 eligible: &up,
                 alive: &up,
-                voters_for: |members| [0, 1, 1, 3, 3, 3, 3, 5][members.min(7)],
+                voters_for: |members| [0, 1, 1, 3, 3, 5][members.min(5)],
             };
             let wanted = electorate.choose(successor).unwrap();
             if wanted != self.voters && electorate.can_change_to(&wanted) {

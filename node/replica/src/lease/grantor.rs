@@ -150,6 +150,15 @@ impl Grantor {
     ///
     /// Each call returns such a node again until it is removed, observed as down or restarted, so the commit can be retried.
     pub fn declare_dead(&mut self, now: u64) -> Vec<(NodeId, Incarnation)> {
+        self.declare_dead_if(now, |_, _| true)
+    }
+
+    /// Like [`Grantor::declare_dead`], but spares the nodes for which `has_failed` returns false. Waiting longer is always safe.
+    pub fn declare_dead_if(
+        &mut self,
+        now: u64,
+        has_failed: impl Fn(NodeId, &MemberLease) -> bool,
+    ) -> Vec<(NodeId, Incarnation)> {
         if now < self.detection_starts_at {
             return Vec::new();
         }
@@ -157,7 +166,8 @@ impl Grantor {
         assert!(now >= self.created_at.saturating_add(wait_us), "earlier leases must have expired");
         let mut dead = Vec::new();
         for (&node, member) in &mut self.members {
-            if member.up && now >= member.renewed_at.saturating_add(wait_us) {
+            let has_expired = now >= member.renewed_at.saturating_add(wait_us);
+            if member.up && has_expired && (member.is_declared_dead || has_failed(node, member)) {
                 member.is_declared_dead = true;
                 dead.push((node, member.incarnation));
             }
@@ -168,6 +178,11 @@ impl Grantor {
     /// Returns this leader's record of a member's lease.
     pub fn member(&self, node: NodeId) -> Option<MemberLease> {
         self.members.get(&node).copied()
+    }
+
+    /// Returns this leader's records of all members' leases.
+    pub fn members(&self) -> impl Iterator<Item = (NodeId, MemberLease)> {
+        self.members.iter().map(|(node, member)| (*node, *member))
     }
 
     fn check(&self, renewal: Renewal) -> Result<(), LeaseDenial> {

@@ -25,6 +25,7 @@ pub struct Holder {
     /// The local send time of each renewal that awaits a reply, by sequence number.
     sent: BTreeMap<u64, u64>,
     expires_at: u64,
+    required_index: u64,
     final_denial: Option<LeaseDenial>,
 }
 
@@ -40,6 +41,7 @@ impl Holder {
             next_poll: 0,
             sent: BTreeMap::new(),
             expires_at: 0,
+            required_index: 0,
             final_denial: None,
         }
     }
@@ -77,6 +79,19 @@ impl Holder {
     /// Makes the next poll return a renewal regardless of the interval. Call it when the leader has changed.
     pub fn renew_immediately(&mut self) {
         self.next_poll = 0;
+    }
+
+    /// Records the index of the metadata with which the leader has granted a renewal. Call it before [`Holder::granted`].
+    pub fn record_grant_index(&mut self, index: u64, now: u64) {
+        // Only a node whose lease has expired can have lost its partitions without knowing it.
+        if now >= self.expires_at {
+            self.required_index = self.required_index.max(index);
+        }
+    }
+
+    /// Returns the index of the metadata that the node must have applied before it uses the lease (rule R8).
+    pub fn required_index(&self) -> u64 {
+        self.required_index
     }
 
     /// Records that renewal `seq` was granted for `lease_us`, capped at the configured duration. Ignores duplicate replies, and
@@ -148,6 +163,17 @@ mod tests {
         h.granted(1, 60, 100);
         assert_eq!(h.expires_at(), 110);
         assert!(h.is_valid(109) && !h.is_valid(110));
+    }
+
+    #[test]
+    fn only_a_grant_after_an_expiry_requires_newer_metadata() {
+        let mut h = holder();
+        for (now, index, required) in [(0, 5, 5), (99, 6, 5), (199, 8, 8), (230, 9, 8)] {
+            let renewal = h.poll(now).unwrap();
+            h.record_grant_index(index, now);
+            h.granted(renewal.seq, now, 100);
+            assert_eq!(h.required_index(), required);
+        }
     }
 
     #[test]

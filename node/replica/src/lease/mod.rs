@@ -16,7 +16,8 @@
 //! # Rules
 //!
 //! - **R1.** A primary checks its lease before it executes a command ([`decide`](crate::decide)), and again before it replies
-//!   (the reply barrier in `node/engine/src/executor/barrier.rs`).
+//!   (the reply barrier in `node/engine/src/executor/barrier.rs`). Either step may wait for an expired lease to be renewed.
+//!   A command is then checked again from the start, and a reply is suppressed if a partition was taken away meanwhile.
 //! - **R2.** A lease expires `L` after the node *sent* the renewal, on the node's clock ([`Holder::poll`],
 //!   [`Holder::granted`]).
 //! - **R3.** The leader grants a renewal only after a ReadIndex round that began after the renewal arrived: a majority confirms
@@ -24,12 +25,15 @@
 //!   supervisor's `LeaseManager::renew` runs the round, and then calls [`Grantor::majority_confirmed`].)
 //! - **R4.** A grantor declares an incarnation dead no earlier than `W` after the arrival of the last renewal that it granted,
 //!   and denies all its renewals from then on, even those whose round has begun ([`Grantor::declare_dead`]).
-//! - **R5.** A leader creates a new grantor after its election (`Supervisor::run`). That grantor cannot know which leases
-//!   earlier ones granted, so it declares no node dead during its first `W` ([`Grantor::new`]).
-//! - **R6.** The leader proposes `NodeDown` only for an incarnation that its grantor has declared dead, and the entry has no
-//!   effect unless it is appended in that grantor's term (`Supervisor::propose`, `MetaRaft::propose_in_term`).
+//! - **R5.** A leader creates one grantor for each of its terms, after its election (`FailureDetector::set_term`), and keeps it
+//!   through an attempt to step down. That grantor cannot know which leases earlier ones granted, so it declares no node dead
+//!   during its first `W` ([`Grantor::new`]).
+//! - **R6.** The leader proposes `NodeDown` or `Depose` only for an incarnation that its grantor has declared dead, and the entry
+//!   has no effect unless it is appended in that grantor's term (`Supervisor::propose`, `MetaRaft::propose_in_term`).
 //! - **R7.** `NodeDown` removes the incarnation's primary roles, and is final (`raft/meta/src/apply`). The node must commit and
 //!   apply a new incarnation, with a new [`Holder`], so it never combines a new lease with metadata from before its failover.
+//! - **R8.** A grant names an index at or after its read index. If it arrives when the previous lease has expired, the node uses
+//!   no lease until it has applied the metadata up to that index ([`Holder::required_index`]).
 //!
 //! # Proof
 //!
@@ -41,10 +45,13 @@
 //! - **Before `T`.** The majority of that round shares a voter with the majority that elected the leader of `T`. That voter
 //!   confirmed the older term before it voted in `T`, and after the renewal was sent (R3). So the renewal was sent before `G`
 //!   was created, which was at least `W` before `t` (R5).
-//! - **`T` itself.** If `G` granted the renewal, it arrived at least `W` before `t` (R4), and was sent earlier still. If a
-//!   previous grantor on the same node did, it was sent before `G` was created, and R5 applies again.
+//! - **`T` itself.** `G` granted the renewal (R5), so it arrived at least `W` before `t` (R4), and was sent earlier still.
 //! - **After `T`.** The `NodeDown` entry has term `T` (R6), so it precedes every entry of the later term, and hence the read
 //!   index. That leader therefore sees that `I` is down or replaced, and denies the renewal (R3, R7).
+//!
+//! `Depose` removes the primary roles but leaves the incarnation up, so in the third case a later leader may grant the renewal.
+//! By the first two cases, every earlier lease has expired when that grant arrives. So `I` applies the `Depose` before it serves
+//! again (R8).
 //!
 //! A primary that gives up its role voluntarily needs no waiting period, because it stops serving first. A
 //! [`Switchover`](crate::Switchover) stops the partition before it proposes the promotion. A stopping node calls
@@ -59,13 +66,6 @@
 //! - R5 uses the longest `L` that was ever committed ([`Grantor::wait_for_earlier_leases`]). The value never decreases, and is
 //!   committed before any member starts with it. So if an earlier leader used it, every later leader has it in its log, and
 //!   applies it in the ReadIndex round that the lease manager runs before it declares a node dead.
-//!
-//! # What the proof does not cover
-//!
-//! - With the append-only log, a leader that declares several nodes dead commits `Depose` for each before their `NodeDown`.
-//!   `Depose` removes the primary roles but leaves the incarnation up, so the third case holds only if `NodeDown` follows.
-//! - A leader that tries to step down and finds no successor replaces its grantor within the term. The second case assumes that
-//!   no `NodeDown` of the old grantor is still uncommitted by then.
 
 mod grantor;
 mod holder;

@@ -47,7 +47,7 @@ pub struct StreamConfig {
     pub max_bytes: usize,
     /// The factor by which the log may exceed `max_bytes` for entries whose commit clients are waiting for.
     pub awaited_factor: usize,
-    /// How long the primary waits for an acknowledgement before it removes a replica from the in-sync set, in microseconds.
+    /// How long a replica may make no progress before the primary removes it from the in-sync set, in microseconds.
     pub ack_timeout_us: u64,
     /// The delay before a change of the in-sync set with an unknown outcome is proposed again, in microseconds.
     pub retry_us: u64,

@@ -93,6 +93,10 @@ pub(super) struct Peer {
     pub(super) awaits_disk: bool,
     /// The time since which the primary has been waiting for an acknowledgement, in microseconds.
     pub(super) awaiting_ack_since: Option<u64>,
+    /// The time up to which the wait for an acknowledgement does not count, because the link was busy with other partitions.
+    pub(super) excused_until: u64,
+    /// Whether the replica's last reply was no acknowledgement, so that the progress of the link does not help this partition.
+    pub(super) is_rejecting: bool,
     /// Whether the log has dropped entries that the replica needs, since the pipeline was last polled.
     pub(super) has_overrun: bool,
     /// `None` if at most one part is in flight.
@@ -113,6 +117,8 @@ impl Peer {
             is_joining: false,
             awaits_disk: false,
             awaiting_ack_since: Some(now),
+            excused_until: 0,
+            is_rejecting: false,
             has_overrun: false,
             pipeline: None,
         }
@@ -121,6 +127,7 @@ impl Peer {
     /// Records an acknowledgement. Returns true if the replica needs a new full sync. The primary's log begins after `base`.
     pub(super) fn handle_ack(&mut self, ack: Ack, base: Sequence) -> bool {
         self.awaits_disk = false;
+        self.is_rejecting = false;
         let is_flowing = self.is_flowing();
         match (&mut self.stage, ack.full_sync) {
             (Stage::FullSync(sync), Some((id, pages))) if id == sync.id => {
@@ -161,6 +168,11 @@ impl Peer {
             self.resume_from(ack.matched);
         }
         false
+    }
+
+    /// Returns the time since which the replica has owed an acknowledgement without making progress.
+    pub(super) fn stalled_since(&self) -> Option<u64> {
+        Some(self.awaiting_ack_since?.max(self.excused_until))
     }
 
     fn is_flowing(&self) -> bool {

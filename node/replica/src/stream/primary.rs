@@ -358,6 +358,24 @@ impl<R: EntryStore> PrimaryStream<R> {
         }
     }
 
+    /// Records that the link to a replica has made progress until `until`. This partition was then only waiting for its turn, which
+    /// does not count towards the replica's timeout for up to `max_wait_us`.
+    pub fn record_link_progress(&mut self, replica: Replica, until: u64, max_wait_us: u64) {
+        if let Some(peer) = self.peers.get_mut(&replica).filter(|peer| !peer.is_rejecting)
+            && let Some(since) = peer.awaiting_ack_since
+            && !planted::active(Bug::LinkProgressIgnored)
+        {
+            peer.excused_until = peer.excused_until.max(until.min(since.saturating_add(max_wait_us)));
+        }
+    }
+
+    /// Records that a replica has replied with something other than an acknowledgement.
+    pub fn record_rejection(&mut self, replica: Replica) {
+        if let Some(peer) = self.peers.get_mut(&replica) {
+            peer.is_rejecting = true;
+        }
+    }
+
     /// Returns true if `to` is another in-sync replica and every entry is committed, so that a switchover loses nothing.
     pub fn may_switch_over_to(&self, to: Replica) -> bool {
         to != self.me && self.members.in_sync.contains(&to) && self.lag() == 0

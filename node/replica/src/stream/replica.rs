@@ -252,11 +252,25 @@ impl<R: EntryStore> ReplicaStream<R> {
         kept
     }
 
-    /// Resets the log if `head` describes the first batch of keys of a new full sync that this replica needs. Returns true if so.
-    fn start_full_sync(&mut self, head: PageHead) -> bool {
+    /// Returns true if [`ReplicaStream::receive`] would discard this replica's data for a full sync.
+    pub fn would_start_full_sync(&self, part: &Part<R>) -> bool {
+        // The entries in the same part may bring the replica up to date.
+        let catches_up = !part.entries.is_empty() && part.first <= self.matched.next();
+        part.session >= self.session
+            && !catches_up
+            && part.page.is_some_and(|head| self.needs_full_sync(head))
+    }
+
+    /// Returns true if `head` describes the first batch of keys of a new full sync that this replica needs.
+    fn needs_full_sync(&self, head: PageHead) -> bool {
         let known = self.receiving.is_some_and(|receiving| receiving.sync_id >= head.sync_id);
         let is_unneeded = self.matched >= head.at && self.receiving.is_none() && !self.needs_resync;
-        if head.index != 0 || known || is_unneeded {
+        head.index == 0 && !known && !is_unneeded
+    }
+
+    /// Resets the log if `head` starts a full sync that this replica needs. Returns true if so.
+    fn start_full_sync(&mut self, head: PageHead) -> bool {
+        if !self.needs_full_sync(head) {
             return false;
         }
         self.needs_resync = false;

@@ -55,7 +55,7 @@ fn tenant_topology(request: &Request<'_>) -> Arc<Topology> {
 pub(super) fn is_healthy(request: &Request<'_>, topology: &Topology) -> bool {
     let context = &request.server.context;
     let is_primary = topology.owners.iter().any(|owner| owner.primary == Some(context.node()));
-    slots_ok(topology) == SLOTS && (context.lease.is_valid() || !is_primary)
+    slots_ok(topology) == SLOTS && (!context.lease.is_lost() || !is_primary)
 }
 
 /// Returns the number of slots whose primary has not been declared down.

@@ -404,7 +404,8 @@ async fn update_tenant(request: &Request<'_>, changes: &[&Change]) -> Result<(),
 /// Commits those of `assignments` that are [`cluster_parameters`], in the registry's order.
 async fn update_cluster_parameters(request: &Request<'_>, assignments: &[Assignment]) -> Result<(), Error> {
     for parameter in cluster_parameters() {
-        let assignment = assignments.iter().find(|assignment| assignment.name == parameter.name);
+        let assignment =
+            assignments.iter().find(|assignment| parameter.names().any(|name| name == assignment.name));
         let Some(value) = assignment.and_then(Assignment::cluster_value) else { continue };
         request.propose(|state| Ok(parameter.action_to_set(state, value))).await?;
     }

@@ -123,6 +123,13 @@ pub(crate) fn parse(setting: &'static Setting, value: &[u8]) -> Result<Change, S
         Id::HLL_SPARSE_MAX_BYTES => Change::HllSparseBytes(number()?),
         Id::MAXMEMORY => Change::MaxMemory(Some(number()? as u64).filter(|bytes| *bytes > 0)),
         Id::MAXMEMORY_CLIENTS => Change::Tunable(TunableChange::ClientMemory(text.parse()?)),
+        Id::NODE_TIMEOUT if !setting.kind.accepts(&text) => {
+            let ms = setting.kind.normalize(&text)?;
+            tracing::warn!(
+                "{setting} {text} is out of range: using {ms} ms; a plain number is in milliseconds"
+            );
+            Change::Cluster(ms)
+        }
         Id::NOTIFY_KEYSPACE_EVENTS => Change::Notify(
             EventClasses::parse(&text).ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?,
         ),

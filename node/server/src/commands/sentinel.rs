@@ -44,7 +44,7 @@ impl View {
             topology,
             addresses,
             this_node: context.node(),
-            has_lease: context.lease.is_valid(),
+            has_lease: !context.lease.is_lost(),
             primary,
             primary_address,
             epoch: owner.epoch.0,

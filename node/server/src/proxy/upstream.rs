@@ -1,13 +1,14 @@
 //! The cluster client through which the proxy forwards one user's commands to the nodes that hold their keys.
 
 use super::{Failovers, MemberConnector};
-use crate::context::NodeContext;
+use crate::context::{FAILOVER_ALLOWANCE, NodeContext, stall_timeout};
 use crate::{error::Error, topology};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use predis_access::TenantState;
 use predis_client::{
-    CallError, Client, Credentials, ExclusiveConnection, Parts, Relayed, RoutedCommand, Settings, View,
+    CallError, Client, Credentials, ExclusiveConnection, Parts, Relayed, RoutedCommand, Settings,
+    SilenceLimit, View,
 };
 use predis_engine::{OwnedCommand, SCRIPT_LIMIT_US};
 use predis_meta::Ack;
@@ -17,12 +18,6 @@ use predis_types::{Database, NodeId, SplitMix64};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::{sync::watch, time::Instant};
-
-/// The timeout for a forwarded command, including its redirects and retries.
-const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The timeout for a forwarded script.
-const SCRIPT_TIMEOUT: Duration = TIMEOUT.saturating_add(Duration::from_micros(SCRIPT_LIMIT_US));
 
 /// How long a read waits for a replica in this node's region before it is sent elsewhere.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,8 +41,6 @@ impl Upstream {
         context.failovers.observe(&current);
         let first = view(&current, &gate, &context.topology.load());
         let (sender, view_of) = watch::channel(Arc::new(first));
-        // The task ends when the client, which holds the receiver, is dropped.
-        tokio::spawn(follow(published, gate, sender, context.failovers.clone()));
         let client = Client::for_proxy(Parts {
             view: view_of,
             connector: Arc::new(MemberConnector {
@@ -57,10 +50,28 @@ impl Upstream {
             // The node's connector already adds TLS if it is configured.
             tls: None,
             credentials,
-            settings: Settings { deadline: TIMEOUT, ..Settings::default() },
+            settings: Settings { silence_limit: context.stall_timeout(), ..Settings::default() },
             rng: Box::new(SplitMix64::new(context.random())),
         });
+        // The task ends when the client, which holds the receiver, is dropped.
+        tokio::spawn(follow(
+            published,
+            gate,
+            sender,
+            context.failovers.clone(),
+            client.silence_limit().clone(),
+            context.round_trip,
+        ));
         Upstream(if database == Database::FIRST { client } else { client.select(database) })
+    }
+
+    /// Returns the timeout for a forwarded command, including its redirects and retries.
+    fn timeout(&self) -> Duration {
+        self.0.silence_limit().get() + FAILOVER_ALLOWANCE
+    }
+
+    fn script_timeout(&self) -> Duration {
+        self.timeout() + Duration::from_micros(SCRIPT_LIMIT_US)
     }
 
     /// Returns true if a command is safe to send again although it may already have been executed.
@@ -70,19 +81,21 @@ impl Upstream {
 
     /// Executes a command on the nodes that hold its keys. A failure to reach them is returned as an error reply.
     pub(crate) async fn call(&self, args: &[Bytes]) -> Reply {
-        to_reply(self.0.call_raw(args, TIMEOUT).await)
+        to_reply(self.0.call_raw(args, self.timeout()).await)
     }
 
     /// Like [`Upstream::call`], with a timeout that is long enough for a script.
     pub(crate) async fn call_script(&self, args: &[Bytes]) -> Reply {
-        to_reply(self.0.call_raw(args, SCRIPT_TIMEOUT).await)
+        to_reply(self.0.call_raw(args, self.script_timeout()).await)
     }
 
     /// Executes commands on one partition in order, in a single round trip unless some of them have to be retried. Every member
     /// must know [`predis_client::ORDERED_CONNECTION`].
     pub(super) async fn call_pipelined(&self, commands: &[Vec<&[u8]>], has_script: bool) -> Vec<Relayed> {
-        let results =
-            self.0.relay_in_order(commands, if has_script { SCRIPT_TIMEOUT } else { TIMEOUT }).await;
+        let results = self
+            .0
+            .relay_in_order(commands, if has_script { self.script_timeout() } else { self.timeout() })
+            .await;
         results.into_iter().map(to_relayed).collect()
     }
 
@@ -91,7 +104,7 @@ impl Upstream {
         if commands.is_empty() {
             return Vec::new();
         }
-        self.0.call_unordered(commands, TIMEOUT).await.into_iter().map(to_relayed).collect()
+        self.0.call_unordered(commands, self.timeout()).await.into_iter().map(to_relayed).collect()
     }
 
     /// Sends a command to one node, without retrying. Returns `None` if there is no reply within `timeout`.
@@ -131,7 +144,7 @@ impl Upstream {
             {
                 args[at] = timeout.into();
             }
-            match self.0.call_raw(&args, TIMEOUT).await {
+            match self.0.call_raw(&args, self.timeout()).await {
                 Err(CallError::Ambiguous { .. }) if !(self.0.view().quorum && call.spec.may_write()) => {}
                 Ok(Reply::Null) => return Reply::NullArray,
                 result => return to_reply(result),
@@ -158,12 +171,14 @@ fn error_line(error: CallError) -> String {
     }
 }
 
-/// Updates the client's view whenever the cluster metadata changes it, until the client is dropped.
+/// Updates the client's view and timeouts whenever the cluster metadata changes them, until the client is dropped.
 async fn follow(
     mut published: watch::Receiver<Published>,
     gate: Arc<TenantState>,
     views: watch::Sender<Arc<View>>,
     failovers: Arc<Failovers>,
+    silence_limit: SilenceLimit,
+    round_trip: Duration,
 ) {
     loop {
         tokio::select! {
@@ -172,6 +187,7 @@ async fn follow(
         }
         let now = published.borrow_and_update().clone();
         failovers.observe(&now);
+        silence_limit.set(stall_timeout(&now.state, round_trip));
         let before = views.borrow().clone();
         let now = view(&now, &gate, &before.topology);
         views.send_if_modified(|view| {

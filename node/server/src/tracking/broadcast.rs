@@ -26,7 +26,7 @@ use std::time::Duration;
 /// How often a node registers its prefixes with the other nodes.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a registration lasts. It must outlast calls to an unresponsive member, which delay the next renewal.
+/// How long a registration lasts, in addition to a stall. Calls to an unresponsive member delay the next renewal.
 const REGISTRATION_TTL_US: u64 = 15_000_000;
 
 /// Prefixes are truncated to this length before they are sent to other nodes.
@@ -61,8 +61,14 @@ impl RemoteTracking {
     }
 
     /// Registers or renews prefixes on behalf of another node.
-    pub(crate) fn register(&self, tenant: TenantId, prefixes: &[Bytes], now_us: u64) {
-        let expires_us = now_us + REGISTRATION_TTL_US;
+    pub(crate) fn register(
+        &self,
+        tenant: TenantId,
+        prefixes: &[Bytes],
+        stall_timeout: Duration,
+        now_us: u64,
+    ) {
+        let expires_us = now_us + stall_timeout.as_micros() as u64 + REGISTRATION_TTL_US;
         let mut registered = lock(&self.prefixes);
         registered
             .entry(tenant)
@@ -210,7 +216,7 @@ mod tests {
         for key in ["a:1", "b:1"] {
             effects.push(Effect::Expire { key: key.into(), at: None });
         }
-        remote.register(tenant, &["a:".into()], 0);
+        remote.register(tenant, &["a:".into()], Duration::ZERO, 0);
         assert_eq!(remote.invalidation_for(tenant, &effects).unwrap().args, ["a:1"]);
         assert_eq!(remote.invalidation_for(TenantId(2), &effects), None);
         effects.push(Effect::Flush);

@@ -11,7 +11,7 @@
 use super::{
     Unit,
     execute::Outcome,
-    locking::{Backoff, Failure, NodeToLock, lock_in_order, lock_lifetime, request, unlock_all},
+    locking::{Backoff, Failure, NodeToLock, lock_in_order, renewal_interval, request, unlock_all},
     participant::{Committed, Prepared},
     partition::encode_parts,
     parts::Parts,
@@ -193,7 +193,7 @@ impl<'a> Coordinator<'a> {
 
     /// Renews the locks if any is old. A lock that expired during the commit would leave half a transaction.
     async fn confirm_old_locks(&self, participants: &mut [Participant<'_>]) -> Result<(), Failure> {
-        let max_age = lock_lifetime(self.server) / 2;
+        let max_age = renewal_interval(self.server);
         let is_old = |participant: &Participant<'_>| {
             participant.held.as_ref().is_some_and(|held| held.requested_at.elapsed() > max_age)
         };

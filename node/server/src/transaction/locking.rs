@@ -7,7 +7,7 @@
 //! A transaction only waits for a lock while all that it holds come earlier in the order of (node, partition), so there are no
 //! deadlocks.
 
-use crate::{Server, Session, error::Error};
+use crate::{Server, Session, context::FAILOVER_ALLOWANCE, error::Error};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_client::CallError;
@@ -15,14 +15,11 @@ use predis_engine::Rejection;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long locks last without a renewal from their coordinator, in addition to two round trips.
-const LOCK_LIFETIME: Duration = Duration::from_secs(1);
+/// How often a coordinator renews its locks, in addition to a round trip.
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The longest that one request may wait for locks. It bounds how long a silent coordinator's request holds the first ones.
 pub(super) const MAX_LOCK_WAIT: Duration = Duration::from_millis(100);
-
-/// How long a transaction is retried while a partition has no reachable primary.
-const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause before the second attempt. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_millis(2);
@@ -30,9 +27,14 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 /// The longest pause between attempts. A transaction that waits for a long command holds no locks during its pauses.
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
-/// Returns how long locks last in this cluster unless they are renewed.
+/// Returns how long locks last in this cluster unless they are renewed. They outlast a stall of their coordinator.
 pub(crate) fn lock_lifetime(server: &Server) -> Duration {
-    LOCK_LIFETIME + 2 * server.context.round_trip
+    server.context.stall_timeout()
+}
+
+/// Returns the age at which locks are renewed. Release 0.2.1 keeps them for only twice as long.
+pub(super) fn renewal_interval(server: &Server) -> Duration {
+    RENEWAL_INTERVAL + server.context.round_trip
 }
 
 /// Returns the error with which a participant replies if the engine rejects its request.
@@ -134,13 +136,13 @@ pub(super) async fn unlock_all<N: NodeToLock>(nodes: &mut [N]) {
 /// The pauses between the attempts of one transaction.
 pub(super) struct Backoff {
     pause: Duration,
-    /// When to give up on a partition that has no reachable primary.
-    deadline: Instant,
+    /// Since when attempts have failed only because a partition has no reachable primary.
+    unavailable_since: Instant,
 }
 
 impl Backoff {
     pub(super) fn new() -> Backoff {
-        Backoff { pause: FIRST_BACKOFF, deadline: Instant::now() + UNAVAILABLE_TIMEOUT }
+        Backoff { pause: FIRST_BACKOFF, unavailable_since: Instant::now() }
     }
 
     /// Waits until the next attempt is due, or returns the failure if it is final. The failed attempt must have changed nothing.
@@ -153,8 +155,10 @@ impl Backoff {
         match failure {
             _ if session.is_stopping() || session.is_killed() => return Err(failure),
             // As in Redis, a client waits for other clients' commands however long they take.
-            Failure::Contended => self.deadline = Instant::now() + UNAVAILABLE_TIMEOUT,
-            Failure::Unavailable(_) if Instant::now() < self.deadline => {}
+            Failure::Contended => self.unavailable_since = Instant::now(),
+            Failure::Unavailable(_)
+                if self.unavailable_since.elapsed() < server.context.stall_timeout() + FAILOVER_ALLOWANCE => {
+            }
             _ => return Err(failure),
         }
         // The jitter keeps transactions that collided from colliding again.

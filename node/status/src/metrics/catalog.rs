@@ -196,6 +196,8 @@ catalog! {
             "Log entries from other primaries that this node has applied to its replicas.";
         REPLICATION_SPOILED_TOTAL = Counter("predis_replication_spoiled_total", "replicas", [])
             "Replicas on this node that needed a new full sync because they could not apply a change.";
+        REPLICATION_LEFT_BEHIND_TOTAL = Counter("predis_replication_left_behind_total", "replicas", [])
+            "Replicas of this node's primaries that left the in-sync set because they stalled or did not keep up.";
         REPLICATION_PROMOTIONS_TOTAL = Counter("predis_replication_promotions_total", "replicas", [])
             "Replicas on this node that were promoted to primary.";
         REPLICATION_LOST_ENTRIES_TOTAL = Counter("predis_replication_lost_entries_total", "entries", [])

@@ -186,6 +186,7 @@ fn replication(page: &mut Page, running: &Running) {
         (&catalog::REPLICATION_PAGES_TOTAL, &counts.pages),
         (&catalog::REPLICATION_PROMOTIONS_TOTAL, &counts.promotions),
         (&catalog::REPLICATION_SPOILED_TOTAL, &counts.forced_resyncs),
+        (&catalog::REPLICATION_LEFT_BEHIND_TOTAL, &counts.left_behind),
         (&catalog::REPLICATION_LOST_ENTRIES_TOTAL, &counts.lost),
     ];
     for (metric, count) in counters {

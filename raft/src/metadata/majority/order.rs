@@ -188,6 +188,7 @@ impl MetaRaft {
         let candidate = |member: &predis_meta::Member| Candidate {
             node: member.id,
             is_eligible: member.is_up() && member.mode != Mode::Leaving,
+            is_replacement: false,
             region: member.region.clone(),
             zone: member.zone.clone(),
         };

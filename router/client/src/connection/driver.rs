@@ -5,13 +5,10 @@
 use super::{Link, Queue};
 use bytes::BytesMut;
 use predis_resp::{LONG_BYTES, Reply, ReplyDecoder};
-use std::{io, time::Duration};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split},
-    time::{Instant, interval},
-};
+use std::io;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 
-use crate::{PlainReply, Relayed, near::Near, net::BoxedStream, upstream::Mode};
+use crate::{PlainReply, Relayed, near::Near, net::BoxedStream, silence::Watchdog, upstream::Mode};
 
 /// Room made for each read, in bytes.
 const READ_BYTES: usize = 16 * 1024;
@@ -40,7 +37,7 @@ impl End {
 pub(crate) async fn drive(
     link: &mut Link,
     queue: &Queue,
-    silence_limit: Duration,
+    watchdog: Watchdog,
     near: Option<&Near>,
     is_proxy: bool,
 ) -> bool {
@@ -48,7 +45,7 @@ pub(crate) async fn drive(
     let end = tokio::select! {
         end = read(reader, &mut link.decoder, &mut link.input, link.mode, queue, near, is_proxy) => end,
         end = write(writer, queue) => end,
-        end = listen(queue, silence_limit) => end,
+        () = watchdog.wait(queue) => End::GaveUp,
     };
     queue.close(end)
 }
@@ -147,17 +144,6 @@ async fn read(
             Ok(0) => return End::Gone,
             Err(error) => return End::after(&error),
             Ok(_) => is_between_replies = false,
-        }
-    }
-}
-
-/// Returns when the node is silent for too long.
-async fn listen(queue: &Queue, limit: Duration) -> End {
-    let mut ticks = interval((limit / 4).max(Duration::from_millis(1)));
-    loop {
-        ticks.tick().await;
-        if queue.is_silent(limit, Instant::now()) {
-            return End::GaveUp;
         }
     }
 }

@@ -258,7 +258,7 @@ impl Queue {
     }
 
     /// Returns true if the first call is overdue, and the connection has made no progress for `limit`.
-    pub(super) fn is_silent(&self, limit: Duration, now: Instant) -> bool {
+    pub(crate) fn is_silent(&self, limit: Duration, now: Instant) -> bool {
         let inner = self.lock();
         inner.waiting.front().is_some_and(|first| {
             // A large request may still be on its way. That only matters while its caller waits.
@@ -270,7 +270,7 @@ impl Queue {
     }
 
     /// Returns true if calls are waiting, and the connection has made no progress for `limit`.
-    pub(super) fn is_stalled(&self, limit: Duration, now: Instant) -> bool {
+    pub(crate) fn is_stalled(&self, limit: Duration, now: Instant) -> bool {
         let inner = self.lock();
         !inner.waiting.is_empty() && inner.progress_at + limit <= now
     }

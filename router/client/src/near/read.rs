@@ -87,7 +87,7 @@ async fn ask(
     let connection = upstream.connection(Mode::Tracked, usize::from(partition.0)).await.ok()?;
     let asked_at = Instant::now();
     let commands: [Vec<&[u8]>; 2] = [call.args.to_vec(), vec![b"PTTL", call.args[1]]];
-    let due = asked_at + core.reach.settings.silence_limit;
+    let due = asked_at + core.reach.silence_limit.get();
     let mut answers = connection.send_run(&commands, due).await.ok()?.into_iter();
     let value = answers.next()?.await.ok()?.ok()?;
     let left = answers.next()?.await.ok()?.ok()?;

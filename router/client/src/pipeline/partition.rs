@@ -157,7 +157,7 @@ impl<'a> Pipeline<'a> {
         let has_script = calls.iter().any(|call| call.spec.runs_script());
         let mode = if has_script { Mode::ScriptPipeline } else { Mode::Pipeline };
         let is_quick = calls.iter().all(|call| call.is_quick());
-        let due = Instant::now() + if is_quick { self.core.reach.settings.silence_limit } else { self.limit };
+        let due = Instant::now() + if is_quick { self.core.reach.silence_limit.get() } else { self.limit };
         let commands: Vec<Vec<&[u8]>> = calls.iter().map(|call| call.args.to_vec()).collect();
         let send = async {
             let connection = upstream.connection(mode, usize::from(self.partition.0)).await.ok()?;

@@ -99,7 +99,7 @@ async fn a_silent_connection_is_given_up_and_writes_on_it_are_not_repeated() {
     let silence = Setback::Silent { addr: addr(2).as_str().into() };
     assert_eq!(write.await.unwrap(), Err(CallError::Ambiguous { cause: silence }));
     let after = started.elapsed();
-    assert!(after >= Duration::from_secs(2) && after < Duration::from_secs(3), "{after:?}");
+    assert!(after >= Duration::from_secs(6) && after < Duration::from_secs(7), "{after:?}");
     assert_eq!(silent.hear().await, None);
 }
 

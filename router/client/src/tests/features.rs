@@ -47,7 +47,7 @@ async fn every_wait_soon_after_a_write_to_an_earlier_primary_counts_no_replica()
     let mut view = view_of(2, 2, |_| 1);
     view.topology.owners.iter_mut().for_each(|owner| owner.replicas.push(crate::NodeId(2)));
     rig.view.send_replace(Arc::new(view));
-    for (pause_s, expected) in [(1, 0), (1, 0), (5, 0), (0, 1)] {
+    for (pause_s, expected) in [(1, 0), (1, 0), (8, 0), (0, 1)] {
         tokio::time::sleep(Duration::from_secs(pause_s)).await;
         assert_eq!(rig.call("WAIT 1 0").await.unwrap(), Ok(Reply::Integer(expected)));
     }

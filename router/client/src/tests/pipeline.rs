@@ -16,7 +16,7 @@ fn start(rig: &Rig, lines: &[&str]) -> JoinHandle<Vec<Result<Reply, CallError>>>
     let client = rig.client.clone();
     tokio::spawn(async move {
         let commands: Vec<&[Bytes]> = commands.iter().map(Vec::as_slice).collect();
-        client.call_in_order(&commands, Duration::from_secs(5)).await
+        client.call_in_order(&commands, Settings::default().deadline).await
     })
 }
 

@@ -74,7 +74,7 @@ impl<R: EntryStore> PrimaryStream<R> {
         let timeout_at = || {
             let in_sync_peers = self.peers.iter().filter(|(replica, _)| in_sync.contains(replica));
             in_sync_peers
-                .filter_map(|(_, peer)| peer.awaiting_ack_since)
+                .filter_map(|(_, peer)| peer.stalled_since())
                 .min()?
                 .checked_add(self.config.ack_timeout_us)
         };
@@ -119,7 +119,7 @@ impl<R: EntryStore> PrimaryStream<R> {
     }
 
     pub(super) fn has_timed_out(&self, peer: &Peer, now: u64) -> bool {
-        peer.awaiting_ack_since.is_some_and(|since| now.saturating_sub(since) >= self.config.ack_timeout_us)
+        peer.stalled_since().is_some_and(|since| now.saturating_sub(since) >= self.config.ack_timeout_us)
     }
 
     /// Reports that a proposed change of the in-sync set was rejected (`certain` is true), or that its outcome is unknown.

@@ -4,7 +4,7 @@ use super::{PrimaryStream, Stage};
 use crate::stream::{Cursor, EntryStore};
 use predis_types::{Replica, Sequence};
 
-/// A replica counts as responsive while its acknowledgement has been pending for less than `ack_timeout_us` divided by this.
+/// A replica counts as responsive while it has been stalled for less than `ack_timeout_us` divided by this.
 const RESPONSIVE_DIVISOR: u64 = 4;
 
 /// The estimated replication lag, in bytes, of replicas that still acknowledge promptly. Throttling writes lets them catch up.
@@ -24,7 +24,10 @@ impl<R: EntryStore> PrimaryStream<R> {
 
     /// Returns the number of streaming replicas that have not left an entry unacknowledged for longer than `max_lag_us`.
     pub fn replicas_within(&self, max_lag_us: u64, now: u64) -> usize {
-        let streaming = self.peers.values().filter(|peer| peer.stage == Stage::Streaming);
+        // A stall makes a replica's position unknown, but as in Redis, only the lag counts.
+        let streaming = self.peers.values().filter(|peer| {
+            peer.stage == Stage::Streaming || peer.stage == Stage::Unknown && peer.applied_early.is_some()
+        });
         streaming
             .filter(|peer| {
                 peer.awaiting_ack_since.is_none_or(|since| now.saturating_sub(since) <= max_lag_us)
@@ -49,7 +52,7 @@ impl<R: EntryStore> PrimaryStream<R> {
         // The largest entry is excluded, because slowing down later writes would not speed up its transfer.
         let log_bytes = self.log.size_bytes().saturating_sub(self.log.largest_bytes());
         for (replica, peer) in &self.peers {
-            let pending_us = peer.awaiting_ack_since.map_or(0, |since| now.saturating_sub(since));
+            let pending_us = peer.stalled_since().map_or(0, |since| now.saturating_sub(since));
             let is_receiving = matches!(peer.stage, Stage::Streaming | Stage::FullSync(_))
                 && peer.matched >= self.log.base()
                 && pending_us < self.config.ack_timeout_us / RESPONSIVE_DIVISOR;

@@ -5,6 +5,7 @@
 
 use super::participant::Task;
 use crate::commands::Request;
+use crate::context::FAILOVER_ALLOWANCE;
 use crate::error::Error;
 use bytes::Bytes;
 use futures_util::{FutureExt, future::join_all};
@@ -14,9 +15,6 @@ use predis_search::{Hit, Results, Search, Statistics, Summary};
 use predis_types::{NodeId, PartitionId};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
-
-/// How long a command is retried while a partition has no reachable primary.
-const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause between two attempts doubles from the first of these to the second.
 const MIN_BACKOFF: Duration = Duration::from_millis(2);
@@ -57,7 +55,7 @@ async fn retry<T, F: Future<Output = Result<T, Error>>>(
     let is_transient = |error: &Error| {
         matches!(error.to_string().split(' ').next(), Some("TRYAGAIN" | "CLUSTERDOWN" | "LOADING"))
     };
-    let deadline = Instant::now() + UNAVAILABLE_TIMEOUT;
+    let deadline = Instant::now() + request.server.context.stall_timeout() + FAILOVER_ALLOWANCE;
     let mut pause = MIN_BACKOFF;
     loop {
         match attempt().await {

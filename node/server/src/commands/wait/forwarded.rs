@@ -92,7 +92,7 @@ pub(crate) fn report_acks(request: &Request<'_>) -> Result<Reply, Error> {
         Some((partition, Writes { epoch: Epoch(number(epoch)?), sequence }))
     };
     let queries: Vec<_> = queries.iter().map(parse).collect::<Option<_>>().ok_or(Error::NotAnInteger)?;
-    if !request.server.context.lease.is_valid() {
+    if request.server.context.lease.is_lost() {
         return Err(Error::ClusterDown);
     }
     if goal == Goal::Synced && !is_log_enabled(request) {

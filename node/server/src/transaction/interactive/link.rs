@@ -6,7 +6,7 @@ use crate::{
     proxy::Upstream,
     transaction::{
         Unit,
-        locking::{Failure, NodeToLock, lock_lifetime, request},
+        locking::{Failure, NodeToLock, renewal_interval, request},
         partition::encode_parts,
     },
 };
@@ -65,7 +65,7 @@ impl<'a> Link<'a> {
 
     /// Returns the time after which the locks have to be renewed.
     pub(super) fn renewal_time(&self) -> Instant {
-        *lock(&self.confirmed_at) + lock_lifetime(self.client.server) / 2
+        *lock(&self.confirmed_at) + renewal_interval(self.client.server)
     }
 
     /// Extends the locks' lifetime, or fails if they have been lost.
@@ -154,7 +154,8 @@ impl NodeToLock for Link<'_> {
                 // The locks of a node that does not reply expire by themselves, and dropping the connection releases them too.
                 let unlock = request("UNLOCK");
                 let reply =
-                    tokio::time::timeout(lock_lifetime(self.client.server), connection.call(&unlock)).await;
+                    tokio::time::timeout(2 * renewal_interval(self.client.server), connection.call(&unlock))
+                        .await;
                 if matches!(reply, Ok(Ok(reply)) if reply == Reply::ok()) {
                     connection.recycle();
                 }

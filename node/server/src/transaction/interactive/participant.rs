@@ -196,7 +196,7 @@ async fn are_replicated(server: &Server, units: &[Unit]) -> bool {
     for unit in units {
         // The lease distinguishes a partition without replicas from one that this node has lost.
         let is_replicated = engine.executor.replicated(unit.location.partition).await;
-        if !is_replicated.unwrap_or_else(|| server.context.lease.is_valid()) {
+        if is_replicated == Some(false) || !server.context.lease.wait_while_lapsed().await {
             return false;
         }
     }

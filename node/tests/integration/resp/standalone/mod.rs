@@ -131,6 +131,7 @@ impl Launch {
         let network = Arc::new(Network::default());
         let seed = u64::from_str_radix(&self.internal_token.digest().to_string()[..16], 16).unwrap();
         let io = Io {
+            machine_memory_bytes: None,
             binder: network.clone(),
             connector: Arc::new(system::Tcp),
             clock: Arc::new(system::SystemClock),
