@@ -22,7 +22,7 @@ const LEASED_WITHIN: Duration = Duration::from_secs(7);
 /// How long a majority may then take to declare the absent node down and to load its own data.
 const RECOVERY: Duration = Duration::from_secs(4);
 
-/// How much longer that takes with the default `node-timeout`, because a machine without power is silent.
+/// How much longer either may take with the default `node-timeout`, because a machine without power is silent.
 const LONGER_SILENCE: Duration = Duration::from_secs(4);
 
 /// The `lost-after` of the scenarios that wait for it.
@@ -62,8 +62,9 @@ impl Invariant for ReplicaResumes {
         if !self.has_had_outage || world.hosts().values().filter(|host| !host.is_running()).count() > 1 {
             return Ok(());
         }
+        let silence = if world.layout().has_short_timeout { Duration::ZERO } else { LONGER_SILENCE };
         if world.hosts().values().filter(|host| !host.has_lease()).count() > 1 {
-            if world.elapsed() > self.last_start + LEASED_WITHIN {
+            if world.elapsed() > self.last_start + LEASED_WITHIN + silence {
                 return Err(format!(
                     "a majority has been running since {:?}, and has no leases",
                     self.last_start
@@ -78,7 +79,6 @@ impl Invariant for ReplicaResumes {
             LogMode::EverySecond | LogMode::Changing => LOST_AFTER,
             LogMode::Off => SNAPSHOT_WAIT,
         };
-        let silence = if world.layout().has_short_timeout { Duration::ZERO } else { LONGER_SILENCE };
         let is_overdue = world.elapsed() > since + RECOVERY + silence + wait;
         let absent = absent.id();
         for (id, (partition, last_primary)) in partitions.iter().zip(&self.primaries).enumerate() {

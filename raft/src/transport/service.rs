@@ -142,6 +142,8 @@ impl raft_server::Raft for Service {
         self.check_cluster(&request.get_ref().cluster)?;
         self.check_receiver(request.get_ref().to)?;
         self.metadata.check_generation(&request)?;
+        // A member whose Raft has stopped could not cast the vote.
+        self.raft.metrics().borrow().running_state.clone().map_err(internal)?;
         Ok(Response::new(PreVoteReply { is_granted: self.metadata.grants_pre_vote(request.get_ref()) }))
     }
 
