@@ -1,5 +1,6 @@
 """After a crash of all nodes, replicas never make things worse than one node."""
 
+import socket
 import time
 from contextlib import contextmanager
 
@@ -80,6 +81,13 @@ def test_a_majority_resumes_from_its_logs(lab, mode, appendfsync, absent):
     assert missing_keys(nodes.start()[0].client, 1000) == 0
     fill(nodes[0].client, 1000, prefix="later")
     assert missing_keys(late.start().client, 1000, prefix="later") == 0
+
+
+@pytest.mark.parametrize("mode", ["standalone", "server"])
+def test_a_majority_resumes_from_its_logs_while_the_primarys_machine_is_silent(lab, mode):
+    nodes = crash_with_logs(lab, mode, "always")
+    with socket.create_server(("127.0.0.1", nodes.pop(0).grpc_port)):
+        assert missing_keys(nodes.start()[0].client, 1000) == 0
 
 
 def test_a_primary_with_a_damaged_log_takes_the_keys_from_the_others(lab):

@@ -25,8 +25,7 @@ import lab
 import types_lab
 
 PROGRAMS = pathlib.Path(__file__).resolve().with_suffix("")
-# The program, a package that it needs, and its ways: the proxy endpoint, the same as a colocated tenant and with
-# proxy-disconnect, the cluster port.
+# The program, a package that it needs, and its ways: the proxy endpoint, the same as a colocated tenant, the cluster port.
 APPLICATIONS = {
     "celery": ("jobs.py", "celery", ["colocated"]),
     "rq": ("jobs.py", "rq", ["colocated"]),
@@ -54,7 +53,6 @@ def on_predis(args: argparse.Namespace, way: str, folder: pathlib.Path) -> Itera
             lab.ctl(args.predis, nodes[0].grpc, "users", "create", "app", "--tenant", "app", "--token-out", str(token))
             login = ["app", types_lab.text(token).split()[-1]]
             lab.until("the user is known", 20, lambda: all(types_lab.ask(node.proxy, "AUTH", *login) for node in nodes))
-            lab.ctl(args.predis, nodes[0].grpc, "config", "set", "proxy-disconnect", "yes")
         victim = types_lab.primary(nodes, "{app}", login)
         entry = next(node for node in nodes if node is not victim)
 

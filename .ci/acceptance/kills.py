@@ -29,6 +29,8 @@ from load import Load
 
 
 # For how long the leader stands still: the lease is a second, elections begin 1.2 to 1.5 s after the last heartbeat.
+# A silent node fails over within the default node-timeout plus 2 s.
+SILENT_LIMIT_S = 7.0
 STALLS_S = [0.3, 0.8, 1.1, 1.5, 2.5]
 
 
@@ -287,7 +289,7 @@ class Rig:
                 early.send(b"".join(lab.encode(*words) for words in commands))
             finally:
                 victim.child.send_signal(signal.SIGCONT)
-            self.checks.that(took_s <= self.args.limit, f"{what}: all slots served only after {took_s:.2f} s")
+            self.checks.that(took_s <= SILENT_LIMIT_S, f"{what}: all slots served only after {took_s:.2f} s")
             answers = []
             try:
                 answers = [early.reply() for _ in commands]

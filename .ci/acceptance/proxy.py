@@ -32,7 +32,7 @@ from redis.exceptions import RedisClusterException, RedisError, ResponseError
 from redis.retry import Retry
 
 HERE = pathlib.Path(__file__).parent
-DEADLINE_S = 5.0
+DEADLINE_S = 8.0
 NO_CLUSTER = "ERR This instance has cluster support disabled"
 
 
@@ -442,6 +442,7 @@ def death(checks, args, folder):
             # Only empty partitions move, and the node that goes must have some to lose.
             lab.until("FLUSHALL", 30, lambda: not refusal(plain(nodes[0].proxy).flushall), 0.1)
             lab.await_cluster(args.predis, nodes, 60)
+            lab.ctl(args.predis, nodes[0].grpc, "config", "set", "proxy-disconnect", "no")
             death_round(checks, nodes, how)
         for node in nodes:
             checks.that("panicked" not in node.log.read_text(encoding="utf-8"), f"node {node.number} panicked")

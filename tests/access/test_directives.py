@@ -92,6 +92,14 @@ def test_config_rewrite_keeps_the_file_and_a_restart_has_the_same_configuration(
     assert after == before
 
 
+def test_config_rewrite_writes_the_node_timeout_under_the_name_that_redis_knows(lab):
+    port, path = lab.port(), lab.directory / "redis.conf"
+    path.write_text(f"port {port}\nbind 127.0.0.1\ndir {lab.directory}\ncluster-node-timeout 15000\n")
+    Server(lab, port, path).start()
+    assert ask(port, "CONFIG SET node-timeout 20s") == ask(port, "CONFIG REWRITE") == "OK"
+    assert [line for line in path.read_text().splitlines() if "node-timeout " in line] == ["cluster-node-timeout 20000"]
+
+
 def test_config_rewrite_leaves_the_file_if_it_cannot_write(lab, standalone):
     assert ask(standalone.port, "CONFIG REWRITE") == "ERR The server is running without a config file"
     port, path = lab.port(), lab.directory / "redis.conf"

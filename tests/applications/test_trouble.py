@@ -22,6 +22,8 @@ FILLER_KEYS = {f"old:{number}" for number in range(2000)}
 AFTERMATH_S = 3
 # Where a hang is only counted, an application gets this long to resume once all keys are served.
 HANG_TIMEOUT_S = 20
+# Celery 5.7 sometimes crashes like this when its server's port closes, on Valkey too, and can then get stuck in its shutdown.
+CELERY_BUG = "AttributeError: 'NoneType' object has no attribute 'hostname'"
 
 
 def wait_for_progress(workloads, since, **options):
@@ -106,9 +108,12 @@ def test_applications_run_through_trouble(lab, record_property, deployment_name,
     if not isinstance(deployment, Predis):
         return
     assert len(lost_old_keys - unprotected_keys) == 0, "old keys are lost although another node was their replica"
-    assert may_hang or not any(own["hangs"] for own in counts.values()), "an application did not resume by itself"
+    has_lost_endpoint = bool(sentinel_ports) or endpoints[0] in victims
+    crashed = {workload.name for workload in workloads if has_lost_endpoint and CELERY_BUG in workload.log()}
+    stuck = {name for name, own in counts.items() if own["hangs"]}
+    assert may_hang or stuck <= crashed, "an application did not resume by itself"
     if event.kind is Kind.STALL:
         assert not any(counts.values()), f"a stall has cost more than a delay: {counts}"
         assert not has_failed_over, "a stall has caused a failover"
     if isinstance(deployment, Proxy) and event.kind is not Kind.OUTAGE:
-        assert counts["celery"]["exits"] == 0, "a failover has ended the Celery worker"
+        assert counts["celery"]["exits"] == 0 or crashed, "a failover has ended the Celery worker"

@@ -49,6 +49,7 @@ def pause_under_writes(cluster, node):
 @pytest.mark.slow
 def test_each_node_of_a_cluster_with_a_gigabyte_catches_up_after_a_pause(cluster):
     STRINGS.replicate(cluster)
+    cluster[0].ctl("config", "set", "node-timeout", "1s")
     for node in cluster:
         print(f"{node.name} is in sync {pause_under_writes(cluster, node):.2f} s after its pause")
         cluster.activate().settle()

@@ -23,6 +23,7 @@ def test_two_nodes_can_lose_their_leases_faster_than_a_full_sync_takes(lab):
     strings = Strings(100_000, size=1000).replicate(cluster)
     # The low rate makes a full sync as slow as that of a much larger dataset.
     cluster[0].ctl("config", "set", "copy-rate", "2mb")
+    cluster[0].ctl("config", "set", "node-timeout", "1s")
     for node in cluster[1:]:
         with node.paused():
             time.sleep(2.5)
