@@ -53,6 +53,7 @@ def expendable_pair(cluster):
 
 def test_quorum_partitions_wait_until_an_operator_accepts_their_loss(lab):
     cluster = lab.cluster("--ack", "quorum", size=5)
+    cluster[0].ctl("config", "set", "proxy-disconnect", "no")
     STRINGS.replicate(cluster)
     holders = expendable_pair(cluster)
     orphans = held_only_by(cluster, holders)

@@ -57,6 +57,7 @@ def test_no_search_misses_a_document_during_a_join_and_a_failover(lab, cluster):
 
 
 def test_a_search_fails_while_a_partition_has_no_primary(cluster):
+    cluster[0].ctl("config", "set", "proxy-disconnect", "no")
     stock(cluster[0])
     cluster.wait_for_voters()
     cluster[1].kill()
