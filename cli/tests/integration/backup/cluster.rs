@@ -77,6 +77,11 @@ impl Cluster {
                 let token = self.path(&format!("{tenant}.token"));
                 let to = token.display();
                 self.ctl(&format!("users create u-{tenant} --tenant {tenant} --token-out {to}"));
+                // A node rejects the token until it has applied the change, which a linearizable read waits for.
+                for node in &self.nodes {
+                    let mut read = predis(&["ctl", "--json", "--addr", &node.grpc, "nodes"]);
+                    json(read.env("XDG_CONFIG_HOME", self.directory.path()));
+                }
                 config = config.token_file(format!("u-{tenant}"), token);
             }
             clients.push(Client::connect(config).await.unwrap());
