@@ -39,6 +39,7 @@ const KEPT: [(&str, u64, &str); 11] = [
         68,
         "leaders kept stepping down, because nodes that waited to boot asked for no lease",
     ),
+    ("full-memory", 950_194, "primaries kept shrinking for a full replica that had stopped reporting"),
 ];
 
 #[test]

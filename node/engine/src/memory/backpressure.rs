@@ -90,7 +90,7 @@ impl Memory {
         // The lock is taken before the reports are read. Otherwise an older report could lift a cap that
         // `record_replica_utilization` has just set.
         let update_guard = self.tenants.lock_for_update();
-        let highest = highest_utilization(lock(&self.utilization_reports).values());
+        let highest = consume_reports(lock(&self.utilization_reports).values_mut());
         let table = self.tenants.load();
         let limits: Vec<_> = table.ids().filter_map(|id| Some((id, table.pool(id)?.budget()))).collect();
         self.tenants.update_primary_caps(|id, PrimaryUsage { cap, used }| {
@@ -110,11 +110,15 @@ impl Memory {
 }
 
 /// Returns the highest utilization that any node has reported for each tenant.
-fn highest_utilization<'a>(reports: impl Iterator<Item = &'a UtilizationByTenant>) -> UtilizationByTenant {
+///
+/// A report of being too full justifies one reduction, and afterwards only holds the cap. A silent node sends no new report, and
+/// its last one would otherwise shrink the primaries again and again.
+fn consume_reports<'a>(reports: impl Iterator<Item = &'a mut UtilizationByTenant>) -> UtilizationByTenant {
     let mut highest = BTreeMap::new();
     for (id, utilization) in reports.flatten() {
         let entry = highest.entry(*id).or_insert(0);
         *entry = (*entry).max(*utilization);
+        *utilization = HIGH_WATERMARK.min(*utilization);
     }
     highest
 }

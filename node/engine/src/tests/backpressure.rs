@@ -109,6 +109,22 @@ fn without_eviction_writes_resume_soon_after_an_overfull_replica_has_shrunk() {
 }
 
 #[test]
+fn the_last_report_of_a_silent_replica_shrinks_its_primary_only_once() {
+    let primary = node(ME, LITTLE);
+    for key in 0..1_500 {
+        primary.ask(0, commands(&[&format!("SET {key} {:0200}", 0)]));
+    }
+    let queue = primary.engine.replication.queue_to(OTHER).unwrap();
+    primary.engine.memory.record_replica_utilization(&queue, [(TENANT, 1_200)].into());
+    for _ in 0..10 {
+        primary.clock.advance_ms(500);
+        primary.engine.memory.adjust_primary_caps();
+    }
+    let percent = all_used(&primary) * 100 / LITTLE;
+    assert!((75..=80).contains(&percent), "{percent}");
+}
+
+#[test]
 fn the_periodic_check_leaves_eviction_to_writes_until_they_pause() {
     let rig = Rig::with_memory(1, LITTLE);
     for key in 0..1_500 {
