@@ -65,6 +65,21 @@ def test_no_kind_of_command_fails_in_a_stall(lab, ack, victims):
     assert epochs(cluster.settle()) == before
 
 
+def test_a_proxy_does_not_count_its_own_stall_against_a_primary(cluster):
+    _, proxy, primary = cluster
+    key = cluster.keys_on(primary)[0]
+    single, pipeline = proxy.connect(), proxy.connect().pipeline(transaction=False)
+    assert single.incr(key) == 1
+    with ThreadPoolExecutor() as pool:
+        with primary.paused():
+            calls = [pool.submit(single.incr, key), pool.submit(pipeline.incr(key).incr(key).execute)]
+            time.sleep(4.2)
+        with proxy.paused():
+            time.sleep(4.2)
+    assert all(call.result() for call in calls)
+    assert single.get(key) == "4"
+
+
 def test_a_crash_does_not_wait_for_the_timeout(cluster):
     cluster[0].ctl("config", "set", "node-timeout", "10m")
     cluster[0].kill()

@@ -9,11 +9,8 @@ use crate::{
 };
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, FOR_EVER, Flag, Reply, lookup};
-use predis_types::{PartitionId, lock};
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use predis_types::PartitionId;
+use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// A blocking command that is sent within this time keeps the timeout that it was given.
@@ -201,35 +198,5 @@ impl Trail {
     /// Whether a blocking command that was sent at least once has outlived its timeout.
     pub(crate) fn has_timed_out(&self) -> bool {
         self.blocks_until.is_some_and(|until| Instant::now() >= until)
-    }
-}
-
-/// A call's deadline. It is suspended while the call waits for a long command, and starts again afterwards.
-pub(crate) struct Deadline {
-    limit: Duration,
-    /// `None` while it is suspended.
-    at: Mutex<Option<Instant>>,
-}
-
-impl Deadline {
-    pub(crate) fn new(began: Instant, limit: Duration) -> Deadline {
-        Deadline { limit, at: Mutex::new(Some(began + limit)) }
-    }
-
-    /// Returns half of the time that the call was given.
-    pub(crate) fn half(&self) -> Duration {
-        self.limit / 2
-    }
-
-    /// When the call ends at the earliest.
-    pub(crate) fn earliest(&self) -> Instant {
-        lock(&self.at).unwrap_or_else(|| Instant::now() + self.limit)
-    }
-
-    pub(crate) async fn suspend<T>(&self, wait: impl Future<Output = T>) -> T {
-        *lock(&self.at) = None;
-        let output = wait.await;
-        *lock(&self.at) = Some(Instant::now() + self.limit);
-        output
     }
 }

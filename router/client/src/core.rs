@@ -10,8 +10,9 @@
 //! What was never sent may always be tried again. Knows nothing of what commands mean beyond their row in the table.
 
 use crate::{
-    call::{Call, Deadline, FirstAttempt, Place, Trail},
+    call::{Call, FirstAttempt, Place, Trail},
     connection::{Answer, Broken, Connection, End},
+    deadline::Deadline,
     error::{CallError, Setback},
     near::Near,
     redirect::{Told, told},
@@ -144,18 +145,11 @@ impl Core {
         self.budget.deposit();
         let began = first.as_ref().map_or_else(Instant::now, |first| first.sent_at);
         let mut trail = Trail::begin(call, began);
-        let deadline = Deadline::new(began, limit + call.timeout().unwrap_or_default());
+        let deadline = Deadline::new(began, limit + call.timeout().unwrap_or_default(), self.reach.is_proxy);
+        if let Some(result) =
+            deadline.bound(pin!(self.attempts(place, call, &deadline, &mut trail, first))).await
         {
-            let mut attempts = pin!(self.attempts(place, call, &deadline, &mut trail, first));
-            let mut until = deadline.earliest();
-            loop {
-                if let Ok(result) = timeout_at(until, &mut attempts).await {
-                    return result;
-                }
-                if std::mem::replace(&mut until, deadline.earliest()) >= until {
-                    break;
-                }
-            }
+            return result;
         }
         if trail.sent && !trail.may_repeat(call, &self.routing.load().view) {
             return Err(CallError::Ambiguous { cause: Setback::Unanswered(limit) });

@@ -35,6 +35,7 @@ mod commands;
 mod connection;
 mod core;
 mod credentials;
+mod deadline;
 mod error;
 mod exchange;
 mod exclusive;

@@ -11,11 +11,19 @@ use std::{
 };
 use tokio::{
     sync::watch,
-    time::{Instant, interval},
+    time::{Instant, MissedTickBehavior, interval},
 };
 
 /// The limit where giving up costs no error, because another node can serve the call instead.
 const SHORT_LIMIT: Duration = Duration::from_secs(2);
+
+/// How often a wait checks whether this process was paused. Shorter pauses are not noticed.
+pub(crate) const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Returns how long this process was paused, going by how late a timer has fired.
+pub(crate) fn own_pause(timer_at: Instant) -> Duration {
+    Some(timer_at.elapsed()).filter(|delay| *delay > PAUSE_CHECK_INTERVAL).unwrap_or_default()
+}
 
 /// The current value of a client's [`silence_limit`](crate::Settings::silence_limit). Clones share it.
 #[derive(Clone, Debug)]
@@ -57,11 +65,16 @@ impl Watchdog {
     pub(crate) async fn wait(self, queue: &Queue) {
         let period = (self.limit.short() / 4).max(Duration::from_millis(1));
         let mut ticks = interval(period);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut excused_until = Instant::now();
         loop {
-            ticks.tick().await;
+            let pause = own_pause(ticks.tick().await);
             let now = Instant::now();
+            // The node is not to blame for the time in which this process could not read its replies.
+            excused_until = excused_until.max(now + pause.min(self.limit.get()));
+            let is_silent = now >= excused_until && queue.is_silent(self.limit.get(), now);
             let is_dead = self.declared_dead.has_changed().unwrap_or(false);
-            if queue.is_silent(self.limit.get(), now) || is_dead && queue.is_stalled(2 * period, now) {
+            if is_silent || is_dead && queue.is_stalled(2 * period, now) {
                 return;
             }
         }

@@ -13,6 +13,7 @@ use crate::{
     call::{Call, Place},
     connection::{Broken, End},
     core::{Core, note},
+    deadline::Deadline,
     error::{CallError, Setback},
     plan::{Plan, plan},
     redirect::{Told, told},
@@ -22,8 +23,8 @@ use crate::{
 };
 use predis_resp::Reply;
 use predis_types::PartitionId;
-use std::{collections::VecDeque, time::Duration};
-use tokio::time::{Instant, timeout_at};
+use std::{collections::VecDeque, pin::pin, time::Duration};
+use tokio::time::Instant;
 
 /// A longer pipeline is sent in parts of this many commands, so that other pipelines on its connection run in between.
 const MAX_RUN: usize = 4096;
@@ -97,10 +98,10 @@ impl<'a> Pipeline<'a> {
     pub(crate) async fn execute(mut self) -> Vec<Result<Relayed, CallError>> {
         let mut is_serving = true;
         loop {
-            let mut waiting_since = Instant::now();
+            let deadline = Deadline::new(Instant::now(), self.limit, self.core.reach.is_proxy);
             if is_serving
                 && self.pending.len() > 1
-                && let Some(outcomes) = self.send_together(&mut waiting_since).await
+                && let Some(outcomes) = self.send_together(&deadline).await
             {
                 let is_replied = outcomes.iter().all(|outcome| matches!(outcome, Outcome::Replied(_)));
                 self.settle(outcomes);
@@ -115,7 +116,7 @@ impl<'a> Pipeline<'a> {
             // Whatever stopped the pipeline is left to an ordinary call. The others are only sent together again once such a
             // call has succeeded, because every failed attempt costs a connection.
             let Some(Pending { position, place, call }) = self.pending.pop_front() else { break };
-            let limit = self.limit.saturating_sub(waiting_since.elapsed());
+            let limit = deadline.earliest().saturating_duration_since(Instant::now());
             // A call without time would still be sent, and then have an unknown outcome.
             let result = if limit.is_zero() {
                 Err(CallError::Deadline { limit: self.limit, last: None })
@@ -147,9 +148,9 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Sends the first pending commands once, and returns their outcomes, or `None` if nothing could be sent. Advances
-    /// `waiting_since` to the time of each reply.
-    async fn send_together(&self, waiting_since: &mut Instant) -> Option<Vec<Outcome>> {
+    /// Sends the first pending commands once, and returns their outcomes, or `None` if nothing could be sent. Each reply
+    /// restarts the deadline.
+    async fn send_together(&self, deadline: &Deadline) -> Option<Vec<Outcome>> {
         let routing = self.core.routing();
         let upstream = routing.primary(self.partition)?;
         let count = MAX_RUN.min(self.core.reach.settings.max_in_flight).max(1);
@@ -164,16 +165,16 @@ impl<'a> Pipeline<'a> {
             let replies = connection.send_run(&commands, due).await.ok()?;
             Some((connection, replies))
         };
-        let (connection, replies) = timeout_at(*waiting_since + self.limit, send).await.ok()??;
+        let (connection, replies) = deadline.bound(pin!(send)).await??;
 
         let mut outcomes = Vec::with_capacity(replies.len());
         let mut has_failed = false;
         for (call, mut reply) in calls.into_iter().zip(replies) {
             self.core.budget.deposit();
-            let reply = timeout_at(*waiting_since + self.limit, reply.relayed()).await;
+            let reply = deadline.bound(pin!(reply.relayed())).await;
             let outcome = match reply.unwrap_or(Err(Broken { sent: true, end: End::GaveUp })) {
                 Ok(plain @ Relayed::Plain(_)) => {
-                    *waiting_since = Instant::now();
+                    deadline.restart();
                     if !has_failed {
                         upstream.succeeded();
                     }
@@ -181,7 +182,7 @@ impl<'a> Pipeline<'a> {
                     Outcome::Replied(plain)
                 }
                 Ok(Relayed::Decoded(reply)) => {
-                    *waiting_since = Instant::now();
+                    deadline.restart();
                     // The circuit breaker counts a pipeline's failure only once.
                     if !has_failed {
                         note(&upstream, &connection, &reply);
