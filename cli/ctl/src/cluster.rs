@@ -104,8 +104,11 @@ pub(crate) async fn run(session: &Session, command: &ClusterCommand) -> Result<O
         ClusterCommand::AcceptLoss(args) => accept_loss::run(session, args).await?,
         ClusterCommand::Recover(args) => recover::run(session, args).await?,
         ClusterCommand::RecoverMajority(args) => majority::run(session, args).await?,
-        ClusterCommand::Forget { node } => {
-            let (node, cluster) = session.node(node).await?;
+        ClusterCommand::Forget { node: wanted } => {
+            let (found, cluster) = session.node(wanted).await?;
+            // A replacement has its predecessor's name, and only a node that is down can be forgotten.
+            let predecessor = cluster.nodes.iter().find(|node| node.name == *wanted && !node.is_up());
+            let node = predecessor.filter(|_| found.is_up()).unwrap_or(&found);
             let request = ForgetRequest { node_id: node.id };
             let forgotten = ClusterClient::new(session.channel.clone()).forget(request).await;
             forgotten.map_err(|status| {

@@ -67,7 +67,10 @@ pub(crate) async fn run(session: &Session, args: &WaitArgs) -> Result<Answer, Fa
         "partitions": progress.partitions, "partitions_in_place": progress.in_place,
         "copies_due": progress.copies_due, "remote_nodes_down": progress.remote_down,
     });
-    let mut text = format!("all {} partitions are in place, ", progress.partitions);
+    let mut text = match progress.partitions {
+        1 => "the partition is in place, ".to_owned(),
+        count => format!("all {count} partitions are in place, "),
+    };
     if progress.remote_down.is_empty() {
         text += "with every replica in sync";
     } else {
