@@ -11,8 +11,8 @@ pub(crate) fn word(text: &str) -> Result<String, Infallible> {
 /// Normalizes the name of a cluster setting: `require_auth` becomes `require-auth`.
 pub(crate) fn setting(text: &str) -> Result<String, Infallible> {
     let name = text.to_ascii_lowercase().replace('_', "-");
-    // Users of Redis know this setting under its name there.
-    Ok(if name == "cluster-node-timeout" { "node-timeout".to_owned() } else { name })
+    let renamed = predis_settings::find_directive(&name).filter(|setting| setting.redis_name.is_some());
+    Ok(renamed.map_or(name, |setting| setting.name.to_owned()))
 }
 
 /// Normalizes a policy name: `allkeys-lru` becomes `lru`. An unknown name is passed through.

@@ -89,8 +89,10 @@ pub(super) async fn admin_addresses(
                 }
             }
         }
-        if let Some(name) = file.founder.as_ref().filter(|_| !may_bootstrap && !is_rejected) {
-            let own = file.name.as_deref().unwrap_or_default();
+        let own = file.name.as_deref().unwrap_or_default();
+        if let Some(name) =
+            file.founder.as_ref().filter(|name| *name != own && !may_bootstrap && !is_rejected)
+        {
             reasons.push(format!("only the node called {name} may bootstrap, and this one is called {own}"));
         }
         let reasons = reasons.join("; ");

@@ -31,7 +31,7 @@ mod view;
 mod tests;
 
 pub use codes::is_permanent_error;
-pub use membership::{join_request, join_through};
+pub use membership::{identify, join_request, join_through};
 pub use opaque::Opaque;
 pub use predis_transport::{is_empty_node, serve_empty};
 

@@ -59,6 +59,21 @@ pub fn join_through<'a>(
     })
 }
 
+/// Asks the process at `addr` for its identity, and for the address that it has for the member `address_of`.
+///
+/// # Errors
+/// Fails if the process is unreachable, or belongs to no cluster.
+pub fn identify<'a>(
+    channels: &'a Channels,
+    addr: &'a str,
+    address_of: Option<NodeId>,
+    timeout: Duration,
+) -> Pending<'a, Result<IdentifyReply, CallError>> {
+    let request = IdentifyRequest { whose_addr: address_of.map_or(0, |node| node.0) };
+    let call = move |channel| async move { NodeClient::new(channel).identify(request).await };
+    Box::pin(channels.call(addr, timeout, call))
+}
+
 /// Reports what this node has learned about members from their lease renewals, and what it has yet to do as the leader.
 fn local_report(shared: &Shared) -> HeardReply {
     let lease_manager = &shared.lease_manager;
@@ -115,9 +130,7 @@ impl Membership {
         else {
             return Ok(());
         };
-        let call =
-            |channel| async move { NodeClient::new(channel).identify(IdentifyRequest::default()).await };
-        match self.0.meta.channels().call(&member.addrs.grpc, self.0.timeout / 2, call).await {
+        match identify(self.0.meta.channels(), &member.addrs.grpc, None, self.0.timeout / 2).await {
             Ok(reply) if reply.node_id == member.id.0 => Ok(()),
             _ => Err(Status::unavailable(format!(
                 "the previous node called {} has not been declared dead yet",

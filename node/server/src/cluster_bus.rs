@@ -10,14 +10,14 @@
 //!
 //! A sender that waits for replies names a [`Scope`], so that a command waits for another region only if it has to.
 
-use crate::{channels, context::NodeContext};
+mod sender;
+
+pub use sender::run;
+
 use bytes::Bytes;
-use predis_io::Pending;
 use predis_meta::ClusterState;
-use predis_proto::replica::{Note, NoteAnswer, RelayRequest, Topic, replica_client::ReplicaClient};
-use predis_resp::FOR_EVER;
-use predis_shard::Kind;
-use predis_types::{NodeId, Replica, TenantId, limits::MAX_MESSAGE_BYTES, lock};
+use predis_proto::replica::{Note, NoteAnswer, RelayRequest, Topic};
+use predis_types::{NodeId, Replica, TenantId, lock};
 use std::{
     collections::BTreeMap,
     pin::pin,
@@ -27,11 +27,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{
-    sync::{Notify, oneshot, watch},
-    task::{AbortHandle, JoinSet},
-    time::Instant,
-};
+use tokio::sync::{Notify, oneshot, watch};
 
 /// While a member's queue is larger than this, senders that are able to wait do so. See [`ClusterBus::congested_scope`].
 const BACKPRESSURE_BYTES: usize = 1 << 20;
@@ -44,9 +40,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long publishers wait for a silent member in their region. Their messages stay queued, but its subscribers are not counted.
 const PUBLISH_WAIT: Duration = Duration::from_secs(1);
-
-/// How soon a [`Topic::Gap`] whose call has failed is sent again, unless another message takes it along earlier.
-const GAP_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A call to another region gets extra time to transfer its messages at this rate. A fixed timeout would drop every large
 /// message.
@@ -364,145 +357,6 @@ impl ClusterBus {
 
 async fn collect_replies(receivers: Vec<oneshot::Receiver<NoteAnswer>>) -> Vec<NoteAnswer> {
     futures_util::future::join_all(receivers).await.into_iter().flatten().collect()
-}
-
-/// Maintains a queue and a sender task for every other member that is up and whose release supports the cluster bus.
-/// Runs until Raft stops, and then returns the reason.
-pub fn run(context: Arc<NodeContext>) -> Pending<'static, String> {
-    Box::pin(async move {
-        let mut metadata = context.meta.watch();
-        let mut tasks = JoinSet::new();
-        let bus = &context.channels.bus;
-        let mut senders = BTreeMap::<NodeId, AbortHandle>::new();
-        bus.identity.get_or_init(|| context.identity);
-        tasks.spawn(channels::repair_announcements(context.clone()));
-        loop {
-            let state = metadata.borrow_and_update().state.clone();
-            let is_recipient = |node: NodeId| {
-                node != context.node()
-                    && state.node(node).is_some_and(|member| {
-                        member.is_up() && member.metadata_version >= Kind::METADATA_VERSION
-                    })
-            };
-            // Removing a member's queue drops its reply channels, so queries stop waiting for that member.
-            senders.retain(|node, sender| {
-                let is_kept = is_recipient(*node);
-                if !is_kept {
-                    sender.abort();
-                    lock(&bus.queues).remove(node);
-                }
-                is_kept
-            });
-            for node in state.nodes().keys().copied().filter(|node| is_recipient(*node)) {
-                let scope = Scope::of_member(&state, context.node(), node);
-                let wakeup = bus.open_queue(node, scope);
-                senders
-                    .entry(node)
-                    .or_insert_with(|| tasks.spawn(send_to_member(context.clone(), node, wakeup)));
-            }
-            let peers: Vec<Replica> = senders
-                .keys()
-                .filter_map(|&node| Some(Replica { node, incarnation: state.node(node)?.incarnation }))
-                .collect();
-            if *bus.peers.borrow() != peers {
-                // A member that has stopped cannot report the messages that were still in its queue.
-                if bus.peers.borrow().iter().any(|peer| !peers.contains(peer)) {
-                    context.channels.report_gap();
-                }
-                bus.peers.send_replace(peers);
-            }
-            // Reap the aborted tasks.
-            while tasks.try_join_next().is_some() {}
-            if metadata.changed().await.is_err() {
-                return "raft stopped".to_owned();
-            }
-        }
-    })
-}
-
-/// Sends one member's queued messages until the task is aborted. Only one call is in flight, which keeps them in order.
-async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Notify>) {
-    let bus = &context.channels.bus;
-    let meta = &context.meta;
-    // A burst can occupy a link between regions for seconds, and must not hold up Raft's connection.
-    let remote_channels = meta.channels().separate_pool();
-    // Raft drops its connection to a stalled member, and gives up on a new one before the TLS handshake is done.
-    let local_channels = meta.channels().separate_pool().connect_within(FOR_EVER);
-    let mut has_failed = false;
-    let mut remote_call_bytes = MIN_CALL_BYTES;
-    let mut min_latency = Duration::MAX;
-    let mut has_gap = false;
-    loop {
-        if std::mem::take(&mut has_gap) {
-            let _ = tokio::time::timeout(GAP_RETRY_INTERVAL, wakeup.notified()).await;
-        } else {
-            wakeup.notified().await;
-        }
-        let queue = lock(&bus.queues).get_mut(&node).map(|queue| {
-            queue.take(if queue.scope == Scope::Region { usize::MAX } else { remote_call_bytes })
-        });
-        let Some(mut queue) = queue else { continue };
-        let scope = queue.scope;
-        // The messages of a failed call are lost, so it outlasts a stall. But queries must not wait that long again and again
-        // for a member that stays unreachable.
-        let (channels, timeout) = match scope {
-            Scope::Region if !has_failed => (&local_channels, context.stall_timeout()),
-            Scope::Region => (&**meta.channels(), queue.call_timeout(context.round_trip)),
-            Scope::Serving | Scope::Cluster => (&remote_channels, queue.call_timeout(context.round_trip)),
-        };
-        let take_args = |message: &mut Note| Note { args: std::mem::take(&mut message.args), ..*message };
-        let messages: Vec<Note> =
-            queue.messages.iter_mut().map(|queued| take_args(&mut queued.message)).collect();
-        let Some(addr) = meta.address(node).filter(|_| !messages.is_empty()) else { continue };
-        let concerns_subscribers = messages.iter().any(is_for_subscribers);
-        let count = messages
-            .iter()
-            .filter(|message| !matches!(message.topic(), Topic::Gap | Topic::MissedTogether))
-            .count();
-        let mut request = RelayRequest {
-            cluster: context.topology.load().cluster.to_string(),
-            notes: messages,
-            ..RelayRequest::default()
-        };
-        if scope != Scope::Region {
-            request.node = context.node().0;
-            request.incarnation = context.identity.incarnation.0;
-            request.sequence = bus.last_sent.fetch_add(1, Relaxed) + 1;
-        }
-        let call = |channel| async move {
-            ReplicaClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).relay(request).await
-        };
-        let sent_at = Instant::now();
-        let call = channels.call(&addr, timeout, call);
-        let result = if scope == Scope::Region {
-            bus.watch_call(node, &mut queue.messages, call).await
-        } else {
-            call.await
-        };
-        has_failed = result.is_err();
-        match result {
-            Ok(response) => {
-                let latency = sent_at.elapsed();
-                min_latency = min_latency.min(latency);
-                remote_call_bytes =
-                    next_call_bytes(queue.size_bytes, latency, context.round_trip.max(min_latency));
-                for (queued, reply) in queue.messages.into_iter().zip(response.answers) {
-                    if let Some(reply_to) = queued.reply_to {
-                        // The task that sent the query may have ended.
-                        let _ = reply_to.send(reply);
-                    }
-                }
-            }
-            // The messages may have arrived, so a retry could deliver them twice.
-            Err(_) => {
-                bus.count_dropped(scope, count as u64);
-                has_gap = concerns_subscribers;
-                if has_gap && let Some(queue) = lock(&bus.queues).get_mut(&node) {
-                    queue.insert_gap(0);
-                }
-            }
-        }
-    }
 }
 
 #[cfg(test)]

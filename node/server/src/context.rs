@@ -84,8 +84,10 @@ pub struct NodeContext {
 /// The time that members may need after a stall to reconnect and to elect a leader, on a local network.
 const STALL_RECOVERY: Duration = Duration::from_secs(1);
 
-/// How much longer than [`NodeContext::stall_timeout`] a request is retried, so that it outlasts the failover of a silent node.
-pub(crate) const FAILOVER_ALLOWANCE: Duration = Duration::from_secs(2);
+/// Returns how long a request is retried. That exceeds [`NodeContext::stall_timeout`] by the time to fail a silent node over.
+pub(crate) fn retry_timeout(stall_timeout: Duration) -> Duration {
+    stall_timeout + Duration::from_secs(2)
+}
 
 /// Returns [`NodeContext::stall_timeout`] for the given metadata.
 pub(crate) fn stall_timeout(state: &ClusterState, round_trip: Duration) -> Duration {

@@ -254,7 +254,7 @@ crate::declare::settings! {
     /// How long a node may be silent before its partitions fail over. A node whose process has ended fails over sooner.
     NODE_TIMEOUT = cluster(Milliseconds(1_000, 600_000))
         .named("node-timeout")
-        .other_names(&["cluster-node-timeout"])
+        .redis_name("cluster-node-timeout")
         .default("5s")
         .ctl("a duration from 1s to 10m; a plain number is in milliseconds")
         .config(Writable);

@@ -12,6 +12,8 @@ pub struct Setting {
     pub name: &'static str,
     /// Aliases in CONFIG and `redis.conf`, or the directives of a group. A trailing `*` matches any suffix.
     pub(crate) other_names: &'static [&'static str],
+    /// Its name in Redis, if that differs. Redis and older releases would reject a `redis.conf` with Predis's own name.
+    pub redis_name: Option<&'static str>,
     /// The row's doc comment.
     pub summary: &'static str,
     /// The type of its value.
@@ -110,6 +112,7 @@ pub(crate) const fn node(kind: Type) -> Setting {
         id: Id::NAME,
         name: "",
         other_names: &[],
+        redis_name: None,
         summary: "",
         kind,
         scope: Scope::Node,
@@ -164,7 +167,10 @@ pub(crate) const fn rejected(
 impl Setting {
     /// Returns its names in CONFIG and `redis.conf`.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
-        std::iter::once(self.name).filter(|name| !name.is_empty()).chain(self.other_names.iter().copied())
+        std::iter::once(self.name)
+            .filter(|name| !name.is_empty())
+            .chain(self.redis_name)
+            .chain(self.other_names.iter().copied())
     }
 
     /// Returns true if `redis.conf` passes its value on to the server.
@@ -184,6 +190,10 @@ impl Setting {
 
     pub(crate) const fn named(self, name: &'static str) -> Setting {
         Setting { name, ..self }
+    }
+
+    pub(crate) const fn redis_name(self, name: &'static str) -> Setting {
+        Setting { redis_name: Some(name), ..self }
     }
 
     pub(crate) const fn other_names(self, other_names: &'static [&'static str]) -> Setting {

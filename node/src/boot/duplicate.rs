@@ -9,7 +9,7 @@ use super::BootError;
 use crate::identity::Identity;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use predis_io::Disk;
-use predis_proto::node::{IdentifyReply, IdentifyRequest, node_client::NodeClient};
+use predis_proto::node::IdentifyReply;
 use predis_raft::{Channels, last_known_addresses};
 use predis_types::{ClusterId, NodeId};
 use std::{
@@ -96,9 +96,5 @@ async fn identify(
     node: NodeId,
     round_trip: Duration,
 ) -> Option<IdentifyReply> {
-    let timeout = REPLY_TIMEOUT + 4 * round_trip;
-    let request = IdentifyRequest { whose_addr: node.0 };
-    let call = channels
-        .call(addr, timeout, |channel| async move { NodeClient::new(channel).identify(request).await });
-    call.await.ok()
+    predis_grpc::identify(channels, addr, Some(node), REPLY_TIMEOUT + 4 * round_trip).await.ok()
 }

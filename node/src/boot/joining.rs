@@ -9,7 +9,6 @@ use crate::{
 use predis_grpc::{is_empty_node, is_permanent_error, join_request, join_through, serve_empty};
 use predis_io::{Disk, SharedListener};
 use predis_meta::Addresses;
-use predis_proto::node::{IdentifyRequest, node_client::NodeClient};
 use predis_raft::{CallError, Channels, Generation, is_raft_state_intact};
 use predis_settings::MAX_ROUND_TRIP_MS;
 use predis_types::{ClusterId, NodeId};
@@ -148,7 +147,11 @@ async fn join(
                 }
                 Err(error) => {
                     *last = error.to_string();
-                    tracing::info!(%addr, %error, "cannot join the cluster yet, retrying");
+                    if last.contains("h2 protocol error") {
+                        *last +=
+                            "; check that this is the member's gRPC port, and that both nodes agree on TLS";
+                    }
+                    tracing::info!(%addr, error = %last, "cannot join the cluster yet, retrying");
                 }
             }
         }
@@ -184,9 +187,8 @@ async fn query_clusters(
     channels: &Channels,
 ) -> Vec<(String, Result<String, CallError>)> {
     let queries = seeds.iter().filter(|addr| **addr != own.grpc).map(|addr| async move {
-        let call =
-            |channel| async move { NodeClient::new(channel).identify(IdentifyRequest::default()).await };
-        (addr.clone(), channels.call(addr, JOIN_CALL_TIMEOUT, call).await.map(|reply| reply.cluster))
+        let reply = predis_grpc::identify(channels, addr, None, JOIN_CALL_TIMEOUT).await;
+        (addr.clone(), reply.map(|reply| reply.cluster))
     });
     futures_util::future::join_all(queries).await
 }

@@ -481,6 +481,7 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-proto",
             "predis-resp",
             "predis-router",
+            "predis-settings",
             "predis-shard",
             "predis-types",
         ],

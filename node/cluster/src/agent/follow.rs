@@ -96,8 +96,9 @@ fn apply_since(node: &NodeState, published: &Published, previous: Option<&Publis
         }
     }
     node.engine.replicas.configure_log(append_log::settings(&published.state));
-    node.lease.set_max_wait(node.stall_timeout());
-    node.engine.replication.set_stall_timeout(node.stall_timeout());
+    let stall_timeout = node.stall_timeout();
+    node.lease.set_max_wait(stall_timeout);
+    node.engine.replication.set_stall_timeout(stall_timeout);
     node.engine.replication.set_min_in_sync(min_in_sync(&published.state));
     let replication_factor = published.state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
     node.engine.replication.set_replication_factor(replication_factor.min(published.state.nodes().len()));

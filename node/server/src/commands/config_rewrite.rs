@@ -83,8 +83,7 @@ fn shared_default(setting: &Setting) -> Option<String> {
 }
 
 fn lines_of(setting: &Setting, value: &Bytes, has_includes: bool) -> Vec<Vec<u8>> {
-    // Redis and older releases would reject the file with Predis's own name for this setting.
-    let name = if setting.id == Id::NODE_TIMEOUT { "cluster-node-timeout" } else { setting.name };
+    let name = setting.redis_name.unwrap_or(setting.name);
     let words: Vec<&[u8]> = value.split(|byte| *byte == b' ').collect();
     match setting.kind {
         _ if setting.id == REPLICAOF.id && value.is_empty() => {

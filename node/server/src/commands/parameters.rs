@@ -11,7 +11,7 @@ use crate::tunables::Tunables;
 use predis_meta::TenantSettings;
 use predis_policy::PolicyKind;
 use predis_router::Endpoint;
-use predis_settings::{Access, Id, Scope, Setting};
+use predis_settings::{Access, Id, Scope, Setting, Type};
 use predis_types::lock;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -123,13 +123,6 @@ pub(crate) fn parse(setting: &'static Setting, value: &[u8]) -> Result<Change, S
         Id::HLL_SPARSE_MAX_BYTES => Change::HllSparseBytes(number()?),
         Id::MAXMEMORY => Change::MaxMemory(Some(number()? as u64).filter(|bytes| *bytes > 0)),
         Id::MAXMEMORY_CLIENTS => Change::Tunable(TunableChange::ClientMemory(text.parse()?)),
-        Id::NODE_TIMEOUT if !setting.kind.accepts(&text) => {
-            let ms = setting.kind.normalize(&text)?;
-            tracing::warn!(
-                "{setting} {text} is out of range: using {ms} ms; a plain number is in milliseconds"
-            );
-            Change::Cluster(ms)
-        }
         Id::NOTIFY_KEYSPACE_EVENTS => Change::Notify(
             EventClasses::parse(&text).ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?,
         ),
@@ -138,6 +131,13 @@ pub(crate) fn parse(setting: &'static Setting, value: &[u8]) -> Result<Change, S
         Id::SAVE => parse_save(&text)?,
         Id::STREAM_NODE_MAX_ENTRIES => Change::StreamNodeEntries(number()?),
         Id::TRACKED_KEYS => Change::TrackedKeys(number()? as usize),
+        _ if matches!(setting.kind, Type::Milliseconds(..)) && !setting.kind.accepts(&text) => {
+            let ms = setting.kind.normalize(&text)?;
+            tracing::warn!(
+                "{setting} {text} is out of range: using {ms} ms; a plain number is in milliseconds"
+            );
+            Change::Cluster(ms)
+        }
         _ if setting.scope == Scope::Cluster => Change::Cluster(setting.kind.normalize(&text)?),
         _ => Change::Tunable(TunableChange::Number(setting, number()?)),
     })

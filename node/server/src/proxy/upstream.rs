@@ -1,7 +1,7 @@
 //! The cluster client through which the proxy forwards one user's commands to the nodes that hold their keys.
 
 use super::{Failovers, MemberConnector};
-use crate::context::{FAILOVER_ALLOWANCE, NodeContext, stall_timeout};
+use crate::context::{NodeContext, retry_timeout, stall_timeout};
 use crate::{error::Error, topology};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -67,7 +67,7 @@ impl Upstream {
 
     /// Returns the timeout for a forwarded command, including its redirects and retries.
     fn timeout(&self) -> Duration {
-        self.0.silence_limit().get() + FAILOVER_ALLOWANCE
+        retry_timeout(self.0.silence_limit().get())
     }
 
     fn script_timeout(&self) -> Duration {

@@ -7,7 +7,7 @@
 //! A transaction only waits for a lock while all that it holds come earlier in the order of (node, partition), so there are no
 //! deadlocks.
 
-use crate::{Server, Session, context::FAILOVER_ALLOWANCE, error::Error};
+use crate::{Server, Session, context::retry_timeout, error::Error};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_client::CallError;
@@ -157,8 +157,7 @@ impl Backoff {
             // As in Redis, a client waits for other clients' commands however long they take.
             Failure::Contended => self.unavailable_since = Instant::now(),
             Failure::Unavailable(_)
-                if self.unavailable_since.elapsed() < server.context.stall_timeout() + FAILOVER_ALLOWANCE => {
-            }
+                if self.unavailable_since.elapsed() < retry_timeout(server.context.stall_timeout()) => {}
             _ => return Err(failure),
         }
         // The jitter keeps transactions that collided from colliding again.

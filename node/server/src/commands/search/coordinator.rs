@@ -5,7 +5,7 @@
 
 use super::participant::Task;
 use crate::commands::Request;
-use crate::context::FAILOVER_ALLOWANCE;
+use crate::context::retry_timeout;
 use crate::error::Error;
 use bytes::Bytes;
 use futures_util::{FutureExt, future::join_all};
@@ -55,7 +55,7 @@ async fn retry<T, F: Future<Output = Result<T, Error>>>(
     let is_transient = |error: &Error| {
         matches!(error.to_string().split(' ').next(), Some("TRYAGAIN" | "CLUSTERDOWN" | "LOADING"))
     };
-    let deadline = Instant::now() + request.server.context.stall_timeout() + FAILOVER_ALLOWANCE;
+    let deadline = Instant::now() + retry_timeout(request.server.context.stall_timeout());
     let mut pause = MIN_BACKOFF;
     loop {
         match attempt().await {
