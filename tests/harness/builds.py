@@ -24,7 +24,7 @@ RELEASES = {
 PREVIOUS_RELEASE = "0.2.1"
 
 # The newest metadata version of the working tree.
-METADATA_VERSION = 8
+METADATA_VERSION = 9
 
 # This shortens the build of a release. Without any optimisation, it would be too slow for the tests that allow no failed request.
 RELEASE_SETTINGS = ["--release", "--locked", "--config=profile.release.opt-level='z'", "--config=profile.release.codegen-units=1"]

@@ -1,19 +1,19 @@
 //! Metadata versions. Each stored type declares its version number and its predecessor.
 //!
 //! ```text
-//! read:   4 ---migrate--> 5 ---migrate--> 6 ---migrate--> 7 ---migrate--> 8: ClusterState, MetaCommand
-//! write:  4 <-downgrade-- 5 <-downgrade-- 6 <-downgrade-- 7 <-downgrade-- 8
+//! read:   4 ---migrate--> 5 ---migrate--> 6 ---migrate--> 7 ---migrate--> 8 ---migrate--> 9: ClusterState, MetaCommand
+//! write:  4 <-downgrade-- 5 <-downgrade-- 6 <-downgrade-- 7 <-downgrade-- 8 <-downgrade-- 9
 //! ```
 //! During a rolling upgrade, members of two releases apply the same commands. Anything that all members must read is written in
 //! the older version ([`ClusterState::metadata_version`]), and a command must have the same effect as in that version.
 //!
-//! **To change a stored type** after version 8 is released, add version 9:
+//! **To change a stored type** after version 9 is released, add version 10:
 //!
-//! 1. Move the `impl`s below to `version/v8.rs`. If version 9 only adds optional data, version 8 is a wrapper like `v6`.
+//! 1. Move the `impl`s below to `version/v9.rs`. If version 10 only adds optional data, version 9 is a wrapper like `v6`.
 //!    Otherwise it needs its own copy of the types, like `v4`, which the older wrappers then wrap.
-//! 2. Change the current types, set [`VERSION`] to 9, and add a step to `write_at`.
-//! 3. Implement `migrate` from 8 to 9 and `downgrade` from 9 to 8. The latter fails for data that version 8 cannot represent.
-//! 4. Give version 9 its own golden files. Never change `tests/golden/encoding/v8`; check it in
+//! 2. Change the current types, set [`VERSION`] to 10, and add a step to `write_at`.
+//! 3. Implement `migrate` from 9 to 10 and `downgrade` from 10 to 9. The latter fails for data that version 9 cannot represent.
+//! 4. Give version 10 its own golden files. Never change `tests/golden/encoding/v9`; check it in
 //!    `tests/integration/versions.rs`.
 
 mod chain;
@@ -21,15 +21,16 @@ mod v4;
 mod v5;
 mod v6;
 mod v7;
+mod v8;
 
 pub(crate) use chain::{read, write};
 
-use crate::{Action, ClusterState, MetaCommand, NewTenant, VersionTooOld};
+use crate::{ClusterState, MetaCommand, VersionTooOld};
 use chain::{Downgrade, Unsupported, Versioned};
-use v7::V7;
+use v8::V8;
 
 /// The newest metadata format version that this release writes. It reads this version and all earlier ones.
-pub const VERSION: u32 = 8;
+pub const VERSION: u32 = 9;
 
 /// The oldest metadata format version that this release can write, for members that have not been upgraded.
 pub const OLDEST_WRITTEN: u32 = 4;
@@ -64,17 +65,24 @@ pub const MODEL_SOURCE_VERSION: u32 = 8;
 /// The first version in which a role's lease can be renewed although the node through which it was taken is down.
 pub const ROLE_RENEWAL_VERSION: u32 = 8;
 
+/// The first version whose members lock single keys for a script across slots, and can undo its writes.
+pub const KEY_LOCKS_VERSION: u32 = 9;
+
 /// Encodes `body` for members that support metadata versions up to `version`.
 pub(crate) fn write_at<T>(body: &T, version: u32) -> Result<Vec<u8>, VersionTooOld>
 where
-    T: Downgrade<Older: Downgrade<Older: Downgrade<Older: Downgrade>>>,
+    T: Downgrade<Older: Downgrade<Older: Downgrade<Older: Downgrade<Older: Downgrade>>>>,
 {
     // `chain::write_at` can downgrade by only one version, so older targets are approached one version at a time.
-    if version >= 7 {
+    if version >= 8 {
         return chain::write_at(body, version);
     }
     let too_old = |Unsupported(what)| VersionTooOld { what, level: version };
-    let v7 = body.downgrade().map_err(too_old)?;
+    let v8 = body.downgrade().map_err(too_old)?;
+    if version == 7 {
+        return chain::write_at(&v8, version);
+    }
+    let v7 = v8.downgrade().map_err(too_old)?;
     if version == 6 {
         return chain::write_at(&v7, version);
     }
@@ -87,77 +95,34 @@ where
 
 impl Versioned for ClusterState {
     const VERSION: u32 = VERSION;
-    type Previous = V7<ClusterState>;
+    type Previous = V8<ClusterState>;
 
-    fn migrate(previous: V7<ClusterState>) -> Self {
+    fn migrate(previous: V8<ClusterState>) -> Self {
         previous.0
     }
 }
 
 impl Downgrade for ClusterState {
-    type Older = V7<ClusterState>;
+    type Older = V8<ClusterState>;
 
-    fn downgrade(&self) -> Result<V7<ClusterState>, Unsupported> {
-        if self.nodes.values().any(|member| member.disk_failing) {
-            return Err(Unsupported("that a node's disk is failing"));
-        }
-        if self.tenants.values().any(|tenant| tenant.full_cache) {
-            return Err(Unsupported("that a tenant is a full cache"));
-        }
-        if self.tenants.values().any(|tenant| !tenant.settings.objective.is_default()) {
-            return Err(Unsupported("a tenant's objective"));
-        }
-        if self.tenants.values().any(|tenant| !tenant.settings.cross_slot.is_default()) {
-            return Err(Unsupported("a tenant's cross-slot setting"));
-        }
-        if self.models.values().any(|model| !model.source.is_empty()) {
-            return Err(Unsupported("the source of a model"));
-        }
-        if !self.indexes.is_empty() {
-            return Err(Unsupported("search indexes"));
-        }
-        if !self.acl_history.is_empty() || self.users.values().any(|user| user.acl.is_some()) {
-            return Err(Unsupported("ACL rules"));
-        }
-        Ok(V7(self.clone()))
+    fn downgrade(&self) -> Result<V8<ClusterState>, Unsupported> {
+        Ok(V8(self.clone()))
     }
 }
 
 impl Versioned for MetaCommand {
     const VERSION: u32 = VERSION;
-    type Previous = V7<MetaCommand>;
+    type Previous = V8<MetaCommand>;
 
-    fn migrate(previous: V7<MetaCommand>) -> Self {
+    fn migrate(previous: V8<MetaCommand>) -> Self {
         previous.0
     }
 }
 
 impl Downgrade for MetaCommand {
-    type Older = V7<MetaCommand>;
+    type Older = V8<MetaCommand>;
 
-    fn downgrade(&self) -> Result<V7<MetaCommand>, Unsupported> {
-        match &self.action {
-            Action::Depose { .. } => Err(Unsupported("that a primary is deposed")),
-            Action::SetIndex { .. } => Err(Unsupported("search indexes")),
-            Action::ChangeUsers { .. } => Err(Unsupported("ACL rules")),
-            Action::SetDiskFailing { .. } => Err(Unsupported("that a node's disk is failing")),
-            Action::SetFullCache { .. } => Err(Unsupported("that a tenant is a full cache")),
-            Action::AddModel { source, .. } if !source.is_empty() => {
-                Err(Unsupported("the source of a model"))
-            }
-            Action::CreateTenant { tenant: NewTenant { settings, .. } }
-            | Action::UpdateTenant { settings, .. }
-                if !settings.objective.is_default() =>
-            {
-                Err(Unsupported("a tenant's objective"))
-            }
-            Action::CreateTenant { tenant: NewTenant { settings, .. } }
-            | Action::UpdateTenant { settings, .. }
-                if !settings.cross_slot.is_default() =>
-            {
-                Err(Unsupported("a tenant's cross-slot setting"))
-            }
-            _ => Ok(V7(self.clone())),
-        }
+    fn downgrade(&self) -> Result<V8<MetaCommand>, Unsupported> {
+        Ok(V8(self.clone()))
     }
 }

@@ -1,4 +1,4 @@
-//! Compares the current version's encoding with the golden files `encoding/v8/{state,commands/NAME}.json`.
+//! Compares the current version's encoding with the golden files `encoding/v9/{state,commands/NAME}.json`.
 //!
 //! `PREDIS_BLESS=1` rewrites them, which is allowed only until the version is released. After that, a change of the encoding
 //! needs a new version with its own files (see `src/version.rs`).
@@ -36,7 +36,7 @@ fn every_command_is_written_as_in_its_file() {
         assert_eq!(decode_command(&bytes).unwrap(), sample);
         // Some actions occur twice to keep the sequence valid. Only the first has a golden file.
         if written.insert(name) {
-            compare(&format!("v8/commands/{name}.json"), &bytes);
+            compare(&format!("v9/commands/{name}.json"), &bytes);
         }
     }
 }
@@ -50,21 +50,21 @@ fn a_state_is_written_as_in_its_file_and_read_back_equal() {
         assert_eq!((again.digest(), again.applied_index()), (state.digest(), state.applied_index()));
     }
     // Use the state before the removals, which has an entry of every kind.
-    compare("v8/state.json", &encode_state(&state_after(POPULATED)));
+    compare("v9/state.json", &encode_state(&state_after(POPULATED)));
 }
 
 #[test]
 fn a_newer_version_is_rejected_with_its_number() {
     let body = String::from_utf8(encode_state(&ClusterState::new())).unwrap();
-    let newer = body.replace(&format!("\"version\":{VERSION}"), "\"version\":9");
+    let newer = body.replace(&format!("\"version\":{VERSION}"), "\"version\":10");
     assert_ne!(body, newer);
     let error = decode_state(newer.as_bytes()).unwrap_err();
-    assert!(matches!(error, DecodeError::TooNew { found: 9, newest: VERSION }));
-    let message =
-        "the data has metadata version 9, but this release reads versions up to 8: upgrade this node";
-    assert_eq!(error.to_string(), message);
-    let error = decode_command(br#"{"version":10,"body":{}}"#).unwrap_err();
     assert!(matches!(error, DecodeError::TooNew { found: 10, newest: VERSION }));
+    let message =
+        "the data has metadata version 10, but this release reads versions up to 9: upgrade this node";
+    assert_eq!(error.to_string(), message);
+    let error = decode_command(br#"{"version":11,"body":{}}"#).unwrap_err();
+    assert!(matches!(error, DecodeError::TooNew { found: 11, newest: VERSION }));
 }
 
 #[test]

@@ -60,7 +60,7 @@ fn the_version_4_log_round_trips_except_for_its_bootstrap_command() {
 /// Every golden command and state of an earlier version decodes, and encodes to the same bytes in that version.
 #[test]
 fn earlier_versions_round_trip() {
-    for level in [4, 5, 6, 7] {
+    for level in [4, 5, 6, 7, 8] {
         for file in fs::read_dir(files::path(&format!("v{level}/commands"))).unwrap() {
             let text = fs::read_to_string(file.unwrap().path()).unwrap();
             let command = decode_command(text.as_bytes()).unwrap();
@@ -77,9 +77,11 @@ fn earlier_versions_round_trip() {
         let unsupported = stopping.encode_at(level).err().map(|error| error.what);
         assert_eq!(unsupported, (level < 7).then_some("that a node is stopping"));
         let depose = decode_command(&read("v8/commands/depose.json")).unwrap();
-        assert_eq!(depose.encode_at(level).unwrap_err().what, "that a primary is deposed");
+        let unsupported = depose.encode_at(level).err().map(|error| error.what);
+        assert_eq!(unsupported, (level < 8).then_some("that a primary is deposed"));
         let change_users = decode_command(&read("v8/commands/change_users.json")).unwrap();
-        assert_eq!(change_users.encode_at(level).unwrap_err().what, "ACL rules");
+        let unsupported = change_users.encode_at(level).err().map(|error| error.what);
+        assert_eq!(unsupported, (level < 8).then_some("ACL rules"));
     }
 }
 
