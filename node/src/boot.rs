@@ -144,7 +144,7 @@ pub fn boot(mut config: NodeConfig, mut io: Io) -> Pending<'static, Result<Node,
             log: log.clone(),
             loaded_scripts: BTreeMap::new(),
             counters: predis_server::InheritedCounters::default(),
-            handover: Arc::default(),
+            interim_listeners: Default::default(),
         };
         let lifecycle_task = JoinSet::from_iter([lifecycle.run(incarnation)]);
         tasks.spawn(log.clone().run());

@@ -34,12 +34,10 @@ use predis_persistence::{
 };
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
 use predis_server::topology;
-use predis_server::{
-    Channels, Handover, InheritedCounters, ListenerKind, NodeContext, Subscribers, Tracking,
-};
+use predis_server::{Channels, InheritedCounters, ListenerKind, NodeContext, Subscribers, Tracking};
 use predis_status::Status;
 use predis_types::{
-    Incarnation, NodeId, Replica, Rng, SplitMix64, TenantId,
+    Incarnation, NodeId, Replica, Rng, SplitMix64, TenantId, lock,
     planted::{self, Bug},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -93,8 +91,8 @@ pub struct Lifecycle {
     pub loaded_scripts: BTreeMap<TenantId, Vec<Bytes>>,
     /// The server's statistics, which are kept here while the node rejoins, so that no counter falls.
     pub counters: InheritedCounters,
-    /// The connections that stay open while the node rejoins.
-    pub handover: Arc<Handover>,
+    /// The listeners of interim servers, which may still be finishing requests.
+    pub(crate) interim_listeners: std::sync::Mutex<JoinSet<()>>,
 }
 
 /// The reason why a node ends instead of rejoining the cluster.
@@ -108,7 +106,14 @@ pub enum LifecycleEnd {
 
 impl Lifecycle {
     /// Runs incarnations until the node stops or has left the cluster. Any error is fatal to the node.
-    pub(crate) async fn run(mut self, mut incarnation: Incarnation) -> Result<LifecycleEnd, String> {
+    pub(crate) async fn run(mut self, incarnation: Incarnation) -> Result<LifecycleEnd, String> {
+        let end = self.run_incarnations(incarnation).await?;
+        let mut listeners = std::mem::take(&mut *lock(&self.interim_listeners));
+        while listeners.join_next().await.is_some() {}
+        Ok(end)
+    }
+
+    async fn run_incarnations(&mut self, mut incarnation: Incarnation) -> Result<LifecycleEnd, String> {
         let first = incarnation;
         let mut stop = self.stop.clone();
         loop {
@@ -252,7 +257,7 @@ impl Lifecycle {
     /// Serves until the node is asked to stop (returns true), or a background task ends this incarnation (returns false).
     async fn run_incarnation(&mut self, node: Arc<NodeState>) -> Result<bool, String> {
         let incarnation = node.identity.incarnation;
-        let server = node.new_server(std::mem::take(&mut self.counters), self.handover.clone());
+        let server = node.new_server(std::mem::take(&mut self.counters), self.status.handover.clone());
         server.restore_loaded_scripts(std::mem::take(&mut self.loaded_scripts));
         let mut agents = self.spawn_agents(&node);
         if let Some(standalone) = node.standalone.clone() {

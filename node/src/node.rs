@@ -1,14 +1,15 @@
 //! The handle of a running node, with which its owner observes and stops it.
 
 use crate::{lifecycle::LifecycleEnd, planes::ControlRuntime};
-use predis_cluster::agent;
+use predis_cluster::{NodeState, agent};
 use predis_io::Pending;
-use predis_meta::Addresses;
+use predis_meta::{Addresses, KEY_LOCKS_VERSION};
 use predis_persistence::{append_log::LogService, retain_replicas, saving};
 use predis_raft::MetaRaft;
 use predis_server::{standalone::Standalone, tunables::Tunables};
 use predis_status::{Status, http::Pages};
 use predis_tls::{Tls, TlsError};
+use predis_types::planted::{self, Bug};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet};
 
@@ -125,10 +126,11 @@ impl Node {
     }
 
     /// Moves the node's replicas to other nodes, so that stopping it leaves no partition under-replicated. Waits at most
-    /// `limit`.
+    /// `limit`, after the scripts that are running have finished.
     pub fn drain(&self, limit: Duration) -> Pending<'_, ()> {
         Box::pin(async move {
             let Some(running) = self.status.running().filter(|_| !limit.is_zero()) else { return };
+            running.serving.engine.executor.wait_for_running_scripts().await;
             if tokio::time::timeout(limit, agent::drain(&running.serving)).await.is_err() {
                 tracing::warn!(?limit, "the drain timed out: stopping the node anyway");
             }
@@ -138,8 +140,10 @@ impl Node {
     /// Prepares a clean stop: switches primaries over to in-sync replicas, transfers the Raft leadership, and commits that the
     /// node is down. Afterwards, the node can only be [shut down](Node::shutdown).
     ///
-    /// This takes a few seconds at most (a minute under `save no`), and almost no time if the node is alone or all others are
-    /// stopping too. Dropping the future cancels it, and the remaining partitions then fail over.
+    /// Once the running scripts have finished, this takes a few seconds at most (a minute under `save no`), and almost no time if
+    /// the node is alone or all others are stopping too.
+    ///
+    /// Dropping the future cancels it, and the remaining partitions then fail over.
     pub fn retire(&self) -> Pending<'static, ()> {
         let status = self.status.clone();
         Box::pin(async move {
@@ -147,6 +151,8 @@ impl Node {
             let Some(running) = status.running() else { return };
             let moved = agent::wait_for_last_replicas_to_move(&running.serving);
             let _ = tokio::time::timeout(REPLICATE_TIMEOUT, moved).await;
+            running.server.stop_serving_pops().await;
+            finish_scripts(&running.serving).await;
             if tokio::time::timeout(
                 RETIRE_TIMEOUT + 24 * running.serving.round_trip,
                 agent::retire(&running.serving),
@@ -159,6 +165,16 @@ impl Node {
                 );
             }
         })
+    }
+
+    fn has_unfinished_writes(&self) -> bool {
+        self.status.handover.has_transactions()
+            || self
+                .status
+                .latest
+                .load()
+                .as_ref()
+                .is_some_and(|node| node.engine.executor.has_unfinished_writes())
     }
 
     /// Stops serving, closes the append-only log, stops Raft, and saves the keys that no other node has. Clients receive the
@@ -177,12 +193,7 @@ impl Node {
             })
             .await
             .is_err()
-                && this
-                    .status
-                    .latest
-                    .load()
-                    .as_ref()
-                    .is_some_and(|node| node.engine.executor.has_unfinished_writes())
+                && this.has_unfinished_writes()
             {}
             this.lifecycle.shutdown().await;
             let closed = this.log.close().await;
@@ -205,4 +216,17 @@ impl Node {
             closed.and(saved)
         })
     }
+}
+
+/// Lets the scripts that use this node finish, so that the time limits of a stop cannot cut them short.
+async fn finish_scripts(node: &NodeState) {
+    if planted::active(Bug::StopCutsScripts) {
+        return;
+    }
+    let executor = &node.engine.executor;
+    // An older member cannot undo a script that has written elsewhere, so that must still get its locks here.
+    if node.meta.published().state.metadata_version() >= KEY_LOCKS_VERSION {
+        executor.close_to_new_locks();
+    }
+    executor.wait_for_running_scripts().await;
 }

@@ -124,9 +124,9 @@ fn open_disk(data_dir: &Path) -> Result<FileDisk, DataDirError> {
 /// The file descriptors that a node needs besides those of its clients: for listeners, members, metrics and files.
 const RESERVED_DESCRIPTORS: u64 = 128;
 
-/// Extra file descriptors for connections in their TLS handshake, which do not count as clients yet. They are reserved only if
-/// the hard limit allows it.
-const SPARE_DESCRIPTORS: u64 = 1024;
+/// Extra file descriptors for the connections between proxies and primaries, and for those in their handshake, which do not count
+/// as clients. They are reserved only as far as the hard limit allows.
+const SPARE_DESCRIPTORS: u64 = 1 << 18;
 
 /// Raises the soft limit on open files as far as necessary and possible, and returns how many of the `wanted` client
 /// connections fit within it.

@@ -215,20 +215,6 @@ def test_a_script_starts_again_if_it_has_not_written(nodes, connection, keys):
     assert total(nodes, "predis_crossslot_restarts_total") == restarts + 1
 
 
-def test_a_script_that_has_written_fails_if_a_slot_stays_locked(nodes, connection, keys):
-    a, _, c = keys
-    failures = total(nodes, "predis_crossslot_lock_failures_total")
-    with hold_slot(nodes[2], c) as holder, ThreadPoolExecutor() as pool:
-        script = ("EVAL", "redis.call('INCR', KEYS[1]) redis.pcall('INCR', ARGV[1])", 1, a, c)
-        reply = pool.submit(transact, connection, script, ("INCR", a))
-        while not wait([reply], timeout=0.1).done:
-            holder.must("PARTITION", "CALL")
-    error, count = reply.result()
-    assert "has written, and then could not lock" in error and count == 2
-    assert connection.call("MGET", a, c) == [b"2", None]
-    assert total(nodes, "predis_crossslot_lock_failures_total") == failures + 1
-
-
 def test_a_long_script_keeps_its_locks_and_can_be_killed(nodes, connection, keys):
     a, b, _ = keys
     connection.send(encode("EVAL", "redis.call('GET', KEYS[2]) while true do end", 2, a, b))

@@ -18,7 +18,7 @@ pub use denials::{Denial, DenialEntry, DenialReason, RespDetails};
 pub use directory::requires_auth;
 pub use identity::{Identity, WrongPass};
 pub use predis_meta::DEFAULT_USER;
-pub use tenant::{ConnectionPermit, OverQuota, TenantState};
+pub use tenant::{ConnectionClass, ConnectionPermit, OverQuota, TenantState};
 
 use arc_swap::ArcSwap;
 use denials::DenialLog;

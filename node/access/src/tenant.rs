@@ -25,6 +25,7 @@ pub struct TenantState {
     may_cross_slots: AtomicBool,
     max_connections: AtomicU64,
     connections: AtomicU64,
+    internal_connections: AtomicU64,
     max_ops_per_second: AtomicU64,
     bucket: Mutex<TokenBucket>,
 }
@@ -71,6 +72,7 @@ impl TenantState {
             may_cross_slots: AtomicBool::new(false),
             max_connections: AtomicU64::new(UNLIMITED),
             connections: AtomicU64::new(0),
+            internal_connections: AtomicU64::new(0),
             max_ops_per_second: AtomicU64::new(UNLIMITED),
             // The bucket starts full: the first refill clamps this value to the capacity.
             bucket: Mutex::new(TokenBucket { micro_ops: u64::MAX, refilled_at_us: 0 }),
@@ -92,26 +94,33 @@ impl TenantState {
         self.may_cross_slots.store(is_allowed, Relaxed);
     }
 
-    /// Returns true if the proxy endpoint executes the tenant's commands and scripts across slots under slot locks.
+    /// Returns true if the proxy endpoint executes the tenant's commands and scripts across slots under locks.
     pub fn may_cross_slots(&self) -> bool {
         self.may_cross_slots.load(Relaxed)
     }
 
-    /// Returns the number of connections that the tenant has on this node.
+    /// Returns the number of connections that count against the tenant's limit on this node.
     pub fn connections(&self) -> u64 {
         self.connections.load(Relaxed)
+    }
+
+    fn counter(&self, class: ConnectionClass) -> &AtomicU64 {
+        if class.is_internal() { &self.internal_connections } else { &self.connections }
     }
 
     /// Counts one more connection until the returned permit is dropped.
     ///
     /// # Errors
     /// [`OverQuota::Connections`] if the tenant has reached its limit.
-    pub fn acquire_connection(self: &Arc<Self>) -> Result<ConnectionPermit, OverQuota> {
-        let limit = self.max_connections.load(Relaxed);
+    pub fn acquire_connection(
+        self: &Arc<Self>,
+        class: ConnectionClass,
+    ) -> Result<ConnectionPermit, OverQuota> {
+        let limit = class.limit(self.max_connections.load(Relaxed));
         let acquired =
-            self.connections.fetch_update(Relaxed, Relaxed, |count| (count < limit).then_some(count + 1));
+            self.counter(class).fetch_update(Relaxed, Relaxed, |count| (count < limit).then_some(count + 1));
         match acquired {
-            Ok(_) => Ok(ConnectionPermit(self.clone())),
+            Ok(_) => Ok(ConnectionPermit(self.clone(), class)),
             Err(_) => Err(OverQuota::Connections(self.name.clone())),
         }
     }
@@ -152,11 +161,47 @@ impl TenantState {
 }
 
 /// Counts one connection against its tenant's quota until it is dropped.
-pub struct ConnectionPermit(Arc<TenantState>);
+pub struct ConnectionPermit(Arc<TenantState>, ConnectionClass);
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.0.connections.fetch_sub(1, Relaxed);
+        self.0.counter(self.1).fetch_sub(1, Relaxed);
+    }
+}
+
+/// Who has opened a connection. The classes are limited separately, so that neither can lock the other out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConnectionClass {
+    /// A client.
+    Client,
+    /// A member's proxy, for its own clients.
+    Internal {
+        /// The size of the cluster.
+        members: u16,
+    },
+}
+
+impl ConnectionClass {
+    /// The connections to each node that one client of a proxy may need: one that watches keys, and one that locks them.
+    const PER_CLIENT: u64 = 2;
+
+    /// An allowance for the connections that a proxy shares between its clients.
+    const SHARED: u64 = 16;
+
+    /// Returns true for a proxy's connection.
+    pub fn is_internal(self) -> bool {
+        self != ConnectionClass::Client
+    }
+
+    /// Returns how many connections of this class may be open, if each node admits `max_clients`.
+    pub fn limit(self, max_clients: u64) -> u64 {
+        match self {
+            ConnectionClass::Client => max_clients,
+            ConnectionClass::Internal { members } => max_clients
+                .saturating_mul(Self::PER_CLIENT)
+                .saturating_add(Self::SHARED)
+                .saturating_mul(members.into()),
+        }
     }
 }
 
@@ -203,12 +248,12 @@ mod tests {
     #[test]
     fn connection_permits_are_limited_and_released_on_drop() {
         let state = tenant_state(None, Some(2));
-        let first = state.acquire_connection().unwrap();
-        let _second = state.acquire_connection().unwrap();
-        let error = state.acquire_connection().err().unwrap().to_string();
+        let first = state.acquire_connection(ConnectionClass::Client).unwrap();
+        let _second = state.acquire_connection(ConnectionClass::Client).unwrap();
+        let error = state.acquire_connection(ConnectionClass::Client).err().unwrap().to_string();
         assert_eq!(error, "ERR max number of clients of tenant 'acme' reached");
         drop(first);
-        assert!(state.acquire_connection().is_ok());
+        assert!(state.acquire_connection(ConnectionClass::Client).is_ok());
         assert_eq!(state.connections(), 1);
     }
 }

@@ -37,12 +37,12 @@ pub use append_log::{
 pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{
     Atomicity, Batch, CallError, CallMode, CoordinatedScript, DevicePut, Escalation, Executor,
-    FIRST_SCRIPT_KEY, HeldSlots, IdLookup, IdResult, IndexRequest, KeptLock, KeyCommand, KeyspaceCommand,
-    KeyspaceReply, KillCounts, LockRequest, LookupRequest, LookupResult, OUT_OF_MEMORY, OwnedCommand,
-    PREFETCH_GROUP, PanicSite, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
+    FIRST_SCRIPT_KEY, HeldLocks, IdLookup, IdResult, IndexRequest, KeptLock, KeyCommand, KeyspaceCommand,
+    KeyspaceReply, KillCounts, LockError, LockRequest, LookupRequest, LookupResult, OUT_OF_MEMORY,
+    OwnedCommand, PREFETCH_GROUP, PanicSite, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
     SCRIPT_LIMIT_US, ScriptCall, ScriptCoordinator, ScriptStep, SearchError, Suppressed, SuspendedScript,
-    Transaction, TransactionCommand, TransactionEvent, TransactionHost, TransactionLocks, TransactionReplies,
-    WatchVersion, time_reply,
+    Transaction, TransactionCommand, TransactionEvent, TransactionHost, TransactionReplies, WatchVersion,
+    time_reply,
 };
 pub use export::{Export, ExportReader, Exports};
 pub use indexes::{Indexes, LocalIndex};
@@ -51,13 +51,13 @@ pub use memory::{
     ActiveModels, Budget, ExpiryOutcome, Memory, ModelExperiment, Models, MoveEviction, NamedModel,
     ShadowReport, Tiers,
 };
-pub use partitions::{Caller, Flush, Flushes, LongScript, Partitions, ReplicationQueue};
+pub use partitions::{Caller, Flush, Flushes, LockSet, LockTarget, LongScript, Partitions, ReplicationQueue};
 pub use replicas::{
     Assignment, LogLoader, LogSurvey, ReplicaPosition, Replicas, SavedReplica, SnapshotStep, SwitchoverAction,
 };
 pub use replication::{
     AckCount, ChangePosition, EffectCounts, EffectSink, FullSyncProgress, HeartbeatRound, Heartbeats,
-    InSyncAction, Page, PartitionUpdate, RemoteMessage, ReplicaReply, Replication, ReplicationCounts,
+    InSyncAction, Outbox, Page, PartitionUpdate, RemoteMessage, ReplicaReply, Replication, ReplicationCounts,
     ReplicationProgress, SyncCount,
 };
 

@@ -5,6 +5,8 @@
 //! command, and it runs once the connection has let go of its requests and buffers. Futures are pinned where they are created,
 //! because an `async fn` that takes one by value stores it twice.
 
+mod pop_gate;
+
 use crate::{
     Server,
     access::NoPermission,
@@ -103,6 +105,16 @@ async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Resu
     connection.session.record_commands(spec.id, 0);
     insight::monitor(connection, spec, &blocked.command.args);
 
+    let is_gated = spec.may_write()
+        && connection.session.listener == ListenerKind::Proxy
+        && !connection.server.context.is_standalone();
+    if is_gated
+        && let Some(delay) = connection.server.begin_pop(&connection.session)
+        && let Some(reply) = Box::pin(blocked.wait_at_gate(connection, delay)).await?
+    {
+        return Box::pin(connection.complete(spec, Ok(reply))).await;
+    }
+
     let tries_locally = blocked
         .location
         .map(|location| (location, location.try_locally(connection, std::slice::from_ref(&blocked.command))));
@@ -116,6 +128,10 @@ async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Resu
         Some(result) => result,
         None => Box::pin(blocked.wait_upstream(connection)).await?,
     };
+
+    if is_gated && matches!(result, Ok(Reply::Array(_) | Reply::Bulk(_) | Reply::Map(_))) {
+        connection.server.record_served_pop(&connection.session);
+    }
 
     // Time spent blocked does not count as the command's latency.
     connection.restart_timer();
@@ -151,6 +167,21 @@ impl Blocked {
                 return error;
             }
         }
+    }
+
+    /// Waits until pops are no longer held. Returns the reply if the command ends first.
+    async fn wait_at_gate(&self, connection: &mut Connection, delay: Duration) -> io::Result<Option<Reply>> {
+        let session = connection.session.clone();
+        let wait = pin!(async {
+            tokio::select! {
+                biased;
+                Ok(reply) = session.block() => Ok(Some(reply)),
+                () = session.wait_for_stop() => Err(io::ErrorKind::ConnectionAborted.into()),
+                () = tokio::time::sleep_until(self.deadline) => Ok(Some(Reply::NullArray)),
+                () = tokio::time::sleep(delay) => Ok(None),
+            }
+        });
+        connection.wait_while_connected(self.delivers_pushes, wait).await?
     }
 
     /// Waits on this node's partition. Returns `None` if the command should be forwarded to another node instead.

@@ -220,6 +220,25 @@ impl Channels {
     /// of `message` are the channel and the payload.
     pub(crate) fn deliver(&self, message: &Note) -> u64 {
         let [channel, payload] = &message.args[..] else { return 0 };
+        let is_remote_notification = message.topic() == Topic::Notify;
+        self.with_recipients(message, channel, |recipients| {
+            Message { channel, payload, is_remote_notification }.deliver(recipients, &self.message_memory)
+        })
+    }
+
+    /// Returns the number of subscriptions on this node that a message to a channel would reach.
+    pub(crate) fn local_subscriber_count(&self, message: &Note, channel: &Bytes) -> u64 {
+        self.with_recipients(message, channel, |recipients| {
+            recipients.iter().map(|recipient| recipient.audience.sessions.len() as u64).sum()
+        })
+    }
+
+    fn with_recipients(
+        &self,
+        message: &Note,
+        channel: &Bytes,
+        visit: impl FnOnce(&mut [Recipient<'_>]) -> u64,
+    ) -> u64 {
         let mut subscribers = lock(&self.subscribers);
         let tenant = TenantId(message.tenant);
         // Patterns do not apply to sharded channels.
@@ -240,8 +259,7 @@ impl Channels {
                 recipients.push(Recipient { kind, pattern: None, audience });
             }
         }
-        let is_remote_notification = message.topic() == Topic::Notify;
-        Message { channel, payload, is_remote_notification }.deliver(&mut recipients, &self.message_memory)
+        visit(&mut recipients)
     }
 
     /// Sends each subscriber of a channel on this node the messages that `payloads` returns for it.

@@ -1,6 +1,7 @@
 //! The registry of connected clients. It serves CLIENT LIST and CLIENT KILL and enforces the limit on connections.
 
 use crate::session::{ListenerKind, Session};
+use predis_access::ConnectionClass;
 use predis_types::lock;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -9,29 +10,35 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// The sessions of all open connections, by client id.
 pub(crate) struct Clients {
     open: Mutex<BTreeMap<u64, Arc<Session>>>,
+    /// How many of them are internal. It changes only under their lock.
+    internal: AtomicU64,
     last_id: Arc<AtomicU64>,
 }
 
 impl Clients {
     /// Creates an empty registry that takes its client ids from the counter `last_id`.
     pub(crate) fn new(last_id: Arc<AtomicU64>) -> Clients {
-        Clients { open: Mutex::default(), last_id }
+        Clients { open: Mutex::default(), internal: AtomicU64::new(0), last_id }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Session>>> {
         lock(&self.open)
     }
 
-    /// Registers the session that `new_session` creates for the next id. Returns `None` if `limit` connections are already open.
+    /// Registers the session that `new_session` creates for the next id. Returns `None` if its class has reached its limit.
     pub(crate) fn register(
         self: &Arc<Self>,
-        limit: usize,
+        class: ConnectionClass,
+        max_clients: usize,
         new_session: impl FnOnce(u64) -> Session,
     ) -> Option<Registration> {
         let mut open = self.lock();
-        if open.len() >= limit {
+        let internal = self.internal.load(Relaxed);
+        let count = if class.is_internal() { internal } else { open.len() as u64 - internal };
+        if count >= class.limit(max_clients as u64) {
             return None;
         }
+        self.internal.fetch_add(class.is_internal().into(), Relaxed);
         let id = self.last_id.fetch_add(1, Relaxed) + 1;
         let session = Arc::new(new_session(id));
         open.insert(id, session.clone());
@@ -72,7 +79,9 @@ pub(crate) struct Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.clients.lock().remove(&self.session.id);
+        let mut open = self.clients.lock();
+        open.remove(&self.session.id);
+        self.clients.internal.fetch_sub(self.session.class.is_internal().into(), Relaxed);
     }
 }
 
@@ -85,7 +94,11 @@ mod tests {
     fn the_limit_counts_open_connections_and_ids_are_never_reused() {
         let clients = Arc::new(Clients::new(Arc::default()));
         let addr: SocketAddr = ([127, 0, 0, 1], 1).into();
-        let register = || clients.register(2, |id| Session::new(id, ListenerKind::Cluster, addr, addr, 0));
+        let register = || {
+            clients.register(ConnectionClass::Client, 2, |id| {
+                Session::new(id, ListenerKind::Cluster, addr, addr, 0)
+            })
+        };
         let first = register().unwrap();
         let second = register().unwrap();
         assert!(register().is_none());

@@ -7,6 +7,7 @@
 //! client that sends its whole pipeline before it reads any reply: while the socket is full, its input is read ahead up to
 //! `client-query-buffer-limit`, because both sides would otherwise wait for each other forever.
 
+pub(crate) mod arrival;
 pub(crate) mod handover;
 mod socket;
 mod waiting;
@@ -120,8 +121,15 @@ struct Progress {
 }
 
 impl Connection {
-    pub(crate) fn new(server: Arc<Server>, registration: Registration, stream: BoxedStream) -> Connection {
-        Connection::with_socket(server, registration, Socket::new(stream))
+    pub(crate) fn new(
+        server: Arc<Server>,
+        registration: Registration,
+        stream: BoxedStream,
+        input: BytesMut,
+    ) -> Connection {
+        let mut connection = Connection::with_socket(server, registration, Socket::new(stream));
+        connection.input = input;
+        connection
     }
 
     fn with_socket(server: Arc<Server>, registration: Registration, socket: Socket) -> Connection {

@@ -30,7 +30,7 @@ pub(crate) enum Plan {
     Node(&'static CommandSpec),
     /// A command that the proxy splits across several nodes, such as MGET or DBSIZE.
     FanOut(&'static CommandSpec),
-    /// A command or a script whose keys are in several slots, and which the proxy executes under slot locks.
+    /// A command or a script whose keys are in several slots, and which the proxy executes under locks.
     AcrossSlots(&'static CommandSpec),
     /// MULTI, EXEC, WATCH or a related command.
     Transaction(&'static CommandSpec),

@@ -81,8 +81,9 @@ pub(crate) async fn wait_if_paused(
     index: usize,
 ) -> io::Result<()> {
     let tenant = connection.session.tenant();
-    let is_exempt =
-        spec.id == CommandId::ClientUnpause || spec.check_arity(requests.get(index).len()).is_err();
+    let is_exempt = spec.id == CommandId::ClientUnpause
+        || spec.check_arity(requests.get(index).len()).is_err()
+        || connection.transaction.is_continued_by(spec.id);
     if is_exempt || !connection.server.pauses.contains(tenant) {
         return Ok(());
     }

@@ -6,7 +6,7 @@ use crate::{
     client_limits::ClientLimits,
     clients::Clients,
     collector::Collector,
-    connection::{self, Connection, handover::Handover},
+    connection::{self, Connection, arrival::Arrival, handover::Handover},
     inheritance::{BufferCounts, InheritedCounters},
     insight::Insight,
     pause::Pauses,
@@ -18,6 +18,8 @@ use crate::{
     stats::{Counts, Stats},
     subscriber_input::SubscriberInput,
 };
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use predis_access::ConnectionClass;
 use predis_io::{Incoming, Listener, Pending};
 use predis_types::{TenantId, lock};
 use std::{
@@ -86,6 +88,8 @@ pub struct Server {
     pub(crate) access_version: Mutex<u64>,
     /// When the last warning about an HTTP request was logged, or 0 if there has been none.
     http_warned_us: AtomicU64,
+    /// Until when new blocking pops are held, in microseconds of the monotonic clock.
+    pub(crate) pops_held_until_us: AtomicU64,
 }
 
 impl Server {
@@ -119,6 +123,7 @@ impl Server {
             file_lock: tokio::sync::Mutex::default(),
             access_version: Mutex::default(),
             http_warned_us: AtomicU64::new(0),
+            pops_held_until_us: AtomicU64::new(0),
         });
         if let Some(standalone) = &server.context.standalone {
             standalone.restore_parameters(&server);
@@ -154,8 +159,8 @@ impl Server {
         self.stats.cumulative()
     }
 
-    /// Returns what each command and script across slots has cost, with the command's name and the script's.
-    pub fn cross_slot_usage(&self) -> Vec<(&'static str, String, crate::stats::CrossSlotUsage)> {
+    /// Returns what each command and script across slots has cost.
+    pub fn cross_slot_usage(&self) -> Vec<crate::stats::CrossSlotRow> {
         self.stats.cross_slot.rows()
     }
 
@@ -194,6 +199,7 @@ impl Server {
                 self.listening[kind as usize].get_or_init(|| addr);
             }
             let mut connections = JoinSet::new();
+            let mut arriving = FuturesUnordered::new();
             // A `JoinSet` aborts its tasks when it is dropped, so the background task cannot outlive this future.
             let mut background = JoinSet::new();
             match kind {
@@ -211,10 +217,17 @@ impl Server {
                         connections.spawn(suspended.resume(self.clone()).run());
                         continue;
                     }
+                    Some(arrival) = arriving.next() => {
+                        self.spawn_connection(&mut connections, kind, arrival);
+                        continue;
+                    }
                     accepted = listener.accept() => accepted,
                 };
                 match accepted {
-                    Ok(incoming) => self.spawn_connection(&mut connections, kind, incoming),
+                    Ok(incoming) if kind == ListenerKind::Cluster && self.member_count() > 1 => {
+                        arriving.push(Arrival::read(incoming))
+                    }
+                    Ok(incoming) => self.spawn_connection(&mut connections, kind, Arrival::unread(incoming)),
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a connection");
                         tokio::time::sleep(ACCEPT_BACKOFF).await;
@@ -227,7 +240,7 @@ impl Server {
                 }
             }
 
-            drop(listener);
+            drop((listener, arriving));
             self.clients.request_stop(kind);
             background.shutdown().await;
             while tokio::time::timeout(SHUTDOWN_GRACE, async {
@@ -238,16 +251,26 @@ impl Server {
             {
                 // Cutting off a script would leave half of its writes in a replica that is then retained or saved. The script's own
                 // time limit bounds the wait.
-                if !self.context.engine.executor.has_unfinished_writes() {
+                if !self.context.engine.executor.has_unfinished_writes() && !self.handover.has_transactions()
+                {
                     connections.shutdown().await;
                 }
             }
         })
     }
 
+    fn member_count(&self) -> usize {
+        self.context.meta.published().state.nodes().len()
+    }
+
     /// Starts the task of a new connection, or rejects the client because of protected mode or a connection limit.
-    fn spawn_connection(self: &Arc<Self>, tasks: &mut JoinSet<()>, kind: ListenerKind, incoming: Incoming) {
-        let Incoming { stream, addr, local_addr, descriptors, .. } = incoming;
+    fn spawn_connection(self: &Arc<Self>, tasks: &mut JoinSet<()>, kind: ListenerKind, arrival: Arrival) {
+        let class = if arrival.is_internal() {
+            ConnectionClass::Internal { members: self.member_count() as u16 }
+        } else {
+            ConnectionClass::Client
+        };
+        let Incoming { stream, addr, local_addr, descriptors, .. } = arrival.incoming;
         if auth::is_denied(&self.context, kind, addr) {
             self.stats.count_rejected_connection();
             tasks.spawn(connection::reject_connection(stream, auth::DENIED.to_owned()));
@@ -262,15 +285,17 @@ impl Server {
         let is_crowded =
             sentinel.is_some_and(|standalone| standalone.sentinel.client_count() > self.max_clients() / 2);
         let local_addr = local_addr.or(self.listening[kind as usize].get().copied()).unwrap_or(addr);
-        let registration = self.clients.register(if is_crowded { 0 } else { self.max_clients() }, |id| {
-            let mut session = Session::new(id, kind, addr, local_addr, now_us);
-            session.is_on_sentinel_port = sentinel.is_some();
-            session.has_renamed_commands =
-                sentinel.is_none() && !self.context.access_config.renames.is_empty();
-            session.expects_replicas =
-                standalone.is_some_and(|standalone| standalone.sentinel.expects_replicas(addr.ip(), now_us));
-            session
-        });
+        let registration =
+            self.clients.register(class, if is_crowded { 0 } else { self.max_clients() }, |id| {
+                let mut session = Session::new(id, kind, addr, local_addr, now_us);
+                session.class = class;
+                session.is_on_sentinel_port = sentinel.is_some();
+                session.has_renamed_commands =
+                    sentinel.is_none() && !self.context.access_config.renames.is_empty();
+                session.expects_replicas = standalone
+                    .is_some_and(|standalone| standalone.sentinel.expects_replicas(addr.ip(), now_us));
+                session
+            });
         let admitted = registration.ok_or_else(|| "ERR max number of clients reached".to_owned()).and_then(
             |registration| {
                 // If no authentication is required, a client starts as the default user, within that tenant's limits.
@@ -294,7 +319,7 @@ impl Server {
                 if let Some(descriptors) = descriptors {
                     registration.session.descriptors.get_or_init(|| descriptors);
                 }
-                tasks.spawn(Connection::new(self.clone(), registration, stream).run());
+                tasks.spawn(Connection::new(self.clone(), registration, stream, arrival.input).run());
             }
             Err(error) => {
                 self.stats.count_rejected_connection();
@@ -355,6 +380,7 @@ impl Server {
                 let is_idle = idle_timeout_us > 0
                     && client.idle_us(now_us) > idle_timeout_us
                     && !self.is_internal(client)
+                    && !client.may_hold_locks()
                     && client.ring.load().is_none()
                     && !client.is_subscriber.load(Relaxed)
                     && !client.is_monitor.load(Relaxed);

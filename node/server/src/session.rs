@@ -20,7 +20,7 @@ use arc_swap::{ArcSwapOption, Guard};
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use pending_writes::PendingWrites;
-use predis_access::{ConnectionPermit, Identity, OverQuota};
+use predis_access::{ConnectionClass, ConnectionPermit, Identity, OverQuota};
 use predis_device::Ring;
 use predis_engine::{Caller, ReplyBuffer};
 use predis_io::DescriptorSlot;
@@ -117,6 +117,10 @@ pub struct Session {
     identity: ArcSwapOption<Identity>,
     /// The token and the upstream client with which a proxy connection reaches other nodes.
     proxy_state: Mutex<Presented>,
+    /// Until when a stop waits for the client to act on its last blocking pop, in microseconds of the monotonic clock.
+    pub(crate) pop_grace_until_us: AtomicU64,
+    /// Which limits the connection counts against.
+    pub(crate) class: ConnectionClass,
     /// The permit that counts this connection against its tenant's quota. The lock is held while the identity changes.
     permit: Mutex<Option<ConnectionPermit>>,
     /// When the client last became unauthenticated. Meaningful only while `identity` is `None`.
@@ -233,6 +237,8 @@ impl Session {
             commands_until_sample: AtomicU64::new(crate::insight::sampling_gap(id)),
             identity: ArcSwapOption::empty(),
             proxy_state: Mutex::default(),
+            pop_grace_until_us: AtomicU64::new(0),
+            class: ConnectionClass::Client,
             permit: Mutex::default(),
             unauthenticated_since_us: AtomicU64::new(now_us),
             has_new_permissions: AtomicBool::new(false),
@@ -381,7 +387,7 @@ impl Session {
             .as_ref()
             .is_some_and(|current| Arc::ptr_eq(&current.tenant_state, &identity.tenant_state));
         if !has_permit {
-            *permit = Some(identity.tenant_state.acquire_connection()?);
+            *permit = Some(identity.tenant_state.acquire_connection(self.class)?);
         }
         self.identity.store(Some(identity));
         Ok(())
@@ -475,6 +481,11 @@ impl Session {
     /// Returns true if this is a connection that another node's proxy shares between its clients.
     pub(crate) fn is_shared_by_proxy(&self) -> bool {
         self.is_shared.load(Relaxed) && self.is_from_proxy.load(Relaxed)
+    }
+
+    /// Returns true if another node's proxy may be running a script through this connection, which closing it would cut short.
+    pub(crate) fn may_hold_locks(&self) -> bool {
+        self.class.is_internal() && !self.is_shared.load(Relaxed)
     }
 
     /// Locks and returns the client's name and library information.

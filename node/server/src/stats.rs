@@ -8,7 +8,7 @@
 //!
 //! The counters never fall. CONFIG RESETSTAT only records their values as a baseline, which INFO subtracts and metrics do not.
 
-pub use crate::cross_slot_stats::CrossSlotUsage;
+pub use crate::cross_slot_stats::{CrossSlotRow, CrossSlotUsage};
 pub use crate::histogram::{BUCKETS, Latency, bound_us};
 pub use crate::rates::Totals;
 

@@ -66,6 +66,13 @@ impl EffectSink for Subscribers {
         self.channels.publish_keyspace_events(tenant, events);
     }
 
+    fn subscriber_count(&self, tenant: TenantId, is_sharded: bool, channel: &Bytes) -> u64 {
+        let message =
+            Note { is_sharded, ..bus_message(tenant, Topic::Publish, std::slice::from_ref(channel)) };
+        self.channels.local_subscriber_count(&message, channel)
+            + self.channels.remote.receiver_count(&message)
+    }
+
     fn publish(&self, tenant: TenantId, is_sharded: bool, channel: &[u8], payload: &[u8]) -> u64 {
         self.channels.publish_without_waiting(
             tenant,

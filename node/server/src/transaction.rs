@@ -1,7 +1,8 @@
 //! MULTI, EXEC, DISCARD and WATCH. Commands are checked and queued here, and EXEC runs them as one atomic operation on the
 //! partition that holds all of their keys. At the proxy endpoint the keys may be in several slots: `parts.rs` then divides the
-//! transaction by partition, and `coordinator.rs` has each node's `participant.rs` lock and execute its parts. What cannot be
-//! divided in advance, such as a RENAME across slots or a script, runs as an [interactive] transaction.
+//! transaction by partition, and `two_phase.rs` has each node's `participant.rs` lock and execute its parts. What cannot be
+//! divided in advance, such as a RENAME across slots or a script, runs as an [interactive] transaction. Both kinds take their locks
+//! through `coordinator.rs`.
 //!
 //! ```text
 //! WATCH -> a version of the keys      MULTI -> each command is checked and queued -> EXEC -> Executor::execute_transaction
@@ -13,13 +14,15 @@
 mod coordinator;
 mod execute;
 pub(crate) mod interactive;
+mod link;
 mod locking;
 mod participant;
 mod partition;
 mod parts;
+mod protocol;
+mod two_phase;
 
 pub(crate) use execute::{Unit, execute_unit};
-pub(crate) use locking::lock_lifetime;
 
 use crate::{
     commands::pubsub::subscription,
@@ -32,7 +35,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
-use participant::Prepared;
+use participant::Participant;
 use parts::Parts;
 use predis_engine::{KeyspaceCommand, OwnedCommand, WatchVersion};
 use predis_meta::Ack;
@@ -65,10 +68,8 @@ pub(crate) struct TransactionState {
     watched: BTreeMap<Bytes, Watch>,
     /// The commands since MULTI, or `None` if no transaction is open.
     queue: Option<Queue>,
-    /// The parts of a transaction across slots that a coordinator on another node has locked through this connection.
-    prepared: Option<Box<Prepared>>,
-    /// The same for the locks of an interactive transaction.
-    held: Option<Box<interactive::participant::Participant>>,
+    /// The locks that a coordinator on another node has taken through this connection.
+    participant: Option<Box<Participant>>,
 }
 
 /// Where a key is stored, and its partition's version when the key was first watched.
@@ -115,6 +116,13 @@ impl TransactionState {
         !self.watched.is_empty()
     }
 
+    /// Returns true if a command continues or ends a transaction that holds locks through this connection.
+    pub(crate) fn is_continued_by(&self, id: CommandId) -> bool {
+        use CommandId::{PartitionAcquire, PartitionCall, PartitionCommit, PartitionUnlock};
+        self.participant.is_some()
+            && matches!(id, PartitionAcquire | PartitionCall | PartitionCommit | PartitionUnlock)
+    }
+
     /// Iterates over the queued commands.
     pub(crate) fn commands(&self) -> impl Iterator<Item = &OwnedCommand> {
         self.queue.iter().flat_map(|queue| &queue.commands).map(|queued| &queued.command)
@@ -149,13 +157,11 @@ pub(crate) async fn execute_control(
         CommandId::Discard => Err(Error::Message("DISCARD without MULTI")),
         CommandId::PartitionWatch => partition::watch(connection, &args).await,
         CommandId::PartitionExec => return partition::exec(connection, spec, &args).await,
-        CommandId::PartitionAcquire => interactive::participant::acquire(connection, &args[2..]).await,
-        CommandId::PartitionCall => interactive::participant::call(connection, &args[2..]).await,
         CommandId::PartitionAwait => {
             crate::blocking::defer_await(connection, OwnedCommand { spec, args });
             return Ok(());
         }
-        _ => return participant::execute(connection, spec, &args).await,
+        _ => return protocol::execute(connection, spec, &args).await,
     };
     insight::monitor(connection, spec, &args);
     connection.complete(spec, result).await
@@ -439,7 +445,7 @@ async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Re
         };
     }
     let parts = Parts::divide(&unit.commands, watched, |slot| Location::of_slot(connection, slot));
-    let outcome = Box::pin(coordinator::run(connection, &unit.commands, &parts)).await;
+    let outcome = Box::pin(two_phase::run(connection, &unit.commands, &parts)).await;
     drop(parts);
     execute::complete_unit(connection, spec, unit, outcome).await
 }

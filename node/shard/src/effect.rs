@@ -8,6 +8,7 @@ use bytes::Bytes;
 use predis_policy::MissCost;
 
 use crate::types::Kind;
+use crate::undo::UndoLog;
 use crate::value::Value;
 
 /// Why a key was deleted.
@@ -135,6 +136,11 @@ pub trait Journal {
     /// Reports that a command visited this many fields, where a large field counts as several. This measures work that
     /// is not bounded by the size of the request.
     fn record_work(&mut self, _fields: usize) {}
+
+    /// Returns the log in which to save what each effect overwrites, if the operation may have to be undone. A flush is not saved.
+    fn undo_log(&mut self) -> Option<&mut UndoLog> {
+        None
+    }
 }
 
 impl Journal for Effects {

@@ -84,7 +84,8 @@ impl<'a> Entry<'a> {
         if self.form() == Form::of(kind) { Ok(self.fields_unchecked()) } else { Err(CommandError::WrongType) }
     }
 
-    fn fields_unchecked(&self) -> Fields<'a> {
+    /// Returns the fields of a value that the caller knows to be a collection.
+    pub(crate) fn fields_unchecked(&self) -> Fields<'a> {
         self.table().map_or_else(|| Fields::Leaf(Leaf(self.record.payload())), Fields::Table)
     }
 

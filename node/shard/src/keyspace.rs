@@ -38,6 +38,7 @@ use crate::prefetch_directory::Publisher;
 use crate::reclaim::Reclaimer;
 use crate::record;
 use crate::same::same;
+use crate::shard::{Evicted, KeyFilter};
 use crate::stats::{Counters, Stats};
 use crate::tier::DeviceFailed;
 use crate::watched::Watched;
@@ -120,6 +121,12 @@ impl Keyspace {
     /// Returns true if a watched key is known not to have changed since [`Keyspace::watch`] returned `since`.
     pub(crate) fn is_unchanged(&self, hash: u64, since: u64) -> bool {
         self.watched.as_ref().is_some_and(|watched| watched.is_unchanged(hash, since))
+    }
+
+    /// Returns the version of a watched key, which an undo restores.
+    #[inline]
+    pub(crate) fn watch_version(&mut self, hash: u64) -> Option<&mut u64> {
+        self.watched.as_mut()?.version(hash)
     }
 
     /// Returns the number of keys, including expired keys that have not been removed yet.
@@ -278,20 +285,27 @@ impl Keyspace {
         self.data.set_rank(at, rank);
     }
 
-    /// Lets the policy evaluate its next candidate in `class`. A victim is removed, and its key and cost are returned.
-    pub(crate) fn evict(&mut self, cx: &Context<'_>, class: usize) -> Eviction<(Bytes, u64)> {
+    /// Lets the policy evaluate its next candidate in `class`. A victim is removed, unless `is_locked` accepts its key.
+    pub(crate) fn evict(&mut self, cx: &Context<'_>, class: usize, is_locked: KeyFilter<'_>) -> Evicted {
         match self.evictor.evict(cx.pool, class, cx.tick, &mut self.data) {
             Eviction::Victim(at) => {
-                self.counters.count_delete(DeleteReason::Evicted);
                 let (key, cost) = (Bytes::copy_from_slice(self.data.entry(at).key()), self.data.cost_of(at));
                 let hash = self.data.hasher.hash(&key);
+                if is_locked(&key) {
+                    // The policy has forgotten its victim already.
+                    let expire_at_ms = self.data.entry(at).expire_at_ms();
+                    let rank = self.evictor.adopt(cx.pool, Key { hash, cost, expire_at_ms }, cx.tick);
+                    self.data.set_rank(at, rank);
+                    return Evicted::Locked;
+                }
+                self.counters.count_delete(DeleteReason::Evicted);
                 self.before_change(cx, hash, &Effect::Delete { key: &key, reason: DeleteReason::Evicted });
                 self.forget(hash, at);
                 self.changed(cx, hash, &key);
-                Eviction::Victim((key, cost))
+                Evicted::Key { key, cost }
             }
-            Eviction::Again => Eviction::Again,
-            Eviction::Empty => Eviction::Empty,
+            Eviction::Again => Evicted::Again,
+            Eviction::Empty => Evicted::Empty,
         }
     }
 

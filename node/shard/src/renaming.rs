@@ -28,12 +28,14 @@ impl Store<'_> {
     pub(crate) fn hand_on(&mut self, from: Key<'_>, to: Key<'_>) -> bool {
         let Some((kind, fields, expire_at_ms)) = self.many_fields(from) else { return false };
         let (work, packed) = (fields.work(), fields.pack());
+        let effect = Effect::Set { key: to.bytes, value: Value::Collection(kind, &packed[..]), expire_at_ms };
+        if let Some(log) = self.effects.undo_log() {
+            log.save_copy(self.keyspace, from, kind);
+        }
+        self.save_for_undo(to.hash, &effect);
         self.keyspace.move_table(&self.cx, [from, to], kind, expire_at_ms);
         self.effects.record_work(work);
-        self.effects.record(
-            &Effect::Set { key: to.bytes, value: Value::Collection(kind, &packed), expire_at_ms },
-            None,
-        );
+        self.effects.record(&effect, None);
         true
     }
 

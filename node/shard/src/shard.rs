@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use predis_policy::{Eviction, MissCost, Pool};
+use predis_policy::{MissCost, Pool};
 use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::{PartitionId, TenantId};
 
@@ -30,6 +30,9 @@ use crate::tier::{Listing, Tier};
 use crate::time::PartitionTime;
 use crate::tuning::Tuning;
 
+/// Selects keys, which it is given with their database's prefix.
+pub(crate) type KeyFilter<'a> = &'a dyn Fn(&[u8]) -> bool;
+
 /// The result of one eviction attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Evicted {
@@ -42,6 +45,8 @@ pub enum Evicted {
     },
     /// The policy kept its candidate. The caller should choose a victim again.
     Again,
+    /// The victim is locked, and has been given back to the policy. The caller should choose a victim again.
+    Locked,
     /// The shard has no candidate of the requested class. The caller should choose a victim again.
     Empty,
 }
@@ -299,13 +304,23 @@ impl Shard {
     /// While a pool is over budget, the node calls this method for the partition and class that [`Pool::victim`]
     /// returns.
     pub fn evict(&mut self, cx: &Context<'_>, class: usize, effects: &mut dyn Journal) -> Evicted {
-        self.with_store(cx, effects, |store| match store.keyspace.evict(&store.cx, class) {
-            Eviction::Victim((key, cost)) => {
-                store.effects.record(&Effect::Delete { key: &key, reason: DeleteReason::Evicted }, None);
-                Evicted::Key { key, cost }
+        self.evict_unlocked(cx, class, &|_| false, effects)
+    }
+
+    /// Like [`Shard::evict`], but keeps a key that `is_locked` accepts.
+    pub fn evict_unlocked(
+        &mut self,
+        cx: &Context<'_>,
+        class: usize,
+        is_locked: KeyFilter<'_>,
+        effects: &mut dyn Journal,
+    ) -> Evicted {
+        self.with_store(cx, effects, |store| {
+            let evicted = store.keyspace.evict(&store.cx, class, is_locked);
+            if let Evicted::Key { key, .. } = &evicted {
+                store.effects.record(&Effect::Delete { key, reason: DeleteReason::Evicted }, None);
             }
-            Eviction::Again => Evicted::Again,
-            Eviction::Empty => Evicted::Empty,
+            evicted
         })
     }
 
@@ -315,11 +330,18 @@ impl Shard {
     }
 
     /// Removes up to `limit` of the tenant's expired keys and returns how many were removed. Also removes expired hash
-    /// fields.
-    pub fn expire(&mut self, cx: &Context<'_>, limit: usize, effects: &mut dyn Journal) -> usize {
+    /// fields. Keys that `is_locked` accepts are left as they are.
+    pub fn expire(
+        &mut self,
+        cx: &Context<'_>,
+        limit: usize,
+        is_locked: KeyFilter<'_>,
+        effects: &mut dyn Journal,
+    ) -> usize {
         self.with_store(cx, effects, |store| {
-            crate::types::field_expiry::remove_due(store, limit);
-            let due = store.keyspace.expired_keys(store.cx.now_ms, limit);
+            crate::types::field_expiry::remove_due(store, limit, is_locked);
+            let mut due = store.keyspace.expired_keys(store.cx.now_ms, limit);
+            due.retain(|key| !is_locked(key));
             let removed = due.len();
             for key in due {
                 let key = store.key(&key);

@@ -182,8 +182,17 @@ impl Store<'_> {
     /// Applies `effect` to the key with this hash and records the effect in the journal. For an [`Effect::Set`],
     /// `owned` holds the value if the value has its own allocation.
     pub(crate) fn commit(&mut self, hash: u64, effect: Effect<&[u8]>, owned: Option<&Bytes>) {
+        self.save_for_undo(hash, &effect);
         self.keyspace.apply(&self.cx, hash, &effect, owned);
         self.record(&effect, owned);
+    }
+
+    /// Saves what an effect is about to overwrite, if the operation may have to be undone.
+    #[inline(always)]
+    pub(crate) fn save_for_undo(&mut self, hash: u64, effect: &Effect<&[u8]>) {
+        if let Some(log) = self.effects.undo_log() {
+            log.save(self.keyspace, &self.cx, hash, effect);
+        }
     }
 
     /// Records an effect that has been applied, and the miss cost of the key if the effect has created it after a miss.

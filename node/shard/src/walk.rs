@@ -74,7 +74,10 @@ impl Shard {
         self.with_store(cx, effects, |store| {
             let page = store.keyspace.page(from, options.count);
             let keys = page.handles.into_iter().map(Place::from_bits).filter_map(|at| {
-                let is_wanted = store.check_live(at) && options.accept(&store.entry(at));
+                // An expired key that does not match stays, because another client may have locked it.
+                let is_wanted = options.matches_key(&store.entry(at))
+                    && store.check_live(at)
+                    && options.matches_type(&store.entry(at));
                 is_wanted.then(|| key_at(store, database, at, |_| true))?
             });
             ScanPage { keys: keys.collect(), next: page.next }

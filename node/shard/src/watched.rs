@@ -45,11 +45,17 @@ impl Watched {
         changed.is_some_and(|changed| *changed <= since)
     }
 
+    /// Returns the number of a watched key's last change.
+    pub(crate) fn version(&mut self, hash: u64) -> Option<&mut u64> {
+        self.young.get_mut(&hash).or_else(|| self.old.get_mut(&hash))
+    }
+
     /// A key has changed.
     pub(crate) fn changed(&mut self, hash: u64) {
-        if let Some(changed) = self.young.get_mut(&hash).or_else(|| self.old.get_mut(&hash)) {
-            self.last += 1;
-            *changed = self.last;
+        let next = self.last + 1;
+        if let Some(version) = self.version(hash) {
+            *version = next;
+            self.last = next;
         }
     }
 

@@ -8,9 +8,12 @@ use predis_cluster::agent;
 use predis_engine::Engine;
 use predis_io::SharedListener;
 use predis_server::ListenerKind;
-use predis_types::{Incarnation, Replica};
-use std::{convert::Infallible, future::pending, sync::Arc};
-use tokio::{sync::watch, task::JoinSet};
+use predis_types::{Incarnation, Replica, lock};
+use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
+use tokio::sync::watch;
+
+/// An interim server ends within this time, unless the cluster is unavailable.
+const USUAL_LIFETIME: Duration = Duration::from_secs(5);
 
 impl Lifecycle {
     /// Serves clients until the future is dropped. The node has no lease and so is no primary, but its topology leads clients
@@ -61,22 +64,20 @@ impl Lifecycle {
             // Clients are already waiting to be accepted, and no replica is readable until metadata has been applied.
             agent::apply(&node, &self.meta.published());
         }
-        let server = node.new_server(predis_server::InheritedCounters::default(), self.handover.clone());
-        // The stop signal is never sent. The listeners stop when this future is dropped.
+        let server =
+            node.new_server(predis_server::InheritedCounters::default(), self.status.handover.clone());
+        server.hold_pops_for(USUAL_LIFETIME);
+        // The stop signal is never sent. Dropping this future ends the server gracefully, so the scripts that it has accepted
+        // finish, without delaying the new incarnation's first lease.
         let (_stop, stopped) = watch::channel(false);
-        let mut tasks = JoinSet::new();
-        tasks.spawn(server.clone().serve(
-            ListenerKind::Cluster,
-            Box::new(self.resp.clone()),
-            stopped.clone(),
-        ));
-        for proxy in proxies {
-            tasks.spawn(server.clone().serve(ListenerKind::Proxy, Box::new(proxy.clone()), stopped.clone()));
+        let endpoints = proxies.iter().map(|proxy| (ListenerKind::Proxy, proxy));
+        for (kind, listener) in [(ListenerKind::Cluster, &self.resp)].into_iter().chain(endpoints) {
+            let mut tasks = lock(&self.interim_listeners);
+            while tasks.try_join_next().is_some() {}
+            tasks.spawn(server.clone().serve(kind, Box::new(listener.clone()), stopped.clone()));
         }
         if readable.is_some() {
-            // Dropping `_stop` then ends the server gracefully, without delaying the new incarnation's first lease.
             server.hand_over_readers_at_stop();
-            tasks.detach_all();
         }
         loop {
             let metadata = Arc::new(published.borrow_and_update().clone());

@@ -28,6 +28,8 @@ pub struct Status {
     running: ArcSwapOption<Running>,
     /// The storage of the node's latest incarnation (run), even if that has ended.
     pub latest: LatestIncarnation,
+    /// What the servers of this process share, such as the connections that stay open while the node rejoins.
+    pub handover: Arc<predis_server::Handover>,
     /// The health measurements of the last rollout that this node drove as the Raft leader.
     pub gate_log: Arc<Mutex<GateLog>>,
     /// Keeps exported counters from falling when their sources are reset.
@@ -58,6 +60,7 @@ impl Status {
             standalone: None,
             running: ArcSwapOption::empty(),
             latest: Arc::default(),
+            handover: Arc::default(),
             gate_log: Arc::default(),
             continued_counters: Mutex::default(),
             startup: Mutex::default(),

@@ -31,10 +31,11 @@ import { displayName, slowLogCard } from "./slowlog.js";
  * @property {number} lock_wait_s
  * @property {number} restarts
  * @property {number} lock_failures
+ * @property {string | null} advice
  */
 
 const CROSS_SLOT_NOTE =
-  "Commands, transactions and scripts whose keys were in several slots. They lock those slots, and take several round trips. " +
+  "Commands, transactions and scripts whose keys were in several slots. They lock those keys, and take several round trips. " +
   "A common {tag} in the keys avoids that. A script restarts or fails if a key that it has not declared is locked.";
 
 /**
@@ -92,6 +93,7 @@ function crossSlotTable(rows) {
       numberColumn("Mean wait for locks", "microseconds", meanWait),
       numberColumn("Restarts", "count", (row) => row.restarts, { isOptional: true }),
       numberColumn("Lock failures", "count", (row) => row.lock_failures, { isOptional: true }),
+      rows.some((row) => row.advice) && { title: "To speed it up", cell: (row) => row.advice ?? "", wraps: true },
     ],
   });
 }

@@ -28,5 +28,5 @@ pub use lock::lock;
 pub use rng::{Rng, SplitMix64, mix64};
 pub use secret::{Secret, TokenDigest};
 pub use size::parse_size;
-pub use slot::{PartitionCount, PartitionId, SLOTS, Slot, key_slot};
+pub use slot::{PartitionCount, PartitionId, SLOTS, Slot, hash_tag_advice, key_slot};
 pub use trace::TraceParent;

@@ -92,6 +92,12 @@ pub enum Bug {
     MoveBeforeReplication,
     /// A script across slots releases its locks after each call.
     ScriptReleasesLocks,
+    /// A script across slots locks the whole slot of each key.
+    KeysShareLocks,
+    /// A script that gives way to an older one runs again without being undone.
+    UndoSkipped,
+    /// A node stops without waiting for the scripts that hold locks on it.
+    StopCutsScripts,
     /// A blocked pop across slots takes an element from every key that has one, and returns only the first.
     PopFromEveryKey,
     /// The leader declares a silent node dead as soon as its lease has expired.
@@ -150,7 +156,7 @@ pub enum Bug {
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 70] = [
+    pub const ALL: [Bug; 73] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -194,6 +200,9 @@ impl Bug {
         Bug::SwitchoverBreaksLocks,
         Bug::MoveBeforeReplication,
         Bug::ScriptReleasesLocks,
+        Bug::KeysShareLocks,
+        Bug::UndoSkipped,
+        Bug::StopCutsScripts,
         Bug::PopFromEveryKey,
         Bug::SilenceIsDeath,
         Bug::LapsedLeaseRejects,

@@ -144,6 +144,17 @@ impl From<PartitionCount> for u16 {
     }
 }
 
+/// Tells an operator how to keep keys that begin with `prefix`, which ends in a colon or is empty, on one node.
+pub fn hash_tag_advice(prefix: &str) -> String {
+    let tag = match prefix.strip_suffix(':').filter(|name| !name.is_empty() && !name.contains('{')) {
+        Some(name) => format!("Change the key prefix {prefix} to the hash tag {{{name}}}:"),
+        None => "Give its keys a common {tag}".to_owned(),
+    };
+    format!(
+        "{tag}, or give the application a colocated tenant: predis ctl tenants create NAME --placement colocated"
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,8 +18,8 @@ use predis_types::{
 };
 use std::{collections::BTreeSet, pin::pin, sync::atomic::Ordering::Relaxed, time::Duration};
 
-/// How often a request that waits for a slot lock is retried although no lock was released, because locks also expire.
-pub(super) const SLOT_LOCK_POLL: Duration = Duration::from_millis(10);
+/// How often a request that waits for a lock is retried although no lock was released, because locks also expire.
+pub(super) const LOCK_POLL: Duration = Duration::from_millis(10);
 
 /// The conditions for sending the replies of one batch. Pass it to [`Executor::wait_for`].
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub struct ReplyBarrier {
     /// Whether the batch executed a long command.
     pub ran_long: bool,
     /// Whether a reply without an observation needs the lease. Reads from a replica do not.
-    needs_lease: bool,
+    pub(super) needs_lease: bool,
     /// What the replies observed in each partition. Replies that do not wait for a commit add nothing.
     observations: Vec<Observation>,
 }
@@ -293,13 +293,12 @@ impl Executor {
             released.as_mut().enable();
             let wait = match &*partition.lock() {
                 locked if self.partitions.decide(locked) != Decision::Wait => {
-                    if has_waited
-                        || locked.slot_locks.is_empty() && !self.replication.expects_min_in_sync(locked)
+                    if has_waited || locked.locks.is_empty() && !self.replication.expects_min_in_sync(locked)
                     {
                         return Ok(());
                     }
-                    // Only a retry can tell whether the request's own slot is still locked, or whether it needs more replicas.
-                    let deadline_us = self.partitions.clock.mono_us() + SLOT_LOCK_POLL.as_micros() as u64;
+                    // Only a retry can tell whether the request's own key is still locked, or whether it needs more replicas.
+                    let deadline_us = self.partitions.clock.mono_us() + LOCK_POLL.as_micros() as u64;
                     Some((deadline_us, Ok(())))
                 }
                 // The retry tells the client to use another connection if the script is still running then.

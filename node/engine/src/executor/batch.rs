@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     memory::{Memory, TenantTable, is_over_budget},
-    partitions::{Caller, Checkout, LocalReplica, LockedPartition, LongScript, SlotScope, Timestamp},
+    partitions::{Caller, Checkout, LocalReplica, LockScope, LockedPartition, LongScript, Timestamp},
     replication::{ChangeOrigin, EffectBuffer, EffectForms},
 };
 use arc_swap::Guard;
@@ -63,8 +63,8 @@ pub struct Batch<'e> {
     paused: Option<Arc<LongScript>>,
     /// The shard that the current operation has taken out of its partition, to run a long command without the lock.
     checkout: Option<Box<Checkout>>,
-    /// Set if the batch executes part of a transaction across slots: the epoch in which its slots were locked.
-    pub(super) locked_in: Option<Epoch>,
+    /// Set if the batch executes part of a transaction across slots: the epoch in which its keys were locked.
+    locked_in: Option<Epoch>,
 }
 
 /// How far an operation got.
@@ -99,6 +99,14 @@ impl Executor {
             effects,
             barrier: ReplyBarrier::default(),
         }
+    }
+
+    /// Starts a batch for a transaction that has locked its keys in `epoch`. It serves no blocked clients.
+    pub(super) fn batch_under_locks(&self, caller: Caller, epoch: Epoch) -> Batch<'_> {
+        let mut batch = self.batch(caller, self.partitions.clock.mono_us());
+        batch.locked_in = Some(epoch);
+        batch.effects.defers_wakeups = true;
+        batch
     }
 }
 
@@ -196,7 +204,7 @@ impl<'e> Batch<'e> {
             let number = operation.shard.watch(&operation.cx, keys, operation.effects);
             Ok(WatchVersion { epoch: operation.epoch, number })
         };
-        self.run(partition, false, || SlotScope::of_keys(keys.iter().copied()), watch, || 0)
+        self.run(partition, false, || LockScope::of_keys(keys.iter().copied()), watch, || 0)
     }
 
     /// Executes a command on all of the client's keys in one partition.
@@ -209,22 +217,16 @@ impl<'e> Batch<'e> {
         command: &KeyspaceCommand,
     ) -> Result<KeyspaceReply, Rejection> {
         let database = self.caller.database;
+        let scope = || LockScope::of([command.lock_target()]);
         let mut runs_long = false;
         let execute = |operation: &mut Operation<'_>| {
             runs_long = command.runs_long(operation);
             if runs_long { Err(Rejection::WouldBlock) } else { command.execute(operation, database) }
         };
-        let mut result =
-            self.run(partition, command.writes(), || SlotScope::All, execute, || command.size_bytes());
+        let mut result = self.run(partition, command.writes(), scope, execute, || command.size_bytes());
         if runs_long && self.caller.may_block {
             let execute = |operation: &mut Operation<'_>| Outcome::Done(command.execute(operation, database));
-            result = self.run_unlocked(
-                partition,
-                command.writes(),
-                || SlotScope::All,
-                execute,
-                || command.size_bytes(),
-            );
+            result = self.run_unlocked(partition, command.writes(), scope, execute, || command.size_bytes());
         }
         let (reply, flushed) = result?;
         // Freeing flushed keys takes long, so it happens here, after the lock has been released.
@@ -245,6 +247,11 @@ impl<'e> Batch<'e> {
         self.effects.elements_visited > MAX_BATCH_WORK || self.barrier.ran_long
     }
 
+    /// Checks the lease now for the replies so far, instead of at the barrier.
+    pub(super) fn confirm_lease(&mut self) {
+        self.barrier.needs_lease &= !self.executor.partitions.lease.is_valid();
+    }
+
     /// Finishes the batch. Its replies may be sent only after [`Executor::wait_for`] has passed the returned barrier.
     #[inline]
     pub fn finish(&mut self) -> ReplyBarrier {
@@ -255,14 +262,14 @@ impl<'e> Batch<'e> {
     }
 
     /// Runs one operation on a partition under its lock, provided that this node serves the partition. `scope` returns the
-    /// slots that the operation accesses, and is only called if any are locked. `size_bytes` returns how much data the operation
+    /// keys that the operation accesses, and is only called if any are locked. `size_bytes` returns how much data the operation
     /// brought, and is only called if keys have to be evicted for it.
     #[inline]
     pub(super) fn run<R>(
         &mut self,
         id: PartitionId,
         writes: bool,
-        scope: impl FnOnce() -> SlotScope,
+        scope: impl FnOnce() -> LockScope,
         body: impl FnOnce(&mut Operation<'_>) -> Result<R, Rejection>,
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Rejection> {
@@ -276,7 +283,7 @@ impl<'e> Batch<'e> {
         &mut self,
         id: PartitionId,
         writes: bool,
-        scope: impl FnOnce() -> SlotScope,
+        scope: impl FnOnce() -> LockScope,
         body: impl FnOnce(&mut Operation<'_>) -> Outcome<R>,
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Rejection> {
@@ -290,7 +297,7 @@ impl<'e> Batch<'e> {
         kept: &mut KeptLock<'e>,
         id: PartitionId,
         writes: bool,
-        scope: impl FnOnce() -> SlotScope,
+        scope: impl FnOnce() -> LockScope,
         body: impl FnOnce(&mut Operation<'_>) -> Outcome<R>,
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Rejection> {
@@ -304,13 +311,21 @@ impl<'e> Batch<'e> {
         let epoch = if is_resumed { self.resume(locked)? } else { self.begin(locked, writes, scope)? };
 
         let rng = locked.random();
-        let LockedPartition { replica: Some(replica), waiters, .. } = &mut *locked else {
+        let LockedPartition { replica: Some(replica), waiters, locks, .. } = &mut *locked else {
             return Err(Rejection::TryAgain);
         };
         let Some(pool) = self.tenants.pool(tenant) else { return Err(Rejection::TryAgain) };
         let (shard, cx) = replica.shard_and_context(tenant, pool, self.now, rng);
-        let mut operation =
-            Operation { executor, partition: id, epoch, shard, cx, effects: &mut self.effects, waiters };
+        let mut operation = Operation {
+            executor,
+            partition: id,
+            epoch,
+            shard,
+            cx,
+            effects: &mut self.effects,
+            waiters,
+            locks,
+        };
         let result = match body(&mut operation) {
             Outcome::Done(result) => result,
             Outcome::Paused(script) => {
@@ -322,7 +337,7 @@ impl<'e> Batch<'e> {
 
         // Blocked clients are served within the same operation, so no other command can take their elements first.
         if !operation.waiters.is_empty() && !operation.effects.defers_wakeups {
-            operation.wake_blocked_clients();
+            operation.wake_blocked_clients(None);
         }
 
         // Effects are queued for replicas under the lock, which keeps them in the order in which they happened.
@@ -371,13 +386,13 @@ impl<'e> Batch<'e> {
         &mut self,
         locked: &LockedPartition,
         writes: bool,
-        scope: impl FnOnce() -> SlotScope,
+        scope: impl FnOnce() -> LockScope,
     ) -> Result<Epoch, Rejection> {
         let Executor { partitions, replication, .. } = self.executor;
-        let decision = if locked.slot_locks.is_empty() {
+        let decision = if locked.locks.is_empty() {
             decide(&partitions.local_state_with_lease(locked, self.lease_valid), &locked.owner)
         } else {
-            self.decide_with_slot_locks(locked, &scope())?
+            self.decide_with_locks(locked, &scope())?
         };
         let (Decision::Serve { epoch }, Some(primary)) = (decision, locked.primary()) else {
             if decision == Decision::ClusterDown && !self.lease_valid && partitions.expects_lease(locked) {
@@ -417,12 +432,12 @@ impl<'e> Batch<'e> {
         Ok(epoch)
     }
 
-    /// Decides whether an operation may begin on a partition in which slots are locked.
+    /// Decides whether an operation may begin on a partition in which keys are locked.
     #[cold]
-    fn decide_with_slot_locks(
-        &self,
+    fn decide_with_locks(
+        &mut self,
         locked: &LockedPartition,
-        scope: &SlotScope,
+        scope: &LockScope,
     ) -> Result<Decision, Rejection> {
         let partitions = &self.executor.partitions;
         let mut state = partitions.local_state_with_lease(locked, self.lease_valid);
@@ -431,15 +446,17 @@ impl<'e> Batch<'e> {
                 return Ok(Decision::ClusterDown);
             }
             locked.admit_lock_owner(&mut state.hold);
-        } else if state.hold == Hold::Open
-            && locked.slot_locks.blocks(self.caller.tenant, scope, partitions.clock.mono_us())
-        {
-            if !self.caller.may_block
-                && locked.slot_locks.blocks_for_long(self.caller.tenant, scope, partitions.clock.mono_us())
-            {
-                return Err(Rejection::WouldBlock);
+        } else if state.hold == Hold::Open {
+            let now_us = partitions.clock.mono_us();
+            for blocker in locked.locks.blockers(None, self.caller.tenant, scope, now_us) {
+                if !self.caller.may_block && blocker.is_long(now_us) {
+                    return Err(Rejection::WouldBlock);
+                }
+                state.hold = Hold::Wait;
             }
-            state.hold = Hold::Wait;
+            if let Some(tentative) = &mut self.effects.tentative {
+                tentative.foreign_locks = locked.locks.in_slots_of(self.caller.tenant, scope);
+            }
         }
         Ok(decide(&state, &locked.owner))
     }

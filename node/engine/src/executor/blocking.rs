@@ -8,9 +8,10 @@ use super::{
     batch::{Batch, Outcome},
     operation::{Operation, borrowed},
 };
-use crate::partitions::{Caller, Partition, SlotScope, Waiter};
+use crate::partitions::{Caller, LockScope, Partition, Waiter};
+use bytes::Bytes;
 use predis_resp::{CommandSpec, Group, Reply};
-use predis_types::{Epoch, PartitionId, Slot, TenantId, key_slot};
+use predis_types::{Epoch, PartitionId, TenantId};
 use smallvec::SmallVec;
 use std::{pin::pin, time::Duration};
 use tokio::sync::oneshot;
@@ -50,8 +51,8 @@ impl Executor {
     ) -> Result<Option<Reply>, Rejection> {
         let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
         let writes = command.spec.may_write();
-        let slots: SmallVec<[Slot; 4]> = command.keys().map(key_slot).collect();
-        let scope = || SlotScope::Slots(slots.clone());
+        let keys = keys_of(command);
+        let scope = || LockScope::of_keys(keys.iter().map(AsRef::as_ref));
         let mut cancelled = pin!(cancelled);
         loop {
             let mut registered = None;
@@ -122,7 +123,7 @@ impl Executor {
         mut command: OwnedCommand,
     ) -> Result<(), Rejection> {
         let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
-        let slots: SmallVec<[Slot; 4]> = command.keys().map(key_slot).collect();
+        let keys = keys_of(&command);
         // XREAD takes nothing, so it can wait like any other command.
         let is_watcher = command.spec.group != Group::Stream;
         let attempt = |batch: &mut Batch<'_>| {
@@ -137,7 +138,13 @@ impl Executor {
                 };
                 Ok((!has_data).then(|| register(operation, partition, caller, &mut command, is_watcher)))
             };
-            batch.run(id, false, || SlotScope::Slots(slots.clone()), register_if_empty, || 0)
+            batch.run(
+                id,
+                false,
+                || LockScope::of_keys(keys.iter().map(AsRef::as_ref)),
+                register_if_empty,
+                || 0,
+            )
         };
         if let Some((_registration, woken)) = self.run_one(caller, id, attempt).await? {
             tokio::select! {
@@ -162,6 +169,10 @@ impl Executor {
             left = left.saturating_sub(LEASE_POLL);
         }
     }
+}
+
+fn keys_of(command: &OwnedCommand) -> SmallVec<[Bytes; 1]> {
+    command.spec.keys_of(&command.args).map(|at| command.args[at].clone()).collect()
 }
 
 fn runs_long(operation: &Operation<'_>, caller: Caller, command: &OwnedCommand) -> bool {

@@ -5,7 +5,7 @@ use super::{
     batch::Outcome,
     operation::{Operation, borrowed},
 };
-use crate::partitions::{Caller, SlotScope};
+use crate::partitions::{Caller, LockScope};
 use predis_types::PartitionId;
 use std::convert::Infallible;
 
@@ -36,7 +36,7 @@ impl Executor {
             operation.execute_to_value(&caller, &request);
             panic!("injected panic in partition {partition}");
         };
-        let scope = || SlotScope::of_keys(command.keys());
+        let scope = || LockScope::of_keys(command.keys());
         let mut batch = self.batch(caller, self.partitions.clock.mono_us());
         let Err(rejection) = match site {
             PanicSite::Locked => batch.run_resumable(partition, true, scope, body, || 0),

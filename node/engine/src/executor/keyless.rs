@@ -1,12 +1,16 @@
 //! Executes the commands without keys that a script or a transaction may call, such as SELECT, PUBLISH and DBSIZE.
 
 use super::{
-    Executor, keyspace::KeyspaceCommand, operation::Operation, request::OUT_OF_MEMORY, script::NOT_ALLOWED,
+    Executor,
+    keyspace::KeyspaceCommand,
+    operation::Operation,
+    request::OUT_OF_MEMORY,
+    script::{NOT_ALLOWED, SIZE_LIMIT_EXCEEDED},
 };
-use crate::partitions::Caller;
+use crate::{partitions::Caller, replication::Outbox};
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_integer};
-use predis_types::ScanCursor;
+use predis_types::{ScanCursor, TenantId, limits::MAX_BULK_BYTES};
 
 /// Returns true if the engine executes this command without keys itself, under the partition's lock.
 pub(super) fn executes(id: CommandId) -> bool {
@@ -55,18 +59,31 @@ impl Operation<'_> {
                 self.shard.swap_databases(&self.cx, [first?, second?], self.effects).map_err(to_error)?;
                 Ok(Reply::ok())
             }
-            _ => self.executor.execute_without_partition(caller, id, args),
+            _ => {
+                let outbox = self.effects.tentative.as_mut().map(|tentative| &mut tentative.outbox);
+                self.executor.execute_without_partition(caller, id, args, outbox)
+            }
         }
     }
 }
 
 impl Executor {
-    /// Like [`Operation::execute_keyless`], for the commands that access no keys at all.
+    /// Sends the messages of a script that can no longer be undone.
+    #[inline]
+    pub fn send_outbox(&self, tenant: TenantId, outbox: &Outbox) {
+        if let Some(sink) = self.replication.sink() {
+            outbox.send(sink, tenant);
+        }
+    }
+
+    /// Like [`Operation::execute_keyless`], for the commands that access no keys at all. A published message is held back in
+    /// `outbox`, if there is one.
     pub(super) fn execute_without_partition(
         &self,
         caller: &mut Caller,
         id: CommandId,
         args: &[Bytes],
+        outbox: Option<&mut Outbox>,
     ) -> Result<Reply, Reply> {
         let to_error = |message| Reply::error(format!("ERR {message}"));
         Ok(match (id, &args[1..]) {
@@ -75,10 +92,19 @@ impl Executor {
                 Reply::ok()
             }
             (CommandId::Publish | CommandId::Spublish, [channel, message]) => {
-                let sink = self.replication.sink();
-                Reply::Integer(sink.map_or(0, |sink| {
-                    sink.publish(caller.tenant, id == CommandId::Spublish, channel, message)
-                }) as i64)
+                let Some(sink) = self.replication.sink() else { return Ok(Reply::Integer(0)) };
+                let is_sharded = id == CommandId::Spublish;
+                let receivers = match outbox {
+                    Some(outbox) if outbox.size_bytes > MAX_BULK_BYTES => {
+                        return Err(Reply::error(SIZE_LIMIT_EXCEEDED));
+                    }
+                    Some(outbox) => {
+                        outbox.add_published(is_sharded, channel.clone(), message.clone());
+                        sink.subscriber_count(caller.tenant, is_sharded, channel)
+                    }
+                    None => sink.publish(caller.tenant, is_sharded, channel, message),
+                };
+                Reply::Integer(receivers as i64)
             }
             (CommandId::Time, _) => time_reply(self.partitions.clock.wall_us()),
             (CommandId::Ping, []) => Reply::simple("PONG"),

@@ -3,6 +3,7 @@
 //! The caller has already locked the partition and checked the lease.
 
 use super::{operation::Operation, request::Rejection};
+use crate::partitions::LockTarget;
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply};
 use predis_shard::{
@@ -113,6 +114,17 @@ impl KeyspaceCommand {
     pub fn is_on_all_keys(id: CommandId) -> bool {
         use CommandId::*;
         matches!(id, Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan)
+    }
+
+    /// Returns the keys that the command may access.
+    pub(super) fn lock_target(&self) -> LockTarget {
+        match self {
+            KeyspaceCommand::Keys { pattern }
+            | KeyspaceCommand::Scan { options: ScanOptions { pattern: Some(pattern), .. }, .. } => {
+                LockTarget::pattern(pattern)
+            }
+            _ => LockTarget::ALL,
+        }
     }
 
     /// Parses a command on the whole keyspace, for a tenant whose keys are all in one partition. Returns an error reply if the

@@ -1,45 +1,161 @@
-//! This node's share of a transaction across slots: it locks the slots of some parts, and later executes those parts.
+//! The locks that a transaction across slots holds on this node. `locked_calls.rs` executes commands under them.
 //!
 //! ```text
-//! lock_parts     for each part, in ascending order of partition: lock its slots -> check watched keys and memory
-//! commit_parts   for each part: execute it as one operation -> release its slots
+//! acquire -> call -> acquire further keys -> call -> ... -> undo, if the transaction has to give way -> release
 //! ```
-//! In between, the locks expire unless they are renewed, so a coordinator that goes silent blocks nobody for long.
+//! Between requests, the locks expire unless they are renewed, so a coordinator that goes silent blocks nobody for long. Blocked
+//! clients are served only at the release, so they see no intermediate state.
 
-use super::{
-    Executor, Rejection, Transaction, TransactionReplies, barrier::SLOT_LOCK_POLL, transaction::Steps,
-};
+use super::{Executor, Rejection, barrier::LOCK_POLL, operation::Operation};
 use crate::{
-    partitions::{Caller, LockLease, Partitions, SlotScope},
-    replication::Replication,
+    partitions::{Caller, LockLease, LockScope, LockSet, LockTarget, Partitions},
+    replication::{Outbox, Replication, Tentative},
 };
-use futures_util::future::join_all;
+use predis_policy::Pool;
 use predis_replica::{Decision, decide};
-use predis_types::{Epoch, PartitionId, TenantId};
-use std::{pin::pin, sync::Arc, time::Duration};
+use predis_resp::Protocol;
+use predis_types::{Epoch, PartitionId, TenantId, lock};
+use std::{
+    collections::BTreeMap,
+    pin::pin,
+    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
-/// The slot locks that one transaction holds on this node. Dropping it releases them.
-pub struct TransactionLocks {
-    lease: Arc<LockLease>,
-    /// One entry for each part, in the order of the parts.
-    parts: Vec<PartLocks>,
+/// An undo writes about this much in one operation.
+pub(super) const UNDO_STEP_BYTES: usize = 1 << 20;
+
+/// What to lock in each partition.
+pub type LockRequest = BTreeMap<PartitionId, LockSet>;
+
+/// Why a lock was not granted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockError {
+    /// An older transaction holds it. To wait for that one while holding other locks could deadlock.
+    HeldByOlder,
+    /// [`Rejection::TryAgain`] if it was not free in time for another reason, and [`Rejection::ClusterDown`] if earlier locks have
+    /// been lost. Otherwise see [`Rejection`].
+    Rejected(Rejection),
 }
 
-/// The locks of one part. Dropping it releases them.
-pub(super) struct PartLocks {
-    partitions: Arc<Partitions>,
+impl From<Rejection> for LockError {
+    fn from(rejection: Rejection) -> LockError {
+        LockError::Rejected(rejection)
+    }
+}
+
+/// The locks that one transaction holds on this node. Dropping it keeps the writes and releases the locks, but only
+/// [`Executor::release`] serves blocked clients in their order.
+pub struct HeldLocks {
+    table: Arc<Partitions>,
     replication: Arc<Replication>,
     lease: Arc<LockLease>,
-    partition: PartitionId,
-    /// The epoch in which the slots were locked. The locks mean nothing in a later one.
-    pub(super) epoch: Epoch,
+    lifetime: Duration,
+    partitions: Mutex<BTreeMap<PartitionId, HeldPartition>>,
+    undoable: Mutex<BTreeMap<PartitionId, UndoableWrites>>,
+    /// The keyspace notifications of those writes.
+    outbox: Mutex<Outbox>,
 }
 
-impl Drop for PartLocks {
+#[derive(Clone, Copy)]
+struct HeldPartition {
+    /// The epoch in which the locks were taken. They mean nothing in a later one.
+    epoch: Epoch,
+    /// Whether a call may have written, without serving the clients that are blocked on its keys.
+    owes_wakeups: bool,
+}
+
+/// The writes to one partition that can be undone. What they have overwritten counts against the tenant's budget.
+struct UndoableWrites {
+    state: Box<Tentative>,
+    pool: Arc<Pool>,
+    charged_bytes: u64,
+}
+
+impl Drop for UndoableWrites {
     fn drop(&mut self) {
-        let Some(partition) = self.partitions.get(self.partition) else { return };
+        self.pool.release(self.charged_bytes);
+    }
+}
+
+impl HeldLocks {
+    /// Returns the tenant whose keys are locked.
+    pub fn tenant(&self) -> TenantId {
+        self.lease.tenant
+    }
+
+    /// Returns true if the transaction's writes can be undone.
+    pub fn can_undo(&self) -> bool {
+        self.lease.age.is_some()
+    }
+
+    /// Keeps the locks from expiring until they are renewed. Returns false if they have expired and been broken.
+    pub fn pin(&self) -> bool {
+        self.lease.pin()
+    }
+
+    /// Makes the locks last for their lifetime from now. Returns false if they have expired and been broken.
+    pub fn renew(&self) -> bool {
+        self.lease.renew_until(self.table.clock.mono_us() + self.lifetime.as_micros() as u64)
+    }
+
+    /// Returns the epoch in which a scope was locked, or `None` if some of it is not locked.
+    pub(super) fn epoch_of(&self, id: PartitionId, scope: &LockScope) -> Option<Epoch> {
+        let epoch = lock(&self.partitions).get(&id)?.epoch;
+        let locked = self.table.get(id)?.lock();
+        let targets = locked.locks.targets(&self.lease)?;
+        scope.0.iter().all(|target| targets.covers(target)).then_some(epoch)
+    }
+
+    /// Records that a call is about to write to a partition.
+    pub(super) fn record_write(&self, id: PartitionId) {
+        lock(&self.partitions).entry(id).and_modify(|held| held.owes_wakeups = true);
+    }
+
+    /// Lends a call the undo log of its partition, to be returned with [`HeldLocks::keep`].
+    pub(super) fn lend(&self, partition: PartitionId) -> Box<Tentative> {
+        lock(&self.undoable)
+            .get_mut(&partition)
+            .map(|writes| std::mem::take(&mut writes.state))
+            .unwrap_or_default()
+    }
+
+    /// Keeps what is needed to undo the calls on a partition.
+    pub(super) fn keep(&self, partition: PartitionId, mut state: Box<Tentative>, pool: Arc<Pool>) {
+        lock(&self.outbox).append(&mut state.outbox);
+        let mut undoable = lock(&self.undoable);
+        // The old charge ends first, or a concurrent write could evict for both.
+        undoable.remove(&partition);
+        let charged_bytes = state.undo.size_bytes();
+        pool.hold(charged_bytes);
+        undoable.insert(partition, UndoableWrites { state, pool, charged_bytes });
+    }
+
+    /// Releases the locks of a scope, under which nothing was written.
+    pub(super) fn unlock_scope(&self, id: PartitionId, scope: &LockScope) {
+        let Some(partition) = self.table.get(id) else { return };
+        scope.0.iter().for_each(|target| partition.lock().locks.targets_mut(&self.lease).remove(target));
+        partition.released.notify_waiters();
+    }
+
+    /// Makes the writes final, and sends their keyspace notifications.
+    fn commit(&self) {
+        lock(&self.undoable).clear();
+        if let Some(sink) = self.replication.sink() {
+            std::mem::take(&mut *lock(&self.outbox)).send(sink, self.tenant());
+        }
+    }
+
+    /// Releases the locks in a partition. Clients that are still owed a wake-up retry by themselves.
+    fn unlock_partition(&self, id: PartitionId, owes_wakeups: bool) {
+        let Some(partition) = self.table.get(id) else { return };
         let mut locked = partition.lock();
-        locked.slot_locks.release(&self.lease);
+        if owes_wakeups {
+            for key in locked.waiters.keys(self.tenant()) {
+                locked.waiters.clear_key(self.tenant(), &key);
+            }
+        }
+        locked.locks.release(&self.lease);
         let in_switchover = locked.switchover.is_some();
         drop(locked);
         partition.released.notify_waiters();
@@ -49,133 +165,229 @@ impl Drop for PartLocks {
     }
 }
 
+impl Drop for HeldLocks {
+    fn drop(&mut self) {
+        self.commit();
+        for (id, held) in &*lock(&self.partitions) {
+            self.unlock_partition(*id, held.owes_wakeups);
+        }
+    }
+}
+
 impl Executor {
-    /// Locks the slots of all parts, and checks their watched keys and the memory budget. Returns `None` if a watched key has
-    /// changed. The locks last for `lifetime`, unless they are renewed.
-    ///
-    /// The parts must be in ascending order of partition, which prevents deadlocks.
+    /// Returns an empty set of locks. After each use, they last for `lifetime`. A transaction with an `age`, which is the time at
+    /// which it first began, can be [undone](Executor::undo).
+    pub fn new_locks(&self, tenant: TenantId, lifetime: Duration, age: Option<u64>) -> HeldLocks {
+        HeldLocks {
+            table: self.partitions.clone(),
+            replication: self.replication.clone(),
+            lease: Arc::new(LockLease::new(tenant, self.partitions.clock.mono_us(), age)),
+            lifetime,
+            partitions: Mutex::default(),
+            undoable: Mutex::default(),
+            outbox: Mutex::default(),
+        }
+    }
+
+    /// Adds locks in ascending order of partition, waiting for them for up to `max_wait`.
     ///
     /// # Errors
-    /// [`Rejection::TryAgain`] if a slot or a partition was not free within `max_wait`. Otherwise see [`Rejection`]. No lock
-    /// is held after an error.
-    pub async fn lock_parts(
+    /// See [`LockError`]. The locks that were taken stay held.
+    pub async fn acquire(
         &self,
-        caller: Caller,
-        parts: &[Transaction<'_>],
+        held: &HeldLocks,
+        request: &LockRequest,
         max_wait: Duration,
-        lifetime: Duration,
-    ) -> Result<Option<TransactionLocks>, Rejection> {
-        let deadline_us = self.partitions.clock.mono_us() + max_wait.as_micros() as u64;
-        let mut locks = TransactionLocks { lease: Arc::new(LockLease::pinned()), parts: Vec::new() };
-        for part in parts {
-            let scope = SlotScope::of_keys(part.keys());
-            let epoch =
-                self.lock_slots(caller.tenant, part.partition, &scope, &locks.lease, deadline_us).await?;
-            let held = self.part_locks(part.partition, epoch, &locks.lease);
-            let checked = self.execute_steps(caller, part, Steps::Check(held.epoch)).await;
-            locks.parts.push(held);
-            match checked {
-                Ok(Some(_)) => {}
-                Ok(None) => return Ok(None),
-                Err(Rejection::Wait | Rejection::WouldBlock) => return Err(Rejection::TryAgain),
-                // The check changes nothing, so a reply that was suppressed leaves no doubt.
-                Err(rejection) if rejection.was_executed() => return Err(Rejection::ClusterDown),
-                Err(rejection) => return Err(rejection),
+    ) -> Result<(), LockError> {
+        if !held.pin() {
+            return Err(Rejection::ClusterDown.into());
+        }
+        let deadline_us = self.deadline_us(max_wait);
+        let mut result = Ok(());
+        for (id, targets) in request {
+            result = self
+                .lock_scope(held, *id, &LockScope::of(targets.iter().cloned()), deadline_us)
+                .await
+                .map(drop);
+            if result.is_err() {
+                break;
             }
         }
-        self.renew_locks(&locks, lifetime);
-        Ok(Some(locks))
+        held.renew();
+        result
     }
 
-    /// Makes locks last for `lifetime` from now. Returns false if they have expired and been broken.
-    pub fn renew_locks(&self, locks: &TransactionLocks, lifetime: Duration) -> bool {
-        locks.lease.renew_until(self.partitions.clock.mono_us() + lifetime.as_micros() as u64)
+    pub(super) fn deadline_us(&self, wait: Duration) -> u64 {
+        self.partitions.clock.mono_us() + wait.as_micros() as u64
     }
 
-    /// Executes the parts that were passed to [`Executor::lock_parts`], releases their locks, and returns each one's replies.
-    ///
-    /// # Errors
-    /// [`Rejection::TryAgain`] if the locks have been broken; no part has run then. After any other rejection, some parts may
-    /// have run.
-    pub async fn commit_parts(
+    /// Locks a scope in one partition, waiting for it until `deadline_us`, and returns the partition's epoch.
+    pub(super) async fn lock_scope(
         &self,
-        caller: Caller,
-        parts: &[Transaction<'_>],
-        locks: TransactionLocks,
-    ) -> Result<Vec<TransactionReplies>, Rejection> {
-        if !locks.lease.pin() {
-            return Err(Rejection::TryAgain);
-        }
-        // The parts run concurrently, so one that waits for a long command does not keep the others' slots locked.
-        let commits = parts.iter().zip(locks.parts).map(|(part, held)| async move {
-            let replies = self.execute_steps(caller, part, Steps::Commit(held.epoch)).await;
-            drop(held);
-            replies.ok().flatten().ok_or(Rejection::Interrupted)
-        });
-        join_all(commits).await.into_iter().collect()
-    }
-
-    /// Returns the guard for the locks with this lease that have just been taken in a partition.
-    pub(super) fn part_locks(
-        &self,
-        partition: PartitionId,
-        epoch: Epoch,
-        lease: &Arc<LockLease>,
-    ) -> PartLocks {
-        PartLocks {
-            partitions: self.partitions.clone(),
-            replication: self.replication.clone(),
-            lease: lease.clone(),
-            partition,
-            epoch,
-        }
-    }
-
-    /// Locks slots of one partition, waiting for them until `deadline_us`, and returns its epoch. The caller must have a
-    /// [`PartLocks`] for them before it awaits anything else.
-    pub(super) async fn lock_slots(
-        &self,
-        tenant: TenantId,
+        held: &HeldLocks,
         id: PartitionId,
-        scope: &SlotScope,
-        lease: &Arc<LockLease>,
+        scope: &LockScope,
         deadline_us: u64,
-    ) -> Result<Epoch, Rejection> {
+    ) -> Result<Epoch, LockError> {
         let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
         loop {
             // Subscribe before checking the partition, so that a release in between is not missed.
             let mut released = pin!(partition.released.notified());
             released.as_mut().enable();
             let now_us = self.partitions.clock.mono_us();
-            {
-                let mut locked = partition.lock();
-                let mut state = self.partitions.local_state(&locked);
-                if locked.slot_locks.has_lease(lease) {
-                    locked.admit_lock_owner(&mut state.hold);
+            match self.try_lock_scope(held, id, scope, now_us) {
+                Err(LockError::HeldByOlder | LockError::Rejected(Rejection::Wait))
+                    if now_us < deadline_us => {}
+                Err(LockError::Rejected(Rejection::Wait)) => {
+                    return Err(if self.is_busy(id) { Rejection::Busy } else { Rejection::TryAgain }.into());
                 }
-                match decide(&state, &locked.owner) {
-                    Decision::Serve { epoch }
-                        if !locked.slot_locks.blocks_owner(Some(lease), tenant, scope, now_us) =>
-                    {
-                        locked.slot_locks.insert(tenant, scope, lease);
-                        return Ok(epoch);
-                    }
-                    Decision::Serve { .. } | Decision::Wait => {}
-                    Decision::ClusterDown if self.partitions.expects_lease(&locked) => {}
-                    decision => return Err(decision.into()),
-                }
+                result => return result,
             }
-            if now_us >= deadline_us {
-                return Err(if self.is_busy(id) { Rejection::Busy } else { Rejection::TryAgain });
-            }
-            let _ = tokio::time::timeout(SLOT_LOCK_POLL, released).await;
+            let _ =
+                tokio::time::timeout(LOCK_POLL.min(Duration::from_micros(deadline_us - now_us)), released)
+                    .await;
         }
+    }
+
+    fn try_lock_scope(
+        &self,
+        held: &HeldLocks,
+        id: PartitionId,
+        scope: &LockScope,
+        now_us: u64,
+    ) -> Result<Epoch, LockError> {
+        let lease = &held.lease;
+        let mut entered = lock(&held.partitions);
+        let mut locked = self.partitions.get(id).ok_or(Rejection::ClusterDown)?.lock();
+        let mut state = self.partitions.local_state(&locked);
+        if entered.contains_key(&id) {
+            locked.admit_lock_owner(&mut state.hold);
+        }
+        let epoch = match decide(&state, &locked.owner) {
+            Decision::Serve { .. } if entered.is_empty() && self.is_closed_to_locks.load(Relaxed) => {
+                Err(Rejection::Wait)
+            }
+            Decision::Serve { epoch } => Ok(epoch),
+            Decision::ClusterDown if self.partitions.expects_lease(&locked) => Err(Rejection::Wait),
+            decision => Err(decision.into()),
+        }?;
+        match locked.locks.blockers(Some(lease), lease.tenant, scope, now_us).map(|other| other.age).min() {
+            Some(oldest) if held.can_undo() && oldest <= lease.age => return Err(LockError::HeldByOlder),
+            Some(_) => return Err(Rejection::Wait.into()),
+            None => {}
+        }
+        if entered.entry(id).or_insert(HeldPartition { epoch, owes_wakeups: false }).epoch != epoch {
+            return Err(Rejection::ClusterDown.into());
+        }
+        let targets = locked.locks.targets_mut(lease);
+        scope.0.iter().for_each(|target| targets.insert(target.clone()));
+        Ok(epoch)
     }
 
     /// Waits until something that held the partition ends, or for a moment at most.
     pub(super) async fn wait_for_release(&self, id: PartitionId) {
         if let Some(partition) = self.partitions.get(id) {
-            let _ = tokio::time::timeout(SLOT_LOCK_POLL, partition.released.notified()).await;
+            let _ = tokio::time::timeout(LOCK_POLL, partition.released.notified()).await;
+        }
+    }
+
+    /// Undoes all calls of a transaction, and discards their keyspace notifications. Release the locks next.
+    ///
+    /// # Errors
+    /// Fails if the locks or a partition have been lost. Some of the writes stay then.
+    pub async fn undo(&self, held: &HeldLocks) -> Result<(), Rejection> {
+        if !held.can_undo() || !held.pin() {
+            return Err(Rejection::ClusterDown);
+        }
+        let caller = Caller::new(held.tenant(), Protocol::Resp3);
+        *lock(&held.outbox) = Outbox::default();
+        let undoable = std::mem::take(&mut *lock(&held.undoable));
+        for (id, mut writes) in undoable {
+            let epoch = held.epoch_of(id, &LockScope::nothing()).ok_or(Rejection::ClusterDown)?;
+            // The restored values would otherwise count twice, and evict other keys.
+            writes.pool.release(std::mem::take(&mut writes.charged_bytes));
+            while !writes.state.undo.is_empty() {
+                let step = |operation: &mut Operation<'_>| {
+                    operation.shard.undo(
+                        &operation.cx,
+                        &mut writes.state.undo,
+                        UNDO_STEP_BYTES,
+                        operation.effects,
+                    );
+                    operation.effects.notified = operation.effects.recorded_from(0).len();
+                    Ok(())
+                };
+                let mut batch = self.batch_under_locks(caller, epoch);
+                // It does not count as a write, because nothing that rejects writes may stop it.
+                match batch.run(id, false, LockScope::nothing, step, || 0) {
+                    Err(Rejection::Wait) => self.wait_for_release(id).await,
+                    result => result?,
+                }
+                self.wait_for(batch.finish()).await;
+                tokio::task::consume_budget().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a transaction's writes final, serves the clients that are blocked on its keys, and releases its locks.
+    pub async fn release(&self, held: HeldLocks) {
+        held.commit();
+        let partitions: Vec<PartitionId> = lock(&held.partitions).keys().copied().collect();
+        for id in partitions {
+            self.release_partition(&held, id).await;
+        }
+    }
+
+    /// Serves the clients that are blocked on the locked keys of one partition, and releases those keys.
+    pub(super) async fn release_partition(&self, held: &HeldLocks, id: PartitionId) {
+        let Some(HeldPartition { epoch, owes_wakeups }) = lock(&held.partitions).remove(&id) else { return };
+        // A client that only watches needs its notification even if nothing was written.
+        if self.partitions.get(id).is_none_or(|partition| partition.lock().waiters.is_empty()) {
+            return held.unlock_partition(id, false);
+        }
+        let wake = |operation: &mut Operation<'_>| {
+            let targets = operation.locks.targets(&held.lease);
+            let mut keys = operation.waiters.keys(held.tenant());
+            keys.dedup();
+            keys.retain(|key| targets.is_some_and(|targets| targets.covers(&LockTarget::key(key))));
+            keys.iter().for_each(|key| operation.wake_clients_of(key, Some(&held.lease)));
+            operation.wake_blocked_clients(Some(&held.lease));
+            Ok(())
+        };
+        let mut batch = self.batch_under_locks(Caller::new(held.tenant(), Protocol::Resp3), epoch);
+        let is_served = held.pin() && batch.run(id, true, LockScope::nothing, wake, || 0).is_ok();
+        held.unlock_partition(id, owes_wakeups && !is_served);
+        // Each woken client waits for its own reply, but a BLMOVE may have made eviction necessary.
+        if let Some(eviction) = batch.finish().eviction {
+            self.memory.finish_eviction(eviction).await;
+        }
+    }
+
+    /// Makes transactions that hold no locks here wait until their partitions have moved. Call it when the node begins to stop.
+    pub fn close_to_new_locks(&self) {
+        self.is_closed_to_locks.store(true, Relaxed);
+    }
+
+    /// Waits for the scripts and transactions that run on this node, or hold locks on it, now. Their time limits bound the wait.
+    pub async fn wait_for_running_scripts(&self) {
+        let began_us = self.partitions.clock.mono_us();
+        let is_any_running = || {
+            let now_us = self.partitions.clock.mono_us();
+            let locks = self
+                .partitions
+                .all()
+                .iter()
+                .filter_map(|partition| partition.lock().locks.held_since_us(now_us));
+            let scripts =
+                self.all_long_scripts().into_iter().filter(|script| script.has_written.load(Relaxed));
+            locks.chain(scripts.map(|script| script.since_us)).any(|since_us| since_us <= began_us)
+        };
+        if is_any_running() {
+            tracing::info!("waiting for the running scripts to finish");
+        }
+        while is_any_running() {
+            tokio::time::sleep(LOCK_POLL).await;
         }
     }
 }

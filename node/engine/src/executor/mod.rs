@@ -12,10 +12,10 @@ mod barrier;
 mod batch;
 mod blocking;
 mod bulk;
-mod held_slots;
 mod injected_panic;
 mod keyless;
 mod keyspace;
+mod locked_calls;
 mod locking;
 mod operation;
 mod replica_reads;
@@ -29,11 +29,11 @@ mod transaction;
 pub use barrier::{Release, ReplyBarrier, Suppressed};
 pub use batch::{Batch, KeptLock, PREFETCH_GROUP, SuspendedScript};
 pub use bulk::{Atomicity, DevicePut, IdLookup, IdResult, LookupRequest, LookupResult};
-pub use held_slots::{CallError, CallMode, HeldSlots, LockRequest};
 pub use injected_panic::PanicSite;
 pub use keyless::time_reply;
 pub use keyspace::{KeyspaceCommand, KeyspaceReply};
-pub use locking::TransactionLocks;
+pub use locked_calls::{CallError, CallMode};
+pub use locking::{HeldLocks, LockError, LockRequest};
 pub use replica_reads::ReplicaReadiness;
 pub use reply_buffer::ReplyBuffer;
 pub use request::{KeyCommand, OUT_OF_MEMORY, OwnedCommand, Rejection, WatchVersion};
@@ -55,7 +55,7 @@ use predis_shard::{Kind, Request};
 use predis_types::{Database, PartitionId, TenantId};
 use std::sync::{
     Arc, Mutex, OnceLock, Weak,
-    atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+    atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
 };
 
 /// The default for [`Executor::busy_ms`]. It is shorter than a proxy waits for a silent node, so the BUSY reply arrives first.
@@ -78,6 +78,8 @@ pub struct Executor {
     idle_vms: Mutex<Vec<(TenantId, Machine)>>,
     /// The long-running scripts across slots that this node coordinates. They occupy no partition.
     coordinated_scripts: Mutex<Vec<Weak<LongScript>>>,
+    /// Whether transactions that hold no locks here have to wait, because the node is stopping.
+    is_closed_to_locks: AtomicBool,
     /// Limits how many long searches run at once.
     search_threads: OnceLock<tokio::sync::Semaphore>,
 }
@@ -101,6 +103,7 @@ impl Executor {
             busy_ms: AtomicU64::new(DEFAULT_BUSY_MS),
             idle_vms: Mutex::default(),
             coordinated_scripts: Mutex::default(),
+            is_closed_to_locks: AtomicBool::new(false),
             search_threads: OnceLock::new(),
         }
     }

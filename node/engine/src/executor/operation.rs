@@ -4,7 +4,7 @@
 
 use super::{Executor, Rejection, ReplyBuffer};
 use crate::{
-    partitions::{Caller, Waiters},
+    partitions::{Caller, LockLease, LockScope, LockTable, Waiters},
     replication::EffectBuffer,
 };
 use bytes::Bytes;
@@ -12,7 +12,11 @@ use predis_resp::{CommandId, Flag, Group, Reply};
 use predis_shard::{Context, Event, Kind, LONG_WORK, Request, Shard, ensure_patterns_in_slot, events};
 use predis_types::{Database, Epoch, PartitionId};
 use smallvec::SmallVec;
-use std::{borrow::Cow, collections::BTreeSet, sync::atomic::Ordering::Relaxed};
+use std::{
+    borrow::Cow,
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 /// Exclusive access to a partition that this node serves, for the duration of one atomic change.
 pub(super) struct Operation<'a> {
@@ -23,6 +27,8 @@ pub(super) struct Operation<'a> {
     pub(super) cx: Context<'a>,
     pub(super) effects: &'a mut EffectBuffer,
     pub(super) waiters: &'a mut Waiters,
+    /// The locks that the waiters have to respect.
+    pub(super) locks: &'a LockTable,
 }
 
 /// Returns owned arguments as the slices that a [`Request`] needs.
@@ -153,9 +159,8 @@ impl Operation<'_> {
 
             // Expired hash fields are removed before the command, so that their removal is not reported as its work.
             self.shard.expire_fields_for(&self.cx, request, self.effects);
-            if let expired @ [_, ..] = self.effects.recorded_from(self.effects.notified) {
-                sink.events(tenant, &events(None, expired));
-                self.effects.notified += expired.len();
+            if !self.effects.recorded_from(self.effects.notified).is_empty() {
+                self.effects.notify(sink, tenant, |expired| events(None, expired));
             }
 
             // The events `keymiss`, `new` and `xgroup-createconsumer` do not follow from the effects. They are found by
@@ -171,26 +176,39 @@ impl Operation<'_> {
             absent.retain(|key| is_read || self.shard.contains_key(tenant, key));
             let (class, name) = if is_read { (b'm', "keymiss") } else { (b'n', "new") };
 
-            let effects = self.effects.recorded_from(self.effects.notified);
-            let mut notifications: Vec<Event<'_>> = absent
-                .into_iter()
-                .map(|key| Event { class, name, key })
-                .chain(with_new_consumer.map(|key| Event { class: b't', name: "xgroup-createconsumer", key }))
-                .chain(events(Some(request), effects))
-                .collect();
-            if let Some(command) = self.effects.on_behalf_of {
-                notifications.iter_mut().for_each(|event| event.attribute_to(command));
-            }
-            sink.events(tenant, &notifications);
-            self.effects.notified += effects.len();
+            let on_behalf_of = self.effects.on_behalf_of;
+            self.effects.notify(sink, tenant, |effects| {
+                let mut notifications: Vec<Event<'_>> = absent
+                    .into_iter()
+                    .map(|key| Event { class, name, key })
+                    .chain(with_new_consumer.map(|key| Event {
+                        class: b't',
+                        name: "xgroup-createconsumer",
+                        key,
+                    }))
+                    .chain(events(Some(request), effects))
+                    .collect();
+                if let Some(command) = on_behalf_of {
+                    notifications.iter_mut().for_each(|event| event.attribute_to(command));
+                }
+                notifications
+            });
             result
         }))
     }
 
+    /// Makes a tentative operation final, and sends the messages that it has held back.
+    #[inline]
+    pub(super) fn commit(&mut self) {
+        if let Some(tentative) = self.effects.tentative.take() {
+            self.executor.send_outbox(self.cx.tenant, &tentative.outbox);
+        }
+    }
+
     /// Serves the clients that are blocked on keys which this operation has changed. Serving one can change further keys, as
-    /// BLMOVE does, so this repeats until there are no new effects.
+    /// BLMOVE does, so this repeats until there are no new effects. `own` identifies the locks that are being released.
     #[inline(never)]
-    pub(super) fn wake_blocked_clients(&mut self) {
+    pub(super) fn wake_blocked_clients(&mut self, own: Option<&Arc<LockLease>>) {
         let mut seen = 0;
         while let changed @ [_, ..] = self.effects.recorded_from(seen) {
             seen += changed.len();
@@ -198,12 +216,12 @@ impl Operation<'_> {
             let keys: Option<Vec<Bytes>> = changed.iter().map(|effect| effect.key().cloned()).collect();
             let mut keys = keys.unwrap_or_else(|| self.waiters.keys(self.cx.tenant));
             keys.dedup();
-            keys.iter().for_each(|key| self.wake_clients_of(key));
+            keys.iter().for_each(|key| self.wake_clients_of(key, own));
         }
     }
 
     /// Executes the commands that are blocked on a key again, oldest first. Those that still find nothing stay blocked.
-    pub(super) fn wake_clients_of(&mut self, key: &Bytes) {
+    pub(super) fn wake_clients_of(&mut self, key: &Bytes, own: Option<&Arc<LockLease>>) {
         let mut after = 0;
         let mut has_notified_watcher = false;
         while let Some((id, waiter)) = self.waiters.next(self.cx.tenant, key, after) {
@@ -212,7 +230,7 @@ impl Operation<'_> {
                 continue;
             }
             if waiter.is_watcher {
-                // The first watcher will lock the slot, and releasing that lock notifies the next one if an element is left.
+                // The first watcher will lock the key, and releasing that lock notifies the next one if an element is left.
                 if !std::mem::replace(&mut has_notified_watcher, true) {
                     self.waiters.remove(id);
                 }
@@ -229,6 +247,19 @@ impl Operation<'_> {
             if spec.group == Group::Stream && self.runs_long(caller.database, &request) {
                 self.waiters.remove(id);
                 continue;
+            }
+            // Another of its keys may be locked, such as the destination of BLMOVE. Its retry then waits for that lock.
+            if !self.locks.is_empty() {
+                let now_us = self.executor.partitions.clock.mono_us();
+                if self
+                    .locks
+                    .blockers(own, self.cx.tenant, &LockScope::of_keys(request.keys()), now_us)
+                    .next()
+                    .is_some()
+                {
+                    self.waiters.remove(id);
+                    continue;
+                }
             }
             let reply = self.execute_to_value(&caller, &request);
             if reply != Reply::Null

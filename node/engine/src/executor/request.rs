@@ -1,7 +1,7 @@
 //! The commands that the executor takes, and the reasons for which it rejects one.
 
 use crate::append_log::ReadOnlyReason;
-use crate::partitions::SlotScope;
+use crate::partitions::{LockScope, LockTarget};
 use bytes::Bytes;
 use predis_replica::Decision;
 use predis_resp::{CommandSpec, Flag};
@@ -28,9 +28,9 @@ impl KeyCommand<'_> {
         self.request.command.flags.contains(Flag::Write)
     }
 
-    /// Returns the slots of the command's keys.
-    pub(super) fn scope(&self) -> SlotScope {
-        SlotScope::of_keys(self.request.keys())
+    /// Returns the keys that the command accesses.
+    pub(super) fn scope(&self) -> LockScope {
+        LockScope::of(self.request.keys().map(|key| LockTarget::key_of(self.request.command, key)))
     }
 
     /// Returns the total size of the command's arguments.
@@ -49,6 +49,14 @@ pub struct OwnedCommand {
 }
 
 impl OwnedCommand {
+    /// Iterates over what the command has to lock. A target without a slot applies to every partition.
+    pub fn lock_targets(&self) -> impl Iterator<Item = LockTarget> {
+        let on_all_keys = super::KeyspaceCommand::parse(self.spec.id, &self.args);
+        let prefix =
+            on_all_keys.map(|parsed| parsed.map_or(LockTarget::ALL, |command| command.lock_target()));
+        self.keys().map(|key| LockTarget::key_of(self.spec, key)).chain(prefix)
+    }
+
     /// Iterates over the command's keys.
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.spec.keys_of(&self.args).map(|at| &self.args[at][..])
@@ -84,7 +92,7 @@ pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'max
 /// Why a command has no reply. It was not executed, unless [`Rejection::was_executed`] returns true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
-    /// A switchover, a script or a long command holds the partition, a transaction has locked the slot, the lease has lapsed,
+    /// A switchover, a script or a long command holds the partition, a transaction has locked the key, the lease has lapsed,
     /// or a quorum write needs a stalled replica. Retry after [`super::Executor::wait_for_partition`].
     Wait,
     /// A script has held the partition for longer than [`super::Executor::busy_ms`].

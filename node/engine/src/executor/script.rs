@@ -7,7 +7,7 @@
 
 mod coordinated;
 
-pub(super) use coordinated::SuspendedUnit;
+pub(super) use coordinated::may_leave_slot;
 pub use coordinated::{CoordinatedScript, Escalation, ScriptCoordinator, ScriptStep};
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
     request::{OUT_OF_MEMORY, OwnedCommand},
 };
 use crate::append_log::ReadOnlyReason;
-use crate::partitions::{Caller, LongScript};
+use crate::partitions::{Caller, LockTarget, LongScript};
 use bytes::Bytes;
 use predis_resp::{Aggregate, CommandId, CommandSpec, Flag, Reply, lookup};
 use predis_script::{Call, Flags, Input, Machine, Program, ReplySlot, Step};
@@ -226,7 +226,7 @@ enum Continuation {
     LongCall,
     /// The server executes this call during the pause.
     NodeCall(OwnedCommand),
-    /// Its call needs keys outside its slot, so a coordinator has to take it over.
+    /// Its call needs keys outside its slot, or a locked key, so a coordinator has to run it again.
     CrossSlotCall,
 }
 
@@ -276,7 +276,6 @@ struct Calls {
     read_only: Option<ReadOnlyReason>,
     memory_check: MemoryCheck,
     has_written: bool,
-    has_published: bool,
     /// The latest error that a call returned. It is not reported as caught yet, because it may become the script's reply.
     last_error: Option<String>,
     /// When the clock was last read, in microseconds of the node's monotonic clock. One reading after each step both times
@@ -387,7 +386,7 @@ impl Executor {
     }
 
     /// Returns the scripts on this node that have paused at least once and are still running.
-    fn all_long_scripts(&self) -> Vec<Arc<LongScript>> {
+    pub(super) fn all_long_scripts(&self) -> Vec<Arc<LongScript>> {
         let mut scripts: Vec<_> = lock(&self.coordinated_scripts).iter().filter_map(Weak::upgrade).collect();
         scripts.extend(self.partitions.all().iter().filter_map(|partition| partition.lock().script.clone()));
         scripts
@@ -468,7 +467,6 @@ impl Operation<'_> {
                 MemoryCheck::of(program.flags)
             },
             has_written: false,
-            has_published: false,
             last_error: None,
             now_us: started_us,
         };
@@ -488,8 +486,7 @@ impl PausedScript {
         matches!(self.next, Continuation::LongCall)
     }
 
-    /// Returns true if the script has paused before a call outside its slot. Pass it to [`Executor::escalate`] then, or the call
-    /// fails.
+    /// Returns true if the script has paused before a call outside its slot. It must be passed to [`Executor::escalate`] then.
     pub(super) fn leaves_slot(&self) -> bool {
         matches!(self.next, Continuation::CrossSlotCall)
     }
@@ -508,11 +505,6 @@ impl PausedScript {
             calls.now_us = executor.partitions.clock.mono_us();
             let result = host.execute_on_node(command.clone()).await;
             calls.complete(executor, vm, spec, result, host);
-            self.next = Continuation::Resume(Input::GoOn);
-        } else if self.leaves_slot() {
-            if let Some(mut call) = self.script.vm.call() {
-                call.reply.set(&Reply::error(CROSS_SLOT));
-            }
             self.next = Continuation::Resume(Input::GoOn);
         }
         tokio::task::yield_now().await;
@@ -777,11 +769,10 @@ impl Calls {
                 ensure(!spec.flags.contains(Flag::Noscript), NOT_ALLOWED)?;
                 return Ok(Dispatch::OnNode);
             }
-            if KeyspaceCommand::is_on_all_keys(spec.id) && host.coordinator().is_some() {
+            if KeyspaceCommand::is_on_all_keys(spec.id) && operation.effects.tentative.is_some() {
                 return Ok(Dispatch::AcrossSlots);
             }
             self.has_written |= writes;
-            self.has_published |= publishes(spec.id);
             let (Ok(result) | Err(result)) =
                 operation.execute_keyless(&mut self.caller, spec.id, &to_owned(args));
             reply.set(result);
@@ -797,9 +788,15 @@ impl Calls {
         // A key in another slot could belong to another partition, which is not locked.
         if !self.caller.is_colocated && known_hash.is_none() {
             let is_local = request.keys().all(|key| Some(key_slot(key)) == self.slot);
-            if (!is_local || ensure_patterns_in_slot(spec.id, args).is_err()) && host.coordinator().is_some()
-            {
-                return Ok(Dispatch::AcrossSlots);
+            if let Some(tentative) = &operation.effects.tentative {
+                let foreign = &tentative.foreign_locks;
+                let is_locked = || request.keys().any(|key| foreign.overlaps(&LockTarget::key_of(spec, key)));
+                if !is_local
+                    || ensure_patterns_in_slot(spec.id, args).is_err()
+                    || !foreign.is_empty() && is_locked()
+                {
+                    return Ok(Dispatch::AcrossSlots);
+                }
             }
             if !is_local {
                 host.observe(TransactionEvent::CrossSlot(self.command.id));

@@ -9,7 +9,7 @@
 use super::{Batch, Executor, Rejection, Suppressed, operation::Operation};
 use crate::{
     indexes::{LocalIndex, Progress, to_document},
-    partitions::{Caller, SlotScope},
+    partitions::{Caller, LockScope},
     threads::block_in_place,
 };
 use predis_search::{Budget, Error, Index, Match, Results, Scope, Search, Statistics, Summary};
@@ -160,7 +160,7 @@ impl Executor {
             let progress = |operation: &mut Operation<'_>| {
                 Ok(request.index.progress_in(operation.shard, operation.cx.pool))
             };
-            batch.run(partition, false, || SlotScope::All, progress, || 0)
+            batch.run(partition, false, LockScope::all, progress, || 0)
         };
         let (results, barrier) = {
             let mut batch = self.batch(request.caller, self.partitions.clock.mono_us());
@@ -294,7 +294,7 @@ impl Loader<'_> {
                 Ok(operation.shard.read_document(&operation.cx, read, operation.effects))
             };
             let run = |batch: &mut Batch<'_>| {
-                batch.run(found.partition, false, || SlotScope::of_keys([key].into_iter()), copy, || 0)
+                batch.run(found.partition, false, || LockScope::of_keys([key].into_iter()), copy, || 0)
             };
             let stored = self.executor.run_one(self.request.caller, found.partition, run).await?;
             match stored.map_err(|_| Error::TooLarge)? {

@@ -4,22 +4,22 @@
 //! transaction that is expected to run long runs without the lock. The memory budget is checked once, before the first write.
 
 use super::{
-    Executor, OwnedCommand, Rejection, ReplyBuffer, Suppressed, WatchVersion,
+    Executor, HeldLocks, OwnedCommand, Rejection, ReplyBuffer, Suppressed, WatchVersion,
     batch::{Batch, Outcome, SuspendGuard},
     operation::{Operation, borrowed},
     script::{
-        PausedScript, Progress, SIZE_LIMIT_EXCEEDED, SuspendedUnit, TransactionEvent, TransactionHost,
-        counts_as_write,
+        Escalation, PausedScript, Progress, SIZE_LIMIT_EXCEEDED, TransactionEvent, TransactionHost,
+        counts_as_write, may_leave_slot,
     },
 };
 use crate::append_log::ReadOnlyReason;
-use crate::partitions::{Caller, LongScript, SlotScope};
+use crate::partitions::{Caller, LockScope, LockTarget, LongScript};
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply};
 use predis_script::Program;
 use predis_shard::{LONG_WORK, Request, Shard};
 use predis_types::{
-    Epoch, PartitionId, key_slot, mix64,
+    Epoch, PartitionId, mix64,
     planted::{self, Bug},
 };
 use std::sync::Arc;
@@ -53,19 +53,35 @@ impl Transaction<'_> {
         let watched = self.watched.iter().map(|(key, _)| &key[..]);
         watched.chain(self.commands.iter().flat_map(|command| command.call.keys()))
     }
+
+    fn has_script(&self) -> bool {
+        self.commands.iter().any(|command| command.program.is_some())
+    }
+
+    /// Returns the keys that the transaction accesses.
+    pub(super) fn scope(&self, can_be_undone: bool) -> LockScope {
+        let watched = self.watched.iter().map(|(key, _)| LockTarget::key(key));
+        let scope = LockScope::of(
+            watched.chain(self.commands.iter().flat_map(|command| command.call.lock_targets())),
+        );
+        if self.has_script() { scope.for_script(can_be_undone) } else { scope }
+    }
 }
 
 /// The steps of a transaction that are to be executed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Steps {
+#[derive(Clone, Copy)]
+pub(super) enum Steps<'a> {
     /// The checks and then the commands, for a transaction on one partition.
     All,
-    /// Only the checks of watched keys and memory, for a part whose slots were locked in this epoch.
+    /// Only the checks of watched keys and memory, for a part whose keys were locked in this epoch.
     Check(Epoch),
     /// Only the commands, for a part that has passed its checks. Other parts may have run, so it must not be rejected now.
-    Commit(Epoch),
-    /// Like `Commit`, for one call of an interactive transaction. Blocked clients are not served yet.
-    Call { epoch: Epoch, on_behalf_of: Option<CommandId> },
+    Call {
+        epoch: Epoch,
+        on_behalf_of: Option<CommandId>,
+        /// Where to keep what is needed to undo the part, if that may become necessary.
+        undo_in: Option<&'a HeldLocks>,
+    },
 }
 
 /// The replies of a transaction's commands.
@@ -81,7 +97,7 @@ pub struct TransactionReplies {
 struct Execution<'a> {
     transaction: &'a Transaction<'a>,
     caller: Caller,
-    steps: Steps,
+    steps: Steps<'a>,
     /// The replies so far. `starts` has one offset for each command that has begun.
     replies: TransactionReplies,
     /// The script that has paused.
@@ -110,7 +126,8 @@ impl Executor {
         let mut batch = self.batch(caller, self.partitions.clock.mono_us());
         let admits =
             |operation: &mut Operation<'_>| Ok(operation.admits(&operation.shard.request(spec, args)));
-        match batch.run(id, false, || SlotScope::Nothing, admits, || 0) {
+        let scope = || LockScope::of_keys(spec.keys_of(args).map(|at| args[at]));
+        match batch.run(id, false, scope, admits, || 0) {
             Ok(is_admitted) => (!is_admitted).then_some(Rejection::OutOfMemory),
             Err(_) => self.is_busy(id).then_some(Rejection::Busy),
         }
@@ -133,7 +150,7 @@ impl Executor {
         &self,
         caller: Caller,
         transaction: &Transaction<'_>,
-        steps: Steps,
+        steps: Steps<'_>,
     ) -> Result<Option<TransactionReplies>, Rejection> {
         let &Transaction { partition, commands, .. } = transaction;
         let read_only = self.partitions.read_only_reason(&caller);
@@ -142,10 +159,16 @@ impl Executor {
                 && program.iter().flatten().all(|program| counts_as_write(program, read_only))
         });
         let size_bytes = || commands.iter().flat_map(|command| &command.call.args).map(Bytes::len).sum();
-        let scope = || SlotScope::of_keys(transaction.keys());
-        let locked_in = match steps {
-            Steps::All => None,
-            Steps::Check(epoch) | Steps::Commit(epoch) | Steps::Call { epoch, .. } => Some(epoch),
+        let is_tentative = match steps {
+            Steps::All => transaction.has_script() && may_leave_slot(&caller, transaction.host),
+            Steps::Check(_) => false,
+            Steps::Call { undo_in, .. } => undo_in.is_some(),
+        };
+        let scope =
+            || if let Steps::All = steps { transaction.scope(is_tentative) } else { LockScope::nothing() };
+        let new_batch = |now_us| match steps {
+            Steps::All => self.batch(caller, now_us),
+            Steps::Check(epoch) | Steps::Call { epoch, .. } => self.batch_under_locks(caller, epoch),
         };
         let mut execution = Execution {
             transaction,
@@ -157,12 +180,15 @@ impl Executor {
             read_only,
         };
         let started_us = self.partitions.clock.mono_us();
-        let mut guard = SuspendGuard { batch: self.batch(caller, started_us), partition };
+        let mut guard = SuspendGuard { batch: new_batch(started_us), partition };
         let batch = &mut guard.batch;
-        let was_executed = loop {
-            batch.locked_in = locked_in;
+        let undo_in = if let Steps::Call { undo_in, .. } = steps { undo_in } else { None };
+        batch.effects.tentative = undo_in.map(|held| held.lend(partition));
+        let result = loop {
+            if is_tentative {
+                batch.effects.tentative.get_or_insert_default();
+            }
             if let Steps::Call { on_behalf_of, .. } = steps {
-                batch.effects.defers_wakeups = true;
                 batch.effects.on_behalf_of = on_behalf_of;
             }
             let is_unlocked =
@@ -175,11 +201,8 @@ impl Executor {
             };
             match result {
                 _ if batch.is_paused() => {
-                    let leaves_slot =
-                        |script: &mut Box<PausedScript>| steps == Steps::All && script.leaves_slot();
-                    if let Some(script) = execution.script.take_if(leaves_slot) {
-                        Box::pin(execution.escalate(self, batch, *script)).await?;
-                        break true;
+                    if let Some(script) = execution.script.take_if(|script| script.leaves_slot()) {
+                        break Box::pin(execution.escalate(self, batch, caller, *script)).await;
                     }
                     if let Some(script) = &mut execution.script {
                         script.wait(self, transaction.host).await;
@@ -189,18 +212,26 @@ impl Executor {
                 Err(Rejection::WouldBlock) if caller.may_block => {}
                 // A check does not wait, because its transaction holds locks on other partitions meanwhile.
                 Err(Rejection::Wait) if !matches!(steps, Steps::Check(_)) => {
-                    if steps == Steps::All {
+                    if let Steps::All = steps {
                         self.wait_for_partition(partition, started_us, caller.may_block).await?;
                     } else {
                         // A part outwaits even a script that makes other clients get BUSY.
                         self.wait_for_release(partition).await;
                     }
                     // The old batch's time and lease are out of date after the wait.
-                    *batch = self.batch(caller, self.partitions.clock.mono_us());
+                    let stale = std::mem::replace(batch, new_batch(self.partitions.clock.mono_us()));
+                    batch.effects.tentative = stale.effects.tentative.filter(|_| undo_in.is_some());
                 }
-                result => break result?,
+                result => break result,
             }
         };
+        if let Some(held) = undo_in
+            && let Some(tentative) = batch.effects.tentative.take()
+            && let Some(pool) = self.memory.tenants.load().pool(caller.tenant)
+        {
+            held.keep(partition, tentative, pool.clone());
+        }
+        let was_executed = result?;
         let barrier = batch.finish();
         let rejection = barrier.rejection();
         let mut replies = execution.replies;
@@ -213,44 +244,41 @@ impl Executor {
 impl Execution<'_> {
     /// Begins or resumes the transaction. When it is done, the result is false if a watched key had changed.
     fn advance(&mut self, operation: &mut Operation<'_>) -> Outcome<bool> {
-        if self.replies.starts.is_empty() {
-            let may_begin = self.check(operation);
-            if may_begin != Ok(true) || matches!(self.steps, Steps::Check(_)) {
-                return Outcome::Done(may_begin);
-            }
+        let result = if self.replies.starts.is_empty() { self.check(operation) } else { Ok(true) };
+        if result == Ok(true)
+            && !matches!(self.steps, Steps::Check(_))
+            && let Err(script) = self.execute_remaining(operation)
+        {
+            return Outcome::Paused(script);
         }
-        match self.execute_remaining(operation) {
-            Ok(()) => Outcome::Done(Ok(true)),
-            Err(script) => Outcome::Paused(script),
+        if let Steps::All = self.steps {
+            operation.commit();
         }
+        Outcome::Done(result)
     }
 
-    /// Has the server's coordinator execute a script that has left its slot, and the commands after it.
+    /// Undoes the transaction of a script that has left its slot, and has the server's coordinator execute it. `caller` is the
+    /// client as it was before the first command. Returns false if a watched key has changed.
     async fn escalate(
         &mut self,
         executor: &Executor,
         batch: &mut Batch<'_>,
+        caller: Caller,
         script: PausedScript,
-    ) -> Result<(), Rejection> {
+    ) -> Result<bool, Rejection> {
         let Transaction { partition, watched, commands, host } = *self.transaction;
-        let TransactionReplies { buffer, starts } = &mut self.replies;
-        let remaining = &commands[starts.len() - 1..];
-        let unit = SuspendedUnit {
-            partition,
-            caller: self.caller,
-            slots: self.transaction.keys().map(key_slot).collect(),
-            commands: remaining.iter().map(|command| command.call.clone()).collect(),
-            may_restart: starts.len() == 1 && watched.is_empty(),
+        let calls = commands.iter().map(|command| command.call.clone()).collect();
+        let unit = Escalation { commands: calls, watched: watched.to_vec(), caller };
+        self.replies = TransactionReplies::default();
+        let Some(replies) = executor.escalate(batch, partition, script, unit, host).await? else {
+            return Ok(false);
         };
-        let replies = executor.escalate(batch, script, unit, host).await?;
-        let protocol = self.caller.protocol;
-        // The script's reply has its start already.
-        starts.pop();
-        for (TransactionCommand { call, .. }, reply) in remaining.iter().zip(replies) {
+        let TransactionReplies { buffer, starts } = &mut self.replies;
+        for (TransactionCommand { call, .. }, reply) in commands.iter().zip(replies) {
             starts.push(buffer.bytes.len());
-            buffer.push(&call.spec.shape_for(&call.args, reply, protocol), protocol);
+            buffer.push(&call.spec.shape_for(&call.args, reply, caller.protocol), caller.protocol);
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Makes all checks that must pass before the first command runs. Returns false if a watched key has changed.
@@ -267,12 +295,12 @@ impl Execution<'_> {
             self.runs_long = true;
             return Err(Rejection::WouldBlock);
         }
-        if commands.iter().any(|command| command.program.is_some()) {
+        if self.transaction.has_script() {
             // A replica may be assigned while a script is paused, so the effects are encoded even if there is none now.
             operation.effects.draft.get_or_insert_default();
         }
 
-        if matches!(self.steps, Steps::Commit(_) | Steps::Call { .. }) {
+        if matches!(self.steps, Steps::Call { .. }) {
             return Ok(true);
         }
 

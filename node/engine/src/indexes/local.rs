@@ -5,7 +5,7 @@
 
 use crate::{
     memory::{Memory, is_over_budget},
-    partitions::{LockedPartition, Partition, Partitions, SlotScope},
+    partitions::{LockScope, LockedPartition, Partition, Partitions},
     threads::block_in_place,
 };
 use bytes::Bytes;
@@ -126,10 +126,10 @@ impl LocalIndex {
         partition: &'p Partition,
     ) -> Option<MutexGuard<'p, LockedPartition>> {
         partition.lock_unless_busy().filter(|locked| {
-            let locks = &locked.slot_locks;
+            let locks = &locked.locks;
             !locked.is_occupied()
                 && (locks.is_empty()
-                    || !locks.blocks(self.tenant, &SlotScope::All, partitions.clock.mono_us()))
+                    || !locks.blocks(self.tenant, &LockScope::all(), partitions.clock.mono_us()))
         })
     }
 

@@ -5,7 +5,7 @@
 //! candidate, which the policy may evict or keep.
 
 use super::Memory;
-use crate::replication::ChangeOrigin;
+use crate::{partitions::LockedPartition, replication::ChangeOrigin};
 use predis_policy::Pool;
 use predis_shard::Evicted;
 use predis_types::{
@@ -32,6 +32,9 @@ const BACKGROUND_STEPS: usize = 1_024;
 
 /// After this time without an eviction by a write, the periodic check takes over.
 const WRITE_PAUSE_US: u64 = 250_000;
+
+/// A partition is withdrawn after this many locked victims in a row. It may have no other keys, or its policy may insist on one.
+const MAX_KEPT_VICTIMS: u8 = 8;
 
 /// Returns the step limit for the eviction that follows a write of `written_bytes`.
 fn step_limit(written_bytes: usize) -> usize {
@@ -186,13 +189,25 @@ impl Memory {
             pool.withdraw(partition_index);
             return true;
         }
-        match &mut locked.replica {
+        let LockedPartition { replica, locks, skipped_by_eviction, .. } = &mut *locked;
+        match replica {
             Some(replica)
                 if replica.as_primary().is_some() && replica.pools.get(tenant).is_some_and(is_same_pool) =>
             {
                 let mut effects = self.replication.new_effect_buffer(replica);
                 let (shard, cx) = replica.shard_and_context(tenant, pool, now, rng);
-                let evicted = shard.evict(&cx, class, &mut effects);
+                let is_locked = |key: &[u8]| locks.protects(tenant, key, now.mono_us);
+                let evicted = shard.evict_unlocked(&cx, class, &is_locked, &mut effects);
+                match evicted {
+                    Evicted::Locked => locks.kept_victims = locks.kept_victims.saturating_add(1),
+                    Evicted::Key { .. } => locks.kept_victims = 0,
+                    Evicted::Again | Evicted::Empty => {}
+                }
+                if locks.kept_victims > MAX_KEPT_VICTIMS && evicted == Evicted::Locked {
+                    *skipped_by_eviction = true;
+                    self.needs_eviction.store(true, Relaxed);
+                    pool.withdraw(partition_index);
+                }
                 // Replicas never evict on their own, so the eviction is replicated like a write.
                 if !planted::active(Bug::EvictionUntold) {
                     let origin = ChangeOrigin { tenant, is_quorum, at_us: now.mono_us };

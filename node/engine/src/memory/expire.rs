@@ -6,7 +6,7 @@
 
 use super::Memory;
 use crate::{
-    partitions::{LocalReplica, Partition},
+    partitions::{LocalReplica, LockedPartition, Partition},
     replication::ChangeOrigin,
 };
 use predis_types::{TenantId, lock};
@@ -119,7 +119,7 @@ impl Memory {
             return;
         }
         let rng = locked.random();
-        let Some(replica) = locked.writable_primary() else { return };
+        let LockedPartition { replica: Some(replica), locks, .. } = &mut *locked else { return };
         let table = self.tenants.load();
         for (tenant, due_ms) in next_expiry_by_tenant(replica) {
             let now = self.partitions.now();
@@ -132,7 +132,8 @@ impl Memory {
             }
             let mut effects = self.replication.new_effect_buffer(replica);
             let (shard, cx) = replica.shard_and_context(tenant, pool, now, rng);
-            outcome.removed += shard.expire(&cx, limit, &mut effects);
+            let is_locked = |key: &[u8]| locks.protects(tenant, key, now.mono_us);
+            outcome.removed += shard.expire(&cx, limit, &is_locked, &mut effects);
             if let Some(next_ms) = shard.next_expiry_ms(tenant) {
                 outcome.record_due(next_ms);
                 step.keyspaces_behind += usize::from(next_ms < now.steady.steady_ms);

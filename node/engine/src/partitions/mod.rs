@@ -10,11 +10,12 @@ mod checkout;
 mod flushes;
 mod freshness;
 mod local_replica;
+mod lock_targets;
+mod locks;
 mod log_usage;
 mod partition;
 mod prefetch;
 mod queue;
-mod slot_locks;
 mod table;
 mod throttle;
 mod timestamp;
@@ -32,9 +33,11 @@ pub(super) use freshness::KeepaliveTime;
 pub(super) use local_replica::{
     Admission, LocalReplica, PageId, Pools, PrimaryState, ReplicaRole, ReplicaState,
 };
+pub(super) use lock_targets::LockScope;
+pub use lock_targets::{LockSet, LockTarget};
+pub(super) use locks::{LockLease, LockTable};
 pub(super) use log_usage::LogTotals;
 pub(super) use partition::{LockedPartition, Partition};
-pub(super) use slot_locks::{LockLease, SlotScope};
 pub(super) use table::NodeEnvironment;
 pub(super) use throttle::WriteThrottle;
 pub(super) use timestamp::Timestamp;

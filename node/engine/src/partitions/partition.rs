@@ -7,8 +7,8 @@
 
 use super::checkout::CheckoutRecord;
 use super::local_replica::{LocalReplica, PrimaryState, ReplicaRole};
+use super::locks::LockTable;
 use super::queue::ReplicationQueue;
-use super::slot_locks::SlotLocks;
 use super::waiters::Waiters;
 use crate::threads::block_in_place;
 use parking_lot::{Mutex, MutexGuard};
@@ -74,8 +74,8 @@ pub(crate) struct LockedPartition {
     pub(crate) skipped_by_eviction: bool,
     /// The blocking commands that wait for keys of this partition.
     pub(crate) waiters: Waiters,
-    /// The slots that transactions across slots have locked.
-    pub(crate) slot_locks: SlotLocks,
+    /// The keys that transactions across slots have locked.
+    pub(crate) locks: LockTable,
     rng_state: u64,
 }
 
@@ -153,7 +153,7 @@ impl LockedPartition {
         self.script.is_some() || self.checkout.is_some()
     }
 
-    /// Adjusts the hold for a transaction that has locked slots here. A switchover waits for the locks, so it must not hold their
+    /// Adjusts the hold for a transaction that has locked keys here. A switchover waits for the locks, so it must not hold their
     /// owner back.
     pub(crate) fn admit_lock_owner(&self, hold: &mut Hold) {
         if self.switchover.as_ref().is_some_and(|switchover| switchover.phase() == Phase::Stopped) {
@@ -194,7 +194,7 @@ impl LockedPartition {
 pub(crate) struct Partition {
     pub(crate) id: PartitionId,
     state: Mutex<LockedPartition>,
-    /// Wakes the requests that wait for a switchover, a long-running operation or a slot lock to end.
+    /// Wakes the requests that wait for a switchover, a long-running operation or a lock to end.
     pub(crate) released: Notify,
     /// Wakes the replies that wait until the writes they observed are committed.
     pub(crate) committed: Notify,
@@ -215,7 +215,7 @@ impl Partition {
             checkout: None,
             skipped_by_eviction: false,
             waiters: Waiters::default(),
-            slot_locks: SlotLocks::default(),
+            locks: LockTable::default(),
             rng_state: seed,
         };
         Partition {

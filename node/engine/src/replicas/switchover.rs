@@ -217,8 +217,8 @@ impl Replicas {
 
 /// Advances a partition's switchover if every in-sync replica has all of the primary's changes.
 fn advance_if_drained(locked: &mut LockedPartition, log: &AppendLog, now_us: u64) -> Vec<SwitchoverStep> {
-    // A transaction that has locked slots must execute here, because its parts on other nodes may have run already.
-    if locked.slot_locks.is_any_held(now_us) && !planted::active(Bug::SwitchoverBreaksLocks) {
+    // A transaction that has locked keys must execute here, because its parts on other nodes may have run already.
+    if locked.locks.held_since_us(now_us).is_some() && !planted::active(Bug::SwitchoverBreaksLocks) {
         return Vec::new();
     }
     // Under `appendfsync always`, a primary with an unwritable log cannot commit its last changes, but its successor can.

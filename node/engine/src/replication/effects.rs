@@ -5,10 +5,11 @@
 //! the partition's lock, so consumers receive a partition's effects in the order in which they happened. The content of an
 //! effect is copied only if a consumer needs it.
 
+use super::Tentative;
 use bytes::Bytes;
 use predis_changes::ChangeEncoder;
 use predis_resp::CommandId;
-use predis_shard::{DeleteReason, Effect, Effects, Event, Journal, MissCost};
+use predis_shard::{DeleteReason, Effect, Effects, Event, Journal, MissCost, UndoLog};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -46,6 +47,11 @@ pub trait EffectSink: Send + Sync + 'static {
 
     /// Publishes a message on behalf of a script. Returns the number of subscribers on all nodes that receive it.
     fn publish(&self, _tenant: TenantId, _is_sharded: bool, _channel: &[u8], _message: &[u8]) -> u64 {
+        0
+    }
+
+    /// Returns what [`EffectSink::publish`] would return now.
+    fn subscriber_count(&self, _tenant: TenantId, _is_sharded: bool, _channel: &Bytes) -> u64 {
         0
     }
 
@@ -120,7 +126,7 @@ pub(crate) struct EffectBuffer {
     pub(crate) elements_visited: usize,
     /// Whether a transaction or a script has executed FLUSHALL. It is not reset between operations.
     pub(crate) has_flushed_all: bool,
-    /// Whether blocked clients are served only when the slot locks under which the operations run are released.
+    /// Whether blocked clients are served only when the locks under which the operations run are released.
     pub(crate) defers_wakeups: bool,
     /// The command across slots whose work the operations do, and after which their keyspace notifications are named.
     pub(crate) on_behalf_of: Option<CommandId>,
@@ -132,6 +138,8 @@ pub(crate) struct EffectBuffer {
     pub(crate) notified: usize,
     /// The tracking ID of the client that causes the effects, if it uses client-side caching.
     pub(crate) writer: Option<u64>,
+    /// Set while the operation may still be undone.
+    pub(crate) tentative: Option<Box<Tentative>>,
 }
 
 impl EffectBuffer {
@@ -147,6 +155,7 @@ impl EffectBuffer {
             on_behalf_of: None,
             notified: 0,
             writer: None,
+            tentative: None,
             draft: forms.encoded.then(ChangeEncoder::default),
             recorded: forms.recorded.then(Effects::new),
         }
@@ -167,6 +176,24 @@ impl EffectBuffer {
         }
         if forms.recorded {
             self.recorded.get_or_insert_default();
+        }
+    }
+
+    /// Sends the keyspace notifications that `describe` returns for the effects that have had none yet. A tentative operation
+    /// holds them back.
+    pub(crate) fn notify<'k>(
+        &'k mut self,
+        sink: &dyn EffectSink,
+        tenant: TenantId,
+        describe: impl FnOnce(&'k [Effect]) -> Vec<Event<'k>>,
+    ) {
+        let effects =
+            self.recorded.as_ref().map_or(&[][..], |recorded| &recorded.as_slice()[self.notified..]);
+        self.notified += effects.len();
+        let events = describe(effects);
+        match &mut self.tentative {
+            Some(tentative) => tentative.outbox.add_events(&events),
+            None => sink.events(tenant, &events),
         }
     }
 
@@ -199,6 +226,10 @@ impl EffectBuffer {
 }
 
 impl Journal for EffectBuffer {
+    fn undo_log(&mut self) -> Option<&mut UndoLog> {
+        self.tentative.as_mut().map(|tentative| &mut tentative.undo)
+    }
+
     fn record_work(&mut self, fields: usize) {
         self.elements_visited += fields;
     }

@@ -24,6 +24,7 @@ mod messages;
 mod primary;
 mod rate_limit;
 mod remote;
+mod tentative;
 
 pub use durability::SyncCount;
 pub use effects::{EffectCounts, EffectSink};
@@ -34,6 +35,8 @@ pub use primary::{
     AckCount, ChangePosition, FullSyncProgress, Replication, ReplicationCounts, ReplicationProgress,
 };
 pub use remote::RemoteMessage;
+pub use tentative::Outbox;
+pub(crate) use tentative::Tentative;
 
 pub(super) use effects::{ChangeOrigin, EffectBuffer, EffectForms};
 pub(super) use flow_control::WriteDelay;

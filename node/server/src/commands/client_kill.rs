@@ -69,6 +69,7 @@ impl Filters {
             && is_address(&self.local_addr, session.local_addr)
             && self.user.as_ref().is_none_or(|user| session.user().as_bytes() == user)
             && now_us.saturating_sub(session.created_us) / 1_000_000 >= self.min_age_s
+            && (self.id.is_some() || self.addr.is_some() || !session.may_hold_locks())
             && !(self.skip_me && session.id == caller_id)
     }
 }

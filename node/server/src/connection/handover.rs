@@ -24,16 +24,33 @@ pub struct Handover {
     receiver: Mutex<mpsc::UnboundedReceiver<Box<Suspended>>>,
     /// The servers share this counter, because a connection keeps its client id.
     pub(crate) last_client_id: Arc<AtomicU64>,
+    /// Each transaction across slots that any of the servers coordinates holds a clone.
+    transactions: Arc<()>,
 }
 
 impl Default for Handover {
     fn default() -> Handover {
         let (sender, receiver) = mpsc::unbounded_channel();
-        Handover { sender, receiver: Mutex::new(receiver), last_client_id: Arc::default() }
+        Handover {
+            sender,
+            receiver: Mutex::new(receiver),
+            last_client_id: Arc::default(),
+            transactions: Arc::default(),
+        }
     }
 }
 
 impl Handover {
+    /// Counts a transaction across slots as running, until the result is dropped.
+    pub(crate) fn begin_transaction(&self) -> Arc<()> {
+        self.transactions.clone()
+    }
+
+    /// Returns true if any server of this process coordinates a transaction across slots.
+    pub fn has_transactions(&self) -> bool {
+        Arc::strong_count(&self.transactions) > 1
+    }
+
     /// Waits for the next connection. Cancelling the call loses none.
     pub(crate) async fn next(&self) -> Option<Box<Suspended>> {
         self.receiver.lock().await.recv().await

@@ -8,7 +8,7 @@ use predis_engine::{
     Escalation, OwnedCommand, ScriptCall, ScriptCoordinator, TransactionEvent, TransactionHost,
 };
 use predis_resp::{CommandId, CommandSpec, Reply, lookup};
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{pin::Pin, sync::Arc};
 
 /// Serves the transactions and scripts of one client.
 pub(crate) struct ClientHost<'a> {
@@ -61,11 +61,10 @@ impl TransactionHost for ClientHost<'_> {
 }
 
 impl ScriptCoordinator for ClientHost<'_> {
-    fn lock_lifetime(&self) -> Duration {
-        transaction::lock_lifetime(self.server)
-    }
-
-    fn take_over(&self, escalation: Escalation) -> Pin<Box<dyn Future<Output = Vec<Reply>> + Send + '_>> {
+    fn take_over(
+        &self,
+        escalation: Escalation,
+    ) -> Pin<Box<dyn Future<Output = Option<Vec<Reply>>> + Send + '_>> {
         Box::pin(transaction::interactive::take_over(self.server, self.session, escalation))
     }
 }

@@ -1,17 +1,9 @@
-//! What both coordinators of transactions across slots share: the order in which they lock nodes, and how they retry.
-//!
-//! ```text
-//! lock all nodes at once, without waiting
-//! if one is contended: release the nodes after it, wait for it, and try those again
-//! ```
-//! A transaction only waits for a lock while all that it holds come earlier in the order of (node, partition), so there are no
-//! deadlocks.
+//! The timing of locks, and the ways in which an attempt to execute a transaction across slots can fail.
 
 use crate::{Server, Session, context::retry_timeout, error::Error};
 use bytes::Bytes;
-use futures_util::future::join_all;
 use predis_client::CallError;
-use predis_engine::Rejection;
+use predis_engine::{LockError, Rejection};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -27,8 +19,15 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 /// The longest pause between attempts. A transaction that waits for a long command holds no locks during its pauses.
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
+/// How long a transaction is still retried after its node has begun to stop.
+const STOP_RETRY_TIME: Duration = Duration::from_secs(1);
+
+const HELD_BY_OLDER: &str = "TRYAGAIN An older transaction holds the lock";
+
+pub(super) const NOT_LOCKED: &str = "ERR a key is not locked on this connection";
+
 /// Returns how long locks last in this cluster unless they are renewed. They outlast a stall of their coordinator.
-pub(crate) fn lock_lifetime(server: &Server) -> Duration {
+pub(super) fn lock_lifetime(server: &Server) -> Duration {
     server.context.stall_timeout()
 }
 
@@ -38,7 +37,8 @@ pub(super) fn renewal_interval(server: &Server) -> Duration {
 }
 
 /// Returns the error with which a participant replies if the engine rejects its request.
-pub(super) fn participant_error(rejection: Rejection) -> Error {
+pub(super) fn participant_error(error: impl Into<LockError>) -> Error {
+    let LockError::Rejected(rejection) = error.into() else { return Error::Raw(HELD_BY_OLDER.to_owned()) };
     match rejection {
         Rejection::Busy => Error::Busy,
         Rejection::OutOfMemory => Error::OutOfMemory,
@@ -57,8 +57,12 @@ pub(super) fn request(subcommand: &'static str) -> Vec<Bytes> {
 pub(super) enum Failure {
     /// A watched key has changed.
     WatchChanged,
-    /// Another transaction, a long command or a switchover holds a slot.
+    /// Another transaction, a long command or a switchover holds a key.
     Contended,
+    /// An older transaction holds a key.
+    HeldByOlder,
+    /// A call was not executed, because it needs a lock that was not free.
+    NotLocked,
     /// A node cannot be reached, or is not the primary. The string is the error.
     Unavailable(String),
     /// The transaction is rejected, for example for lack of memory. The string is the error.
@@ -68,9 +72,16 @@ pub(super) enum Failure {
 }
 
 impl Failure {
+    /// Returns true if the transaction only has to wait for others.
+    pub(super) fn is_conflict(&self) -> bool {
+        matches!(self, Failure::Contended | Failure::HeldByOlder)
+    }
+
     /// Classifies a participant's error line.
     pub(super) fn of_error(line: String) -> Failure {
         match line.split(' ').next() {
+            _ if line == HELD_BY_OLDER => Failure::HeldByOlder,
+            _ if line == NOT_LOCKED => Failure::NotLocked,
             Some("TRYAGAIN") => Failure::Contended,
             Some("MOVED" | "CLUSTERDOWN" | "LOADING") => Failure::Unavailable(line),
             Some("AMBIGUOUS") => Failure::Ambiguous,
@@ -91,58 +102,17 @@ impl From<CallError> for Failure {
     }
 }
 
-/// A node on which a coordinator has to lock slots.
-pub(super) trait NodeToLock {
-    /// Takes all of the node's locks, waiting for them for up to `max_wait`.
-    fn lock(&mut self, max_wait: Duration) -> impl Future<Output = Result<(), Failure>> + Send;
-
-    /// Releases the locks that are held.
-    fn unlock(&mut self) -> impl Future<Output = ()> + Send;
-}
-
-/// Locks nodes that are in ascending order. After a failure, some locks may still be held.
-pub(super) async fn lock_in_order<N: NodeToLock>(nodes: &mut [N]) -> Result<(), Failure> {
-    let mut unlocked = nodes;
-    while !unlocked.is_empty() {
-        let mut attempts = Vec::with_capacity(unlocked.len());
-        for node in unlocked.iter_mut() {
-            attempts.push(node.lock(Duration::ZERO));
-        }
-        let mut first_contended = None;
-        for (index, result) in join_all(attempts).await.into_iter().enumerate() {
-            match result {
-                Err(Failure::Contended) => first_contended = first_contended.or(Some(index)),
-                result => result?,
-            }
-        }
-        let Some(index) = first_contended else { break };
-        let (earlier, later) = unlocked.split_at_mut(index + 1);
-        unlock_all(later).await;
-        earlier[index].lock(MAX_LOCK_WAIT).await?;
-        unlocked = later;
-    }
-    Ok(())
-}
-
-/// Releases the locks on all nodes at once.
-pub(super) async fn unlock_all<N: NodeToLock>(nodes: &mut [N]) {
-    let mut unlocks = Vec::with_capacity(nodes.len());
-    for node in nodes {
-        unlocks.push(node.unlock());
-    }
-    join_all(unlocks).await;
-}
-
 /// The pauses between the attempts of one transaction.
 pub(super) struct Backoff {
     pause: Duration,
     /// Since when attempts have failed only because a partition has no reachable primary.
     unavailable_since: Instant,
+    stopping_since: Option<Instant>,
 }
 
 impl Backoff {
     pub(super) fn new() -> Backoff {
-        Backoff { pause: FIRST_BACKOFF, unavailable_since: Instant::now() }
+        Backoff { pause: FIRST_BACKOFF, unavailable_since: Instant::now(), stopping_since: None }
     }
 
     /// Waits until the next attempt is due, or returns the failure if it is final. The failed attempt must have changed nothing.
@@ -152,10 +122,12 @@ impl Backoff {
         session: &Session,
         failure: Failure,
     ) -> Result<(), Failure> {
+        let must_stop = session.is_stopping()
+            && self.stopping_since.get_or_insert_with(Instant::now).elapsed() > STOP_RETRY_TIME;
         match failure {
-            _ if session.is_stopping() || session.is_killed() => return Err(failure),
+            _ if must_stop || session.is_killed() => return Err(failure),
             // As in Redis, a client waits for other clients' commands however long they take.
-            Failure::Contended => self.unavailable_since = Instant::now(),
+            _ if failure.is_conflict() => self.unavailable_since = Instant::now(),
             Failure::Unavailable(_)
                 if self.unavailable_since.elapsed() < retry_timeout(server.context.stall_timeout()) => {}
             _ => return Err(failure),

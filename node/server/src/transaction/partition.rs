@@ -130,9 +130,10 @@ fn parse_unit(connection: &Connection, args: &[Bytes]) -> Result<Unit, Error> {
             {
                 spec
             }
-            // The engine checks that the whole partition is locked.
+            // The engine checks that its keys are locked.
             Plan::Node(spec)
-                if KeyspaceCommand::is_on_all_keys(spec.id) && connection.transaction.held.is_some() =>
+                if KeyspaceCommand::is_on_all_keys(spec.id)
+                    && connection.transaction.participant.is_some() =>
             {
                 spec
             }

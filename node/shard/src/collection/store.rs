@@ -130,8 +130,10 @@ impl Store<'_> {
         if fields.is_empty() {
             return 0;
         }
+        let effect = Effect::Edit { key: key.bytes, kind, fields };
+        self.save_for_undo(key.hash, &effect);
         let (grown, is_empty) = self.keyspace.apply_edit(&self.cx, key, kind, fields);
-        self.record(&Effect::Edit { key: key.bytes, kind, fields }, None);
+        self.record(&effect, None);
         self.effects.record_work(grown.min(0).unsigned_abs() as usize);
         if is_empty {
             self.delete(key);

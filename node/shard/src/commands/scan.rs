@@ -56,14 +56,16 @@ impl ScanOptions {
         Ok(options)
     }
 
-    /// Whether a key is to be returned.
-    pub(crate) fn accept(&self, entry: &Entry) -> bool {
-        let named = |name: &Bytes| name.eq_ignore_ascii_case(entry.type_name().as_bytes());
-        self.type_name.as_ref().is_none_or(named)
-            && self
-                .pattern
-                .as_ref()
-                .is_none_or(|pattern| key_matches(pattern, predis_types::Database::split(entry.key()).1))
+    /// Returns true if an entry passes the MATCH option.
+    pub(crate) fn matches_key(&self, entry: &Entry) -> bool {
+        self.pattern
+            .as_ref()
+            .is_none_or(|pattern| key_matches(pattern, predis_types::Database::split(entry.key()).1))
+    }
+
+    /// Returns true if an entry passes the TYPE option.
+    pub(crate) fn matches_type(&self, entry: &Entry) -> bool {
+        self.type_name.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(entry.type_name().as_bytes()))
     }
 }
 

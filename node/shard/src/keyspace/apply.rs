@@ -174,6 +174,16 @@ impl Keyspace {
         len
     }
 
+    /// Takes the table of a large collection, and leaves an empty one. The key must be replaced or deleted next.
+    pub(crate) fn take_table(&mut self, cx: &Context<'_>, at: Place, kind: Kind) -> Option<Box<Table>> {
+        let old_cost = self.data.cost_of(at);
+        let hasher = self.data.hasher;
+        let Apart::Table(table) = self.data.apart_mut(at)? else { return None };
+        let table = std::mem::replace(table, Box::new(Table::new(kind.order(), hasher)));
+        self.recount(cx, self.data.arena.rank(at), old_cost, at);
+        Some(table)
+    }
+
     /// Has the second key hold the table of the first, which is left with an empty one.
     pub(crate) fn move_table(
         &mut self,
@@ -186,10 +196,8 @@ impl Keyspace {
         if let Some(exports) = &mut self.exports {
             exports.before_move(&self.data, cx, [from, to], expire_at_ms);
         }
-        let (before, empty) = (self.data.cost_of(at), Table::new(kind.order(), self.data.hasher));
-        let Some(table) = self.data.apart_mut(at) else { return };
-        let table = Content::Apart(std::mem::replace(table, Apart::Table(Box::new(empty))));
-        self.recount(cx, self.data.arena.rank(at), before, at);
+        let Some(table) = self.take_table(cx, at, kind) else { return };
+        let table = Content::Apart(Apart::Table(table));
         let found = self.data.find(to.hash, to.bytes).inspect(|at| self.touch(cx, to.hash, *at));
         self.put(cx, (to.hash, to.bytes), found, (table, Form::of(kind)), expire_at_ms);
         // A renaming is replicated as a fixed sequence of effects, which carries no miss cost.

@@ -191,17 +191,21 @@ const WRITES: &[&str] = &[
     "MOVE l# #",
 ];
 
-fn write(rig: &mut Rig, rng: &mut SplitMix64, count: u64) {
+pub(super) fn random_write(rng: &mut SplitMix64) -> String {
+    let template = WRITES[rng.below(WRITES.len() as u64) as usize];
+    let expand = |character| match character {
+        '#' => rng.below(3).to_string(),
+        '%' => rng.below(200).to_string(),
+        '@' => (0..150).map(|_| rng.below(200).to_string()).collect::<Vec<_>>().join(" "),
+        '&' => format!("\"{}\"", rng.below(10).to_string().repeat(rng.below(9000) as usize)),
+        other => String::from(other),
+    };
+    template.chars().map(expand).collect()
+}
+
+pub(super) fn write(rig: &mut Rig, rng: &mut SplitMix64, count: u64) {
     for _ in 0..count {
-        let template = WRITES[rng.below(WRITES.len() as u64) as usize];
-        let expand = |character| match character {
-            '#' => rng.below(3).to_string(),
-            '%' => rng.below(200).to_string(),
-            '@' => (0..150).map(|_| rng.below(200).to_string()).collect::<Vec<_>>().join(" "),
-            '&' => format!("\"{}\"", rng.below(10).to_string().repeat(rng.below(9000) as usize)),
-            other => String::from(other),
-        };
-        rig.call(&template.chars().map(expand).collect::<String>());
+        rig.call(&random_write(rng));
         rig.shard.end_change(TENANT);
     }
 }

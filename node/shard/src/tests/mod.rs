@@ -19,4 +19,5 @@ mod scripts_combined;
 mod scripts_expire;
 mod scripts_keys;
 mod types;
+mod undo;
 mod walks;

@@ -107,7 +107,7 @@ impl Rig {
 
     pub(super) fn expire(&mut self, limit: usize) -> usize {
         let cx = cx!(self);
-        self.shard.expire(&cx, limit, &mut self.effects)
+        self.shard.expire(&cx, limit, &|_| false, &mut self.effects)
     }
 
     pub(super) fn state(&self) -> State {

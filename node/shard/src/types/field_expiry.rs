@@ -14,6 +14,7 @@ use crate::collection::Order;
 use crate::commands::{at_least, ensure, integer, word};
 use crate::error::CommandError;
 use crate::request::{Key, Request};
+use crate::shard::KeyFilter;
 use crate::store::Store;
 use crate::{Context, Journal, Shard};
 
@@ -95,10 +96,11 @@ impl Shard {
     }
 }
 
-/// Removes up to `limit` fields whose time has come, of any keys.
-pub(crate) fn remove_due(store: &mut Store<'_>, mut limit: usize) {
+/// Removes up to `limit` fields whose time has come, of any keys. It stops at a key that is locked.
+pub(crate) fn remove_due(store: &mut Store<'_>, mut limit: usize, is_locked: KeyFilter<'_>) {
     while limit > 0
         && let Some(key) = store.keyspace.key_with_due_fields(store.now_ms())
+        && !is_locked(&key)
     {
         let key = store.key(&key);
         limit -= remove_due_of(store, key, limit).max(1);

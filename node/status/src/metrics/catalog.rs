@@ -273,12 +273,15 @@ catalog! {
              a script or the name of a function. Each try of a blocking command counts.";
         CROSSSLOT_LOCK_WAIT_SECONDS_TOTAL =
             Counter("predis_crossslot_lock_wait_seconds_total", "seconds", ["command", "script"])
-            "The time until those operations had their slot locks, including round trips.";
+            "The time until those operations had their locks, including round trips.";
         CROSSSLOT_RESTARTS_TOTAL = Counter("predis_crossslot_restarts_total", "restarts", ["command", "script"])
-            "Scripts that started again before their first write, because a key that they had not declared was locked.";
+            "Scripts that were undone and started again, because a key that they had not declared was locked.";
         CROSSSLOT_LOCK_FAILURES_TOTAL =
             Counter("predis_crossslot_lock_failures_total", "operations", ["command", "script"])
-            "Scripts that failed after they had written, because a key that they had not declared stayed locked.";
+            "Scripts that failed after they had written, because a key that they had not declared stayed locked. That \
+             happens only below metadata version 9.";
+        CROSSSLOT_COSTLY_SCRIPTS = Gauge("predis_crossslot_costly_scripts", "scripts", ["command", "script", "prefix"])
+            "1 for each script that has spent much of its time across nodes. `prefix` is what its keys begin with.";
         REFUSALS_TOTAL = Counter("predis_refusals_total", "requests", ["reason"])
             "Connections and requests denied by access control, by reason: certificate, auth, command, \
              tenant or quota.";

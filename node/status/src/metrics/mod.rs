@@ -353,15 +353,26 @@ fn clients(page: &mut Page, running: &Running) {
 fn cross_slot_usage(page: &mut Page, running: &Running) {
     let rows = running.server.cross_slot_usage();
     let mut family = |metric, value: fn(&CrossSlotUsage) -> f64| {
-        let samples = rows.iter().map(|(command, script, usage)| {
-            ([("command", *command), ("script", script.as_str())], value(usage))
-        });
+        let samples = rows
+            .iter()
+            .map(|row| ([("command", row.command), ("script", row.script.as_str())], value(&row.usage)));
         page.family(metric, &samples.collect::<Vec<_>>());
     };
     family(&catalog::CROSSSLOT_OPERATIONS_TOTAL, |usage| usage.calls as f64);
     family(&catalog::CROSSSLOT_LOCK_WAIT_SECONDS_TOTAL, |usage| usage.lock_wait.as_secs_f64());
     family(&catalog::CROSSSLOT_RESTARTS_TOTAL, |usage| usage.restarts as f64);
     family(&catalog::CROSSSLOT_LOCK_FAILURES_TOTAL, |usage| usage.lock_failures as f64);
+    let costly = rows.iter().filter_map(|row| {
+        Some((
+            [
+                ("command", row.command),
+                ("script", row.script.as_str()),
+                ("prefix", row.costly_prefix.as_deref()?),
+            ],
+            1.0,
+        ))
+    });
+    page.family(&catalog::CROSSSLOT_COSTLY_SCRIPTS, &costly.collect::<Vec<_>>());
 }
 
 fn commands(page: &mut Page, running: &Running) {

@@ -27,6 +27,8 @@ struct CrossSlotView {
     lock_wait_s: f64,
     restarts: f64,
     lock_failures: f64,
+    /// What would keep a script on one node, if it has spent much of its time across nodes.
+    advice: Option<String>,
 }
 
 /// Except for `calls`, the figures cover the time since the nodes started, so that rare commands have some too.
@@ -65,6 +67,13 @@ fn cross_slot(poll: &Poll) -> Vec<CrossSlotView> {
     add("predis_crossslot_lock_wait_seconds_total", |row| &mut row.lock_wait_s);
     add("predis_crossslot_restarts_total", |row| &mut row.restarts);
     add("predis_crossslot_lock_failures_total", |row| &mut row.lock_failures);
+    for sample in
+        poll.snapshot.metrics.values().flat_map(|node| node.named("predis_crossslot_costly_scripts"))
+    {
+        let name = ["command", "script"].map(|label| sample.label(label).to_owned());
+        rows.entry(name.into())
+            .and_modify(|row| row.advice = Some(predis_types::hash_tag_advice(sample.label("prefix"))));
+    }
     let mut rows: Vec<CrossSlotView> = rows.into_values().collect();
     rows.sort_by(|first, second| second.lock_wait_s.total_cmp(&first.lock_wait_s));
     rows

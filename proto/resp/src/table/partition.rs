@@ -27,9 +27,9 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .categories(&[Category::Connection])
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::PartitionAcquire, -5, Group::Generic, "0.2.1")
-        .syntax("waitms:integer <SLOTS | PARTITIONS> number:integer...")
-        .summary("Locks slots or whole partitions on this node for a command or a script across slots")
-        .complexity("O(1) for every slot or partition")
+        .syntax("waitms:integer <SLOTS | PARTITIONS | AGE> number:integer [arg...]")
+        .summary("Locks keys, slots or whole partitions on this node for a command or a script across slots")
+        .complexity("O(1) for every key, slot or partition")
         .flags(&[Flag::Noscript])
         .categories(&[Category::Transaction])
         .role(Role::ReadOnly)
@@ -43,7 +43,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::PartitionCall, -2, Group::Generic, "0.2.1")
         .syntax("[database:integer <CHECK | RUN | FORCE | REPLICATE> command <numargs:integer arg...>...]")
-        .summary("Executes commands on the slots that PARTITION ACQUIRE has locked, and keeps the locks")
+        .summary("Executes commands on the keys that PARTITION ACQUIRE has locked, and keeps the locks")
         .complexity("Depends on the commands")
         .flags(&[Flag::Noscript])
         .categories(&[Category::Transaction])
@@ -108,8 +108,9 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("That of FT.SEARCH")
         .flags(&[Flag::Readonly, Flag::Noscript])
         .categories(&[Category::Search]),
-    CommandSpec::new(CommandId::PartitionUnlock, 2, Group::Generic, LOCKS_SINCE)
-        .summary("Releases the locks of a transaction without executing it")
+    CommandSpec::new(CommandId::PartitionUnlock, -2, Group::Generic, LOCKS_SINCE)
+        .syntax("[UNDO]")
+        .summary("Releases the locks of a transaction, and optionally undoes its calls first")
         .complexity("O(1) for every key")
         .flags(&[Flag::Noscript, Flag::Fast])
         .categories(&[Category::Transaction])

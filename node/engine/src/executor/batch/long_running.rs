@@ -4,7 +4,7 @@
 use super::{Batch, Outcome};
 use crate::{
     executor::{Executor, KeyCommand, Rejection, ReplyBuffer, operation::Operation},
-    partitions::{Caller, SlotScope, Waiters},
+    partitions::{Caller, LockScope, LockTable, Waiters},
     threads::block_in_place,
 };
 use predis_types::{Epoch, PartitionId};
@@ -18,8 +18,12 @@ pub(in crate::executor) struct SuspendGuard<'a> {
 impl Drop for SuspendGuard<'_> {
     fn drop(&mut self) {
         if self.batch.is_suspended() {
+            let end = |operation: &mut Operation<'_>| {
+                operation.commit();
+                Ok(())
+            };
             // This fails only if the replica is gone, and then there is nothing left to end.
-            let _ = self.batch.run(self.partition, false, || SlotScope::Nothing, |_| Ok(()), || 0);
+            let _ = self.batch.run(self.partition, false, LockScope::nothing, end, || 0);
         }
     }
 }
@@ -38,9 +42,9 @@ impl Executor {
     ) -> Result<(), Rejection> {
         let mut guard =
             SuspendGuard { batch: self.batch(caller, self.partitions.clock.mono_us()), partition };
-        guard.batch.check_out(partition, false, || SlotScope::Nothing)?;
+        guard.batch.check_out(partition, false, LockScope::nothing)?;
         duration.await;
-        guard.batch.run(partition, false, || SlotScope::Nothing, |_| Ok(()), || 0)
+        guard.batch.run(partition, false, LockScope::nothing, |_| Ok(()), || 0)
     }
 }
 
@@ -76,7 +80,7 @@ impl Batch<'_> {
         &mut self,
         id: PartitionId,
         writes: bool,
-        scope: impl FnOnce() -> SlotScope,
+        scope: impl FnOnce() -> LockScope,
         body: impl FnOnce(&mut Operation<'_>) -> Outcome<R>,
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Rejection> {
@@ -92,6 +96,7 @@ impl Batch<'_> {
                 effects: &mut self.effects,
                 // Blocked clients are served when the shard is checked in again.
                 waiters: &mut Waiters::default(),
+                locks: &LockTable::default(),
             };
             Some(block_in_place(|| body(&mut operation)))
         });
@@ -100,7 +105,7 @@ impl Batch<'_> {
         self.run_resumable(
             id,
             writes,
-            || SlotScope::Nothing,
+            LockScope::nothing,
             |_| outcome.unwrap_or(Outcome::Done(Err(Rejection::TryAgain))),
             size_bytes,
         )
@@ -111,7 +116,7 @@ impl Batch<'_> {
         &mut self,
         id: PartitionId,
         writes: bool,
-        scope: impl FnOnce() -> SlotScope,
+        scope: impl FnOnce() -> LockScope,
     ) -> Result<(Epoch, u64), Rejection> {
         let partitions = &self.executor.partitions;
         let mut locked = partitions.get(id).ok_or(Rejection::ClusterDown)?.lock();

@@ -6,14 +6,17 @@ use crate::{
     executor::{
         Executor, KeyCommand, Rejection, ReplyBarrier, ReplyBuffer,
         operation::Operation,
-        script::{PausedScript, Progress, SuspendedUnit, TIME_SLICE_US, TransactionHost, counts_as_write},
+        script::{
+            Escalation, PausedScript, Progress, TIME_SLICE_US, TransactionHost, counts_as_write,
+            may_leave_slot,
+        },
     },
-    partitions::{Caller, SlotScope, Timestamp},
+    partitions::{Caller, LockScope, Timestamp},
     replication::{EffectBuffer, EffectForms},
 };
 use predis_resp::Reply;
 use predis_script::Program;
-use predis_types::{PartitionId, key_slot};
+use predis_types::PartitionId;
 
 /// A script that has paused in a batch. Its partition stays reserved until it is passed to [`Executor::finish_script`] or
 /// [`Executor::abandon_script`].
@@ -39,9 +42,16 @@ struct Finished {
 }
 
 /// Converts a script's progress to the outcome of its operation. A script that has paused is stored in `paused`.
-fn outcome_of(progress: Progress, paused: &mut Option<Box<PausedScript>>) -> Outcome<Finished> {
+fn outcome_of(
+    progress: Progress,
+    operation: &mut Operation<'_>,
+    paused: &mut Option<Box<PausedScript>>,
+) -> Outcome<Finished> {
     match progress {
-        Progress::Done { reply, at_us } => Outcome::Done(Ok(Finished { reply, at_us })),
+        Progress::Done { reply, at_us } => {
+            operation.commit();
+            Outcome::Done(Ok(Finished { reply, at_us }))
+        }
         Progress::Paused(script) => Outcome::Paused(paused.insert(script).shared.clone()),
     }
 }
@@ -70,11 +80,16 @@ impl Batch<'_> {
             }
             outcome_of(
                 operation.start_script(caller, &command.request, program, read_only, None, host),
+                operation,
                 &mut paused,
             )
         };
-        let result =
-            self.run_resumable(partition, writes, || command.scope(), start, || command.size_bytes());
+        let is_tentative = may_leave_slot(&caller, host);
+        if is_tentative {
+            self.effects.tentative = Some(Box::default());
+        }
+        let scope = || command.scope().for_script(is_tentative);
+        let result = self.run_resumable(partition, writes, scope, start, || command.size_bytes());
         if let Some(script) = paused {
             self.paused = None;
             return Ok(Some(SuspendedScript {
@@ -88,7 +103,7 @@ impl Batch<'_> {
                 effects: std::mem::replace(&mut self.effects, EffectBuffer::new(EffectForms::default())),
             }));
         }
-        let Finished { reply, at_us } = result?;
+        let Finished { reply, at_us } = result.inspect_err(|_| self.effects.tentative = None)?;
         replies.push(&reply, caller.protocol);
         // Time in Lua does not count towards `MAX_BATCH_WORK`, so the batch also ends once it has run for one time slice.
         if at_us > self.now.mono_us + TIME_SLICE_US {
@@ -117,23 +132,25 @@ impl Executor {
         batch.barrier = std::mem::take(barrier);
         let result = loop {
             if script.leaves_slot() {
-                let command = script.command();
-                let slots = command.keys().map(key_slot).collect();
-                let unit =
-                    SuspendedUnit { partition, caller, slots, commands: vec![command], may_restart: true };
-                let replies = Box::pin(self.escalate(batch, *script, unit, host)).await;
-                break replies.and_then(|mut replies| replies.pop().ok_or(Rejection::Interrupted));
+                let unit = Escalation { commands: vec![script.command()], watched: Vec::new(), caller };
+                let replies = Box::pin(self.escalate(batch, partition, *script, unit, host)).await;
+                break replies
+                    .and_then(|replies| replies.into_iter().flatten().next().ok_or(Rejection::Interrupted));
             }
             script.wait(self, host).await;
             let is_unlocked = script.has_long_call();
             let mut paused = None;
             let resume = |operation: &mut Operation<'_>| {
-                outcome_of(script.resume(operation, self.partitions.clock.mono_us(), host), &mut paused)
+                outcome_of(
+                    script.resume(operation, self.partitions.clock.mono_us(), host),
+                    operation,
+                    &mut paused,
+                )
             };
             let result = if is_unlocked {
-                batch.run_unlocked(partition, writes, || SlotScope::Nothing, resume, || size_bytes)
+                batch.run_unlocked(partition, writes, LockScope::nothing, resume, || size_bytes)
             } else {
-                batch.run_resumable(partition, writes, || SlotScope::Nothing, resume, || size_bytes)
+                batch.run_resumable(partition, writes, LockScope::nothing, resume, || size_bytes)
             };
             // A script that pauses after its partition was lost during a long call is dropped.
             match paused.filter(|_| batch.is_paused()) {

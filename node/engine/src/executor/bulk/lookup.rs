@@ -9,7 +9,7 @@
 use super::table::Coverage;
 use crate::executor::{Executor, batch::Batch, operation::Operation};
 use crate::memory::SAMPLED_KEYS;
-use crate::partitions::{Caller, SlotScope};
+use crate::partitions::{Caller, LockScope};
 use crate::replication::ChangePosition;
 use bytes::Buf;
 use predis_device::{DeviceQueue, RingError, RowWriter};
@@ -314,7 +314,7 @@ impl Lookup<'_, '_> {
                     );
                     Ok(())
                 };
-                batch.run(partition, false, || SlotScope::of_keys(keys.iter().copied()), read, || 0)
+                batch.run(partition, false, || LockScope::of_keys(keys.iter().copied()), read, || 0)
             };
             if executor.run_one(caller, partition, read).await.is_err() {
                 return false;

@@ -1,7 +1,7 @@
 //! Stores rows of a ring as strings, with a copy that the device does by itself.
 
 use crate::executor::{Executor, Rejection, batch::Batch, operation::Operation};
-use crate::partitions::{Caller, SlotScope};
+use crate::partitions::{Caller, LockScope};
 use predis_device::{DeviceQueue, Ticket};
 use predis_kernels::{Keys, Rows};
 use predis_types::PartitionId;
@@ -67,7 +67,7 @@ impl Executor {
         let row_bytes = put.rows.row_bytes as usize;
         let mut stored = 0;
         for indexes in indexes.chunks((MAX_OPERATION_BYTES / row_bytes.max(1)).clamp(1, MAX_OPERATION_KEYS)) {
-            let scope = || SlotScope::of_keys(indexes.iter().map(|index| put.keys.get(*index)));
+            let scope = || LockScope::of_keys(indexes.iter().map(|index| put.keys.get(*index)));
             let write = |batch: &mut Batch<'_>| {
                 let store = |operation: &mut Operation<'_>| Ok(put.store(operation, indexes, copies));
                 batch.run(partition, true, scope, store, || indexes.len() * row_bytes)

@@ -1,63 +1,57 @@
-//! A script whose keys are in several slots. Its VM runs on no partition: the server's coordinator locks the slots, and executes
+//! A script whose keys are in several slots. Its VM runs on no partition: the server's coordinator locks the keys, and executes
 //! each call on the node that has its keys.
 //!
-//! A script also gets here by *escalation*, when it has begun on one partition and then uses a key outside its slot. Its
-//! reservation of the partition becomes a lock on its slot, so nobody else sees the state in between.
+//! A script also gets here by *escalation*, when it has begun on one partition and then uses a key outside its slot. What it
+//! has done there is undone before the partition is released, and the coordinator runs it again from the start.
 
 use super::{
-    Calls, FIRST_SCRIPT_KEY, MemoryCheck, NOT_ALLOWED, PausedScript, RunningScript, TIME_SLICE_US,
-    TransactionEvent, TransactionHost, ensure, long_script, publishes, termination, to_owned,
-    unknown_command_error,
+    Calls, FIRST_SCRIPT_KEY, MemoryCheck, NOT_ALLOWED, PausedScript, TIME_SLICE_US, TransactionEvent,
+    TransactionHost, ensure, long_script, termination, to_owned, unknown_command_error,
 };
 use crate::{
     executor::{
-        Batch, Executor, HeldSlots, KeyspaceCommand, OwnedCommand, Rejection, keyless, operation::borrowed,
+        Batch, Executor, KeyspaceCommand, OwnedCommand, Rejection, WatchVersion,
+        batch::Outcome,
+        keyless,
+        locking::UNDO_STEP_BYTES,
+        operation::{Operation, borrowed},
     },
-    partitions::{Caller, LongScript, SlotScope},
+    partitions::{Caller, LockScope, LongScript},
+    replication::{EffectBuffer, EffectForms, Outbox},
 };
+use bytes::Bytes;
 use predis_resp::{CommandSpec, Flag, Reply};
 use predis_script::{Flags, Input, Machine, Program, Step};
 use predis_shard::Shard;
-use predis_types::{Database, PartitionId, Slot, lock};
+use predis_types::{Database, PartitionId, TenantId, lock};
 use std::{
-    collections::BTreeSet,
     pin::Pin,
     sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
 };
 
 /// Takes over scripts that use keys outside their slot.
 pub trait ScriptCoordinator: Sync {
-    /// Returns how long slot locks last unless they are renewed.
-    fn lock_lifetime(&self) -> Duration;
-
-    /// Runs the script to its end and executes the commands after it. Returns one RESP3 reply for each of the commands.
-    fn take_over(&self, escalation: Escalation) -> Pin<Box<dyn Future<Output = Vec<Reply>> + Send + '_>>;
+    /// Executes the commands across slots. Returns one RESP3 reply for each, or `None` if a watched key has changed.
+    fn take_over(
+        &self,
+        escalation: Escalation,
+    ) -> Pin<Box<dyn Future<Output = Option<Vec<Reply>>> + Send + '_>>;
 }
 
-/// A script that has left its slot, with everything that its coordinator needs.
+/// A script that has left its slot, or its whole transaction. None of it has had any effect.
 pub struct Escalation {
-    /// The script. Its next step is the call that has caused the escalation.
-    pub script: CoordinatedScript,
-    /// The command that has started the script, followed by the rest of its transaction.
+    /// The commands, in order.
     pub commands: Vec<OwnedCommand>,
-    /// The client, in the database in which the script has started.
+    /// The watched keys, with their database's prefix.
+    pub watched: Vec<(Bytes, WatchVersion)>,
+    /// The client, in the database of the first command.
     pub caller: Caller,
-    /// The slots of the declared and the watched keys, which are all in one partition.
-    pub slots: BTreeSet<Slot>,
-    /// The locks on those slots.
-    pub locks: HeldSlots,
-    /// False if the transaction has watched keys or earlier commands, which a restart would not protect.
-    pub may_restart: bool,
 }
 
-/// The script or the transaction to which a paused script belongs. The fields are those of [`Escalation`].
-pub(in crate::executor) struct SuspendedUnit {
-    pub(in crate::executor) partition: PartitionId,
-    pub(in crate::executor) caller: Caller,
-    pub(in crate::executor) slots: BTreeSet<Slot>,
-    pub(in crate::executor) commands: Vec<OwnedCommand>,
-    pub(in crate::executor) may_restart: bool,
+/// Returns true if a client's scripts may be escalated, so that they have to run tentatively.
+#[inline]
+pub(in crate::executor) fn may_leave_slot(caller: &Caller, host: &dyn TransactionHost) -> bool {
+    !caller.is_colocated && host.coordinator().is_some()
 }
 
 /// What a [`CoordinatedScript`] needs next.
@@ -108,7 +102,6 @@ impl Executor {
             read_only: None,
             memory_check: MemoryCheck::of(program.flags),
             has_written: false,
-            has_published: false,
             last_error: None,
             now_us,
         };
@@ -119,27 +112,42 @@ impl Executor {
         Ok(CoordinatedScript { vm, calls, shared, step, is_listed: false })
     }
 
-    /// Ends the operation of a script that [leaves its slot](PausedScript::leaves_slot), and has the host's coordinator finish
-    /// the unit. Returns the replies to the unit's commands.
+    /// Undoes the operation of a script that [leaves its slot](PausedScript::leaves_slot), and has the host's coordinator execute
+    /// `unit` instead. Returns the result of [`ScriptCoordinator::take_over`].
     pub(in crate::executor) async fn escalate(
         &self,
         batch: &mut Batch<'_>,
+        partition: PartitionId,
         paused: PausedScript,
-        unit: SuspendedUnit,
+        unit: Escalation,
         host: &dyn TransactionHost,
-    ) -> Result<Vec<Reply>, Rejection> {
-        let SuspendedUnit { partition, caller, slots, commands, may_restart } = unit;
-        let coordinator = host.coordinator().ok_or(Rejection::Interrupted)?;
-        let mut locks = self.held_slots(caller.tenant, coordinator.lock_lifetime());
-        if !slots.is_empty() {
-            self.acquire_reserved(&mut locks, partition, &SlotScope::Slots(slots.iter().copied().collect()));
+    ) -> Result<Option<Vec<Reply>>, Rejection> {
+        self.abort_vm(unit.caller.tenant, paused.script.vm, Some(Step::Call));
+        let mut tentative = batch.effects.tentative.take().ok_or(Rejection::Interrupted)?;
+        let runs_long = tentative.undo.size_bytes() > UNDO_STEP_BYTES as u64;
+        let undo = move |operation: &mut Operation<'_>| {
+            // The shard ends as it began, so replicas receive neither the effects nor their undoing.
+            let mut discarded = EffectBuffer::new(EffectForms::default());
+            operation.shard.undo(&operation.cx, &mut tentative.undo, usize::MAX, &mut discarded);
+            operation.effects.begin(EffectForms::default());
+            Outcome::Done(Ok(()))
+        };
+        if runs_long {
+            batch.run_unlocked(partition, false, LockScope::nothing, undo, || 0)?;
+        } else {
+            batch.run_resumable(partition, false, LockScope::nothing, undo, || 0)?;
         }
-        batch.effects.defers_wakeups = true;
-        batch.run(partition, false, || SlotScope::Nothing, |_| Ok(()), || 0)?;
+        // Each node checks its lease for its own calls. This one may stop and give its lease up before the coordinator is done.
+        batch.confirm_lease();
+        Ok(host.coordinator().ok_or(Rejection::TryAgain)?.take_over(unit).await)
+    }
 
-        let PausedScript { script: RunningScript { vm, calls, .. }, shared, .. } = paused;
-        let script = CoordinatedScript { vm, calls, shared, step: Some(Step::Call), is_listed: false };
-        Ok(coordinator.take_over(Escalation { script, commands, caller, slots, locks, may_restart }).await)
+    /// Ends the script in a VM whose latest step was `step`, and returns the VM to the pool.
+    fn abort_vm(&self, tenant: TenantId, mut vm: Machine, mut step: Option<Step>) {
+        while !matches!(step, Some(Step::Done(_))) {
+            step = Some(vm.resume(Input::Kill("ERR the script was aborted")));
+        }
+        self.release_vm(tenant, vm);
     }
 }
 
@@ -149,23 +157,18 @@ impl CoordinatedScript {
         self.calls.caller.database
     }
 
-    /// Returns true if the script has written on its own partition, before an escalation.
-    pub fn has_written(&self) -> bool {
-        self.calls.has_written
-    }
-
-    /// Returns true if the script has published a message, which a restart would repeat.
-    pub fn has_published(&self) -> bool {
-        self.calls.has_published
-    }
-
     /// Returns true if the script's first write is rejected when memory is full.
     pub fn first_write_needs_memory(&self) -> bool {
         self.calls.memory_check == MemoryCheck::Full
     }
 
-    /// Runs the script until it needs the server, for one time slice at most.
-    pub fn advance(&mut self, executor: &Executor, host: &dyn TransactionHost) -> ScriptStep {
+    /// Runs the script until it needs the server, for one time slice at most. What it publishes is added to `outbox`.
+    pub fn advance(
+        &mut self,
+        executor: &Executor,
+        host: &dyn TransactionHost,
+        outbox: &mut Outbox,
+    ) -> ScriptStep {
         self.calls.read_clock(executor);
         let slice_end_us = self.calls.now_us + TIME_SLICE_US;
         self.list_if_long(executor);
@@ -179,7 +182,7 @@ impl CoordinatedScript {
             match self.step.take() {
                 Some(Step::Done(reply)) => return ScriptStep::Done(reply),
                 Some(Step::Call) => {
-                    if let Some(step) = self.serve_call(executor, host) {
+                    if let Some(step) = self.serve_call(executor, host, outbox) {
                         return step;
                     }
                 }
@@ -222,11 +225,8 @@ impl CoordinatedScript {
     }
 
     /// Ends the script without running it further, and returns its VM to the pool.
-    pub fn abort(mut self, executor: &Executor) {
-        while !matches!(self.step, Some(Step::Done(_))) {
-            self.step = Some(self.vm.resume(Input::Kill("ERR the script was aborted")));
-        }
-        executor.release_vm(self.calls.caller.tenant, self.vm);
+    pub fn abort(self, executor: &Executor) {
+        executor.abort_vm(self.calls.caller.tenant, self.vm, self.step);
     }
 
     fn list_if_long(&mut self, executor: &Executor) {
@@ -239,7 +239,12 @@ impl CoordinatedScript {
     }
 
     /// Checks the script's call. Returns it if the server has to execute it, and otherwise gives the script the reply.
-    fn serve_call(&mut self, executor: &Executor, host: &dyn TransactionHost) -> Option<ScriptStep> {
+    fn serve_call(
+        &mut self,
+        executor: &Executor,
+        host: &dyn TransactionHost,
+        outbox: &mut Outbox,
+    ) -> Option<ScriptStep> {
         let command = self.checked_call(host)?;
         let spec = command.spec;
         if Shard::executes(spec.id) || KeyspaceCommand::is_on_all_keys(spec.id) {
@@ -249,9 +254,8 @@ impl CoordinatedScript {
         if !keyless::executes(spec.id) {
             return Some(ScriptStep::NodeCall(command));
         }
-        self.calls.has_published |= publishes(spec.id);
         let (Ok(reply) | Err(reply)) =
-            executor.execute_without_partition(&mut self.calls.caller, spec.id, &command.args);
+            executor.execute_without_partition(&mut self.calls.caller, spec.id, &command.args, Some(outbox));
         self.reply(executor, spec, reply, host);
         None
     }

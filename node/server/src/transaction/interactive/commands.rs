@@ -15,7 +15,7 @@ mod queues;
 
 pub(super) use queues::reads_of_each_stream;
 
-use super::coordinator::Coordinator;
+use super::Interactive;
 use crate::{error::Error, transaction::locking::Failure};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -66,7 +66,7 @@ fn ensure_success(reply: Reply) -> Result<Reply, Failure> {
     if let Reply::Error(line) = reply { Err(Failure::Rejected(line.into_owned())) } else { Ok(reply) }
 }
 
-impl Coordinator<'_> {
+impl Interactive<'_> {
     /// Checks the watched keys of a transaction, and that there is memory for its commands.
     pub(super) async fn check_transaction(
         &mut self,
@@ -86,12 +86,6 @@ impl Coordinator<'_> {
         if needs_memory && self.is_memory_full() { Err(Error::OutOfMemory.into()) } else { Ok(()) }
     }
 
-    /// Locks the keys of commands, unless they are locked already.
-    pub(super) async fn lock_keys(&mut self, commands: &[OwnedCommand]) -> Result<(), Failure> {
-        let slots = commands.iter().flat_map(OwnedCommand::keys).map(key_slot).collect();
-        self.lock_slots(slots).await
-    }
-
     /// Executes commands that each have their keys in one slot, in one round trip.
     pub(super) async fn lock_and_call(&mut self, commands: &[OwnedCommand]) -> Result<Vec<Reply>, Failure> {
         self.lock_keys(commands).await?;
@@ -100,12 +94,16 @@ impl Coordinator<'_> {
 
     /// Executes SELECT, a command on keys or a command on all keys, and returns its RESP3 reply, which may be an error.
     pub(super) async fn execute(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
-        if KeyspaceCommand::is_on_all_keys(command.spec.id) {
-            self.lock_everything().await?;
+        let result = if is_in_one_slot(command) {
+            let partition = self.partition_of(command.keys().next().unwrap_or_default());
+            self.call_and_lock(partition, command).boxed().await
         } else {
-            self.lock_keys(std::slice::from_ref(command)).await?;
-        }
-        match self.execute_locked(command).boxed().await {
+            if !(command.spec.id == CommandId::Scan && self.can_undo()) {
+                self.lock_keys(std::slice::from_ref(command)).await?;
+            }
+            self.execute_locked(command).boxed().await
+        };
+        match result {
             Err(Failure::Rejected(line)) => Ok(Reply::error(line)),
             result => result,
         }
@@ -113,9 +111,6 @@ impl Coordinator<'_> {
 
     async fn execute_locked(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
         use CommandId::*;
-        if is_in_one_slot(command) {
-            return self.call_one(command.clone(), self.options()).await;
-        }
         if let Err(line) = command.spec.timeout_of(&command.args) {
             return Ok(Reply::error(line));
         }
@@ -159,7 +154,7 @@ impl Coordinator<'_> {
     }
 
     /// Returns the memory that each key takes, or `None` for one that does not exist. That counts neither as a hit nor as a miss.
-    async fn sizes(&mut self, keys: &[Bytes]) -> Result<Vec<Option<u64>>, Failure> {
+    pub(super) async fn sizes(&mut self, keys: &[Bytes]) -> Result<Vec<Option<u64>>, Failure> {
         let probes = keys.iter().map(|key| command("MEMORY USAGE", [key.clone()])).collect();
         let replies = self.call(probes, self.options()).await?;
         let size = |reply| if let Reply::Integer(bytes) = reply { Some(bytes.unsigned_abs()) } else { None };

@@ -1,39 +1,43 @@
 //! Interactive transactions: commands and scripts across slots, whose steps depend on each other's replies.
 //!
 //! ```text
-//! lock the known slots on all nodes -> call -> call -> lock a slot that a script has not declared -> call -> unlock
+//! lock the known keys on all nodes -> call -> call -> lock a key that a script has not declared -> call -> unlock
 //! ```
 //! | file | job |
 //! |---|---|
-//! | `coordinator.rs` | the locks on all nodes, and the calls under them |
-//! | `link.rs`, `participant.rs` | one node's locks, as the coordinator and as that node see them |
+//! | `locks.rs`, `calls.rs` | which keys are locked when, and the calls under those locks |
 //! | `commands.rs` and its folder | turns a command on any keys into calls on single slots |
-//! | `script.rs`, `waiting.rs` | scripts; the wait of a blocking command |
+//! | `script.rs`, `deletes.rs`, `waiting.rs` | scripts; their deletions by a pattern; the wait of a blocking command |
 //!
-//! An attempt that fails before it has written anything is made again. After a write, nothing is undone.
+//! An attempt that meets a conflict is undone and made again. Only if a node that it has written to fails do its writes stay.
 
+mod calls;
 mod commands;
-mod coordinator;
-mod link;
-pub(crate) mod participant;
+mod deletes;
+mod locks;
 mod script;
 pub(crate) mod waiting;
 
 use super::{
     Unit,
-    coordinator::PARTLY_APPLIED,
+    coordinator::Coordinator,
     execute::{Outcome, complete_unit, encode_replies},
-    locking::{Backoff, Failure},
+    link::Client,
+    locking::Failure,
+    protocol::Locking,
+    two_phase::PARTLY_APPLIED,
 };
 use crate::{
     Server, Session, connection::Connection, error::Error, insight, routing::Location, scripts::ClientHost,
 };
 use bytes::Bytes;
-use coordinator::Coordinator;
 use futures_util::FutureExt;
+use locks::AttemptLocks;
 use predis_engine::{
-    CoordinatedScript, Escalation, OwnedCommand, TransactionEvent, TransactionHost, WatchVersion,
+    Caller, Escalation, LockRequest, LockSet, LockTarget, Outbox, OwnedCommand, TransactionEvent,
+    TransactionHost, WatchVersion,
 };
+use predis_meta::KEY_LOCKS_VERSION;
 use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::key_slot;
 use std::{io, sync::Arc};
@@ -41,6 +45,7 @@ use tokio::time::Instant;
 
 const COMMAND_PARTLY_APPLIED: &str = "AMBIGUOUS A node failed or a lock expired during a command or script across slots: some of its writes may have been executed";
 
+/// The error of a script that cannot be undone, because the cluster is being upgraded to [`KEY_LOCKS_VERSION`].
 const LOCK_TIMEOUT: &str = "ERR The script or transaction has written, and then could not lock a key that it had not declared. \
                             What it has written stays. Pass all keys of a script in KEYS.";
 
@@ -54,12 +59,34 @@ struct Job<'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum JobKind {
-    /// A command, or a script and what is left of its transaction.
-    Commands,
+    /// One command or script.
+    Command,
     /// The commands were queued after MULTI, so the memory for all of them is checked first.
     Exec,
     /// A blocking command that has found nothing before.
     BlockedRetry,
+}
+
+/// An interactive transaction that is being executed.
+struct Interactive<'a> {
+    server: &'a Arc<Server>,
+    session: &'a Arc<Session>,
+    coordinator: Coordinator<'a>,
+    /// The client, in the database that is selected now.
+    caller: Caller,
+    /// Whether the first write is rejected if memory is full. The flags of a script can replace that check.
+    first_write_needs_memory: bool,
+    /// Whether a script was found and has started. Only then is it counted under its name, which a client chooses freely.
+    has_run_script: bool,
+    /// Whether a blocked pop is tried again. As in Redis, it then ignores a key that has got another type.
+    ignores_wrong_types: bool,
+    /// The client's id if it caches what it reads, and the keys that it has read.
+    tracked_reads: Option<(u64, Vec<Bytes>)>,
+    /// The locks that any attempt has needed.
+    wanted: LockRequest,
+    locks: AttemptLocks,
+    /// What the attempt's scripts have published.
+    outbox: Outbox,
 }
 
 /// Executes a command or a script whose keys are in several slots, and buffers its reply.
@@ -76,12 +103,13 @@ pub(super) async fn execute_unit(
     spec: &'static CommandSpec,
     unit: Unit,
 ) -> io::Result<()> {
-    let kind = if spec.id == CommandId::Exec { JobKind::Exec } else { JobKind::Commands };
+    let kind = if spec.id == CommandId::Exec { JobKind::Exec } else { JobKind::Command };
     let job = Job { commands: &unit.commands, watched: &unit.watched, kind };
     if kind != JobKind::Exec {
         insight::monitor(connection, spec, &unit.commands[0].args);
     }
-    let outcome = match run(&connection.server, &connection.session, &job).await {
+    let outcome = match run(&connection.server, &connection.session, connection.session.caller(), &job).await
+    {
         Ok(Some(replies)) => {
             Ok(Outcome::Local(encode_replies(&unit.commands, replies, connection.session.protocol())))
         }
@@ -98,84 +126,85 @@ pub(crate) async fn try_blocking(
     command: &OwnedCommand,
     has_waited: bool,
 ) -> Result<Reply, Error> {
-    let kind = if has_waited { JobKind::BlockedRetry } else { JobKind::Commands };
+    let kind = if has_waited { JobKind::BlockedRetry } else { JobKind::Command };
     let job = Job { commands: std::slice::from_ref(command), watched: &[], kind };
-    let replies = run(server, session, &job).await?;
+    let replies = run(server, session, session.caller(), &job).await?;
     Ok(replies.and_then(|mut replies| replies.pop()).unwrap_or(Reply::Null))
 }
 
-/// Finishes a script that has left its slot, and the rest of its transaction. Returns one reply for each of their commands.
+/// Executes a script that has left its slot, or its transaction. Returns one reply for each command, or `None` if a watched key
+/// has changed.
 pub(crate) async fn take_over(
     server: &Arc<Server>,
     session: &Arc<Session>,
     escalation: Escalation,
-) -> Vec<Reply> {
-    let Escalation { script, commands, caller, slots, locks, may_restart } = escalation;
-    let job = Job { commands: &commands, watched: &[], kind: JobKind::Commands };
-    let result = match server.proxy.upstream(session) {
-        Ok(upstream) => {
-            let mut coordinator = Coordinator::new(server, session, &upstream, caller);
-            coordinator.adopt(slots, locks);
-            coordinator.has_written = script.has_written();
-            coordinator.may_restart = may_restart && !script.has_written();
-            coordinator.run(&job, Some(script)).await
-        }
-        Err(error) => Err(error),
-    };
-    match result {
-        Ok(replies) => replies.unwrap_or_default(),
-        Err(error) => vec![Reply::from(error); commands.len()],
-    }
+) -> Option<Vec<Reply>> {
+    let Escalation { commands, watched, caller } = escalation;
+    let kind = if commands.len() > 1 || !watched.is_empty() { JobKind::Exec } else { JobKind::Command };
+    let result = run(server, session, caller, &Job { commands: &commands, watched: &watched, kind }).await;
+    result.unwrap_or_else(|error| Some(vec![Reply::from(error); commands.len()]))
 }
 
 /// Executes a job, and returns its RESP3 replies, or `None` if a watched key has changed.
 async fn run(
     server: &Arc<Server>,
     session: &Arc<Session>,
+    caller: Caller,
     job: &Job<'_>,
 ) -> Result<Option<Vec<Reply>>, Error> {
     let upstream = server.proxy.upstream(session)?;
-    let mut coordinator = Coordinator::new(server, session, &upstream, session.caller());
-    coordinator.ignores_wrong_types = job.kind == JobKind::BlockedRetry;
-    coordinator.run(job, None).boxed().await
+    let locking = if server.context.meta.published().state.metadata_version() < KEY_LOCKS_VERSION {
+        Locking::Slots
+    } else if job.kind == JobKind::Exec || job.commands[0].spec.runs_script() {
+        Locking::Undoable { age: server.context.clock.wall_us().max(1) }
+    } else {
+        // A single command has all of its locks before it writes.
+        Locking::Keys
+    };
+    let transaction = Interactive {
+        server,
+        session,
+        coordinator: Coordinator::new(Client { server, session, upstream: &upstream, locking }),
+        // The keys of other nodes cannot be tracked, so the client gets an invalidation for all of them instead.
+        caller: Caller { tracked_reader: None, ..caller },
+        first_write_needs_memory: true,
+        has_run_script: false,
+        ignores_wrong_types: job.kind == JobKind::BlockedRetry,
+        tracked_reads: caller.tracked_reader.map(|reader| (reader, Vec::new())),
+        wanted: LockRequest::new(),
+        locks: AttemptLocks::default(),
+        outbox: Outbox::default(),
+    };
+    transaction.run(job).boxed().await
 }
 
-impl Coordinator<'_> {
-    /// Makes attempts until one succeeds or fails permanently. `escalated` is the first command's script if that has begun already.
-    async fn run(
-        mut self,
-        job: &Job<'_>,
-        mut escalated: Option<CoordinatedScript>,
-    ) -> Result<Option<Vec<Reply>>, Error> {
+impl Interactive<'_> {
+    /// Makes attempts until one succeeds or fails permanently.
+    async fn run(mut self, job: &Job<'_>) -> Result<Option<Vec<Reply>>, Error> {
+        let began = Instant::now();
         let database = self.caller.database;
-        self.want(job.commands, job.watched);
-        let mut backoff = Backoff::new();
+        let watched = job.watched.iter().map(|(key, _)| LockTarget::key(key));
+        self.wanted = self.missing(job.commands.iter().flat_map(OwnedCommand::lock_targets).chain(watched));
         let result = loop {
-            let result = self.attempt(job, escalated.take()).await;
-            self.unlock().await;
-            let failure = match result {
-                Err(failure) if self.may_restart => failure,
-                result => break result,
+            let failure = match self.attempt(job).await {
+                Ok(replies) => break Ok(Some(replies)),
+                Err(failure) => failure,
             };
-            let began = Instant::now();
-            // A read may have been what made its node fail, so it is not sent to the next primary.
-            let failure = if matches!(failure, Failure::Ambiguous) {
-                Failure::Rejected(Error::ClusterDown.to_string())
-            } else {
-                failure
-            };
-            if let Err(failure) = backoff.wait(self.server, self.session, failure).await {
-                break Err(failure);
+            let retry = self.coordinator.prepare_retry(failure).await;
+            if self.coordinator.may_restart {
+                self.outbox = Outbox::default();
             }
-            self.usage.lock_wait += began.elapsed();
-            self.caller.database = database;
+            match retry {
+                Ok(()) => self.caller.database = database,
+                Err(Failure::WatchChanged) => break Ok(None),
+                Err(failure) => break Err(self.error_of(job, failure)),
+            }
         };
-        let result = match result {
-            Ok(replies) => Ok(Some(replies)),
-            Err(Failure::WatchChanged) => Ok(None),
-            Err(failure) => Err(self.error_of(job, failure)),
-        };
-        self.record_usage(job);
+        // Publishing under the locks keeps the messages of scripts that share a key in their order.
+        self.server.context.engine.executor.send_outbox(self.caller.tenant, &self.outbox);
+        let spans_nodes = self.coordinator.links.iter().any(|link| link.node != self.server.context.node());
+        self.coordinator.unlock().await;
+        self.record_usage(job, spans_nodes.then_some(began));
         if let Some((reader, mut keys)) = self.tracked_reads.filter(|(_, keys)| !keys.is_empty()) {
             keys.sort_unstable();
             keys.dedup();
@@ -187,8 +216,8 @@ impl Coordinator<'_> {
     /// Returns the client's error for a job that has failed permanently.
     fn error_of(&self, job: &Job<'_>, failure: Failure) -> Error {
         let line = match failure {
-            Failure::Unavailable(line) | Failure::Rejected(line) if self.may_restart => line,
-            _ if self.may_restart => Error::TryAgain.to_string(),
+            Failure::Unavailable(line) | Failure::Rejected(line) if self.coordinator.may_restart => line,
+            _ if self.coordinator.may_restart => Error::TryAgain.to_string(),
             _ => {
                 return Error::Raw(
                     if job.kind == JobKind::Exec { PARTLY_APPLIED } else { COMMAND_PARTLY_APPLIED }
@@ -199,29 +228,26 @@ impl Coordinator<'_> {
         if job.kind == JobKind::Exec { Error::Aborted(line) } else { Error::Raw(line) }
     }
 
-    fn record_usage(&self, job: &Job<'_>) {
+    /// Counts the job. `across_nodes_since` is when it began, if it has involved another node.
+    fn record_usage(&self, job: &Job<'_>, across_nodes_since: Option<Instant>) {
         let script = job
             .commands
             .iter()
             .find(|command| self.has_run_script && command.spec.runs_script())
             .map(script::name);
         let command = if job.kind == JobKind::Exec { CommandId::Exec } else { job.commands[0].spec.id };
-        self.server.stats.cross_slot.record(command, &script.unwrap_or_default(), self.usage);
+        let stats = &self.server.stats.cross_slot;
+        stats.record(command, script.as_deref().unwrap_or_default(), self.coordinator.usage);
+        if let (Some(script), Some(began)) = (script, across_nodes_since) {
+            let keys = self.wanted.values().flat_map(LockSet::iter).map(LockTarget::prefix);
+            stats.record_across_nodes(command, script, keys, began..Instant::now());
+        }
     }
 
-    /// Locks the slots that are known so far, and executes the commands. Some locks may be held when it returns.
-    async fn attempt(
-        &mut self,
-        job: &Job<'_>,
-        escalated: Option<CoordinatedScript>,
-    ) -> Result<Vec<Reply>, Failure> {
+    /// Locks the keys that are known so far, and executes the commands. Some locks may be held when it returns.
+    async fn attempt(&mut self, job: &Job<'_>) -> Result<Vec<Reply>, Failure> {
         let mut replies = Vec::with_capacity(job.commands.len());
-        if let Some(script) = escalated {
-            let result = self.drive_script(script).await;
-            replies.push(self.reply_of(result)?);
-        } else {
-            self.lock_wanted().await?;
-        }
+        self.lock_wanted().await?;
         if job.kind == JobKind::Exec {
             self.check_transaction(job.commands, job.watched).await?;
         }
@@ -230,7 +256,7 @@ impl Coordinator<'_> {
             // Consecutive commands on single slots share a round trip.
             let plain_count =
                 remaining.iter().take_while(|command| commands::is_in_one_slot(command)).count();
-            if job.kind == JobKind::Exec || !replies.is_empty() {
+            if job.kind == JobKind::Exec {
                 let started = &remaining[..plain_count.max(1)];
                 started.iter().for_each(|command| host.observe(TransactionEvent::CommandStarted(command)));
             }
@@ -250,8 +276,8 @@ impl Coordinator<'_> {
 
     /// Converts a lock timeout into the command's error reply. As after any error, the transaction continues.
     fn reply_of(&mut self, result: Result<Reply, Failure>) -> Result<Reply, Failure> {
-        if matches!(result, Err(Failure::Contended)) && !self.may_restart {
-            self.usage.lock_failures += 1;
+        if matches!(result, Err(Failure::Contended)) && !self.coordinator.may_restart {
+            self.coordinator.usage.lock_failures += 1;
             return Ok(Reply::error(LOCK_TIMEOUT));
         }
         result

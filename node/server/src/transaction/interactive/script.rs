@@ -1,6 +1,6 @@
 //! Runs a script in an interactive transaction. The VM runs on this node, and each call is one round trip to its keys' node.
 
-use super::coordinator::Coordinator;
+use super::{Interactive, deletes::Deletes};
 use crate::{error::Error, scripts::ClientHost, transaction::locking::Failure};
 use predis_engine::{CoordinatedScript, OwnedCommand, ScriptStep, TransactionHost};
 use predis_resp::{CommandId, Reply};
@@ -18,7 +18,7 @@ pub(super) fn name(command: &OwnedCommand) -> String {
     }
 }
 
-impl Coordinator<'_> {
+impl Interactive<'_> {
     /// Executes a command of the EVAL or FCALL family.
     pub(super) async fn run_script(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
         let program = match self.server.find_program(self.caller.tenant, command).await {
@@ -27,7 +27,7 @@ impl Coordinator<'_> {
         };
         self.lock_keys(std::slice::from_ref(command)).await?;
         let needs_memory = program.flags.is_some_and(|flags| flags.writes() && !flags.allows_oom());
-        if needs_memory && !self.has_written && self.is_memory_full() {
+        if needs_memory && !self.has_written() && self.is_memory_full() {
             return Ok(Error::OutOfMemory.into());
         }
         let context = &self.server.context;
@@ -43,43 +43,51 @@ impl Coordinator<'_> {
     }
 
     /// Runs a script that has started to its end, and returns its reply.
-    pub(super) async fn drive_script(&mut self, mut script: CoordinatedScript) -> Result<Reply, Failure> {
+    async fn drive_script(&mut self, mut script: CoordinatedScript) -> Result<Reply, Failure> {
         let server = self.server;
         let executor = &server.context.engine.executor;
         // A script's SELECT does not outlast it.
         let database = self.caller.database;
         self.has_run_script = true;
         self.first_write_needs_memory = script.first_write_needs_memory();
-        let result = self.serve(&mut script).await;
+        let mut deletes = None;
+        let result = self.serve(&mut script, &mut deletes).await;
         self.first_write_needs_memory = true;
         self.caller.database = database;
         match &result {
             Ok(reply) => script.finish(executor, reply, &ClientHost { server, session: self.session }),
             Err(_) => script.abort(executor),
         }
+        if let (Ok(_), Some(deletes)) = (&result, &mut deletes) {
+            self.send_deletes(deletes).await?;
+        }
         result
     }
 
-    async fn serve(&mut self, script: &mut CoordinatedScript) -> Result<Reply, Failure> {
+    async fn serve(
+        &mut self,
+        script: &mut CoordinatedScript,
+        deletes: &mut Option<Deletes>,
+    ) -> Result<Reply, Failure> {
         let host = ClientHost { server: self.server, session: self.session };
         let executor = &host.server.context.engine.executor;
         let mut calls_since_yield = 0;
         loop {
-            let step = script.advance(executor, &host);
-            self.may_restart &= !script.has_published();
+            let step = script.advance(executor, &host, &mut self.outbox);
             self.caller.database = script.database();
             match step {
                 ScriptStep::Done(reply) => return Ok(reply),
                 ScriptStep::Call(command) => {
-                    let reply = self.execute(&command).await?;
+                    let reply = self.execute_call(deletes, &command).await?;
                     script.reply(executor, command.spec, reply, &host);
                     if planted::active(Bug::ScriptReleasesLocks) {
-                        self.unlock().await;
+                        self.coordinator.unlock().await;
+                        self.locks = Default::default();
                     }
                 }
                 ScriptStep::NodeCall(command) => {
                     let spec = command.spec;
-                    let reply = host.execute_on_node(command).await;
+                    let reply = self.coordinator.while_renewing(host.execute_on_node(command)).await;
                     script.reply(executor, spec, reply, &host);
                 }
                 ScriptStep::Paused => calls_since_yield = CALLS_PER_YIELD,
@@ -88,7 +96,7 @@ impl Coordinator<'_> {
             calls_since_yield += 1;
             if calls_since_yield > CALLS_PER_YIELD {
                 calls_since_yield = 0;
-                self.confirm_old_locks().await?;
+                self.coordinator.confirm_old_locks().await?;
                 tokio::task::yield_now().await;
             }
         }

@@ -2,18 +2,14 @@
 //! stores the result with RESTORE.
 
 use super::{borrowed, command, ensure_success, keys_of};
-use crate::transaction::{
-    interactive::{coordinator::Coordinator, participant::CallOptions},
-    locking::Failure,
-};
+use crate::transaction::{interactive::Interactive, locking::Failure, participant::CallOptions};
 use bytes::Bytes;
-use predis_engine::OwnedCommand;
+use predis_engine::{LockTarget, OwnedCommand};
 use predis_resp::{CommandId, Reply};
 use predis_shard::pattern_keys;
-use predis_types::key_slot;
 use std::collections::BTreeSet;
 
-/// The most memory that the keys of one command may take if it has to copy them between nodes. Their slots are locked meanwhile.
+/// The most memory that the keys of one command may take if it has to copy them between nodes. They are locked meanwhile.
 const MAX_OPERAND_BYTES: u64 = 64 << 20;
 
 /// The most keys that the patterns of a SORT across slots may name.
@@ -47,7 +43,7 @@ fn destination_index(command: &OwnedCommand, key_count: usize) -> Option<usize> 
     }
 }
 
-impl Coordinator<'_> {
+impl Interactive<'_> {
     /// Executes a command that reads several keys, and may replace one key by its result.
     pub(super) async fn execute_on_copies(&mut self, original: &OwnedCommand) -> Result<Reply, Failure> {
         let mut sources = keys_of(original);
@@ -60,8 +56,8 @@ impl Coordinator<'_> {
         let mut steps = self.fetch(original, sources.into_iter().collect(), &mut size_bytes).await?;
         if matches!(original.spec.id, CommandId::Sort | CommandId::SortRo) {
             let keys = self.keys_of_patterns(original, &steps).await?;
-            let slots = keys.iter().map(|key| key_slot(key)).collect();
-            self.lock_slots(slots).await?;
+            let missing = self.missing(keys.iter().map(|key| LockTarget::key(key)));
+            self.lock_late(missing).await?;
             steps.extend(self.fetch(original, keys, &mut size_bytes).await?);
         }
 
@@ -150,7 +146,7 @@ impl Coordinator<'_> {
         let tenant = self.caller.tenant;
         let task =
             tokio::spawn(async move { server.context.engine.executor.execute_in_scratch(tenant, &commands) });
-        let replies = self.while_renewing(task).await.map_err(|_| Failure::Ambiguous)?;
+        let replies = self.coordinator.while_renewing(task).await.map_err(|_| Failure::Ambiguous)?;
         replies.into_iter().map(ensure_success).collect()
     }
 }

@@ -1,9 +1,10 @@
-//! DBSIZE, FLUSHALL, FLUSHDB, KEYS, RANDOMKEY and SCAN in a script or a transaction, which has locked all partitions.
+//! DBSIZE, FLUSHALL, FLUSHDB, KEYS, RANDOMKEY and SCAN in a script or a transaction. All but SCAN keep a lock on every
+//! key that they may see.
 
 use super::{command, ensure_success};
 use crate::{
     error::Error,
-    transaction::{interactive::coordinator::Coordinator, locking::Failure},
+    transaction::{interactive::Interactive, locking::Failure},
 };
 use bytes::Bytes;
 use predis_engine::OwnedCommand;
@@ -14,6 +15,9 @@ use predis_types::{PartitionId, ScanCursor};
 /// The number of partitions that one SCAN visits at most.
 const SCAN_PARTITIONS: usize = 64;
 
+/// The COUNT of a script's SCAN that gives none. Each page is a round trip, so it is above the usual default.
+const SCRIPT_SCAN_COUNT: &str = "100";
+
 fn count_of(reply: &Reply) -> u64 {
     if let Reply::Integer(count) = reply { count.unsigned_abs() } else { 0 }
 }
@@ -22,7 +26,7 @@ fn elements_of(reply: Reply) -> Vec<Reply> {
     if let Reply::Array(elements) = reply { elements } else { Vec::new() }
 }
 
-impl Coordinator<'_> {
+impl Interactive<'_> {
     /// Executes a command on all of the tenant's keys.
     pub(super) async fn execute_on_all_keys(&mut self, original: &OwnedCommand) -> Result<Reply, Failure> {
         match original.spec.id {
@@ -80,7 +84,7 @@ impl Coordinator<'_> {
         Ok(Reply::Null)
     }
 
-    /// Scans the next partitions at once, and returns their keys up to the first one that is unfinished, or up to COUNT.
+    /// Scans one partition after another, until one is unfinished or there are COUNT keys.
     async fn scan(&mut self, original: &OwnedCommand) -> Result<Reply, Failure> {
         let cursor = ScanCursor::parse(&original.args[1]).ok_or(Error::InvalidCursor)?;
         let count = match ScanOptions::parse(&original.args[2..]) {
@@ -90,19 +94,17 @@ impl Coordinator<'_> {
         let mut ahead =
             self.partitions().iter().filter(|partition| *partition >= cursor.partition).collect::<Vec<_>>();
         ahead.truncate(SCAN_PARTITIONS + 1);
-        let scan = |partition: &PartitionId| {
-            let mut scan = original.clone();
-            if *partition != cursor.partition {
-                scan.args[1] = "0".into();
-            }
-            (*partition, scan)
-        };
-        let scans = ahead.iter().take(SCAN_PARTITIONS).map(scan).collect();
-        let pages = self.on_partitions(scans).await?;
+        let mut scan = original.clone();
+        if self.has_run_script {
+            // The last COUNT is the one that applies.
+            scan.args.splice(2..2, ["COUNT".into(), SCRIPT_SCAN_COUNT.into()]);
+        }
 
         let mut keys = Vec::new();
         let mut next = Reply::bulk("0");
-        for (index, page) in pages.into_iter().enumerate() {
+        for (index, partition) in ahead.iter().enumerate().take(SCAN_PARTITIONS) {
+            let page = ensure_success(self.call_and_lock(*partition, &scan).await?)?;
+            scan.args[1] = "0".into();
             let [position, found] =
                 <[Reply; 2]>::try_from(elements_of(page)).map_err(|_| Failure::Ambiguous)?;
             keys.extend(elements_of(found));

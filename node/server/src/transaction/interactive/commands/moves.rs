@@ -12,10 +12,7 @@ use super::{
 use crate::{
     commands::is_keyword,
     error::Error,
-    transaction::{
-        interactive::{coordinator::Coordinator, participant::CallOptions},
-        locking::Failure,
-    },
+    transaction::{interactive::Interactive, locking::Failure, participant::CallOptions},
 };
 use bytes::Bytes;
 use predis_engine::OwnedCommand;
@@ -44,7 +41,7 @@ impl End {
     }
 }
 
-impl Coordinator<'_> {
+impl Interactive<'_> {
     /// Executes RENAME, RENAMENX or COPY.
     pub(super) async fn copy_key(&mut self, original: &OwnedCommand) -> Result<Reply, Failure> {
         let id = original.spec.id;

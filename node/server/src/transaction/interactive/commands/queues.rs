@@ -1,7 +1,7 @@
 //! Pops from the first of several keys that has elements, and reads of several streams. None of them waits here.
 
 use super::{ensure_success, keys_of};
-use crate::transaction::{interactive::coordinator::Coordinator, locking::Failure};
+use crate::transaction::{interactive::Interactive, locking::Failure};
 use bytes::Bytes;
 use predis_engine::OwnedCommand;
 use predis_resp::{CommandId, Flag, Reply};
@@ -38,7 +38,7 @@ pub(in crate::transaction::interactive) fn reads_of_each_stream(
     spec.keys_of(args).map(read).collect()
 }
 
-impl Coordinator<'_> {
+impl Interactive<'_> {
     /// Executes BLPOP, LMPOP or one of their relatives.
     pub(super) async fn pop_first(&mut self, original: &OwnedCommand) -> Result<Reply, Failure> {
         let keys = keys_of(original);

@@ -1,7 +1,10 @@
-//! The slot locks of transactions across slots.
+//! The locks of transactions across slots.
 
 use super::*;
-use crate::{Transaction, TransactionCommand, TransactionLocks, WatchVersion};
+use crate::{
+    CallError, CallMode, HeldLocks, LockError, LockRequest, LockTarget, Transaction, TransactionCommand,
+    WatchVersion,
+};
 use predis_types::Clock;
 use std::time::Duration;
 
@@ -34,31 +37,43 @@ impl Part {
         }])
     }
 
-    fn try_lock(&self, rig: &Rig) -> Result<Option<TransactionLocks>, Rejection> {
-        self.with(|parts| finished(rig.engine.executor.lock_parts(caller(), parts, Duration::ZERO, LIFETIME)))
+    fn try_lock(&self, rig: &Rig) -> Result<Option<HeldLocks>, Rejection> {
+        let locks = rig.engine.executor.new_locks(TENANT, LIFETIME, None);
+        match self
+            .with(|parts| finished(rig.engine.executor.prepare(caller(), &locks, parts, Duration::ZERO)))
+        {
+            Ok(is_unchanged) => Ok(is_unchanged.then_some(locks)),
+            Err(LockError::Rejected(rejection)) => Err(rejection),
+            Err(LockError::HeldByOlder) => panic!("only a transaction with an age gives way"),
+        }
     }
 
-    fn lock(&self, rig: &Rig) -> TransactionLocks {
+    fn call(&self, rig: &Rig, locks: &HeldLocks) -> Result<(), CallError> {
+        self.with(|parts| finished(rig.engine.executor.call(caller(), locks, parts, CallMode::Force, None)))
+            .map(drop)
+    }
+
+    fn lock(&self, rig: &Rig) -> HeldLocks {
         self.try_lock(rig).unwrap().unwrap()
     }
 
-    fn commit(&self, rig: &Rig, locks: TransactionLocks) -> Result<Vec<Reply>, Rejection> {
-        let mut replies =
-            self.with(|parts| finished(rig.engine.executor.commit_parts(caller(), parts, locks)))?;
+    fn commit(&self, rig: &Rig, locks: HeldLocks) -> Result<Vec<Reply>, Rejection> {
+        let mut replies = self.with(|parts| finished(rig.engine.executor.commit(caller(), locks, parts)))?;
         Ok(replies.remove(0).buffer.into_replies().unwrap())
     }
 }
 
 #[tokio::test]
-async fn a_lock_holds_back_its_own_slot_until_the_commit() {
+async fn a_lock_holds_back_its_own_key_until_the_commit() {
     let rig = Rig::new(1);
     rig.engine.memory.configure_tenant(TenantId(1), PolicyKind::Lru, None, false);
     let part = Part::of(&["SET {a}1 new", "GET {a}1"]);
     let locks = part.lock(&rig);
 
     assert_eq!(rig.call("SET b 1"), ok(), "another slot");
+    assert_eq!(rig.call("SET {a}2 1"), ok(), "another key of the slot");
     assert_eq!(rig.call_as(TenantId(1), "SET {a}1 other"), ok(), "another tenant");
-    assert_eq!(Part::of(&["GET b", "GET {a}2"]).try_lock(&rig).err(), Some(Rejection::TryAgain));
+    assert_eq!(Part::of(&["GET b", "GET {a}1"]).try_lock(&rig).err(), Some(Rejection::TryAgain));
     assert_eq!(rig.call("GET b"), text("1"), "the failed attempt left no lock");
     let read = rig.submit(0, TENANT, commands(&["GET {a}1"]));
     let count = rig.submit(0, TENANT, KeyspaceCommand::Len);
@@ -80,12 +95,12 @@ fn an_expired_lock_is_broken_only_by_a_command_that_needs_it() {
 
     let locks = part.lock(&rig);
     rig.clock.advance_ms(900);
-    assert!(rig.engine.executor.renew_locks(&locks, LIFETIME));
+    assert!(locks.renew());
     rig.clock.advance_ms(900);
     assert_eq!(part.try_lock(&rig).err(), Some(Rejection::TryAgain), "the lock was renewed");
     rig.clock.advance_ms(101);
     assert_eq!(rig.call("GET a"), text("1"));
-    assert!(!rig.engine.executor.renew_locks(&locks, LIFETIME));
+    assert!(!locks.renew());
     assert_eq!(part.commit(&rig, locks), Err(Rejection::TryAgain));
     assert_eq!(rig.call("GET a"), text("1"));
 }
@@ -119,4 +134,38 @@ fn a_switchover_waits_for_the_commit_and_a_failover_voids_the_lock() {
     let locks = part.lock(&rig);
     rig.own(0, Some(ME), 2);
     assert_eq!(part.commit(&rig, locks), Err(Rejection::Interrupted));
+}
+
+#[test]
+fn only_the_younger_of_two_transactions_gives_way() {
+    let rig = Rig::new(1);
+    let [older, younger] = [1, 2].map(|age| rig.engine.executor.new_locks(TENANT, LIFETIME, Some(age)));
+    Part::of(&["SET a 1"]).call(&rig, &older).unwrap();
+    Part::of(&["SET b 1"]).call(&rig, &younger).unwrap();
+    let acquire = |locks, key: &[u8]| {
+        let mut request = LockRequest::new();
+        request.entry(PARTITION).or_default().insert(LockTarget::key(key));
+        finished(rig.engine.executor.acquire(locks, &request, Duration::ZERO))
+    };
+    assert_eq!(Part::of(&["GET b"]).call(&rig, &older), Err(CallError::NotLocked));
+    assert_eq!(acquire(&older, b"b"), Err(Rejection::TryAgain.into()));
+    assert_eq!(acquire(&younger, b"a"), Err(LockError::HeldByOlder));
+}
+
+#[tokio::test]
+async fn an_undo_counts_as_memory_and_succeeds_in_a_full_cache() {
+    let rig = Rig::with_memory(1, 1 << 20);
+    let used_bytes = || rig.engine.memory.budget(TENANT).unwrap().used_bytes;
+    assert_eq!(rig.call(&format!("SET large {}", "x".repeat(300_000))), ok());
+    assert_eq!(rig.call("RPUSH list a b"), number(2));
+    let locks = rig.engine.executor.new_locks(TENANT, LIFETIME, Some(1));
+    Part::of(&["DEL large", "LPOP list"]).call(&rig, &locks).unwrap();
+    assert!(used_bytes() > 300_000);
+    for key in 0..3_000 {
+        assert_eq!(rig.call(&format!("SET {key} {key:01000}")), ok());
+    }
+    rig.engine.executor.undo(&locks).await.unwrap();
+    rig.engine.executor.release(locks).await;
+    assert_eq!([rig.call("STRLEN large"), rig.call("LLEN list")], [number(300_000), number(2)]);
+    assert!(used_bytes() <= 1 << 20);
 }

@@ -1,0 +1,136 @@
+//! Undoing changes, on the primary and on a replica that receives all effects.
+
+use bytes::Bytes;
+use predis_policy::PolicyKind;
+use predis_resp::lookup;
+use predis_types::packed::Unpack;
+use predis_types::{Rng, SplitMix64};
+
+use super::export::{random_write, write};
+use super::rig::{Rig, TENANT, cx};
+use crate::{Cost, Effect, Effects, Evicted, HashPosition, Journal, UndoLog, Value};
+
+struct Tentative<'a>(&'a mut Effects, &'a mut UndoLog);
+
+impl Journal for Tentative<'_> {
+    fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
+        self.0.record(effect, owned);
+    }
+
+    fn undo_log(&mut self) -> Option<&mut UndoLog> {
+        Some(self.1)
+    }
+}
+
+fn execute(rig: &mut Rig, log: &mut UndoLog, line: &str) {
+    let args: Vec<&str> = line.split(' ').collect();
+    rig.shard.execute(&cx!(rig), lookup(&args).unwrap(), &args, &mut Tentative(&mut rig.effects, log));
+}
+
+/// Returns all keys. The fields are sorted, because their order depends on how a collection is stored.
+fn contents(rig: &Rig) -> Vec<(Bytes, Value, Option<u64>)> {
+    let page = rig.shard.iterate(TENANT, HashPosition::START, usize::MAX, u64::MAX).unwrap();
+    let sorted = |value: Value| {
+        let Value::Collection(kind, packed) = value else { return value };
+        let mut fields: Vec<_> = Unpack(&packed).collect();
+        fields.sort_unstable();
+        Value::Collection(kind, predis_types::packed::pack(fields).into())
+    };
+    page.entries.into_iter().map(|entry| (entry.key, sorted(entry.value), entry.expire_at_ms)).collect()
+}
+
+fn assert_undone(rig: &mut Rig, replica: &mut Rig, lines: &[String]) {
+    let before = contents(rig);
+    let mut log = UndoLog::default();
+    lines.iter().for_each(|line| execute(rig, &mut log, line));
+    while !log.is_empty() {
+        rig.shard.undo(&cx!(rig), &mut log, 1_000, &mut rig.effects);
+    }
+    for effect in rig.take_effects() {
+        replica.shard.apply(&cx!(replica), &effect.borrowed(), None);
+    }
+    assert!(contents(rig) == before && contents(replica) == before, "{lines:?}");
+}
+
+#[test]
+fn any_writes_are_undone() {
+    for seed in 0..8 {
+        let mut rng = SplitMix64::new(seed);
+        let mut rig = Rig::new();
+        let mut replica = Rig::new();
+        for _ in 0..25 {
+            write(&mut rig, &mut rng, 20);
+            rig.now_ms += rng.below(4) / 3 * 2_000_000;
+            let lines: Vec<String> = (0..=rng.below(40)).map(|_| random_write(&mut rng)).collect();
+            assert_undone(&mut rig, &mut replica, &lines);
+        }
+    }
+}
+
+#[test]
+fn large_values_are_restored_and_a_small_change_saves_little() {
+    let mut rig = Rig::new();
+    let mut replica = Rig::new();
+    for number in 0..1_500 {
+        rig.call(&format!("HSET hash {number} {number:01000}"));
+        rig.call(&format!("ZADD sorted {number} {number}"));
+    }
+    rig.script(&[("SETRANGE string 999999 x", ":1000000"), ("EXPIRE hash 100", ":1")]);
+    for line in
+        ["DEL hash string", "RENAME hash sorted", "SET sorted 1", "APPEND string y", "ZPOPMIN sorted 1500"]
+    {
+        assert_undone(&mut rig, &mut replica, &[line.to_owned()]);
+    }
+    let mut log = UndoLog::default();
+    ["HSET hash 1 x", "APPEND string y", "PERSIST hash"]
+        .iter()
+        .for_each(|line| execute(&mut rig, &mut log, line));
+    assert!(log.size_bytes() < 4_000);
+    execute(&mut rig, &mut log, "DEL hash");
+    assert!(log.size_bytes() > 1_500_000);
+}
+
+#[test]
+fn rewriting_the_same_data_saves_it_only_once() {
+    for command in ["SET key", "HSET key field", "SETRANGE key 5"] {
+        let mut rig = Rig::new();
+        let lines: Vec<String> = (0..100).map(|number| format!("{command} {number:010000}")).collect();
+        rig.call(&lines[50]);
+        assert_undone(&mut rig, &mut Rig::new(), &lines);
+        let mut log = UndoLog::default();
+        lines.iter().for_each(|line| execute(&mut rig, &mut log, line));
+        assert!(log.size_bytes() < 50_000, "{command}");
+    }
+}
+
+#[test]
+fn watch_ignores_a_change_that_was_undone_but_not_an_earlier_one() {
+    let mut rig = Rig::new();
+    let early = rig.shard.watch(&cx!(rig), &[b"key"], &mut rig.effects);
+    rig.call("SET key 1");
+    let late = rig.shard.watch(&cx!(rig), &[b"key"], &mut rig.effects);
+    assert_undone(&mut rig, &mut Rig::new(), &["INCR key".to_owned(), "DEL key".to_owned()]);
+    let is_unchanged =
+        [early, late].map(|since| rig.shard.is_unchanged(&cx!(rig), b"key", since, &mut rig.effects));
+    assert_eq!(is_unchanged, [false, true]);
+}
+
+#[test]
+fn a_locked_key_is_neither_evicted_nor_expired() {
+    let is_locked = |key: &[u8]| key == b"locked";
+    for policy in PolicyKind::ALL.into_iter().filter(|policy| *policy != PolicyKind::Noeviction) {
+        let mut rig = Rig::with_budget(Cost::Object, policy, 0);
+        rig.script(&[("SET locked 1 PX 20", "OK"), ("SET free 1 PX 10", "OK")]);
+        let mut was_chosen = false;
+        for _ in 0..100 {
+            rig.tick += 1;
+            let (_, class) = rig.pool.victim().unwrap();
+            was_chosen |=
+                rig.shard.evict_unlocked(&cx!(rig), class, &is_locked, &mut rig.effects) == Evicted::Locked;
+        }
+        assert!(was_chosen && !rig.shard.contains_key(TENANT, b"free"), "{policy:?}");
+        rig.now_ms += 30;
+        assert_eq!(rig.shard.expire(&cx!(rig), 10, &is_locked, &mut rig.effects), 0);
+        assert_eq!(rig.evict(), 1, "{policy:?}");
+    }
+}
