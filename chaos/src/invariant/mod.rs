@@ -37,6 +37,7 @@ mod replica_resumes;
 mod replicas_equal;
 mod restore_complete;
 mod rollouts;
+mod scripts_finish;
 mod search;
 mod smart_client;
 mod staleness;
@@ -120,6 +121,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(needless_eviction::NoNeedlessEviction::default()),
         Box::new(busy_stays_up::BusyStaysUp),
         Box::new(isolation::Isolation::default()),
+        Box::new(scripts_finish::ScriptsFinish::default()),
         Box::new(moves::Moves::default()),
         Box::new(log_durable::LogDurable::default()),
         Box::new(replicas_equal::ReplicasEqual),

@@ -140,6 +140,13 @@ pub enum Observed {
         /// The number of the book.
         book: u64,
     },
+    /// A script has read its client's counters.
+    CountersRead {
+        /// How much each of the client's earlier scripts was to add to each counter.
+        rounds: u64,
+        /// The value of each counter.
+        counts: Vec<u64>,
+    },
     /// All accounts of a book were read in one transaction.
     Audited {
         /// The number of the book.

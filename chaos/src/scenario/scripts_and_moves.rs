@@ -1,7 +1,7 @@
 //! Scripts, moves and blocking pops across slots. While partitions move and no node fails, none of them may be seen or left half
 //! applied. When a node crashes, a move may duplicate an element, but must not lose it.
 
-use super::{Nodes, Scenario, Script, THREE, between, during, transfers};
+use super::{Nodes, Scenario, Script, THREE, any_node, at, between, during, transfers};
 use crate::{
     fault::Victim,
     world::{Layout, Transfers, World},
@@ -27,6 +27,23 @@ pub(super) const UNDER_FAULTS: Scenario = Scenario {
     excuses: &[],
     script: crash_twice,
 };
+
+pub(super) const THROUGH_RESTARTS: Scenario = Scenario {
+    name: "scripts-through-restarts",
+    about: "short and long scripts across slots run through a rolling restart",
+    nodes: Nodes { layout: Layout { has_counters: true, ..THREE.layout }, ..THREE },
+    excuses: &[],
+    script: restart_in_turn,
+};
+
+fn restart_in_turn(rng: &mut SplitMix64, nodes: u64) -> Script {
+    let first = any_node(rng, nodes);
+    let order = (first..first + nodes).map(move |number| 1 + number % nodes);
+    vec![
+        at(between(rng, 2_000, 2_500), move |world: &mut World| world.restart_in_turn(order)),
+        at(between(rng, 16_000, 17_000), |world: &mut World| world.restart_in_turn([])),
+    ]
+}
 
 /// The second crash comes late enough for the replicas to be in sync again.
 fn crash_twice(rng: &mut SplitMix64, nodes: u64) -> Script {

@@ -17,16 +17,18 @@
 //!         24, 25 transfers: by script                  default tenant, async     isolation
 //!         26..32 moves: elements moved and popped      default tenant, async     moves
 //!         32     search: JSON documents and an index   tenant q, quorum    search-agrees
+//!         35..38 counters: scripts on private keys     default tenant, async     scripts-finish
 //! inside nodes   metadata, models, restore; and one of them makes the tenants
 //! ```
 //! Clients 2, 5, 12, 14 to 18 and those from 24 on come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
 //! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
 //! quorum tenants has the first three clients only. Clients 15 to 18 are there only in a layout with transfers,
 //! 19 and 20 only in one with lists, 21 only in one with the append-only log, 22 only in one with a large value,
-//! 23 only in one with the smart client, 32 only in one with search, 33 and 34 only in one with stalls, and the others
-//! only in one with interactive transactions.
+//! 23 only in one with the smart client, 32 only in one with search, 33 and 34 only in one with stalls, 35 to 37 only
+//! in one with counters, and the others only in one with interactive transactions.
 
 mod copies;
+mod counters;
 mod deadlines;
 mod journal;
 mod keys;
@@ -68,12 +70,13 @@ use std::{
 /// The clients that there are.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
-    let count = if layout.is_async_only { 3 } else { 35 };
+    let count = if layout.is_async_only { 3 } else { 38 };
     let has_log = layout.log.is_on();
     let has_lists = layout.has_lists;
     let has_large_value = layout.has_large_value;
     let has_smart_client = layout.has_smart_client;
     let is_only_stalled = layout.is_only_stalled;
+    let has_counters = layout.has_counters;
     let has_search = layout.has_search;
     let has_transfers = layout.transfers != Transfers::None;
     let is_interactive = layout.has_interactive_transactions;
@@ -91,6 +94,7 @@ pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
         29..32 => has_jobs,
         32 => has_search,
         33 | 34 => is_only_stalled,
+        35..38 => has_counters,
         _ => true,
     })
 }
@@ -118,7 +122,7 @@ pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64,
     let proxied = matches!(client, 2 | 5 | 12 | 14..19 | 24..);
     let port = if proxied { PROXY_PORT } else { RESP_PORT };
     let login = match client {
-        0..3 | 15..20 | 22 | 24..32 => None,
+        0..3 | 15..20 | 22 | 24..32 | 35..38 => None,
         10 => Some(tenant::CACHE),
         13 | 14 if cache_use == CacheUse::Jobs => Some(tenant::CACHE),
         _ => Some(tenant::QUORUM),
@@ -152,6 +156,8 @@ pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64,
         32 => search::run(who, session, seed, oracle).await,
         33 => stalls::count(who, names, oracle).await,
         34 => stalls::write_burst(names, seed, oracle).await,
+        35 | 36 => counters::increment(who, session, 1, oracle).await,
+        37 => counters::increment(who, session, counters::LONG_ROUNDS, oracle).await,
         8 | 9 => copies::copies(who, session, names, seed, oracle).await,
         _ => registers::registers((who, client == 3), session, seed, oracle).await,
     }

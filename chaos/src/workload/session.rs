@@ -14,7 +14,7 @@ use std::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use turmoil::net::TcpStream;
 
-/// How long an answer is waited for.
+/// The default of [`Session::timeout`].
 const LIMIT: Duration = Duration::from_millis(600);
 
 /// How many redirections are followed.
@@ -39,6 +39,8 @@ pub(super) struct Login {
 
 /// See the module.
 pub(super) struct Session {
+    /// How long a reply is waited for.
+    pub(super) timeout: Duration,
     names: Names,
     port: u16,
     login: Option<Login>,
@@ -57,7 +59,17 @@ impl Session {
     pub(super) fn new(names: Names, port: u16, login: Option<Login>, seed: u64) -> Session {
         let (connections, owners) = (BTreeMap::new(), BTreeMap::new());
         let silent = BTreeSet::new();
-        Session { names, port, login, rng: SplitMix64::new(seed), connections, silent, owners, sent: false }
+        Session {
+            timeout: LIMIT,
+            names,
+            port,
+            login,
+            rng: SplitMix64::new(seed),
+            connections,
+            silent,
+            owners,
+            sent: false,
+        }
     }
 
     /// Sends a command on one key.
@@ -74,7 +86,7 @@ impl Session {
                 _ => self.any_node(),
             };
             self.sent = false;
-            let called = tokio::time::timeout(LIMIT, self.call(node, commands)).await;
+            let called = tokio::time::timeout(self.timeout, self.call(node, commands)).await;
             let Ok(Ok(reply)) = called else {
                 self.connections.remove(&node);
                 self.owners.remove(key);

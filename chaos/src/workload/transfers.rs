@@ -21,7 +21,7 @@ const ACCOUNTS: u64 = 6;
 const TRANSFER: &str = "local from, to = redis.call('GET', KEYS[1]) or 0, redis.call('GET', KEYS[2]) or 0
     redis.call('SET', KEYS[1], from - ARGV[1]) return redis.call('SET', KEYS[2], to + ARGV[1])";
 
-/// Transfers to a key that it has not declared. It reads that key before it writes, so it can start again.
+/// Transfers to a key that it has not declared. It reads that key before it writes.
 const TRANSFER_UNDECLARED: &str = "local to = redis.call('GET', ARGV[2]) or 0
     redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call('SET', ARGV[2], to + ARGV[1])";
 
@@ -53,16 +53,14 @@ pub(super) async fn transfers(who: u64, session: Session, seed: u64, oracle: Arc
 /// Transfers by script until the simulation stops its workload.
 pub(super) async fn by_script(who: u64, session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let mut client = Client { who, session, rng: SplitMix64::new(seed), oracle };
-    // Two scripts that have written can wait for each other until one fails halfway, so only one client runs such scripts.
-    let kinds = if who.is_multiple_of(2) { 9 } else { 8 };
     while !lock(&client.oracle).is_quiet() {
         tokio::time::sleep(Duration::from_millis(1 + client.rng.below(20))).await;
         let book = (lock(&client.oracle).now().as_millis() / BOOK_PERIOD.as_millis()) as u64;
         let [from, to] = client.two_accounts(book);
         let amount = (1 + client.rng.below(1_000)).to_string();
-        let args: [&str; 6] = match client.rng.below(kinds) {
-            0..5 => ["EVAL", TRANSFER, "2", &from, &to, &amount],
-            5..8 => ["EVAL", TRANSFER_UNDECLARED, "1", &from, &amount, &to],
+        let args: [&str; 6] = match client.rng.below(10) {
+            0..3 => ["EVAL", TRANSFER, "2", &from, &to, &amount],
+            3..5 => ["EVAL", TRANSFER_UNDECLARED, "1", &from, &amount, &to],
             _ => ["EVAL", TRANSFER_AFTER_WRITE, "1", &from, &amount, &to],
         };
         let ending = client.session.request(&from, &args).await;

@@ -52,6 +52,8 @@ pub struct Layout {
     pub has_smart_client: bool,
     /// Whether clients also run scripts, moves and blocking pops across slots. It needs `transfers`.
     pub has_interactive_transactions: bool,
+    /// Whether clients run scripts on private counters. No node may fail, and no other scripts may run across slots.
+    pub has_counters: bool,
     /// Whether node 1 restores keys through the admin API. It must not fail.
     pub has_restore: bool,
     /// Whether a client changes and searches JSON documents.
