@@ -60,6 +60,14 @@ APPLICATIONS = {
     "sessions": Application("django", "django_requests.py", ("sessions",)),
 }
 
+# Queues whose keys have no hash tag, so that their scripts and transactions span nodes.
+UNTAGGED_QUEUES = {
+    "bullmq_flows": Application("bullmq", "bullmq_flows.js"),
+    "celery": APPLICATIONS["celery"],
+    "rq": Application("rq", "rq_jobs.py"),
+    "sidekiq": Application("sidekiq", "sidekiq_jobs.rb"),
+}
+
 
 def absent_keys(client, keys):
     pipeline = client.pipeline(transaction=False)
@@ -72,7 +80,7 @@ class Workload(Program):
     """One running application."""
 
     def __init__(self, lab, name):
-        self.application = APPLICATIONS[name]
+        self.application = (APPLICATIONS | UNTAGGED_QUEUES)[name]
         interpreter, packages, *_ = PROGRAMS[self.application.library]
         self.lab = lab
         self.name = name
