@@ -40,6 +40,7 @@ const KEPT: [(&str, u64, &str); 11] = [
         "leaders kept stepping down, because nodes that waited to boot asked for no lease",
     ),
     ("full-memory", 950_194, "primaries kept shrinking for a full replica that had stopped reporting"),
+    ("full-memory-idle-restart", 961_076, "primaries stayed capped for a replica that was gone"),
 ];
 
 #[test]

@@ -10,8 +10,8 @@
 
 use super::{Memory, table::FULL_PERMILLE, tenants::PrimaryUsage};
 use crate::partitions::ReplicationQueue;
-use predis_types::{TenantId, lock};
-use std::collections::BTreeMap;
+use predis_types::{Replica, TenantId, lock};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The replica utilization that a reduced cap aims for.
 const TARGET_UTILIZATION: u32 = 960;
@@ -82,6 +82,22 @@ impl Memory {
                 if newly_full.contains(&id) { cap.min(used.max(MIN_CAP)) } else { cap }
             });
         }
+    }
+
+    /// Forgets the reports of nodes other than `targets`, and lifts the caps that only those have justified.
+    pub(super) fn retain_reports(&self, targets: &BTreeSet<Replica>) {
+        let _update_guard = self.tenants.lock_for_update();
+        let mut reports = lock(&self.utilization_reports);
+        let count = reports.len();
+        reports.retain(|replica, _| targets.contains(replica));
+        if reports.len() == count {
+            return;
+        }
+        let full = reports.values().flatten().filter(|(_, utilization)| **utilization >= LOW_WATERMARK);
+        let full: BTreeSet<TenantId> = full.map(|(id, _)| *id).collect();
+        drop(reports);
+        self.tenants
+            .update_primary_caps(|id, usage| if full.contains(&id) { usage.cap } else { FULL_PERMILLE });
     }
 
     /// Adjusts the cap on each tenant's primaries to the memory that their replicas have. Call it about twice a second and

@@ -227,7 +227,7 @@ impl Memory {
     /// Records a new placement of partitions. `counts` determines how budgets are divided between primaries and replicas.
     /// `targets` are the nodes that this node replicates to; utilization reports from any other node are forgotten.
     pub(crate) fn update_placement(&self, counts: PartitionCounts, targets: &BTreeSet<Replica>) {
-        lock(&self.utilization_reports).retain(|replica, _| targets.contains(replica));
+        self.retain_reports(targets);
         let changed = {
             let _update_guard = self.tenants.lock_for_update();
             self.tenants.set_partition_counts(counts)
