@@ -29,6 +29,15 @@ def test_voters_that_stop_together_leave_a_majority_behind(lab, size, stopped):
     wait_until(lambda: len(voter_ids(cluster)) == 3, "three voters are left")
 
 
+def test_one_of_five_loses_its_vote_if_it_stays_stopped_and_regains_it(lab):
+    cluster = lab.cluster(size=5, bootstrap_flags=["--partitions", 16])
+    stopped = cluster.member(cluster[4])["id"]
+    cluster[4].stop()
+    wait_until(lambda: stopped not in voter_ids(cluster), "the node no longer votes")
+    cluster[4].start()
+    assert len(voter_ids(cluster.settle())) == 5
+
+
 def test_a_replacement_gets_the_vote_of_its_predecessor(lab):
     cluster = lab.cluster(size=4)
     replaced = cluster[2]

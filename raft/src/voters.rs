@@ -36,10 +36,7 @@ pub fn target(members: usize) -> usize {
 /// a leader never demotes itself.
 pub fn choose(current: &BTreeSet<NodeId>, candidates: &[Candidate], leader: NodeId) -> BTreeSet<NodeId> {
     let eligible = candidates.iter().filter(|candidate| candidate.is_eligible).count();
-    let staying = candidates.iter().filter(|candidate| current.contains(&candidate.node)).count();
-    // Four of five voters tolerate one more failure, as three would. So a rolling restart of five nodes changes nothing.
-    let wanted = if eligible == 4 && staying >= 5 { 5 } else { target(eligible.max(1)) };
-    let wanted = wanted.max(if current.len() >= 3 { 3 } else { 1 });
+    let wanted = target(eligible.max(1)).max(if current.len() >= 3 { 3 } else { 1 });
     let is_eligible =
         |node: &NodeId| candidates.iter().any(|candidate| candidate.node == *node && candidate.is_eligible);
     let mut chosen = BTreeSet::from([leader]);
@@ -164,9 +161,9 @@ mod tests {
     }
 
     #[test]
-    fn five_voters_shrink_to_three_once_two_are_gone_but_never_further() {
+    fn five_voters_shrink_to_three_once_one_is_gone_but_never_further() {
         let all = ids(&[1, 2, 3, 4, 5]);
-        for (up, voters) in [(4, 5), (3, 3), (2, 3), (1, 3)] {
+        for (up, voters) in [(5, 5), (4, 3), (3, 3), (2, 3), (1, 3)] {
             let five: Vec<_> = (1..=5).map(|id| (id, id <= up, "z")).collect();
             assert_eq!(choose(&all, &members(&five), NodeId(1)), (1..=voters).map(NodeId).collect());
         }

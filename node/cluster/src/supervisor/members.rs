@@ -166,11 +166,17 @@ fn eligible(
     voters: &BTreeSet<NodeId>,
     is_briefly_down: impl Fn(NodeId) -> bool,
 ) -> BTreeSet<NodeId> {
-    // A cleanly stopped voter is replaced at once, so that a majority remains if a second voter stops before it returns.
-    let keeps_vote = |member: &Member| {
-        voters.contains(&member.id) && is_briefly_down(member.id) && !declared_itself_down(state, member)
-    };
     let members = state.nodes().values().filter(|member| member.mode != Mode::Leaving);
+    let running: BTreeSet<NodeId> =
+        members.clone().filter(|member| member.is_up() && !member.stopping).map(|member| member.id).collect();
+    // A cleanly stopped voter is replaced at once, so that a majority remains if a second voter stops before it returns. But four
+    // of five voters tolerate that as three would, so a rolling restart of five nodes changes nothing.
+    let is_one_of_five = voters.len() == 5 && running.len() == 4 && running.is_subset(voters);
+    let keeps_vote = |member: &Member| {
+        voters.contains(&member.id)
+            && is_briefly_down(member.id)
+            && (is_one_of_five || !declared_itself_down(state, member))
+    };
     members.filter(|member| member.is_up() || keeps_vote(member)).map(|member| member.id).collect()
 }
 
