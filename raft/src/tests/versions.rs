@@ -155,8 +155,8 @@ async fn the_leader_reencodes_a_command_so_that_all_can_read_it() {
     assert_eq!(group.stored_versions(2).0, [OLD, VERSION].into());
 }
 
-fn entry_of_version_9() -> Entry {
-    let command = r#"{"version":9,"body":{}}"#.to_owned();
+fn entry_of_version_10() -> Entry {
+    let command = r#"{"version":10,"body":{}}"#.to_owned();
     Entry {
         log_id: LogId::new(CommittedLeaderId::new(1, 1), 1),
         payload: EntryPayload::Normal(Proposal { command, term: None }),
@@ -168,17 +168,17 @@ async fn a_version_that_is_too_new_fails_with_an_error_naming_both_versions() {
     let disk = Arc::new(MemoryDisk::new());
     let mut machine = StateMachine::open(NodeId(1), disk.clone(), Arc::new(NoProbe)).unwrap();
     let message =
-        "the data has metadata version 9, but this release reads versions up to 8: upgrade this node";
-    let error = machine.apply([entry_of_version_9()]).await.unwrap_err().to_string();
+        "the data has metadata version 10, but this release reads versions up to 9: upgrade this node";
+    let error = machine.apply([entry_of_version_10()]).await.unwrap_err().to_string();
     assert!(error.contains(&format!("entry 1: {message}")), "{error}");
 
     let group = Group::start(1).await;
-    let text = r#"{"version":9,"body":{}}"#.to_owned();
+    let text = r#"{"version":10,"body":{}}"#.to_owned();
     let result = group.members[0].propose_locally(Proposal { command: text, term: None }).await;
     assert!(matches!(result, Err(ProposeError::Invalid(reason)) if reason == message));
 
     let written = String::from_utf8(Applied::default().encode().unwrap()).unwrap();
-    let newer = written[9..].replace("\\\"version\\\":4", "\\\"version\\\":9");
+    let newer = written[9..].replace("\\\"version\\\":4", "\\\"version\\\":10");
     let sum = crc::Crc::<u32>::new(&crc::CRC_32_ISCSI).checksum(newer.as_bytes());
     disk.put_file(SNAPSHOT_FILE, format!("{sum:08x}\n{newer}").into_bytes()).await.unwrap();
     let Err(error) = StateMachine::open(NodeId(1), disk, Arc::new(NoProbe)) else { panic!("it was read") };

@@ -23,7 +23,7 @@ async fn a_node_with_an_older_metadata_version_is_rejected() {
     let error = rig.request_join("old", VERSION - 1).await.unwrap_err();
     assert_eq!(error.code(), Code::FailedPrecondition);
     let message =
-        "the cluster metadata has version 8, but the node supports only versions up to 7: upgrade the node";
+        "the cluster metadata has version 9, but the node supports only versions up to 8: upgrade the node";
     assert_eq!(error.message(), message);
     assert_eq!(rig.state().nodes().len(), 1, "nothing was committed");
 }
