@@ -46,7 +46,15 @@ pub struct UndoLog {
 #[derive(Default)]
 struct Saved {
     keys: BTreeSet<Box<[u8]>>,
-    fields: BTreeMap<Box<[u8]>, BTreeSet<Box<[u8]>>>,
+    parts: BTreeMap<Box<[u8]>, SavedParts>,
+}
+
+/// What earlier records restore of one key, besides its expiry time.
+#[derive(Default)]
+struct SavedParts {
+    fields: BTreeSet<Box<[u8]>>,
+    /// The length to which a string is truncated.
+    len: Option<usize>,
 }
 
 /// The state of one key before one effect.
@@ -91,7 +99,10 @@ impl UndoLog {
     }
 
     fn has_whole(&mut self, key: &[u8]) -> bool {
-        self.size_bytes() >= DEDUPLICATE_BYTES && self.saved.get_or_insert_default().keys.contains(key)
+        // A record counts too, because its key and its value may be empty.
+        let size_bytes = self.size_bytes() + self.records.len() as u64;
+        (self.saved.is_some() || size_bytes >= DEDUPLICATE_BYTES)
+            && self.saved.get_or_insert_default().keys.contains(key)
     }
 
     #[inline]
@@ -125,12 +136,21 @@ impl UndoLog {
         }
         let entry = keyspace.entry(at);
         record.before = match (*effect, entry.form().kind()) {
-            (Effect::Expire { .. }, _) => Before::Expiry,
+            (Effect::Expire { .. }, _) => {
+                if let Some(saved) = &mut self.saved {
+                    if saved.parts.contains_key(*bytes) {
+                        return self.discard(record);
+                    }
+                    saved.parts.insert((*bytes).into(), SavedParts::default());
+                }
+                Before::Expiry
+            }
             // Once the parts of a string may add up to its size, it is saved whole.
-            (Effect::Write { offset, bytes, .. }, None) if entry.value().len() > self.buffer.len() => {
-                let rest = entry.value().get(offset as usize..).unwrap_or_default();
-                let bytes = self.store(&rest[..bytes.len().min(rest.len())]);
-                Before::Substring { offset, bytes, len: entry.value().len() }
+            (Effect::Write { key, offset, bytes }, None) if entry.value().len() > self.buffer.len() => {
+                match self.save_substring(key, entry.value(), offset, bytes.len()) {
+                    Some(before) => before,
+                    None => return self.discard(record),
+                }
             }
             (_, None) if entry.inline().is_some() => Before::SmallString(self.store(entry.value())),
             (_, None) => {
@@ -140,15 +160,17 @@ impl UndoLog {
             (Effect::Edit { kind, fields, .. }, Some(held)) if kind == held => {
                 let start = self.buffer.len();
                 let old = entry.fields_unchecked();
-                let mut saved =
-                    self.saved.as_mut().map(|saved| saved.fields.entry((*bytes).into()).or_default());
+                let mut saved = self
+                    .saved
+                    .as_mut()
+                    .map(|saved| &mut saved.parts.entry((*bytes).into()).or_default().fields);
                 for (name, _) in Unpack(fields) {
                     if saved.as_mut().is_none_or(|names| names.insert(name.into())) {
                         packed::put((name, old.get(name)), &mut self.buffer);
                     }
                 }
                 if self.buffer.len() == start {
-                    return self.buffer.truncate(record.key.start);
+                    return self.discard(record);
                 }
                 Before::Fields(kind, start..self.buffer.len())
             }
@@ -164,6 +186,26 @@ impl UndoLog {
             }
         };
         self.push(record);
+    }
+
+    /// Saves the part of a string that a write replaces. Returns `None` if an earlier record truncates the string before that part.
+    fn save_substring(&mut self, key: &[u8], value: &[u8], offset: u64, count: usize) -> Option<Before> {
+        let mut len = value.len();
+        // Truncating copies the string, so all records of a large one share its first length.
+        if len as u64 >= DEDUPLICATE_BYTES {
+            let parts = self.saved.get_or_insert_default().parts.entry(key.into()).or_default();
+            if parts.len.is_some_and(|first| first as u64 <= offset) {
+                return None;
+            }
+            len = len.min(*parts.len.get_or_insert(len));
+        }
+        let rest = value[..len].get(offset as usize..).unwrap_or_default();
+        Some(Before::Substring { offset, bytes: self.store(&rest[..count.min(rest.len())]), len })
+    }
+
+    /// Drops the newest record, which has not been pushed, because earlier ones restore all that it would.
+    fn discard(&mut self, record: Record) {
+        self.buffer.truncate(record.key.start);
     }
 
     /// Saves a copy of a collection that is about to be moved to another key.
@@ -233,7 +275,7 @@ impl UndoLog {
                 value.len()
             }
             Before::LargeString(value) => {
-                store.set(key, &value[..], expire_at_ms);
+                store.set(key, &value, expire_at_ms);
                 value.len()
             }
             Before::Substring { offset, bytes, len } => {

@@ -104,6 +104,36 @@ fn rewriting_the_same_data_saves_it_only_once() {
 }
 
 #[test]
+fn a_loop_of_appends_or_expiry_changes_keeps_the_log_small() {
+    for command in ["APPEND key", "EXPIRE key"] {
+        let mut rig = Rig::new();
+        rig.call("SETRANGE key 99999 x");
+        let lines: Vec<String> = (1..10_000).map(|number| format!("{command} {number}")).collect();
+        assert_undone(&mut rig, &mut Rig::new(), &lines);
+        let mut log = UndoLog::default();
+        lines.iter().for_each(|line| execute(&mut rig, &mut log, line));
+        assert!(log.size_bytes() < 5_000, "{command}");
+    }
+}
+
+#[test]
+fn overlapping_writes_to_large_strings_are_undone() {
+    let mut rng = SplitMix64::new(1);
+    let mut rig = Rig::new();
+    let mut replica = Rig::new();
+    for _ in 0..100 {
+        rig.call(&format!("SET key {:04090}", rng.below(u64::MAX)));
+        let line = |_| match rng.below(12) {
+            0 => "DEL key".to_owned(),
+            1 => format!("EXPIRE key {}", 1 + rng.below(100)),
+            2..6 => format!("APPEND key {}", rng.below(1_000)),
+            _ => format!("SETRANGE key {} {}", 4_080 + rng.below(40), rng.below(1 << 40)),
+        };
+        assert_undone(&mut rig, &mut replica, &(0..20).map(line).collect::<Vec<_>>());
+    }
+}
+
+#[test]
 fn watch_ignores_a_change_that_was_undone_but_not_an_earlier_one() {
     let mut rig = Rig::new();
     let early = rig.shard.watch(&cx!(rig), &[b"key"], &mut rig.effects);
