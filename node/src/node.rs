@@ -168,13 +168,9 @@ impl Node {
     }
 
     fn has_unfinished_writes(&self) -> bool {
-        self.status.handover.has_transactions()
-            || self
-                .status
-                .latest
-                .load()
-                .as_ref()
-                .is_some_and(|node| node.engine.executor.has_unfinished_writes())
+        self.status
+            .handover
+            .has_unfinished_writes(self.status.latest.load().as_ref().map(|node| &*node.engine))
     }
 
     /// Stops serving, closes the append-only log, stops Raft, and saves the keys that no other node has. Clients receive the

@@ -10,6 +10,7 @@ import pytest
 import redis
 
 from harness import wait_until
+from harness.keys import partition_of
 from lab import encode
 from types_lab import Client
 
@@ -31,11 +32,11 @@ def holding(node, key):
 
 
 @contextmanager
-def running(node, script, *arguments):
+def running(node, script, *arguments, **credentials):
     """Keeps a script at its UNTIL_GO for the duration of the block, and yields its future."""
     with ThreadPoolExecutor() as pool, Client(node.port) as signal:
         signal.must("PING")
-        reply = pool.submit(node.connect().eval, script, *arguments)
+        reply = pool.submit(node.connect(**credentials).eval, script, *arguments)
         wait_until(lambda: "cmdstat_pubsub|numsub" in node.client.info("commandstats"), "the script runs")
         try:
             yield reply
@@ -194,11 +195,53 @@ def test_killing_and_pausing_the_clients_of_another_node_lets_a_script_finish(cl
     assert wait_until(lambda: cluster[0].client.mget(keys), "the pause is over") == ["2"] * 3
 
 
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [(("SETUSER", "app", "-incr"), "2"), (("SETUSER", "app", "resetkeys", "off"), "2"), (("DELUSER", "app"), None)],
+    ids=["command", "keys", "user"],
+)
+@pytest.mark.parametrize("rest", [INCREMENT_UNDECLARED, "redis.call('MSET', ARGV[1], 2, ARGV[2], 2, ARGV[3], 2)"], ids=["INCR", "MSET"])
+def test_changing_its_user_leaves_no_script_half_done(cluster, change, expected, rest):
+    keys = one_key_per_node(cluster)
+    cluster[0].client.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", "-flushall")
+    script = f"{INCREMENT_UNDECLARED} {UNTIL_GO} {rest}"
+    with suppress(redis.ConnectionError), running(cluster[0], script, 0, *keys, username="app", password="secret"):
+        cluster[0].client.execute_command("ACL", *change)
+    assert cluster[0].client.mget(keys) == [expected] * 3
+
+
+def test_a_script_in_standalone_mode_keeps_its_permissions(lab):
+    node = lab.standalone()
+    node.client.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", "-flushall")
+    with running(node, f"{INCREMENT_UNDECLARED} {UNTIL_GO} {INCREMENT_UNDECLARED}", 1, "key", "key", username="app", password="secret"):
+        node.client.execute_command("ACL", "SETUSER", "app", "-incr")
+    assert node.client.get("key") == "2"
+
+
+def test_a_removed_user_can_only_release_its_locks(cluster):
+    node = cluster.primary_of("a")
+    node.client.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all")
+    partition = partition_of("a", cluster.status()["partition_count"])
+    read = ("PARTITION", "CALL", 0, "FORCE", "", 5, partition, 0, 2, "STRLEN", "a")
+    with Client(node.cluster_port) as holder:
+        holder.must("AUTH", "app", "secret")
+        holder.must("CLIENT", "SETINFO", "LIB-NAME", "predis-proxy-exclusive")
+        holder.must("PARTITION", "ACQUIRE", 100, "AGE", 1, "KEY", "a")
+        assert holder.call(*read) == [0]
+        node.client.execute_command("ACL", "DELUSER", "app")
+        for command in [read, ("GET", "{a}b"), ("PARTITION", "ACQUIRE", 100, "AGE", 1, "KEY", "{a}b")]:
+            assert "NOPERM" in str(holder.call(*command))
+        holder.must("PARTITION", "UNLOCK", "UNDO")
+        wait_until(lambda: all(client["user"] != "app" for client in node.client.client_list()), "the connection is closed")
+
+
 def test_a_stopping_proxy_hands_out_no_job_that_its_worker_cannot_record(cluster):
     cluster[0].client.rpush("jobs", *range(5000))
     worker = cluster[1].connect()
     with suppress(redis.ConnectionError):
-        while popped := worker.blpop(["urgent", "jobs"], 30):
+        while True:
+            popped = worker.blpop(["urgent", "jobs"], 0.01)
+            assert popped, "a pop that is held must not look like an empty queue"
             if popped[1] == "10":
                 cluster[1].process.terminate()
             time.sleep(0.05)

@@ -1,7 +1,7 @@
 //! The identity of a client: its user, tenant, role and permissions.
 
 use super::TenantState;
-use predis_acl::Permissions;
+use predis_acl::{ChannelDefault, Definition, Permissions};
 use predis_resp::Role;
 use predis_types::{TenantId, TokenDigest};
 use std::{fmt, sync::Arc};
@@ -47,6 +47,8 @@ pub(super) enum Proof {
     BuiltIn,
     /// The Raft leader presented the token that this node had issued for a probe. The identity is valid until it expires.
     Probe,
+    /// The user or its token is gone, but the connection has yet to end a transaction. The identity is valid until it expires.
+    Revoked,
 }
 
 impl Identity {
@@ -100,6 +102,22 @@ impl Identity {
     /// Returns a copy of this identity for a probe, which expires at `until_ms`.
     pub(super) fn for_probe(&self, until_ms: u64) -> Identity {
         Identity { proof: Proof::Probe, expires_at_ms: Some(until_ms), ..self.clone() }
+    }
+
+    /// Returns a copy of this identity that can only renew and release the locks of a transaction across slots, until `until_ms`.
+    pub fn revoked(&self, until_ms: u64) -> Identity {
+        // Each command within PARTITION CALL needs its own permission.
+        let mut definition = Definition::new(ChannelDefault::None);
+        definition
+            .apply(&["+partition|call", "+partition|unlock"], ChannelDefault::None)
+            .expect("the rules are valid");
+        Identity { proof: Proof::Revoked, expires_at_ms: Some(until_ms), ..self.clone() }
+            .with_permissions(Permissions::of_definition(&definition))
+    }
+
+    /// Returns true for an identity that [`Identity::revoked`] has made.
+    pub fn is_revoked(&self) -> bool {
+        matches!(self.proof, Proof::Revoked)
     }
 
     pub(super) fn proof(&self) -> &Proof {

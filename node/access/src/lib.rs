@@ -181,7 +181,7 @@ impl Access {
             Proof::Password => same_user().map(|current| Arc::new(current.with_password())),
             Proof::Forwarded => same_user().map(|current| Arc::new(current.forwarded())),
             Proof::BuiltIn => Some(Arc::new(identity.clone())),
-            Proof::Probe => {
+            Proof::Probe | Proof::Revoked => {
                 (identity.expires_at_ms > Some(self.clock.wall_ms())).then(|| Arc::new(identity.clone()))
             }
             Proof::None => directory.anonymous.clone(),

@@ -21,12 +21,13 @@ use crate::{
     transaction::interactive::{self, waiting},
 };
 use bytes::Bytes;
+use futures_util::FutureExt;
 use predis_engine::{Caller, OwnedCommand, Rejection};
 use predis_resp::{LONG_BYTES, Reply};
 use std::{
     io,
     ops::ControlFlow,
-    pin::pin,
+    pin::{Pin, pin},
     sync::{Arc, atomic::Ordering::AcqRel},
     time::Duration,
 };
@@ -169,19 +170,27 @@ impl Blocked {
         }
     }
 
-    /// Waits until pops are no longer held. Returns the reply if the command ends first.
-    async fn wait_at_gate(&self, connection: &mut Connection, delay: Duration) -> io::Result<Option<Reply>> {
+    /// Awaits a future, unless CLIENT UNBLOCK, a stop or a disconnect comes first. Returns the reply if the command has ended.
+    async fn wait_for(
+        &self,
+        connection: &mut Connection,
+        future: Pin<&mut impl Future<Output = Option<Reply>>>,
+    ) -> io::Result<Option<Reply>> {
         let session = connection.session.clone();
         let wait = pin!(async {
             tokio::select! {
                 biased;
                 Ok(reply) = session.block() => Ok(Some(reply)),
                 () = session.wait_for_stop() => Err(io::ErrorKind::ConnectionAborted.into()),
-                () = tokio::time::sleep_until(self.deadline) => Ok(Some(Reply::NullArray)),
-                () = tokio::time::sleep(delay) => Ok(None),
+                reply = future => Ok(reply),
             }
         });
         connection.wait_while_connected(self.delivers_pushes, wait).await?
+    }
+
+    /// Waits until pops are no longer held. The command does not time out meanwhile, because nil would mean that its keys are empty.
+    async fn wait_at_gate(&self, connection: &mut Connection, delay: Duration) -> io::Result<Option<Reply>> {
+        self.wait_for(connection, pin!(tokio::time::sleep(delay).map(|()| None))).await
     }
 
     /// Waits on this node's partition. Returns `None` if the command should be forwarded to another node instead.
@@ -246,14 +255,12 @@ impl Blocked {
             let wait = pin!(async {
                 tokio::select! {
                     biased;
-                    Ok(reply) = session.block() => Ok(Some(reply)),
-                    () = tokio::time::sleep_until(self.deadline) => Ok(Some(Reply::NullArray)),
-                    () = session.wait_for_stop() => Err(io::ErrorKind::ConnectionAborted),
-                    () = session.wait_for_new_permissions() => Ok(None),
-                    () = waiting::wait(&server, &upstream, self.caller, &probes) => Ok(None),
+                    () = tokio::time::sleep_until(self.deadline) => Some(Reply::NullArray),
+                    () = session.wait_for_new_permissions() => None,
+                    () = waiting::wait(&server, &upstream, self.caller, &probes) => None,
                 }
             });
-            if let Some(reply) = connection.wait_while_connected(self.delivers_pushes, wait).await?? {
+            if let Some(reply) = self.wait_for(connection, wait).await? {
                 return Ok(Ok(reply));
             }
             has_waited = true;

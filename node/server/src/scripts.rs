@@ -8,7 +8,7 @@ mod distribution;
 pub(crate) mod host;
 mod node_commands;
 
-pub(crate) use host::ClientHost;
+pub(crate) use host::{ClientHost, ScriptIdentity};
 
 use crate::Server;
 use crate::session::Session;

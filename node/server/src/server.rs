@@ -45,6 +45,9 @@ const STALL_TIMEOUT_US: u64 = 60_000_000;
 /// How long to wait after accepting a connection has failed, as it does when the process is out of file descriptors.
 pub(crate) const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
+/// How many new connections may wait for their first bytes. Further ones count as clients' at once.
+const MAX_ARRIVING: usize = 1024;
+
 /// The minimum interval between warnings about HTTP requests on a RESP port, in microseconds.
 const HTTP_WARNING_INTERVAL_US: u64 = 60_000_000;
 
@@ -224,7 +227,12 @@ impl Server {
                     accepted = listener.accept() => accepted,
                 };
                 match accepted {
-                    Ok(incoming) if kind == ListenerKind::Cluster && self.member_count() > 1 => {
+                    // Connections that have not been admitted yet need a limit too.
+                    Ok(incoming)
+                        if kind == ListenerKind::Cluster
+                            && self.member_count() > 1
+                            && arriving.len() < MAX_ARRIVING =>
+                    {
                         arriving.push(Arrival::read(incoming))
                     }
                     Ok(incoming) => self.spawn_connection(&mut connections, kind, Arrival::unread(incoming)),
@@ -251,8 +259,7 @@ impl Server {
             {
                 // Cutting off a script would leave half of its writes in a replica that is then retained or saved. The script's own
                 // time limit bounds the wait.
-                if !self.context.engine.executor.has_unfinished_writes() && !self.handover.has_transactions()
-                {
+                if !self.handover.has_unfinished_writes(Some(&self.context.engine)) {
                     connections.shutdown().await;
                 }
             }
@@ -379,8 +386,8 @@ impl Server {
                 // Subscribers, monitors and consumers of a shared-memory ring are active without sending anything.
                 let is_idle = idle_timeout_us > 0
                     && client.idle_us(now_us) > idle_timeout_us
-                    && !self.is_internal(client)
-                    && !client.may_hold_locks()
+                    && !self.is_on_internal_port(client)
+                    && !client.holds_locks.load(Relaxed)
                     && client.ring.load().is_none()
                     && !client.is_subscriber.load(Relaxed)
                     && !client.is_monitor.load(Relaxed);
@@ -392,7 +399,7 @@ impl Server {
 
     /// Returns true for a connection to the internal port of standalone mode. Other nodes forward the commands of many clients
     /// through it, and apply the limits for clients themselves.
-    fn is_internal(&self, client: &Session) -> bool {
+    fn is_on_internal_port(&self, client: &Session) -> bool {
         client.listener == ListenerKind::Cluster && self.context.is_standalone()
     }
 
@@ -402,7 +409,7 @@ impl Server {
         let output_limits = *lock(&tunables.output_limits);
         let limited: Vec<&Arc<Session>> = clients
             .iter()
-            .filter(|client| !self.is_internal(client) && !client.is_shared_by_proxy())
+            .filter(|client| !self.is_on_internal_port(client) && !client.is_shared_by_proxy())
             .collect();
         limited.iter().for_each(|client| ClientLimits::enforce_output_limit(client, &output_limits, now_us));
         if let Some(limit_bytes) = tunables.client_memory_limit().bytes(tunables.host_limit_bytes()) {

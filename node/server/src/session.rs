@@ -154,6 +154,8 @@ pub struct Session {
     pub(crate) is_shared: AtomicBool,
     /// Whether this is a connection of another node's proxy, shared or not. That node counts the commands as its clients'.
     pub(crate) is_from_proxy: AtomicBool,
+    /// Whether another node's proxy holds key locks through this connection. Closing it would cut a script short.
+    pub(crate) holds_locks: AtomicBool,
     /// Whether this is a connection of a smart client, which treats the cluster as one server.
     pub(crate) is_from_smart_client: AtomicBool,
     /// Whether this is a shared connection for pipelines, which halts when a command has to be retried.
@@ -257,6 +259,7 @@ impl Session {
             no_touch: AtomicBool::new(false),
             is_shared: AtomicBool::new(false),
             is_from_proxy: AtomicBool::new(false),
+            holds_locks: AtomicBool::new(false),
             is_from_smart_client: AtomicBool::new(false),
             is_ordered: AtomicBool::new(false),
             is_halted: AtomicBool::new(false),
@@ -481,11 +484,6 @@ impl Session {
     /// Returns true if this is a connection that another node's proxy shares between its clients.
     pub(crate) fn is_shared_by_proxy(&self) -> bool {
         self.is_shared.load(Relaxed) && self.is_from_proxy.load(Relaxed)
-    }
-
-    /// Returns true if another node's proxy may be running a script through this connection, which closing it would cut short.
-    pub(crate) fn may_hold_locks(&self) -> bool {
-        self.class.is_internal() && !self.is_shared.load(Relaxed)
     }
 
     /// Locks and returns the client's name and library information.

@@ -23,6 +23,7 @@ mod protocol;
 mod two_phase;
 
 pub(crate) use execute::{Unit, execute_unit};
+pub(crate) use participant::MAX_LOCK_AGE;
 
 use crate::{
     commands::pubsub::subscription,

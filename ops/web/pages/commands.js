@@ -36,7 +36,7 @@ import { displayName, slowLogCard } from "./slowlog.js";
 
 const CROSS_SLOT_NOTE =
   "Commands, transactions and scripts whose keys were in several slots. They lock those keys, and take several round trips. " +
-  "A common {tag} in the keys avoids that. A script restarts or fails if a key that it has not declared is locked.";
+  "A common {tag} in the keys avoids that. A script waits or restarts if a key that it has not declared is locked.";
 
 /**
  * @param {Page} page

@@ -52,7 +52,7 @@ impl TenantObjective {
 string_enum! {
     /// Whether the proxy endpoint executes a tenant's commands and scripts whose keys are in several slots.
     CrossSlot: "cross-slot setting" {
-        /// It executes them under slot locks, unless the tenant's writes are acknowledged by quorum.
+        /// It executes them under key locks, unless the tenant's writes are acknowledged by quorum.
         On = "on",
         /// It replies CROSSSLOT.
         Off = "off",

@@ -51,7 +51,7 @@ impl Executor {
     ) -> Result<Option<Reply>, Rejection> {
         let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
         let writes = command.spec.may_write();
-        let keys = keys_of(command);
+        let keys: SmallVec<[Bytes; 1]> = command.owned_keys().collect();
         let scope = || LockScope::of_keys(keys.iter().map(AsRef::as_ref));
         let mut cancelled = pin!(cancelled);
         loop {
@@ -123,7 +123,7 @@ impl Executor {
         mut command: OwnedCommand,
     ) -> Result<(), Rejection> {
         let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
-        let keys = keys_of(&command);
+        let keys: SmallVec<[Bytes; 1]> = command.owned_keys().collect();
         // XREAD takes nothing, so it can wait like any other command.
         let is_watcher = command.spec.group != Group::Stream;
         let attempt = |batch: &mut Batch<'_>| {
@@ -169,10 +169,6 @@ impl Executor {
             left = left.saturating_sub(LEASE_POLL);
         }
     }
-}
-
-fn keys_of(command: &OwnedCommand) -> SmallVec<[Bytes; 1]> {
-    command.spec.keys_of(&command.args).map(|at| command.args[at].clone()).collect()
 }
 
 fn runs_long(operation: &Operation<'_>, caller: Caller, command: &OwnedCommand) -> bool {

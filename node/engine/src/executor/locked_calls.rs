@@ -5,7 +5,10 @@
 //! an interactive transaction                  acquire -> call -> call -> ... -> release
 //! ```
 
-use super::{Executor, HeldLocks, LockError, Rejection, Transaction, TransactionReplies, transaction::Steps};
+use super::{
+    Executor, HeldLocks, KeyspaceCommand, LockError, Rejection, Transaction, TransactionReplies,
+    transaction::Steps,
+};
 use crate::partitions::{Caller, LockScope};
 use futures_util::future::join_all;
 use predis_resp::CommandId;
@@ -147,8 +150,6 @@ impl Executor {
             return Ok(Vec::new());
         }
         let calls = parts.iter().zip(epochs).map(|(part, epoch)| async move {
-            // A command on all keys sees the partition as a colocated tenant's does.
-            let caller = Caller { is_colocated: part.keys().next().is_none(), ..caller };
             self.execute_part(caller, held, part, epoch, on_behalf_of).await.map_err(|rejection| {
                 if parts.len() == 1 { call_error(rejection) } else { CallError::Interrupted }
             })
@@ -166,8 +167,7 @@ impl Executor {
         let scope = part.scope(false);
         let locked = self.lock_scope(held, part.partition, &scope, self.deadline_us(SCAN_WAIT)).await;
         let epoch = locked.map_err(|_| CallError::NotLocked)?;
-        let replies =
-            self.execute_part(Caller { is_colocated: true, ..caller }, held, part, epoch, None).await;
+        let replies = self.execute_part(caller, held, part, epoch, None).await;
         held.unlock_scope(part.partition, &scope);
         Ok(vec![replies.map_err(call_error)?])
     }
@@ -197,8 +197,13 @@ impl Executor {
         if part.commands.iter().any(|command| command.call.spec.may_write()) {
             held.record_write(part.partition);
         }
-        // Of the commands on all keys, only a flush changes anything, and that is never undone.
-        let undo_in = Some(held).filter(|held| held.can_undo() && !caller.is_colocated);
+        // A command on all keys sees the partition as a colocated tenant's does.
+        let is_on_all_keys =
+            part.commands.iter().any(|command| KeyspaceCommand::is_on_all_keys(command.call.spec.id))
+                && part.keys().next().is_none();
+        let caller = Caller { is_colocated: caller.is_colocated || is_on_all_keys, ..caller };
+        // Of those commands, only a flush changes anything, and that is never undone.
+        let undo_in = Some(held).filter(|held| held.can_undo() && !is_on_all_keys);
         let steps = Steps::Call { epoch, on_behalf_of, undo_in };
         self.execute_steps(caller, part, steps).await?.ok_or(Rejection::Interrupted)
     }

@@ -61,6 +61,11 @@ impl OwnedCommand {
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.spec.keys_of(&self.args).map(|at| &self.args[at][..])
     }
+
+    /// Like [`OwnedCommand::keys`], for keys that outlive the command.
+    pub fn owned_keys(&self) -> impl Iterator<Item = Bytes> {
+        self.spec.keys_of(&self.args).map(|at| self.args[at].clone())
+    }
 }
 
 /// The point in a partition's history at which WATCH ran. EXEC fails if a watched key has changed since then.

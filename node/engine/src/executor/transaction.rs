@@ -15,7 +15,7 @@ use super::{
 use crate::append_log::ReadOnlyReason;
 use crate::partitions::{Caller, LockScope, LockTarget, LongScript};
 use bytes::Bytes;
-use predis_resp::{CommandId, CommandSpec, Flag, Reply};
+use predis_resp::{CommandId, CommandSpec, Flag, Protocol, Reply};
 use predis_script::Program;
 use predis_shard::{LONG_WORK, Request, Shard};
 use predis_types::{
@@ -93,6 +93,22 @@ pub struct TransactionReplies {
     pub starts: Vec<usize>,
 }
 
+impl TransactionReplies {
+    /// Encodes the RESP3 replies to `commands` in the client's protocol.
+    pub fn encode<'c>(
+        commands: impl IntoIterator<Item = &'c OwnedCommand>,
+        replies: Vec<Reply>,
+        protocol: Protocol,
+    ) -> TransactionReplies {
+        let mut encoded = TransactionReplies::default();
+        for (command, reply) in commands.into_iter().zip(replies) {
+            encoded.starts.push(encoded.buffer.bytes.len());
+            encoded.buffer.push(&command.spec.shape_for(&command.args, reply, protocol), protocol);
+        }
+        encoded
+    }
+}
+
 /// The state of a transaction that is being executed. It survives the pauses of a script.
 struct Execution<'a> {
     transaction: &'a Transaction<'a>,
@@ -159,16 +175,18 @@ impl Executor {
                 && program.iter().flatten().all(|program| counts_as_write(program, read_only))
         });
         let size_bytes = || commands.iter().flat_map(|command| &command.call.args).map(Bytes::len).sum();
-        let is_tentative = match steps {
-            Steps::All => transaction.has_script() && may_leave_slot(&caller, transaction.host),
-            Steps::Check(_) => false,
-            Steps::Call { undo_in, .. } => undo_in.is_some(),
+        let (locked_in, on_behalf_of, undo_in) = match steps {
+            Steps::All => (None, None, None),
+            Steps::Check(epoch) => (Some(epoch), None, None),
+            Steps::Call { epoch, on_behalf_of, undo_in } => (Some(epoch), on_behalf_of, undo_in),
         };
-        let scope =
-            || if let Steps::All = steps { transaction.scope(is_tentative) } else { LockScope::nothing() };
-        let new_batch = |now_us| match steps {
-            Steps::All => self.batch(caller, now_us),
-            Steps::Check(epoch) | Steps::Call { epoch, .. } => self.batch_under_locks(caller, epoch),
+        let is_part = locked_in.is_some();
+        let is_tentative = undo_in.is_some()
+            || !is_part && transaction.has_script() && may_leave_slot(&caller, transaction.host);
+        let scope = || if is_part { LockScope::nothing() } else { transaction.scope(is_tentative) };
+        let new_batch = |now_us| match locked_in {
+            Some(epoch) => self.batch_under_locks(caller, epoch),
+            None => self.batch(caller, now_us),
         };
         let mut execution = Execution {
             transaction,
@@ -182,15 +200,12 @@ impl Executor {
         let started_us = self.partitions.clock.mono_us();
         let mut guard = SuspendGuard { batch: new_batch(started_us), partition };
         let batch = &mut guard.batch;
-        let undo_in = if let Steps::Call { undo_in, .. } = steps { undo_in } else { None };
         batch.effects.tentative = undo_in.map(|held| held.lend(partition));
         let result = loop {
             if is_tentative {
                 batch.effects.tentative.get_or_insert_default();
             }
-            if let Steps::Call { on_behalf_of, .. } = steps {
-                batch.effects.on_behalf_of = on_behalf_of;
-            }
+            batch.effects.on_behalf_of = on_behalf_of;
             let is_unlocked =
                 execution.runs_long || execution.script.as_deref().is_some_and(PausedScript::has_long_call);
             let advance = |operation: &mut Operation<'_>| execution.advance(operation);
@@ -273,11 +288,8 @@ impl Execution<'_> {
         let Some(replies) = executor.escalate(batch, partition, script, unit, host).await? else {
             return Ok(false);
         };
-        let TransactionReplies { buffer, starts } = &mut self.replies;
-        for (TransactionCommand { call, .. }, reply) in commands.iter().zip(replies) {
-            starts.push(buffer.bytes.len());
-            buffer.push(&call.spec.shape_for(&call.args, reply, caller.protocol), caller.protocol);
-        }
+        self.replies =
+            TransactionReplies::encode(commands.iter().map(|command| command.call), replies, caller.protocol);
         Ok(true)
     }
 

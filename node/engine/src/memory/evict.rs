@@ -181,12 +181,15 @@ impl Memory {
         let now = self.partitions.now();
         let rng = locked.random();
         let is_same_pool = |other: &Arc<Pool>| Arc::ptr_eq(other, pool);
-        if locked.is_frozen() {
-            // The partition must not change during a switchover, a script or a long command. `republish` undoes the
-            // withdrawal.
-            locked.skipped_by_eviction = true;
+        // `republish` undoes this withdrawal.
+        let skip_for_now = |is_skipped: &mut bool| {
+            *is_skipped = true;
             self.needs_eviction.store(true, Relaxed);
             pool.withdraw(partition_index);
+        };
+        if locked.is_frozen() {
+            // The partition must not change during a switchover, a script or a long command.
+            skip_for_now(&mut locked.skipped_by_eviction);
             return true;
         }
         let LockedPartition { replica, locks, skipped_by_eviction, .. } = &mut *locked;
@@ -204,9 +207,7 @@ impl Memory {
                     Evicted::Again | Evicted::Empty => {}
                 }
                 if locks.kept_victims > MAX_KEPT_VICTIMS && evicted == Evicted::Locked {
-                    *skipped_by_eviction = true;
-                    self.needs_eviction.store(true, Relaxed);
-                    pool.withdraw(partition_index);
+                    skip_for_now(skipped_by_eviction);
                 }
                 // Replicas never evict on their own, so the eviction is replicated like a write.
                 if !planted::active(Bug::EvictionUntold) {

@@ -1,6 +1,6 @@
 //! Applies changes of users to the clients that are connected.
 
-use crate::{Server, Session};
+use crate::{Server, Session, transaction::MAX_LOCK_AGE};
 use predis_types::lock;
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -60,7 +60,13 @@ impl Server {
     /// Gives one client its user's current permissions, or closes it. Returns false in that case.
     pub(crate) fn revalidate(&self, client: &Session) -> bool {
         let Some(identity) = client.identity().as_ref().cloned() else { return true };
-        let is_valid = self.context.access.revalidate(&identity).is_some_and(|current| {
+        // Closing the connection of another node's script would keep its writes so far. That node can still undo them.
+        let revoked = || {
+            let until_ms = self.context.clock.wall_ms() + MAX_LOCK_AGE.as_millis() as u64;
+            (client.holds_locks.load(Relaxed) && client.tracking_id().is_none() && !identity.is_revoked())
+                .then(|| Arc::new(identity.revoked(until_ms)))
+        };
+        let is_valid = self.context.access.revalidate(&identity).or_else(revoked).is_some_and(|current| {
             let may_stay =
                 |name: &[u8], is_pattern| current.permissions.allows_subscription(name, is_pattern);
             (current.permissions == identity.permissions || lock(&client.subscriptions).all(may_stay))

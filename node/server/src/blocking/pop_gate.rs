@@ -20,7 +20,7 @@ const MAX_WAIT: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Server {
-    /// Makes new blocking pops at the proxy endpoint of a sharded cluster wait for this long, as if their keys were empty.
+    /// Makes new blocking pops at the proxy endpoint of a sharded cluster wait for this long, even beyond their timeouts.
     pub fn hold_pops_for(&self, duration: Duration) {
         self.pops_held_until_us.store(self.context.clock.mono_us() + duration.as_micros() as u64, Relaxed);
     }

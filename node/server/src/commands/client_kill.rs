@@ -7,6 +7,7 @@ use crate::error::{Error, quoted};
 use crate::session::Session;
 use bytes::Bytes;
 use predis_resp::{Reply, parse_integer};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The filters of CLIENT KILL. A connection is closed if it matches every filter that is set.
 #[derive(Default)]
@@ -69,7 +70,7 @@ impl Filters {
             && is_address(&self.local_addr, session.local_addr)
             && self.user.as_ref().is_none_or(|user| session.user().as_bytes() == user)
             && now_us.saturating_sub(session.created_us) / 1_000_000 >= self.min_age_s
-            && (self.id.is_some() || self.addr.is_some() || !session.may_hold_locks())
+            && (self.id.is_some() || self.addr.is_some() || !session.holds_locks.load(Relaxed))
             && !(self.skip_me && session.id == caller_id)
     }
 }

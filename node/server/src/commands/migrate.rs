@@ -239,7 +239,7 @@ async fn delete_if_unchanged(
         partition,
         watched: &[(caller.database.stored(&dumped.key).into_owned().into(), dumped.version)],
         commands: &[TransactionCommand { call: &delete, program: None }],
-        host: &ClientHost { server: request.server, session: request.session },
+        host: &ClientHost::new(request.server, request.session),
     };
     Ok(request.server.context.engine.executor.execute_transaction(caller, &transaction).await?.is_some())
 }

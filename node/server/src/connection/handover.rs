@@ -11,6 +11,7 @@ use crate::{
     session::{ListenerKind, Session},
 };
 use bytes::BytesMut;
+use predis_engine::Engine;
 use predis_resp::RequestDecoder;
 use std::sync::{
     Arc,
@@ -46,9 +47,11 @@ impl Handover {
         self.transactions.clone()
     }
 
-    /// Returns true if any server of this process coordinates a transaction across slots.
-    pub fn has_transactions(&self) -> bool {
+    /// Returns true if stopping now would leave a script half done: one that runs on `engine`, or one across slots that any server of
+    /// this process coordinates.
+    pub fn has_unfinished_writes(&self, engine: Option<&Engine>) -> bool {
         Arc::strong_count(&self.transactions) > 1
+            || engine.is_some_and(|engine| engine.executor.has_unfinished_writes())
     }
 
     /// Waits for the next connection. Cancelling the call loses none.

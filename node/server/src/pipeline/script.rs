@@ -7,7 +7,7 @@ use crate::{
     connection::Connection,
     dispatch::{self, Plan},
     routing::Location,
-    scripts::ClientHost,
+    scripts::{ClientHost, ScriptIdentity},
 };
 use predis_access::Identity;
 use predis_engine::{Batch, KeyCommand, ReplyBarrier, SuspendedScript};
@@ -20,6 +20,7 @@ pub(super) struct PausedScript {
     server: Arc<Server>,
     spec: &'static CommandSpec,
     location: Location,
+    identity: ScriptIdentity,
     /// `None` once the engine has taken the script back.
     script: Option<SuspendedScript>,
 }
@@ -62,11 +63,13 @@ impl Pipeline<'_> {
         };
         let location = Location { slot, partition };
         let start = output.bytes.len();
-        match batch.execute_script(&command, program, &ClientHost { server, session }, output) {
+        let host = ClientHost::new(server, session);
+        match batch.execute_script(&command, program, &host, output) {
             Ok(script @ Some(_)) => Err(BatchEnd::Paused(Box::new(PausedScript {
                 server: server.clone(),
                 spec,
                 location,
+                identity: host.identity,
                 script,
             }))),
             Err(rejection) if self.must_retry(rejection) => Ok(CommandOutcome::Deferred),
@@ -79,7 +82,7 @@ impl Pipeline<'_> {
         let Some(script) = paused.script.take() else { return };
         let Connection { server, session, output, .. } = &mut *self.connection;
         let start = output.bytes.len();
-        let host = ClientHost { server, session };
+        let host = ClientHost { server, session, identity: std::mem::take(&mut paused.identity) };
         let result = server.context.engine.executor.finish_script(script, &host, barrier, output).await;
         self.complete_command(paused.spec, paused.location, start, result);
         self.next += 1;

@@ -3,17 +3,35 @@
 use super::node_commands;
 use crate::access::{CommandContext, NoPermission};
 use crate::{Server, error::Error, session::Session, transaction};
+use predis_access::Identity;
 use predis_acl::Resolved;
 use predis_engine::{
     Escalation, OwnedCommand, ScriptCall, ScriptCoordinator, TransactionEvent, TransactionHost,
 };
 use predis_resp::{CommandId, CommandSpec, Reply, lookup};
-use std::{pin::Pin, sync::Arc};
+use std::{
+    pin::Pin,
+    sync::{Arc, OnceLock},
+};
 
-/// Serves the transactions and scripts of one client.
+/// The client's identity at a script's first call. It authorizes all later calls too, so that changing a user cuts no script short.
+pub(crate) type ScriptIdentity = OnceLock<Option<Arc<Identity>>>;
+
+/// Serves one transaction or script of a client.
 pub(crate) struct ClientHost<'a> {
     pub(crate) server: &'a Arc<Server>,
     pub(crate) session: &'a Arc<Session>,
+    pub(crate) identity: ScriptIdentity,
+}
+
+impl<'a> ClientHost<'a> {
+    pub(crate) fn new(server: &'a Arc<Server>, session: &'a Arc<Session>) -> ClientHost<'a> {
+        ClientHost { server, session, identity: ScriptIdentity::new() }
+    }
+
+    fn identity(&self) -> Option<&Identity> {
+        self.identity.get_or_init(|| self.session.identity().clone()).as_deref()
+    }
 }
 
 impl TransactionHost for ClientHost<'_> {
@@ -43,15 +61,11 @@ impl TransactionHost for ClientHost<'_> {
     }
 
     fn may_call(&self, call: &ScriptCall<'_>) -> bool {
-        self.session
-            .identity()
-            .as_ref()
-            .is_some_and(|identity| identity.permissions.allows(call.spec, call.args))
+        self.identity().is_some_and(|identity| identity.permissions.allows(call.spec, call.args))
     }
 
     fn authorize(&self, script: CommandId, call: &ScriptCall<'_>) -> Result<(), Reply> {
-        let identity = self.session.identity();
-        let identity = identity.as_ref().ok_or(Error::NotAuthenticated)?;
+        let identity = self.identity().ok_or(Error::NotAuthenticated)?;
         identity.permissions.check(call.spec, call.args).map_err(|denied| {
             let error = NoPermission::new(identity, denied);
             self.server.record_no_permission(self.session, Some(script), CommandContext::Script, &error);

@@ -1,5 +1,6 @@
 //! Executes a transaction or a script: on this node's engine, or through the proxy on the node that holds its keys.
 
+use super::locking::number_arg;
 use crate::{
     Server, Session,
     commands::{pubsub::subscription, wait::Blocking},
@@ -62,22 +63,8 @@ pub(super) enum Outcome {
 impl Outcome {
     /// Encodes the RESP3 replies that other nodes gave to `commands`, in the client's protocol.
     pub(super) fn forwarded(commands: &[OwnedCommand], replies: Vec<Reply>, protocol: Protocol) -> Outcome {
-        Outcome::Forwarded(encode_replies(commands, replies, protocol))
+        Outcome::Forwarded(TransactionReplies::encode(commands, replies, protocol))
     }
-}
-
-/// Encodes the RESP3 replies to `commands` in the client's protocol.
-pub(super) fn encode_replies(
-    commands: &[OwnedCommand],
-    replies: Vec<Reply>,
-    protocol: Protocol,
-) -> TransactionReplies {
-    let mut encoded = TransactionReplies::default();
-    for (command, reply) in commands.iter().zip(replies) {
-        encoded.starts.push(encoded.buffer.bytes.len());
-        command.spec.shape_for(&command.args, reply, protocol).encode(protocol, &mut encoded.buffer.bytes);
-    }
-    encoded
 }
 
 /// Executes a unit and buffers its reply. `spec` is the command that the client sent: EXEC, PARTITION EXEC, or the unit's only
@@ -215,7 +202,7 @@ async fn run_locally(
     let caller = session.caller();
     let commands = resolve_commands(server, session, unit).await;
     let partition = unit.location.partition;
-    let host = &ClientHost { server, session };
+    let host = &ClientHost::new(server, session);
     let transaction = Transaction { partition, watched: &unit.watched, commands: &commands, host };
     let result = server.context.engine.executor.execute_transaction(caller, &transaction).await;
 
@@ -292,7 +279,7 @@ pub(super) async fn watch_upstream(
     location: Location,
     keys: &[Bytes],
 ) -> Result<WatchVersion, Reply> {
-    let mut args = vec!["PARTITION".into(), "WATCH".into(), number(location.partition.0.into())];
+    let mut args = vec!["PARTITION".into(), "WATCH".into(), number_arg(location.partition.0)];
     args.extend_from_slice(keys);
     let reply = upstream.call(&args).await;
     let version = match &reply {
@@ -308,17 +295,13 @@ fn partition_exec_request(unit: &Unit) -> Vec<Bytes> {
 
 /// Encodes the atomic part of a unit as the arguments of PARTITION EXEC.
 pub(super) fn encode_unit(unit: &Unit) -> Vec<Bytes> {
-    let mut args = vec![number(unit.location.partition.0.into()), number(unit.watched.len())];
+    let mut args = vec![number_arg(unit.location.partition.0), number_arg(unit.watched.len())];
     for (key, version) in &unit.watched {
         args.extend([key.clone(), version.to_string().into()]);
     }
     for command in &unit.commands {
-        args.push(number(command.args.len()));
+        args.push(number_arg(command.args.len()));
         args.extend_from_slice(&command.args);
     }
     args
-}
-
-fn number(number: usize) -> Bytes {
-    number.to_string().into()
 }

@@ -28,6 +28,12 @@ pub(super) struct Client<'a> {
     pub(super) locking: Locking,
 }
 
+impl<'a> Client<'a> {
+    pub(super) fn host(self) -> ClientHost<'a> {
+        ClientHost::new(self.server, self.session)
+    }
+}
+
 /// What a coordinator locks on one node.
 pub(super) enum Claim<'a> {
     /// These targets, for calls.
@@ -77,10 +83,6 @@ impl<'a> Link<'a> {
         }
     }
 
-    fn host(&self) -> ClientHost<'a> {
-        ClientHost { server: self.client.server, session: self.client.session }
-    }
-
     /// Returns the parts that the node is to commit.
     pub(super) fn parts(&self) -> &[&'a Unit] {
         if let Claim::Parts(units) = &self.claim { units } else { &[] }
@@ -124,7 +126,7 @@ impl<'a> Link<'a> {
                 // All parts reply in RESP3, as other nodes do, and the assembled replies are reshaped for the client.
                 let caller = Caller { protocol: Protocol::Resp3, ..session.caller() };
                 let units = units.iter().copied().cloned().collect();
-                if !participant.prepare(&self.host(), caller, units, max_wait).await? {
+                if !participant.prepare(&self.client.host(), caller, units, max_wait).await? {
                     return Err(Failure::WatchChanged);
                 }
             }
@@ -202,7 +204,9 @@ impl<'a> Link<'a> {
     /// Executes the claimed parts and unlocks. [`Failure::Contended`] means that the locks had been lost, and no part has run.
     pub(super) async fn commit(&mut self) -> Result<CommitReplies, Failure> {
         match self.channel.take().ok_or(Failure::Contended)? {
-            Channel::Local(participant) => Ok(CommitReplies::Local(participant.commit(&self.host()).await?)),
+            Channel::Local(participant) => {
+                Ok(CommitReplies::Local(participant.commit(&self.client.host()).await?))
+            }
             Channel::Remote(connection) => {
                 let Reply::Array(arrays) = send(&connection, &request("COMMIT")).await? else {
                     return Err(Failure::Ambiguous);

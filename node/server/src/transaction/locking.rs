@@ -22,6 +22,10 @@ const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// How long a transaction is still retried after its node has begun to stop.
 const STOP_RETRY_TIME: Duration = Duration::from_secs(1);
 
+const EXEC_PARTLY_APPLIED: &str = "AMBIGUOUS A node failed or a lock expired during EXEC: some commands of the transaction may have been executed";
+
+const COMMAND_PARTLY_APPLIED: &str = "AMBIGUOUS A node failed or a lock expired during a command or script across slots: some of its writes may have been executed";
+
 const HELD_BY_OLDER: &str = "TRYAGAIN An older transaction holds the lock";
 
 pub(super) const NOT_LOCKED: &str = "ERR a key is not locked on this connection";
@@ -53,6 +57,11 @@ pub(super) fn request(subcommand: &'static str) -> Vec<Bytes> {
     vec!["PARTITION".into(), subcommand.into()]
 }
 
+/// Encodes a number as an argument of a request.
+pub(super) fn number_arg(number: impl ToString) -> Bytes {
+    number.to_string().into()
+}
+
 /// Why an attempt did not lock or commit.
 pub(super) enum Failure {
     /// A watched key has changed.
@@ -67,6 +76,8 @@ pub(super) enum Failure {
     Unavailable(String),
     /// The transaction is rejected, for example for lack of memory. The string is the error.
     Rejected(String),
+    /// Like [`Failure::Rejected`], but the error must not become the reply to a script's call, which would leave the script half done.
+    Aborted(String),
     /// Some parts may have been applied.
     Ambiguous,
 }
@@ -77,6 +88,24 @@ impl Failure {
         matches!(self, Failure::Contended | Failure::HeldByOlder)
     }
 
+    /// Returns true if a node has replied that it did not execute a call.
+    pub(super) fn is_rejection(&self) -> bool {
+        matches!(self, Failure::Rejected(_) | Failure::Aborted(_) | Failure::NotLocked)
+    }
+
+    /// Returns the client's error for a transaction, or else a single command, that has failed permanently.
+    pub(super) fn into_error(self, is_exec: bool) -> Error {
+        let line = match self {
+            Failure::Ambiguous if is_exec => return Error::Raw(EXEC_PARTLY_APPLIED.to_owned()),
+            Failure::Ambiguous => COMMAND_PARTLY_APPLIED.to_owned(),
+            Failure::Unavailable(line) | Failure::Rejected(line) | Failure::Aborted(line) => line,
+            Failure::WatchChanged | Failure::Contended | Failure::HeldByOlder | Failure::NotLocked => {
+                Error::TryAgain.to_string()
+            }
+        };
+        if is_exec { Error::Aborted(line) } else { Error::Raw(line) }
+    }
+
     /// Classifies a participant's error line.
     pub(super) fn of_error(line: String) -> Failure {
         match line.split(' ').next() {
@@ -84,6 +113,8 @@ impl Failure {
             _ if line == NOT_LOCKED => Failure::NotLocked,
             Some("TRYAGAIN") => Failure::Contended,
             Some("MOVED" | "CLUSTERDOWN" | "LOADING") => Failure::Unavailable(line),
+            // The coordinator has checked the permissions, so they have changed since.
+            Some("NOPERM") => Failure::Aborted(line),
             Some("AMBIGUOUS") => Failure::Ambiguous,
             _ => Failure::Rejected(line),
         }

@@ -36,7 +36,7 @@ use std::{
 use tokio::time::Instant;
 
 /// How long locks can be renewed. It outlasts any script, and keeps a client from holding them for ever.
-const MAX_LOCK_AGE: Duration = Duration::from_micros(2 * SCRIPT_LIMIT_US);
+pub(crate) const MAX_LOCK_AGE: Duration = Duration::from_micros(2 * SCRIPT_LIMIT_US);
 
 /// How the commands of one call are executed.
 #[derive(Clone, Copy)]
@@ -133,7 +133,7 @@ impl Participant {
         units: Vec<Unit>,
         max_wait: Duration,
     ) -> Result<bool, Error> {
-        let ClientHost { server, session } = *host;
+        let ClientHost { server, session, .. } = *host;
         let permissions = request_permissions(session);
         let commands = resolve_all(server, session, &units).await;
         let parts = transactions(&units, &commands, host);
@@ -159,7 +159,7 @@ impl Participant {
     /// Executes the prepared parts and releases the locks. Fails with [`Error::TryAgain`] if the locks had been lost and no part
     /// has run, and with [`Error::Unacknowledged`] if some may have.
     pub(super) async fn commit(self, host: &ClientHost<'_>) -> Result<Committed, Error> {
-        let ClientHost { server, session } = *host;
+        let ClientHost { server, session, .. } = *host;
         let Prepared { caller, units, .. } = self.prepared.ok_or(Error::TryAgain)?;
         let commands = resolve_all(server, session, &units).await;
         let parts = transactions(&units, &commands, host);

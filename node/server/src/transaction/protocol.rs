@@ -16,7 +16,7 @@
 //! transaction that is never undone. A lock that is not free in time gives TRYAGAIN.
 
 use super::{
-    locking::{MAX_LOCK_WAIT, request},
+    locking::{MAX_LOCK_WAIT, number_arg, request},
     may_span_slots,
     participant::{CallOptions, Committed, Participant, Writes},
     partition::{parse_count, parse_partition, parse_parts},
@@ -29,7 +29,7 @@ use predis_engine::{CallMode, LockRequest, LockSet, LockTarget, TransactionRepli
 use predis_resp::{CommandId, CommandSpec, Reply, encode_array_len, find};
 use predis_router::CrossSlot;
 use predis_types::{Slot, key_slot};
-use std::{io, time::Duration};
+use std::{io, sync::atomic::Ordering::Relaxed, time::Duration};
 
 const NO_LOCKS: &str = "no slots are locked on this connection";
 
@@ -46,7 +46,7 @@ impl CallOptions {
         let mode =
             MODES.iter().find(|(_, mode, awaits)| (*mode, *awaits) == (self.mode, self.awaits_replicas));
         [
-            self.database.number().to_string().into(),
+            number_arg(self.database.number()),
             mode.map_or("", |(name, ..)| *name).into(),
             self.on_behalf_of.map_or("", CommandId::name).into(),
         ]
@@ -77,31 +77,29 @@ impl Locking {
     }
 }
 
-fn text(number: impl ToString) -> Bytes {
-    number.to_string().into()
-}
-
 /// Encodes PARTITION ACQUIRE.
 pub(super) fn acquire_request(locks: &LockRequest, locking: Locking, max_wait: Duration) -> Vec<Bytes> {
     let mut args = request("ACQUIRE");
-    args.push(text(max_wait.as_millis()));
+    args.push(number_arg(max_wait.as_millis()));
     if locking == Locking::Slots {
         match locks.values().flat_map(LockSet::iter).map(LockTarget::slot).collect::<Option<Vec<Slot>>>() {
-            Some(slots) => {
-                args.extend(["SLOTS".into()].into_iter().chain(slots.iter().map(|slot| text(slot.number()))))
+            Some(slots) => args.extend(
+                ["SLOTS".into()].into_iter().chain(slots.iter().map(|slot| number_arg(slot.number()))),
+            ),
+            None => {
+                args.extend(["PARTITIONS".into()].into_iter().chain(locks.keys().map(|id| number_arg(id.0))))
             }
-            None => args.extend(["PARTITIONS".into()].into_iter().chain(locks.keys().map(|id| text(id.0)))),
         }
         return args;
     }
-    args.extend(["AGE".into(), text(locking.age().unwrap_or(0))]);
+    args.extend(["AGE".into(), number_arg(locking.age().unwrap_or(0))]);
     for (partition, targets) in locks {
         for target in targets.iter() {
             match target {
                 LockTarget::Key(_, key) => args.extend(["KEY".into(), key.clone()]),
-                LockTarget::Slot(slot) => args.extend(["SLOT".into(), text(slot.number())]),
+                LockTarget::Slot(slot) => args.extend(["SLOT".into(), number_arg(slot.number())]),
                 LockTarget::Prefix(prefix) => {
-                    args.extend(["PREFIX".into(), text(partition.0), prefix.clone()])
+                    args.extend(["PREFIX".into(), number_arg(partition.0), prefix.clone()])
                 }
             }
         }
@@ -168,11 +166,24 @@ pub(super) async fn execute(
         (CommandId::PartitionLock, []) => renew_prepared(connection),
         (CommandId::PartitionLock, args) => prepare(connection, args).await,
         _ => match commit(connection).await {
-            Ok(committed) => return reply_to_commit(connection, spec, committed).await,
+            Ok(committed) => {
+                record_locks(connection);
+                return reply_to_commit(connection, spec, committed).await;
+            }
             Err(error) => Err(error),
         },
     };
+    record_locks(connection);
     connection.complete(spec, result).await
+}
+
+/// Tells other tasks whether the connection holds locks, and closes it if it was kept open only for them.
+fn record_locks(Connection { session, transaction, .. }: &Connection) {
+    let holds_locks = transaction.participant.is_some() && session.is_from_proxy.load(Relaxed);
+    session.holds_locks.store(holds_locks, Relaxed);
+    if !holds_locks && session.identity().as_ref().is_some_and(|identity| identity.is_revoked()) {
+        session.close_after_replies();
+    }
 }
 
 async fn acquire(connection: &mut Connection, args: &[Bytes]) -> Result<Reply, Error> {
@@ -232,7 +243,7 @@ async fn prepare(connection: &mut Connection, args: &[Bytes]) -> Result<Reply, E
     let units = parse_parts(connection, &args[1..])?;
     let Connection { server, session, transaction, .. } = connection;
     let mut participant = Box::new(Participant::new(server, session.tenant(), None));
-    if !participant.prepare(&ClientHost { server, session }, session.caller(), units, max_wait).await? {
+    if !participant.prepare(&ClientHost::new(server, session), session.caller(), units, max_wait).await? {
         return Ok(Reply::NullArray);
     }
     transaction.participant = Some(participant);
@@ -253,9 +264,7 @@ fn renew_prepared(connection: &mut Connection) -> Result<Reply, Error> {
 }
 
 async fn commit(connection: &mut Connection) -> Result<Committed, Error> {
-    take_prepared(connection)?
-        .commit(&ClientHost { server: &connection.server, session: &connection.session })
-        .await
+    take_prepared(connection)?.commit(&ClientHost::new(&connection.server, &connection.session)).await
 }
 
 async fn reply_to_commit(

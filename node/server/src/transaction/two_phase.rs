@@ -25,8 +25,6 @@ use predis_types::{NodeId, PartitionId};
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-pub(super) const PARTLY_APPLIED: &str = "AMBIGUOUS A node failed or a lock expired during EXEC: some commands of the transaction may have been executed";
-
 /// Executes the parts of a transaction, whose commands are `commands`.
 pub(super) async fn run(
     connection: &mut Connection,
@@ -49,11 +47,7 @@ pub(super) async fn run(
     let results = match results {
         Ok(results) => results,
         Err(Failure::WatchChanged) => return Ok(Outcome::Instead(Reply::NullArray)),
-        Err(Failure::Contended | Failure::HeldByOlder | Failure::NotLocked) => {
-            return Err(Error::Aborted(Error::TryAgain.to_string()));
-        }
-        Err(Failure::Unavailable(error) | Failure::Rejected(error)) => return Err(Error::Aborted(error)),
-        Err(Failure::Ambiguous) => return Err(Error::Raw(PARTLY_APPLIED.to_owned())),
+        Err(failure) => return Err(failure.into_error(true)),
     };
 
     let took_us = connection.now_us().saturating_sub(connection.started_us);
@@ -75,7 +69,7 @@ pub(super) async fn run(
             }
         }
     }
-    let replies = parts.assemble(by_partition).ok_or_else(|| Error::Raw(PARTLY_APPLIED.to_owned()))?;
+    let replies = parts.assemble(by_partition).ok_or_else(|| Failure::Ambiguous.into_error(true))?;
     Ok(Outcome::forwarded(commands, replies, caller.protocol))
 }
 

@@ -15,11 +15,16 @@ use std::collections::BTreeMap;
 
 impl Interactive<'_> {
     pub(super) fn partitions(&self) -> PartitionCount {
-        self.server.context.engine.partitions.count()
+        self.server().context.engine.partitions.count()
     }
 
     pub(super) fn partition_of(&self, key: &[u8]) -> PartitionId {
         self.partitions().partition_of(key_slot(key))
+    }
+
+    /// Returns the partition of a command whose keys are in one slot.
+    pub(super) fn partition_of_command(&self, command: &OwnedCommand) -> PartitionId {
+        self.partition_of(command.keys().next().unwrap_or_default())
     }
 
     /// Returns true if the tenant's memory is full on any node that holds locks.
@@ -72,7 +77,17 @@ impl Interactive<'_> {
         command: OwnedCommand,
         options: CallOptions,
     ) -> Result<Reply, Failure> {
-        self.call(vec![command], options).await?.pop().ok_or(Failure::Ambiguous)
+        self.call_one_on(self.partition_of_command(&command), command, options).await
+    }
+
+    /// Like [`Interactive::call_one`], on a given partition.
+    pub(super) async fn call_one_on(
+        &mut self,
+        partition: PartitionId,
+        command: OwnedCommand,
+        options: CallOptions,
+    ) -> Result<Reply, Failure> {
+        self.call_on(vec![(partition, command)], options).await?.pop().ok_or(Failure::Ambiguous)
     }
 
     /// Like [`Interactive::call`], for commands that are each given with their partition.
@@ -105,12 +120,14 @@ impl Interactive<'_> {
             }
         }
         self.coordinator.confirm_old_locks().await?;
-        written.iter().for_each(|partition| self.server.record_forwarded_write(self.session, *partition));
+        written.iter().for_each(|partition| {
+            self.server().record_forwarded_write(self.coordinator.client.session, *partition)
+        });
         let result = self.send(&by_node, options).await;
-        let was_rejected =
-            matches!(result, Err(Failure::Rejected(_) | Failure::NotLocked)) && by_node.len() == 1;
-        if !was_rejected {
-            let can_undo = self.can_undo() && !is_flush && result.is_ok();
+        let was_rejected = result.as_ref().is_err_and(Failure::is_rejection);
+        let had_no_effect = was_rejected && (by_node.len() == 1 || written.is_empty());
+        if !had_no_effect {
+            let can_undo = self.can_undo() && !is_flush && (result.is_ok() || was_rejected);
             for (index, units) in &by_node {
                 let link = &mut self.coordinator.links[*index];
                 link.has_written |= units.iter().any(Unit::may_write);
@@ -119,19 +136,18 @@ impl Interactive<'_> {
         }
         let mut by_partition = match result {
             Ok(replies) => replies,
-            Err(failure) if was_rejected || self.coordinator.may_restart => return Err(failure),
-            Err(_) => return Err(Failure::Ambiguous),
+            Err(failure) if had_no_effect => return Err(failure),
+            Err(_) if !self.coordinator.may_restart => return Err(Failure::Ambiguous),
+            // The other nodes may have written.
+            Err(Failure::Rejected(line)) => return Err(Failure::Aborted(line)),
+            Err(failure) => return Err(failure),
         };
         let replies = order.iter().map(|partition| by_partition.get_mut(partition)?.next());
         replies.collect::<Option<_>>().ok_or(Failure::Ambiguous)
     }
 
     fn with_partitions(&self, commands: Vec<OwnedCommand>) -> Vec<(PartitionId, OwnedCommand)> {
-        let locate = |command: OwnedCommand| {
-            let partition = self.partition_of(command.keys().next().unwrap_or_default());
-            (partition, command)
-        };
-        commands.into_iter().map(locate).collect()
+        commands.into_iter().map(|command| (self.partition_of_command(&command), command)).collect()
     }
 
     fn unit_of<'u>(
@@ -174,7 +190,8 @@ impl Interactive<'_> {
         Ok(groups)
     }
 
-    /// Sends each node its units at once, and returns the replies of each partition.
+    /// Sends each node its units at once, and returns the replies of each partition. The failure is a rejection only if no node
+    /// has failed in another way.
     async fn send(
         &self,
         by_node: &BTreeMap<usize, Vec<Unit>>,
@@ -186,13 +203,20 @@ impl Interactive<'_> {
         }
         let results = self.coordinator.while_renewing(join_all(calls)).await;
         let mut by_partition = BTreeMap::new();
+        let mut rejection = None;
         for (units, result) in by_node.values().zip(results) {
-            let mut replies = result?.into_iter();
+            let mut replies = match result {
+                Err(failure) if failure.is_rejection() => {
+                    rejection.get_or_insert(failure);
+                    continue;
+                }
+                result => result?.into_iter(),
+            };
             for unit in units {
                 let own: Vec<Reply> = replies.by_ref().take(unit.commands.len()).collect();
                 by_partition.insert(unit.location.partition, own.into_iter());
             }
         }
-        Ok(by_partition)
+        rejection.map_or(Ok(by_partition), Err)
     }
 }

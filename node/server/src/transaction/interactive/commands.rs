@@ -31,11 +31,6 @@ pub(super) fn command(name: &'static str, args: impl IntoIterator<Item = Bytes>)
     OwnedCommand { spec: lookup(&args).expect("the command is in the table"), args }
 }
 
-/// Returns a command's keys, in the order of its arguments.
-pub(super) fn keys_of(command: &OwnedCommand) -> Vec<Bytes> {
-    command.spec.keys_of(&command.args).map(|at| command.args[at].clone()).collect()
-}
-
 fn borrowed(command: &OwnedCommand) -> Vec<&[u8]> {
     command.args.iter().map(AsRef::as_ref).collect()
 }
@@ -95,8 +90,7 @@ impl Interactive<'_> {
     /// Executes SELECT, a command on keys or a command on all keys, and returns its RESP3 reply, which may be an error.
     pub(super) async fn execute(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
         let result = if is_in_one_slot(command) {
-            let partition = self.partition_of(command.keys().next().unwrap_or_default());
-            self.call_and_lock(partition, command).boxed().await
+            self.call_and_lock(self.partition_of_command(command), command).boxed().await
         } else {
             if !(command.spec.id == CommandId::Scan && self.can_undo()) {
                 self.lock_keys(std::slice::from_ref(command)).await?;
@@ -116,8 +110,13 @@ impl Interactive<'_> {
         }
         match command.spec.id {
             Select => {
-                self.caller.database =
-                    self.server.context.engine.executor.database(&command.args[1]).map_err(Error::Message)?;
+                self.caller.database = self
+                    .server()
+                    .context
+                    .engine
+                    .executor
+                    .database(&command.args[1])
+                    .map_err(Error::Message)?;
                 Ok(Reply::ok())
             }
             id if KeyspaceCommand::is_on_all_keys(id) => self.execute_on_all_keys(command).await,
@@ -146,7 +145,7 @@ impl Interactive<'_> {
 
     /// Returns the reply that a command gets if no key exists.
     fn execute_without_keys(&self, command: &OwnedCommand) -> Reply {
-        let executor = &self.server.context.engine.executor;
+        let executor = &self.server().context.engine.executor;
         executor
             .execute_in_scratch(self.caller.tenant, std::slice::from_ref(command))
             .pop()
@@ -181,7 +180,8 @@ impl Interactive<'_> {
         if is_conditional {
             let must_exist =
                 spec.options_after_pairs(args).iter().any(|option| option.eq_ignore_ascii_case(b"XX"));
-            if self.sizes(&keys_of(command)).await?.iter().any(|size| size.is_some() != must_exist) {
+            let keys: Vec<Bytes> = command.owned_keys().collect();
+            if self.sizes(&keys).await?.iter().any(|size| size.is_some() != must_exist) {
                 return ensure_success(self.execute_without_keys(command)).map(|_| Reply::Integer(0));
             }
         }

@@ -52,6 +52,15 @@ impl<'a> Interactive<'a> {
 
     /// Returns those of the targets that are not locked yet, by partition.
     pub(super) fn missing(&self, targets: impl IntoIterator<Item = LockTarget>) -> LockRequest {
+        self.missing_in(None, targets)
+    }
+
+    /// Like [`Interactive::missing`]. If a partition is given, a target without a slot applies only to that one.
+    fn missing_in(
+        &self,
+        only: Option<PartitionId>,
+        targets: impl IntoIterator<Item = LockTarget>,
+    ) -> LockRequest {
         let mut missing = LockRequest::new();
         for target in targets {
             let target =
@@ -61,8 +70,8 @@ impl<'a> Interactive<'a> {
                     missing.entry(partition).or_default().insert(target.clone());
                 }
             };
-            match target.slot() {
-                Some(slot) => add(self.partitions().partition_of(slot)),
+            match target.slot().map(|slot| self.partitions().partition_of(slot)).or(only) {
+                Some(partition) => add(partition),
                 None => self.partitions().iter().for_each(add),
             }
         }
@@ -111,7 +120,7 @@ impl<'a> Interactive<'a> {
     fn late_lock_timeout(&self) -> Duration {
         if !self.coordinator.may_restart {
             // With the jitter, only one fails of two that wait for each other.
-            LATE_LOCK_WAIT + LATE_LOCK_WAIT * (self.server.context.random() % 1024) as u32 / 1024
+            LATE_LOCK_WAIT + LATE_LOCK_WAIT * (self.server().context.random() % 1024) as u32 / 1024
         } else if self.can_undo() {
             LATE_LOCK_WAIT.saturating_sub(self.locks.waited)
         } else {
@@ -130,6 +139,7 @@ impl<'a> Interactive<'a> {
             self.locks.placement.clone_from(&placement);
             match failure {
                 Failure::HeldByOlder if self.coordinator.may_restart => return Err(failure),
+                Failure::Aborted(_) => return Err(failure),
                 // A partition that is moving rejects requests at once, so they would spin without the pause.
                 _ if Instant::now() < deadline => tokio::time::sleep_until(sent_at + LATE_LOCK_STEP).await,
                 // The node is busy with a script, or the tenant is over its rate limit.
@@ -155,8 +165,7 @@ impl<'a> Interactive<'a> {
         command: &OwnedCommand,
     ) -> Result<Reply, Failure> {
         let is_scan = command.keys().next().is_none();
-        let mut missing = self.missing(command.lock_targets());
-        missing.retain(|id, _| *id == partition);
+        let missing = self.missing_in(Some(partition), command.lock_targets());
         let was_placed = self.locks.placement.contains_key(&partition);
         if self.can_undo() && !missing.is_empty() {
             // A node learns the transaction's age from a request for locks, and SCAN is to keep none.
@@ -165,7 +174,7 @@ impl<'a> Interactive<'a> {
             }
             if let Some(node) = self.open_node_of(partition) {
                 self.locks.placement.insert(partition, node);
-                match self.call_in(partition, command).await {
+                match self.call_one_on(partition, command.clone(), self.options()).await {
                     Ok(reply) if !is_scan => {
                         merge(&mut self.wanted, &missing);
                         merge(&mut self.locks.held, &missing);
@@ -179,19 +188,12 @@ impl<'a> Interactive<'a> {
             }
         }
         self.lock_late(missing).await?;
-        self.call_in(partition, command).await
-    }
-
-    async fn call_in(&mut self, partition: PartitionId, command: &OwnedCommand) -> Result<Reply, Failure> {
-        self.call_on(vec![(partition, command.clone())], self.options())
-            .await?
-            .pop()
-            .ok_or(Failure::Ambiguous)
+        self.call_one_on(partition, command.clone(), self.options()).await
     }
 
     fn node_of(&self, partition: PartitionId) -> Option<NodeId> {
         let placed = self.locks.placement.get(&partition).copied();
-        placed.or_else(|| self.server.context.topology.load().primary(partition))
+        placed.or_else(|| self.server().context.topology.load().primary(partition))
     }
 
     /// Returns a partition's node, if that knows the transaction already.

@@ -21,29 +21,24 @@ pub(crate) mod waiting;
 use super::{
     Unit,
     coordinator::Coordinator,
-    execute::{Outcome, complete_unit, encode_replies},
+    execute::{Outcome, complete_unit},
     link::Client,
     locking::Failure,
     protocol::Locking,
-    two_phase::PARTLY_APPLIED,
 };
-use crate::{
-    Server, Session, connection::Connection, error::Error, insight, routing::Location, scripts::ClientHost,
-};
+use crate::{Server, Session, connection::Connection, error::Error, insight, routing::Location};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use locks::AttemptLocks;
 use predis_engine::{
     Caller, Escalation, LockRequest, LockSet, LockTarget, Outbox, OwnedCommand, TransactionEvent,
-    TransactionHost, WatchVersion,
+    TransactionHost, TransactionReplies, WatchVersion,
 };
 use predis_meta::KEY_LOCKS_VERSION;
 use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::key_slot;
 use std::{io, sync::Arc};
 use tokio::time::Instant;
-
-const COMMAND_PARTLY_APPLIED: &str = "AMBIGUOUS A node failed or a lock expired during a command or script across slots: some of its writes may have been executed";
 
 /// The error of a script that cannot be undone, because the cluster is being upgraded to [`KEY_LOCKS_VERSION`].
 const LOCK_TIMEOUT: &str = "ERR The script or transaction has written, and then could not lock a key that it had not declared. \
@@ -69,8 +64,6 @@ enum JobKind {
 
 /// An interactive transaction that is being executed.
 struct Interactive<'a> {
-    server: &'a Arc<Server>,
-    session: &'a Arc<Session>,
     coordinator: Coordinator<'a>,
     /// The client, in the database that is selected now.
     caller: Caller,
@@ -110,9 +103,11 @@ pub(super) async fn execute_unit(
     }
     let outcome = match run(&connection.server, &connection.session, connection.session.caller(), &job).await
     {
-        Ok(Some(replies)) => {
-            Ok(Outcome::Local(encode_replies(&unit.commands, replies, connection.session.protocol())))
-        }
+        Ok(Some(replies)) => Ok(Outcome::Local(TransactionReplies::encode(
+            &unit.commands,
+            replies,
+            connection.session.protocol(),
+        ))),
         Ok(None) => Ok(Outcome::Instead(Reply::NullArray)),
         Err(error) => Err(error),
     };
@@ -162,8 +157,6 @@ async fn run(
         Locking::Keys
     };
     let transaction = Interactive {
-        server,
-        session,
         coordinator: Coordinator::new(Client { server, session, upstream: &upstream, locking }),
         // The keys of other nodes cannot be tracked, so the client gets an invalidation for all of them instead.
         caller: Caller { tracked_reader: None, ..caller },
@@ -178,7 +171,11 @@ async fn run(
     transaction.run(job).boxed().await
 }
 
-impl Interactive<'_> {
+impl<'a> Interactive<'a> {
+    fn server(&self) -> &'a Arc<Server> {
+        self.coordinator.client.server
+    }
+
     /// Makes attempts until one succeeds or fails permanently.
     async fn run(mut self, job: &Job<'_>) -> Result<Option<Vec<Reply>>, Error> {
         let began = Instant::now();
@@ -197,35 +194,20 @@ impl Interactive<'_> {
             match retry {
                 Ok(()) => self.caller.database = database,
                 Err(Failure::WatchChanged) => break Ok(None),
-                Err(failure) => break Err(self.error_of(job, failure)),
+                Err(failure) => break Err(failure.into_error(job.kind == JobKind::Exec)),
             }
         };
         // Publishing under the locks keeps the messages of scripts that share a key in their order.
-        self.server.context.engine.executor.send_outbox(self.caller.tenant, &self.outbox);
-        let spans_nodes = self.coordinator.links.iter().any(|link| link.node != self.server.context.node());
+        self.server().context.engine.executor.send_outbox(self.caller.tenant, &self.outbox);
+        let spans_nodes = self.coordinator.links.iter().any(|link| link.node != self.server().context.node());
         self.coordinator.unlock().await;
         self.record_usage(job, spans_nodes.then_some(began));
-        if let Some((reader, mut keys)) = self.tracked_reads.filter(|(_, keys)| !keys.is_empty()) {
+        if let Some((reader, mut keys)) = self.tracked_reads.take().filter(|(_, keys)| !keys.is_empty()) {
             keys.sort_unstable();
             keys.dedup();
-            self.server.context.tracking.invalidate([(reader, keys)].into());
+            self.server().context.tracking.invalidate([(reader, keys)].into());
         }
         result
-    }
-
-    /// Returns the client's error for a job that has failed permanently.
-    fn error_of(&self, job: &Job<'_>, failure: Failure) -> Error {
-        let line = match failure {
-            Failure::Unavailable(line) | Failure::Rejected(line) if self.coordinator.may_restart => line,
-            _ if self.coordinator.may_restart => Error::TryAgain.to_string(),
-            _ => {
-                return Error::Raw(
-                    if job.kind == JobKind::Exec { PARTLY_APPLIED } else { COMMAND_PARTLY_APPLIED }
-                        .to_owned(),
-                );
-            }
-        };
-        if job.kind == JobKind::Exec { Error::Aborted(line) } else { Error::Raw(line) }
     }
 
     /// Counts the job. `across_nodes_since` is when it began, if it has involved another node.
@@ -236,7 +218,7 @@ impl Interactive<'_> {
             .find(|command| self.has_run_script && command.spec.runs_script())
             .map(script::name);
         let command = if job.kind == JobKind::Exec { CommandId::Exec } else { job.commands[0].spec.id };
-        let stats = &self.server.stats.cross_slot;
+        let stats = &self.server().stats.cross_slot;
         stats.record(command, script.as_deref().unwrap_or_default(), self.coordinator.usage);
         if let (Some(script), Some(began)) = (script, across_nodes_since) {
             let keys = self.wanted.values().flat_map(LockSet::iter).map(LockTarget::prefix);
@@ -251,7 +233,7 @@ impl Interactive<'_> {
         if job.kind == JobKind::Exec {
             self.check_transaction(job.commands, job.watched).await?;
         }
-        let host = ClientHost { server: self.server, session: self.session };
+        let host = self.coordinator.client.host();
         while let remaining @ [first, ..] = &job.commands[replies.len()..] {
             // Consecutive commands on single slots share a round trip.
             let plain_count =
@@ -265,7 +247,7 @@ impl Interactive<'_> {
                 continue;
             }
             let result = if first.spec.runs_script() {
-                self.run_script(first).await
+                self.run_script(first, &host).await
             } else {
                 self.execute(first).await
             };

@@ -9,6 +9,9 @@ use predis_types::planted::{self, Bug};
 /// A script lets other tasks run after this many calls.
 const CALLS_PER_YIELD: u32 = 64;
 
+/// The COUNT of a script's SCAN that gives none. Each page is a round trip, so it is above the usual default.
+const SCRIPT_SCAN_COUNT: &str = "100";
+
 /// Returns the name under which a script is counted: its SHA1, or the name of a function.
 pub(super) fn name(command: &OwnedCommand) -> String {
     let argument = &command.args[1];
@@ -20,8 +23,12 @@ pub(super) fn name(command: &OwnedCommand) -> String {
 
 impl Interactive<'_> {
     /// Executes a command of the EVAL or FCALL family.
-    pub(super) async fn run_script(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
-        let program = match self.server.find_program(self.caller.tenant, command).await {
+    pub(super) async fn run_script(
+        &mut self,
+        command: &OwnedCommand,
+        host: &ClientHost<'_>,
+    ) -> Result<Reply, Failure> {
+        let program = match self.server().find_program(self.caller.tenant, command).await {
             Ok(program) => program,
             Err(line) => return Ok(Reply::error(line)),
         };
@@ -30,32 +37,35 @@ impl Interactive<'_> {
         if needs_memory && !self.has_written() && self.is_memory_full() {
             return Ok(Error::OutOfMemory.into());
         }
-        let context = &self.server.context;
+        let context = &self.server().context;
         match context.engine.executor.start_coordinated_script(
             self.caller,
             command,
             program,
             context.random(),
         ) {
-            Ok(script) => self.drive_script(script).await,
+            Ok(script) => self.drive_script(script, host).await,
             Err(reply) => Ok(reply),
         }
     }
 
     /// Runs a script that has started to its end, and returns its reply.
-    async fn drive_script(&mut self, mut script: CoordinatedScript) -> Result<Reply, Failure> {
-        let server = self.server;
-        let executor = &server.context.engine.executor;
+    async fn drive_script(
+        &mut self,
+        mut script: CoordinatedScript,
+        host: &ClientHost<'_>,
+    ) -> Result<Reply, Failure> {
+        let executor = &host.server.context.engine.executor;
         // A script's SELECT does not outlast it.
         let database = self.caller.database;
         self.has_run_script = true;
         self.first_write_needs_memory = script.first_write_needs_memory();
         let mut deletes = None;
-        let result = self.serve(&mut script, &mut deletes).await;
+        let result = self.serve(&mut script, &mut deletes, host).await;
         self.first_write_needs_memory = true;
         self.caller.database = database;
         match &result {
-            Ok(reply) => script.finish(executor, reply, &ClientHost { server, session: self.session }),
+            Ok(reply) => script.finish(executor, reply, host),
             Err(_) => script.abort(executor),
         }
         if let (Ok(_), Some(deletes)) = (&result, &mut deletes) {
@@ -68,18 +78,22 @@ impl Interactive<'_> {
         &mut self,
         script: &mut CoordinatedScript,
         deletes: &mut Option<Deletes>,
+        host: &ClientHost<'_>,
     ) -> Result<Reply, Failure> {
-        let host = ClientHost { server: self.server, session: self.session };
         let executor = &host.server.context.engine.executor;
         let mut calls_since_yield = 0;
         loop {
-            let step = script.advance(executor, &host, &mut self.outbox);
+            let step = script.advance(executor, host, &mut self.outbox);
             self.caller.database = script.database();
             match step {
                 ScriptStep::Done(reply) => return Ok(reply),
-                ScriptStep::Call(command) => {
+                ScriptStep::Call(mut command) => {
+                    if command.spec.id == CommandId::Scan {
+                        // The last COUNT is the one that applies.
+                        command.args.splice(2..2, ["COUNT".into(), SCRIPT_SCAN_COUNT.into()]);
+                    }
                     let reply = self.execute_call(deletes, &command).await?;
-                    script.reply(executor, command.spec, reply, &host);
+                    script.reply(executor, command.spec, reply, host);
                     if planted::active(Bug::ScriptReleasesLocks) {
                         self.coordinator.unlock().await;
                         self.locks = Default::default();
@@ -88,7 +102,7 @@ impl Interactive<'_> {
                 ScriptStep::NodeCall(command) => {
                     let spec = command.spec;
                     let reply = self.coordinator.while_renewing(host.execute_on_node(command)).await;
-                    script.reply(executor, spec, reply, &host);
+                    script.reply(executor, spec, reply, host);
                 }
                 ScriptStep::Paused => calls_since_yield = CALLS_PER_YIELD,
             }

@@ -8,7 +8,7 @@
 //! So no element is popped for a client that another node has served. The next request on its connection ends an AWAIT early,
 //! which lets the coordinator keep the connection.
 
-use super::commands::{command, keys_of, reads_of_each_stream};
+use super::commands::{command, reads_of_each_stream};
 use crate::{
     Server,
     connection::Connection,
@@ -42,7 +42,7 @@ pub(crate) async fn probes_of(
     upstream: &Upstream,
     original: &mut OwnedCommand,
 ) -> Result<Vec<OwnedCommand>, Error> {
-    let mut keys = keys_of(original);
+    let mut keys: Vec<Bytes> = original.owned_keys().collect();
     let name = match (original.spec.id, original.spec.group) {
         (CommandId::Xread, _) => {
             upstream.pin_stream_ids(&mut original.args).await?;

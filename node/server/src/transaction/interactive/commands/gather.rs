@@ -1,7 +1,7 @@
 //! Executes a command on copies of its keys: fetches them with DUMP, runs the ordinary implementation on a scratch shard, and
 //! stores the result with RESTORE.
 
-use super::{borrowed, command, ensure_success, keys_of};
+use super::{borrowed, command, ensure_success};
 use crate::transaction::{interactive::Interactive, locking::Failure, participant::CallOptions};
 use bytes::Bytes;
 use predis_engine::{LockTarget, OwnedCommand};
@@ -46,7 +46,7 @@ fn destination_index(command: &OwnedCommand, key_count: usize) -> Option<usize> 
 impl Interactive<'_> {
     /// Executes a command that reads several keys, and may replace one key by its result.
     pub(super) async fn execute_on_copies(&mut self, original: &OwnedCommand) -> Result<Reply, Failure> {
-        let mut sources = keys_of(original);
+        let mut sources: Vec<Bytes> = original.owned_keys().collect();
         let index = destination_index(original, sources.len());
         // PFMERGE also reads its destination, and keeps its expiry time.
         let is_merge = original.spec.id == CommandId::Pfmerge;
@@ -81,7 +81,7 @@ impl Interactive<'_> {
 
     /// Fails with the error that a command would have, and changes nothing.
     pub(super) async fn try_on_copies(&mut self, original: &OwnedCommand) -> Result<(), Failure> {
-        let mut steps = self.fetch(original, keys_of(original).into_iter().collect(), &mut 0).await?;
+        let mut steps = self.fetch(original, original.owned_keys().collect(), &mut 0).await?;
         steps.push(original.clone());
         self.run_in_scratch(steps).await.map(drop)
     }
@@ -142,7 +142,7 @@ impl Interactive<'_> {
     /// Executes commands on a scratch shard, and fails with the first error. They may run long, so another task executes them
     /// while this one renews the locks.
     async fn run_in_scratch(&self, commands: Vec<OwnedCommand>) -> Result<Vec<Reply>, Failure> {
-        let server = self.server.clone();
+        let server = self.server().clone();
         let tenant = self.caller.tenant;
         let task =
             tokio::spawn(async move { server.context.engine.executor.execute_in_scratch(tenant, &commands) });

@@ -15,9 +15,6 @@ use predis_types::{PartitionId, ScanCursor};
 /// The number of partitions that one SCAN visits at most.
 const SCAN_PARTITIONS: usize = 64;
 
-/// The COUNT of a script's SCAN that gives none. Each page is a round trip, so it is above the usual default.
-const SCRIPT_SCAN_COUNT: &str = "100";
-
 fn count_of(reply: &Reply) -> u64 {
     if let Reply::Integer(count) = reply { count.unsigned_abs() } else { 0 }
 }
@@ -67,7 +64,7 @@ impl Interactive<'_> {
         let mut counts: Vec<u64> =
             self.on_every_partition(&command("DBSIZE", [])).await?.iter().map(count_of).collect();
         while let total @ 1.. = counts.iter().sum::<u64>() {
-            let drawn = self.server.context.random() % total;
+            let drawn = self.server().context.random() % total;
             let mut sum = 0;
             let index = counts.iter().position(|count| {
                 sum += count;
@@ -95,10 +92,6 @@ impl Interactive<'_> {
             self.partitions().iter().filter(|partition| *partition >= cursor.partition).collect::<Vec<_>>();
         ahead.truncate(SCAN_PARTITIONS + 1);
         let mut scan = original.clone();
-        if self.has_run_script {
-            // The last COUNT is the one that applies.
-            scan.args.splice(2..2, ["COUNT".into(), SCRIPT_SCAN_COUNT.into()]);
-        }
 
         let mut keys = Vec::new();
         let mut next = Reply::bulk("0");

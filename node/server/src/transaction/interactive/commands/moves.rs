@@ -88,7 +88,7 @@ impl Interactive<'_> {
             } else {
                 let number =
                     options.split_off_first().filter(|_| is_keyword(option, "DB")).ok_or(Error::Syntax)?;
-                database = self.server.context.engine.executor.database(number).map_err(Error::Message)?;
+                database = self.server().context.engine.executor.database(number).map_err(Error::Message)?;
             }
         }
         Ok((database, replaces))

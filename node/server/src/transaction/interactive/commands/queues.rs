@@ -1,6 +1,6 @@
 //! Pops from the first of several keys that has elements, and reads of several streams. None of them waits here.
 
-use super::{ensure_success, keys_of};
+use super::ensure_success;
 use crate::transaction::{interactive::Interactive, locking::Failure};
 use bytes::Bytes;
 use predis_engine::OwnedCommand;
@@ -41,7 +41,7 @@ pub(in crate::transaction::interactive) fn reads_of_each_stream(
 impl Interactive<'_> {
     /// Executes BLPOP, LMPOP or one of their relatives.
     pub(super) async fn pop_first(&mut self, original: &OwnedCommand) -> Result<Reply, Failure> {
-        let keys = keys_of(original);
+        let keys: Vec<Bytes> = original.owned_keys().collect();
         let sizes = self.sizes(&keys).await?;
         let existing: Vec<&Bytes> =
             keys.iter().zip(sizes).filter_map(|(key, size)| size.map(|_| key)).collect();
