@@ -13,6 +13,7 @@ from harness.keys import partition_keys
 from harness.nodes import address
 from harness.regions import tls_flags
 from secured import Authority
+from types_lab import Client
 
 KEYS = 1000
 START = ("rollouts", "start", "--from", "blue", "--to", "green")
@@ -27,6 +28,13 @@ def add_green(lab, blue, *flags, size=3):
 def behind_mapped_port(lab):
     """Returns the flags of a node that members reach at its own port, and whose client address does not work on this machine."""
     return ["--advertise", "127.0.0.1", "--advertise-listen", address(lab.port())]
+
+
+def exhaust_connections(lab, node):
+    """Makes a node reject new connections. Those of other nodes' proxies have a limit of their own, which is filled too."""
+    node.client.config_set("maxclients", 1)
+    while lab.cleanup.enter_context(Client(node.cluster_port)).call("CLIENT", "SETINFO", "LIB-NAME", "predis-proxy-exclusive") == "OK":
+        pass
 
 
 def run_rollout(node, *flags):
@@ -134,7 +142,7 @@ def test_failures_at_blues_proxy_count_against_the_green_node(lab):
     green = [lab.node("server", "--group", "green", *behind_mapped_port(lab), join=first).start() for _ in range(2)]
     blue.settle()
     fill(first.client, KEYS)
-    green[1].client.config_set("maxclients", 1)
+    exhaust_connections(lab, green[1])
     outcomes = Counter()
     with repeating(*(reader(first.connect(), outcomes) for _ in range(40)), interval=0.05):
         status = run_rollout(first, "--step", "50%", "--every", "20s")
