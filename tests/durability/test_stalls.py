@@ -73,6 +73,7 @@ def assert_fails_over_once(cluster, key, command, timeout_s):
     strings = Strings(20_000).replicate(cluster)
     node.client.set(key, "committed")
     node.ctl("config", "set", "busy-timeout", f"{timeout_s}s")
+    node.ctl("config", "set", "proxy-disconnect", "no")
     before = incarnations(cluster)
     primary = cluster.primary_of(key)
 
