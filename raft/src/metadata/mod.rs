@@ -370,12 +370,12 @@ impl MetaRaft {
             loop {
                 let seen = self.leadership();
                 let result = self.read(timeout).await;
-                if result.is_ok()
-                    || Instant::now() >= deadline
-                    || tokio::time::timeout_at(deadline, self.leadership_changed(seen)).await.is_err()
-                {
+                if result.is_ok() || Instant::now() >= deadline {
                     return result;
                 }
+                // A new leader may reject reads at first, and no change of leadership tells when it is ready.
+                let retry_at = Instant::now() + self.timing.election_max / 2;
+                let _ = tokio::time::timeout_at(retry_at.min(deadline), self.leadership_changed(seen)).await;
             }
         })
     }

@@ -72,13 +72,21 @@ pub struct Channels {
     runtime: Option<Handle>,
 }
 
-/// A guard that drops a channel if its first call is cancelled, because the unfinished handshake would fail the next call.
-struct Opening<'c>(Option<(&'c Channels, &'c str)>);
+/// A guard that drops a channel if a call on it is cancelled while its connection is in doubt.
+///
+/// After a first call, the unfinished handshake would fail the next one. After a long wait, the connection may be dead, and a caller
+/// whose own deadline always comes just before the call's would keep using it for ever.
+struct Cancellation<'c> {
+    channels: &'c Channels,
+    addr: &'c str,
+    /// `None` once the call has ended.
+    in_doubt_from: Option<Instant>,
+}
 
-impl Drop for Opening<'_> {
+impl Drop for Cancellation<'_> {
     fn drop(&mut self) {
-        if let Some((channels, addr)) = self.0 {
-            channels.forget(addr);
+        if self.in_doubt_from.is_some_and(|from| from <= Instant::now()) {
+            self.channels.forget(self.addr);
         }
     }
 }
@@ -153,11 +161,11 @@ impl Channels {
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        let mut opening = self.opening(addr);
+        let mut cancellation = self.guard(addr, timeout / 2);
         let peer_channel = self.channel(addr)?;
         let reply = async { call(peer_channel).await.map(tonic::Response::into_inner) };
         let reply = self.wait_for_reply(addr, timeout, reply).await;
-        opening.0.take();
+        cancellation.in_doubt_from = None;
         reply
     }
 
@@ -191,12 +199,12 @@ impl Channels {
         T: Send,
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send + 'static,
     {
-        let mut opening = self.opening(addr);
+        let mut cancellation = self.guard(addr, timeout);
         let peer_channel = self.channel(addr)?;
         let started = Instant::now();
         let mut reply = Box::pin(call(peer_channel.clone()));
         let result = tokio::time::timeout(timeout, &mut reply).await;
-        opening.0.take();
+        cancellation.in_doubt_from = None;
         let result = result.map(|result| result.map(tonic::Response::into_inner));
         if result.is_err() {
             let channels = self.clone();
@@ -236,8 +244,9 @@ impl Channels {
         }
     }
 
-    fn opening<'c>(&'c self, addr: &'c str) -> Opening<'c> {
-        Opening((!self.lock().contains_key(addr)).then_some((self, addr)))
+    fn guard<'c>(&'c self, addr: &'c str, long_wait: Duration) -> Cancellation<'c> {
+        let wait = if self.lock().contains_key(addr) { long_wait } else { Duration::ZERO };
+        Cancellation { channels: self, addr, in_doubt_from: Instant::now().checked_add(wait) }
     }
 
     fn channel(&self, addr: &str) -> Result<PeerChannel, CallError> {
@@ -291,4 +300,30 @@ fn is_rejection(code: tonic::Code) -> bool {
             | Unauthenticated
             | Unimplemented
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use predis_io::{BoxedStream, Pending};
+    use std::future::pending;
+
+    struct Silent;
+
+    impl Connector for Silent {
+        fn connect(&self, _addr: &str) -> Pending<'static, std::io::Result<BoxedStream>> {
+            Box::pin(pending())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_that_is_cancelled_just_before_its_timeout_drops_its_channel() {
+        let channels = Channels::new(Arc::new(Silent));
+        channels.channel("node:1").unwrap();
+        for (cancelled_after_ms, is_kept) in [(100, true), (1_990, false)] {
+            let call = channels.call::<(), _>("node:1", Duration::from_secs(2), |_| pending());
+            assert!(tokio::time::timeout(Duration::from_millis(cancelled_after_ms), call).await.is_err());
+            assert_eq!(channels.lock().contains_key("node:1"), is_kept);
+        }
+    }
 }
