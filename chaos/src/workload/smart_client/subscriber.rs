@@ -9,8 +9,9 @@ use std::time::Duration;
 
 const CHANNEL: &str = "numbers";
 
-/// How long the subscriber keeps listening once the cluster is at rest. A call on the cluster bus fails within this time.
-const LINGER: Duration = Duration::from_secs(3);
+/// How long the subscriber keeps listening once the cluster is at rest. A call on the cluster bus outlasts `node-timeout`, and
+/// fails within this time.
+const LINGER: Duration = Duration::from_secs(8);
 
 pub(super) async fn run(application: Application, publisher: Client, mut rng: SplitMix64) {
     let link = Link::default();
