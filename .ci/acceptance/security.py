@@ -411,6 +411,8 @@ def command_roles(checks, cluster, node, made, audit):
     """What those who are no operators may say: nothing that is marked as an admin's, and readers nothing that writes."""
     with cluster.raw(node.resp, ("admin", cluster.admin_token)) as client:
         commands = every_command(client)
+    # PARTITION SEARCH on an unknown index replies TRYAGAIN, for which a proxy would close the connection.
+    cluster.admin.call("Config.Set", name="proxy-disconnect", value="no")
     for door in ("resp", "proxy"):
         for role in ("read_only", "read_write"):
             name = f"a-{role.replace('_', '-')}"
