@@ -155,7 +155,7 @@ impl Node {
             finish_scripts(&running.serving).await;
             if tokio::time::timeout(
                 RETIRE_TIMEOUT + 24 * running.serving.round_trip,
-                agent::retire(&running.serving),
+                agent::retire(&running.serving, running.server.wait_for_quiet_proxies()),
             )
             .await
             .is_err()

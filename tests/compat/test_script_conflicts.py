@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 import redis
 
+from durability.background import repeating
 from harness import wait_until
 from harness.keys import partition_of
 from lab import encode
@@ -279,6 +280,28 @@ def restart_under_scripts(cluster, binary):
 
 def test_a_rolling_restart_cuts_no_script_short(cluster, predis):
     restart_under_scripts(cluster, predis)
+
+
+def test_a_clean_stop_fails_no_script_at_another_nodes_proxy(cluster):
+    errors = []
+
+    def caller(index):
+        client = cluster[0].connect()
+
+        def call():
+            try:
+                client.eval(INCREMENT_UNDECLARED, 1, f"client{index}:0", *(f"client{index}:{number}" for number in range(6)))
+            except redis.RedisError as error:
+                errors.append(error)
+
+        return call
+
+    with repeating(*map(caller, range(24)), interval=0):
+        for node in cluster[1:] * 3:
+            node.stop()
+            node.start()
+            cluster.settle()
+    assert not errors
 
 
 @pytest.mark.upgrade

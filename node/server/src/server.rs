@@ -45,6 +45,12 @@ const STALL_TIMEOUT_US: u64 = 60_000_000;
 /// How long to wait after accepting a connection has failed, as it does when the process is out of file descriptors.
 pub(crate) const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
+/// A proxy that has sent nothing for this long has learned that a stopping node's partitions have moved.
+const PROXY_QUIET_TIME: Duration = Duration::from_millis(100);
+
+/// How long a stopping node waits for that. Requests keep coming if some partitions could not move.
+const MAX_PROXY_WAIT: Duration = Duration::from_millis(500);
+
 /// How many new connections may wait for their first bytes. Further ones count as clients' at once.
 const MAX_ARRIVING: usize = 1024;
 
@@ -264,6 +270,22 @@ impl Server {
                 }
             }
         })
+    }
+
+    /// Waits until other nodes' proxies have stopped sending requests. If a connection closed under one, its proxy could not know that
+    /// the request was never executed, and would fail a client of a healthy node.
+    pub fn wait_for_quiet_proxies(&self) -> Pending<'_, ()> {
+        let is_active = |client: &Arc<Session>| {
+            client.is_from_proxy.load(Relaxed)
+                && !client.is_blocked()
+                && Duration::from_micros(client.idle_us(self.context.clock.mono_us())) < PROXY_QUIET_TIME
+        };
+        let quiet = async move {
+            while self.clients.all().iter().any(is_active) {
+                tokio::time::sleep(PROXY_QUIET_TIME / 4).await;
+            }
+        };
+        Box::pin(async move { tokio::time::timeout(MAX_PROXY_WAIT, quiet).await.unwrap_or_default() })
     }
 
     fn member_count(&self) -> usize {

@@ -36,7 +36,9 @@ const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Transfers this node's primary roles and Raft leadership to other nodes, as far as they can take them. The caller must set a
 /// timeout. The future may be dropped at any point, and the remaining partitions then fail over.
-pub fn retire(node: &NodeState) -> Pending<'_, ()> {
+///
+/// `redirected` is awaited after the switchovers, while the node can still redirect requests.
+pub fn retire<'a>(node: &'a NodeState, redirected: Pending<'a, ()>) -> Pending<'a, ()> {
     Box::pin(async move {
         node.stopping.store(true, Ordering::Relaxed);
         let switch_over = async {
@@ -48,6 +50,7 @@ pub fn retire(node: &NodeState) -> Pending<'_, ()> {
             .await
         };
         let _ = tokio::join!(announce_stop(node), switch_over);
+        redirected.await;
         wait_until_vote_has_moved(node).await;
         // If this node may have a partition's only replica and will save it to disk, its peers may be stopping too. So skip the
         // leadership transfer and `NodeDown`, which need them.
