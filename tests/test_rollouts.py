@@ -33,7 +33,8 @@ def behind_mapped_port(lab):
 def exhaust_connections(lab, node):
     """Makes a node reject new connections. Those of other nodes' proxies have a limit of their own, which is filled too."""
     node.client.config_set("maxclients", 1)
-    while lab.cleanup.enter_context(Client(node.cluster_port)).call("CLIENT", "SETINFO", "LIB-NAME", "predis-proxy-exclusive") == "OK":
+    handshake = ("CLIENT", "SETINFO", "LIB-NAME", "predis-proxy-exclusive")
+    while lab.cleanup.enter_context(Client(node.cluster_port)).call(*handshake) == "OK":
         pass
 
 

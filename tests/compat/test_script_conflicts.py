@@ -201,7 +201,9 @@ def test_killing_and_pausing_the_clients_of_another_node_lets_a_script_finish(cl
     [(("SETUSER", "app", "-incr"), "2"), (("SETUSER", "app", "resetkeys", "off"), "2"), (("DELUSER", "app"), None)],
     ids=["command", "keys", "user"],
 )
-@pytest.mark.parametrize("rest", [INCREMENT_UNDECLARED, "redis.call('MSET', ARGV[1], 2, ARGV[2], 2, ARGV[3], 2)"], ids=["INCR", "MSET"])
+@pytest.mark.parametrize(
+    "rest", [INCREMENT_UNDECLARED, "redis.call('MSET', ARGV[1], 2, ARGV[2], 2, ARGV[3], 2)"], ids=["INCR", "MSET"]
+)
 def test_changing_its_user_leaves_no_script_half_done(cluster, change, expected, rest):
     keys = one_key_per_node(cluster)
     cluster[0].client.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", "-flushall")
@@ -214,7 +216,9 @@ def test_changing_its_user_leaves_no_script_half_done(cluster, change, expected,
 def test_a_script_in_standalone_mode_keeps_its_permissions(lab):
     node = lab.standalone()
     node.client.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", "-flushall")
-    with running(node, f"{INCREMENT_UNDECLARED} {UNTIL_GO} {INCREMENT_UNDECLARED}", 1, "key", "key", username="app", password="secret"):
+    with running(
+        node, f"{INCREMENT_UNDECLARED} {UNTIL_GO} {INCREMENT_UNDECLARED}", 1, "key", "key", username="app", password="secret"
+    ):
         node.client.execute_command("ACL", "SETUSER", "app", "-incr")
     assert node.client.get("key") == "2"
 
