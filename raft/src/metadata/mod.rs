@@ -366,16 +366,21 @@ impl MetaRaft {
     /// Returns `Unavailable` if no leader confirms its leadership in time.
     pub fn read_after_election(&self, timeout: Duration) -> Pending<'_, Result<Published, ProposeError>> {
         Box::pin(async move {
-            let deadline = Instant::now() + timeout / 2;
+            let started = Instant::now();
+            let deadline = started + timeout / 2;
+            let mut remaining = timeout;
             loop {
                 let seen = self.leadership();
-                let result = self.read(timeout).await;
+                let result = self.read(remaining).await;
                 if result.is_ok() || Instant::now() >= deadline {
                     return result;
                 }
                 // A new leader may reject reads at first, and no change of leadership tells when it is ready.
                 let retry_at = Instant::now() + self.timing.election_max / 2;
                 let _ = tokio::time::timeout_at(retry_at.min(deadline), self.leadership_changed(seen)).await;
+                // Whole milliseconds keep the error message readable.
+                remaining =
+                    timeout.saturating_sub(Duration::from_millis(started.elapsed().as_millis() as u64));
             }
         })
     }

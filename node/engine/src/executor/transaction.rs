@@ -227,11 +227,11 @@ impl Executor {
                 Err(Rejection::WouldBlock) if caller.may_block => {}
                 // A check does not wait, because its transaction holds locks on other partitions meanwhile.
                 Err(Rejection::Wait) if !matches!(steps, Steps::Check(_)) => {
-                    if let Steps::All = steps {
-                        self.wait_for_partition(partition, started_us, caller.may_block).await?;
-                    } else {
+                    if is_part {
                         // A part outwaits even a script that makes other clients get BUSY.
                         self.wait_for_release(partition).await;
+                    } else {
+                        self.wait_for_partition(partition, started_us, caller.may_block).await?;
                     }
                     // The old batch's time and lease are out of date after the wait.
                     let stale = std::mem::replace(batch, new_batch(self.partitions.clock.mono_us()));

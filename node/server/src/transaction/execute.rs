@@ -297,7 +297,7 @@ fn partition_exec_request(unit: &Unit) -> Vec<Bytes> {
 pub(super) fn encode_unit(unit: &Unit) -> Vec<Bytes> {
     let mut args = vec![number_arg(unit.location.partition.0), number_arg(unit.watched.len())];
     for (key, version) in &unit.watched {
-        args.extend([key.clone(), version.to_string().into()]);
+        args.extend([key.clone(), number_arg(version)]);
     }
     for command in &unit.commands {
         args.push(number_arg(command.args.len()));

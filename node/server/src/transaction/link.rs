@@ -2,7 +2,7 @@
 
 use super::{
     Unit,
-    locking::{Failure, renewal_interval, request},
+    locking::{Failure, number_arg, renewal_interval, request},
     participant::{CallOptions, Committed, Participant, Writes},
     partition::encode_parts,
     protocol::{Locking, acquire_request},
@@ -132,7 +132,7 @@ impl<'a> Link<'a> {
             }
             (Claim::Parts(units), Channel::Remote(connection)) => {
                 let mut args = request("LOCK");
-                args.push(max_wait.as_millis().to_string().into());
+                args.push(number_arg(max_wait.as_millis()));
                 encode_parts(&mut args, units.iter().copied())?;
                 if send(connection, &args).await? != Reply::ok() {
                     return Err(Failure::WatchChanged);

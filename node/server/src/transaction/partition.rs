@@ -9,7 +9,9 @@
 use super::{
     Unit,
     execute::{encode_unit, watch_locally},
-    execute_unit, runs_in_partition,
+    execute_unit,
+    locking::number_arg,
+    runs_in_partition,
 };
 use crate::{
     connection::Connection,
@@ -91,7 +93,7 @@ pub(super) fn encode_parts<'u>(
     units: impl Iterator<Item = &'u Unit>,
 ) -> Result<(), Error> {
     for part in units.map(encode_unit) {
-        args.push(part.len().to_string().into());
+        args.push(number_arg(part.len()));
         args.extend(part);
     }
     // Splitting commands adds arguments, so this limit can be exceeded although that of the queue was not.

@@ -52,6 +52,14 @@ fn assert_undone(rig: &mut Rig, replica: &mut Rig, lines: &[String]) {
     assert!(contents(rig) == before && contents(replica) == before, "{lines:?}");
 }
 
+/// Checks that the commands can be undone, and returns the size of their undo log.
+fn undo_log_bytes(rig: &mut Rig, lines: &[String]) -> u64 {
+    assert_undone(rig, &mut Rig::new(), lines);
+    let mut log = UndoLog::default();
+    lines.iter().for_each(|line| execute(rig, &mut log, line));
+    log.size_bytes()
+}
+
 #[test]
 fn any_writes_are_undone() {
     for seed in 0..8 {
@@ -96,10 +104,7 @@ fn rewriting_the_same_data_saves_it_only_once() {
         let mut rig = Rig::new();
         let lines: Vec<String> = (0..100).map(|number| format!("{command} {number:010000}")).collect();
         rig.call(&lines[50]);
-        assert_undone(&mut rig, &mut Rig::new(), &lines);
-        let mut log = UndoLog::default();
-        lines.iter().for_each(|line| execute(&mut rig, &mut log, line));
-        assert!(log.size_bytes() < 50_000, "{command}");
+        assert!(undo_log_bytes(&mut rig, &lines) < 50_000, "{command}");
     }
 }
 
@@ -109,10 +114,7 @@ fn a_loop_of_appends_or_expiry_changes_keeps_the_log_small() {
         let mut rig = Rig::new();
         rig.call("SETRANGE key 99999 x");
         let lines: Vec<String> = (1..10_000).map(|number| format!("{command} {number}")).collect();
-        assert_undone(&mut rig, &mut Rig::new(), &lines);
-        let mut log = UndoLog::default();
-        lines.iter().for_each(|line| execute(&mut rig, &mut log, line));
-        assert!(log.size_bytes() < 5_000, "{command}");
+        assert!(undo_log_bytes(&mut rig, &lines) < 5_000, "{command}");
     }
 }
 

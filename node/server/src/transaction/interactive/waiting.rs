@@ -17,7 +17,7 @@ use crate::{
     routing::Location,
     transaction::{
         Unit,
-        locking::{Failure, request},
+        locking::{Failure, number_arg, request},
         partition::{encode_parts, parse_count, parse_parts},
     },
 };
@@ -92,7 +92,7 @@ async fn watch_all_nodes(
                 return watch_locally(server, caller, units).await.map_err(Failure::from);
             }
             let mut args = request("AWAIT");
-            args.push(RETRY_INTERVAL.as_millis().to_string().into());
+            args.push(number_arg(RETRY_INTERVAL.as_millis()));
             encode_parts(&mut args, units.iter())?;
             RemoteWatch(Some(upstream.exclusive(node).await?)).wait(&args).await
         });

@@ -2,7 +2,11 @@
 //! stores the result with RESTORE.
 
 use super::{borrowed, command, ensure_success};
-use crate::transaction::{interactive::Interactive, locking::Failure, participant::CallOptions};
+use crate::transaction::{
+    interactive::Interactive,
+    locking::{Failure, number_arg},
+    participant::CallOptions,
+};
 use bytes::Bytes;
 use predis_engine::{LockTarget, OwnedCommand};
 use predis_resp::{CommandId, Reply};
@@ -30,7 +34,7 @@ pub(super) fn ensure_small(command: &OwnedCommand, size_bytes: u64) -> Result<()
 /// Returns the RESTORE that gives a key a value. `expire_at` is the reply to PEXPIRETIME.
 pub(super) fn restore(key: Bytes, payload: Bytes, expire_at: &Reply) -> OwnedCommand {
     let expire_at_ms = if let Reply::Integer(ms) = expire_at { (*ms).max(0) } else { 0 };
-    command("RESTORE", [key, expire_at_ms.to_string().into(), payload, "ABSTTL".into(), "REPLACE".into()])
+    command("RESTORE", [key, number_arg(expire_at_ms), payload, "ABSTTL".into(), "REPLACE".into()])
 }
 
 /// Returns the index among a command's keys of the one that it stores its result in.
