@@ -196,6 +196,21 @@ def test_killing_and_pausing_the_clients_of_another_node_lets_a_script_finish(cl
     assert wait_until(lambda: cluster[0].client.mget(keys), "the pause is over") == ["2"] * 3
 
 
+def test_the_idle_timeout_closes_no_connection_between_nodes(cluster):
+    keys = one_key_per_node(cluster)
+    cluster[0].client.eval(INCREMENT_UNDECLARED, 0, *keys)
+
+    def proxy_connections():
+        return {client["id"] for client in cluster[1].client.client_list() if client["lib-name"].startswith("predis-proxy")}
+
+    pooled = proxy_connections()
+    with Client(cluster[1].cluster_port) as idle:
+        idle_id = idle.call("CLIENT", "ID")
+        cluster[1].client.config_set("timeout", 1)
+        wait_until(lambda: not cluster[1].client.client_list(client_id=[str(idle_id)]), "an idle client is closed")
+    assert pooled and pooled <= proxy_connections()
+
+
 @pytest.mark.parametrize(
     ("change", "expected"),
     [(("SETUSER", "app", "-incr"), "2"), (("SETUSER", "app", "resetkeys", "off"), "2"), (("DELUSER", "app"), None)],

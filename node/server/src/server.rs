@@ -405,11 +405,12 @@ impl Server {
 
             let idle_timeout_us = self.context.tunables.timeout_s().saturating_mul(1_000_000);
             let has_timed_out = |client: &&Arc<Session>| {
-                // Subscribers, monitors and consumers of a shared-memory ring are active without sending anything.
+                // Subscribers, monitors and consumers of a shared-memory ring are active without sending anything. Another node's proxy
+                // times its own clients out, and may be about to use the connection, or be in the middle of a script.
                 let is_idle = idle_timeout_us > 0
                     && client.idle_us(now_us) > idle_timeout_us
                     && !self.is_on_internal_port(client)
-                    && !client.holds_locks.load(Relaxed)
+                    && !client.is_from_proxy.load(Relaxed)
                     && client.ring.load().is_none()
                     && !client.is_subscriber.load(Relaxed)
                     && !client.is_monitor.load(Relaxed);
