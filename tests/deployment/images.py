@@ -14,6 +14,8 @@ from .customer import call
 # The documented `docker build` must work without BuildKit.
 LEGACY_BUILDER = {"DOCKER_BUILDKIT": "0"}
 
+COMMIT = "3f9c2a71" * 5
+
 
 def has_image(tag):
     return call("docker", "image", "inspect", tag, codes=()).returncode == 0
@@ -77,7 +79,8 @@ def build_from_source(stack, predis, tag):
     with tempfile.TemporaryDirectory() as folder:
         context = Path(folder)
         cargo = context / "cargo"
-        cargo.write_text("#!/usr/bin/bash\ninstall -D /predis target/dist/predis\n")
+        # The build fails unless the argument reaches cargo.
+        cargo.write_text(f'#!/usr/bin/bash\n[ "$SOURCE_COMMIT" = {COMMIT} ] && install -D /predis target/dist/predis\n')
         cargo.chmod(0o755)
         libc = Path(re.findall(r"/\S+/libc\.so\S*", call("ldd", predis).stdout)[0]).parent
         same_path = ["/bin/sh", "/bin/bash", "/bin/cat", "/bin/grep", "/bin/sed", "/etc/ssl/certs/ca-certificates.crt"]
@@ -87,4 +90,5 @@ def build_from_source(stack, predis, tag):
         with ExitStack() as toolchain:
             pack(toolchain, "predis-toolchain:stand-in", programs, "", files)
             copy_build_context(context)
-            build(stack, context, tag, "--build-arg", "RUST_IMAGE=predis-toolchain:stand-in")
+            arguments = ["--build-arg", "RUST_IMAGE=predis-toolchain:stand-in", "--build-arg", f"SOURCE_COMMIT={COMMIT}"]
+            build(stack, context, tag, *arguments)
