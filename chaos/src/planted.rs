@@ -98,6 +98,7 @@ pub const CASES: &[Case] = &[
     case(Bug::StreamIdNotPinned, "smart-client", &["stream-skips-nothing"], 1),
     case(Bug::NearTrustIgnored, "smart-client", &["near-cache-bounded"], 1),
     case(Bug::GapNotReported, "smart-client", &["gaps-reported"], 1),
+    case(Bug::LateMessageRepeated, "smart-client", &["gaps-reported"], 962171),
     case(Bug::RollbackWithoutOldGroup, "rollout-old-group-lost", &["rollouts"], 3),
     case(Bug::SearchIgnoresBacklog, "search-under-faults", &["search-agrees"], 1),
     case(Bug::RestoreIgnoresFailover, "restore-under-faults", &["restore-complete"], 3),

@@ -18,7 +18,7 @@ const FOREIGN_NAMES: &str = "\
 
 /// The subcommands of PARTITION, each with the command whose work it does. A rule for that command also applies to the
 /// subcommand, so that `-flushall` cannot be evaded, and so that the Rust client works for a user with `+dbsize`.
-const PARTITION_EQUIVALENTS: [(CommandId, CommandId); 16] = [
+const PARTITION_EQUIVALENTS: [(CommandId, CommandId); 17] = [
     (CommandId::PartitionAcks, CommandId::Wait),
     (CommandId::PartitionAcquire, CommandId::Exec),
     (CommandId::PartitionAwait, CommandId::Exec),
@@ -31,6 +31,7 @@ const PARTITION_EQUIVALENTS: [(CommandId, CommandId); 16] = [
     (CommandId::PartitionLen, CommandId::Dbsize),
     (CommandId::PartitionLock, CommandId::Exec),
     (CommandId::PartitionRandomkey, CommandId::Randomkey),
+    (CommandId::PartitionResubscribe, CommandId::Subscribe),
     (CommandId::PartitionScan, CommandId::Scan),
     (CommandId::PartitionSearch, CommandId::FtSearch),
     (CommandId::PartitionUnlock, CommandId::Exec),

@@ -18,6 +18,7 @@ impl Server {
     /// Executes the messages of another node's call in order, and returns their replies. Stops if a later call overtakes it.
     pub fn handle_bus_call<'a>(&'a self, call: &'a RelayRequest) -> Pending<'a, Vec<NoteAnswer>> {
         Box::pin(async move {
+            self.context.channels.report_withheld(&call.notes);
             let mut replies = Vec::new();
             for message in &call.notes {
                 if !self.context.channels.bus.accept(call) {
@@ -45,7 +46,7 @@ impl Server {
             (Topic::Gap, _) => channels.report_gap(),
             (Topic::Channels | Topic::Subscribers | Topic::Patterns, _) => reply = channels.inspect(message),
             (Topic::SubscriptionChanges | Topic::AllSubscriptions, _) => {
-                reply.counts.extend(channels.remote.apply(message).map(u64::from));
+                reply.counts.extend(channels.receive_announcement(message).map(u64::from));
             }
 
             // Scripts.

@@ -9,6 +9,7 @@
 mod announce;
 mod audience;
 mod remote;
+mod resubscription;
 
 pub(crate) use announce::repair_announcements;
 
@@ -30,7 +31,7 @@ use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::{
     Arc, Mutex,
-    atomic::{AtomicBool, Ordering::Relaxed},
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
 /// The limit on the memory that the subscriptions of one connection use.
@@ -122,6 +123,8 @@ pub struct Channels {
     /// The numbers of subscribers on the other nodes.
     pub(crate) remote: RemoteSubscriptions,
     announcer: Announcer,
+    /// The version of the latest [`resubscription`]. A message that has seen it is withheld from no subscriber.
+    latest_resubscription: AtomicU64,
 }
 
 impl Channels {
@@ -221,8 +224,10 @@ impl Channels {
     pub(crate) fn deliver(&self, message: &Note) -> u64 {
         let [channel, payload] = &message.args[..] else { return 0 };
         let is_remote_notification = message.topic() == Topic::Notify;
+        let seen_version = self.seen_version(message);
         self.with_recipients(message, channel, |recipients| {
-            Message { channel, payload, is_remote_notification }.deliver(recipients, &self.message_memory)
+            Message { channel, payload, is_remote_notification, seen_version }
+                .deliver(recipients, &self.message_memory)
         })
     }
 
@@ -292,11 +297,17 @@ impl Channels {
 
     /// Notifies the subscribers that are smart clients that messages from another node may have been lost.
     pub(crate) fn report_gap(&self) {
+        self.report_gap_to(|_| true);
+    }
+
+    /// Like [`Channels::report_gap`], for the subscribers that `is_affected` accepts.
+    fn report_gap_to(&self, is_affected: impl Fn(&Session) -> bool) {
         let subscribers = lock(&self.subscribers);
         let sessions =
             subscribers.values().flat_map(BTreeMap::values).flat_map(|audience| &audience.sessions);
-        let notified: BTreeMap<&u64, &Arc<Session>> =
-            sessions.filter(|(_, session)| session.is_from_smart_client.load(Relaxed)).collect();
+        let notified: BTreeMap<&u64, &Arc<Session>> = sessions
+            .filter(|(_, session)| session.is_from_smart_client.load(Relaxed) && is_affected(session))
+            .collect();
         let push = Reply::Push(vec![Reply::text(predis_client::mark::GAP_PUSH)]);
         notified.into_values().for_each(|session| session.push_message(&push));
     }

@@ -16,7 +16,7 @@ pub use sender::run;
 
 use bytes::Bytes;
 use predis_meta::ClusterState;
-use predis_proto::replica::{Note, NoteAnswer, RelayRequest, Topic};
+use predis_proto::replica::{Note, NoteAnswer, RelayRequest, SubscriptionVersion, Topic};
 use predis_types::{NodeId, Replica, TenantId, lock};
 use std::{
     collections::BTreeMap,
@@ -156,9 +156,14 @@ impl Queue {
     }
 }
 
+/// Returns true for a published message or a keyspace notification.
+fn is_published(message: &Note) -> bool {
+    matches!(message.topic(), Topic::Publish | Topic::Notify)
+}
+
 /// Returns true if subscribers have to learn of it when `message` is lost.
 fn is_for_subscribers(message: &Note) -> bool {
-    matches!(message.topic(), Topic::Publish | Topic::Notify | Topic::Gap)
+    is_published(message) || message.topic() == Topic::Gap
 }
 
 /// Returns the memory that a queued message takes.
@@ -190,11 +195,13 @@ pub struct ClusterBus {
     last_sent: AtomicU64,
     /// The incarnation and sequence number of the latest call from each node in another region.
     last_received: Mutex<BTreeMap<NodeId, (u64, u64)>>,
+    /// Each node's latest announcement of its subscriptions. It may arrive before the node has a queue.
+    seen_subscriptions: Mutex<BTreeMap<NodeId, SubscriptionVersion>>,
 }
 
 /// Builds a cluster bus message that does not refer to a sharded channel.
 pub fn bus_message(tenant: TenantId, topic: Topic, args: &[Bytes]) -> Note {
-    Note { tenant: tenant.0, topic: topic.into(), is_sharded: false, args: args.to_vec() }
+    Note { tenant: tenant.0, topic: topic.into(), args: args.to_vec(), ..Note::default() }
 }
 
 impl ClusterBus {
@@ -244,6 +251,21 @@ impl ClusterBus {
         let latest = last_received.entry(NodeId(call.node)).or_default();
         *latest = position.max(*latest);
         *latest == position
+    }
+
+    /// Records that a node has announced a version of its subscriptions. Messages that are published from now on carry it back.
+    pub(crate) fn record_announcement(&self, sender: Replica, version: u64) {
+        let incarnation = sender.incarnation.0;
+        let mut seen_subscriptions = lock(&self.seen_subscriptions);
+        let seen = seen_subscriptions.entry(sender.node).or_default();
+        if (incarnation, version) > (seen.incarnation, seen.version) {
+            *seen = SubscriptionVersion { incarnation, version };
+        }
+    }
+
+    /// Returns true if the bus belongs to this incarnation of its node.
+    pub(crate) fn is_own_incarnation(&self, incarnation: u64) -> bool {
+        self.identity.get().is_some_and(|identity| identity.incarnation.0 == incarnation)
     }
 
     /// Returns true if `node` is up and outside `scope`.
@@ -348,7 +370,10 @@ impl ClusterBus {
             let (reply_to, receiver) = wants_reply.then(oneshot::channel).unzip();
             receivers.extend(receiver);
             queue.size_bytes += size_bytes(message);
-            queue.messages.push(QueuedMessage { message: message.clone(), reply_to });
+            let seen_subscriptions = is_published(message)
+                .then(|| lock(&self.seen_subscriptions).get(node).copied().unwrap_or_default());
+            let message = Note { seen_subscriptions, ..message.clone() };
+            queue.messages.push(QueuedMessage { message, reply_to });
             queue.wakeup.notify_one();
         }
         receivers
@@ -363,6 +388,7 @@ async fn collect_replies(receivers: Vec<oneshot::Receiver<NoteAnswer>>) -> Vec<N
 mod tests {
     use super::*;
     use futures_util::FutureExt;
+    use predis_types::Incarnation;
 
     fn bus_with(scopes: &[Scope]) -> ClusterBus {
         let bus = ClusterBus::default();
@@ -392,6 +418,26 @@ mod tests {
         assert!(accept(1, 2, 1), "a new incarnation counts from the start");
         assert!(!accept(1, 1, 6));
         assert!(accept(0, 0, 0), "older releases do not number their calls");
+    }
+
+    #[test]
+    fn a_published_message_carries_the_latest_announcement_of_its_recipient() {
+        let bus = bus_with(&[Scope::Region, Scope::Region]);
+        for (incarnation, version) in [(1, 7), (1, 6), (2, 1), (1, 8)] {
+            bus.record_announcement(
+                Replica { node: NodeId(1), incarnation: Incarnation(incarnation) },
+                version,
+            );
+            bus.broadcast(&publish(1));
+        }
+        let seen = |node| -> Vec<(u64, u64)> {
+            let queues = lock(&bus.queues);
+            let versions =
+                queues[&NodeId(node)].messages.iter().flat_map(|queued| queued.message.seen_subscriptions);
+            versions.map(|seen| (seen.incarnation, seen.version)).collect()
+        };
+        assert_eq!(seen(0), [(0, 0); 4]);
+        assert_eq!(seen(1), [(1, 7), (1, 7), (2, 1), (2, 1)]);
     }
 
     #[test]

@@ -140,6 +140,8 @@ pub struct Session {
     pub(crate) is_subscriber: AtomicBool,
     /// Whether the client has changed its subscriptions, and other nodes may not know yet.
     pub(crate) has_unannounced_subscriptions: AtomicBool,
+    /// After PARTITION RESUBSCRIBE, the version of this node's subscriptions that the publisher of a message must have seen.
+    pub(crate) min_subscription_version: AtomicU64,
     /// Tracks the arrival of requests, once the client has subscribed to something.
     pub(crate) input_watch: OnceLock<Arc<InputWatch>>,
     /// While the client is blocked, the channel through which CLIENT UNBLOCK sends the reply.
@@ -251,6 +253,7 @@ impl Session {
             subscriptions: Mutex::default(),
             is_subscriber: AtomicBool::new(false),
             has_unannounced_subscriptions: AtomicBool::new(false),
+            min_subscription_version: AtomicU64::new(0),
             input_watch: OnceLock::new(),
             unblock: Mutex::default(),
             readonly: AtomicBool::new(false),
@@ -300,6 +303,7 @@ impl Session {
         self.has_chosen_reads.store(false, Relaxed);
         self.set_no_evict(false);
         self.no_touch.store(false, Relaxed);
+        self.min_subscription_version.store(0, Relaxed);
         self.labels().name = Bytes::new();
         self.set_token(None);
         match anonymous {

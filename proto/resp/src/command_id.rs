@@ -211,6 +211,7 @@ commands! {
     PartitionLen = "partition|len",
     PartitionLock = "partition|lock",
     PartitionRandomkey = "partition|randomkey",
+    PartitionResubscribe = "partition|resubscribe",
     PartitionSearch = "partition|search",
     PartitionUnlock = "partition|unlock",
     PartitionWatch = "partition|watch",

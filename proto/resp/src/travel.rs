@@ -130,8 +130,8 @@ fn listed_travel(id: CommandId) -> Option<Travel> {
         | Watch | Unwatch | ClientCaching | ClientGetname | ClientGetredir | ClientId | ClientInfo
         | ClientNoEvict | ClientNoTouch | ClientSetinfo | ClientSetname | ClientTracking
         | ClientTrackinginfo | PartitionAcquire | PartitionAwait | PartitionCall | PartitionCommit
-        | PartitionLock | PartitionUnlock | PredisContainsids | PredisEvent | PredisLookup
-        | PredisLookupids | PredisPut | PredisPutids | PredisRing | PredisTrace | Replconf => {
+        | PartitionLock | PartitionResubscribe | PartitionUnlock | PredisContainsids | PredisEvent
+        | PredisLookup | PredisLookupids | PredisPut | PredisPutids | PredisRing | PredisTrace | Replconf => {
             Travel::Stateful
         }
 

@@ -419,6 +419,18 @@ pub struct Note {
     pub is_sharded: bool,
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub args: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// For a published message, the recipient's latest announcement that the sender had received by then. Release 0.2.1 omits it.
+    #[prost(message, optional, tag = "5")]
+    pub seen_subscriptions: ::core::option::Option<SubscriptionVersion>,
+}
+/// Identifies one of a node's announcements of its subscriptions.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubscriptionVersion {
+    #[prost(uint64, tag = "1")]
+    pub incarnation: u64,
+    /// Increases with each announcement of that incarnation, starting at 1.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
 }
 /// The reply to a cluster bus message. Its topic determines the contents.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -144,6 +144,8 @@ pub enum Bug {
     NearTrustIgnored,
     /// The smart client's subscriber reconnects without reporting that it may have missed messages.
     GapNotReported,
+    /// A subscriber that has moved to another node receives the messages that were still on their way there.
+    LateMessageRepeated,
     /// The health gate expects the same errors of every partition, whatever its own past.
     GateIgnoresOwnPast,
     /// A rollout keeps waiting for an old group whose nodes have all been forgotten.
@@ -156,7 +158,7 @@ pub enum Bug {
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 73] = [
+    pub const ALL: [Bug; 74] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -226,6 +228,7 @@ impl Bug {
         Bug::StreamIdNotPinned,
         Bug::NearTrustIgnored,
         Bug::GapNotReported,
+        Bug::LateMessageRepeated,
         Bug::GateIgnoresOwnPast,
         Bug::RollbackWithoutOldGroup,
         Bug::RestoreIgnoresFailover,

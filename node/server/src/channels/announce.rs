@@ -110,18 +110,32 @@ fn any_is_behind(replies: &[NoteAnswer]) -> bool {
 }
 
 impl Channels {
-    /// Sends the counts that a client has changed to the other nodes. The caller holds the subscribers' lock, which keeps
-    /// announcements in order.
+    /// Announces the counts that a client has changed, if there are any.
     pub(super) fn announce_changes(&self, session: &Session, counts: Vec<SubscriberCount>) {
-        if counts.is_empty() {
-            return;
+        if !counts.is_empty() {
+            self.announce(session, counts);
         }
+    }
+
+    /// Sends a new version with these counts to the other nodes, and returns it. The caller holds the subscribers' lock, which
+    /// keeps announcements in order.
+    pub(super) fn announce(&self, session: &Session, counts: Vec<SubscriberCount>) -> u64 {
         let base_version = self.announcer.version.fetch_add(1, Relaxed);
+        let version = base_version + 1;
         if let Some(sender) = self.bus.sender() {
-            let announcement = Announcement { sender, base_version, version: base_version + 1, counts };
+            let announcement = Announcement { sender, base_version, version, counts };
             self.bus.broadcast(&announcement.encode(Topic::SubscriptionChanges));
             session.has_unannounced_subscriptions.store(true, Relaxed);
         }
+        version
+    }
+
+    /// Applies another node's announcement. Returns whether this node has the announced version afterwards, or `None` if the
+    /// message is malformed.
+    pub(crate) fn receive_announcement(&self, message: &Note) -> Option<bool> {
+        let announcement = Announcement::decode(message)?;
+        self.bus.record_announcement(announcement.sender, announcement.version);
+        Some(self.remote.apply(message.topic(), announcement))
     }
 
     /// Waits briefly until the nodes of this region have received this node's announcements. A connection calls it before it

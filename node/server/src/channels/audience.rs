@@ -34,6 +34,8 @@ pub(super) struct Message<'a> {
     pub(super) payload: &'a Bytes,
     /// Whether this is another node's keyspace notification. A Redis Cluster client subscribes on each node, and does not get it.
     pub(super) is_remote_notification: bool,
+    /// The version of this node's subscriptions that the publishing node had seen.
+    pub(super) seen_version: u64,
 }
 
 /// An encoded message: one span, or a header, a shared payload and a line end.
@@ -48,7 +50,7 @@ impl Message<'_> {
             let Audience { sessions, resp2_log, resp3_log } = audience;
             let mut in_resp2 = None;
             let mut in_resp3 = None;
-            for session in sessions.values() {
+            for session in sessions.values().filter(|session| !session.may_have_received(self.seen_version)) {
                 if self.is_remote_notification
                     && session.listener != ListenerKind::Proxy
                     && !session.is_from_smart_client.load(Relaxed)

@@ -23,17 +23,16 @@ struct NodeSubscriptions {
 }
 
 impl RemoteSubscriptions {
-    /// Applies an announcement. Returns whether this node has the announced version afterwards, or `None` if the message is
-    /// malformed.
-    pub(crate) fn apply(&self, message: &Note) -> Option<bool> {
-        let Announcement { sender, base_version, version, counts } = Announcement::decode(message)?;
+    /// Applies an announcement. Returns true if this node has the announced version afterwards.
+    pub(super) fn apply(&self, topic: Topic, announcement: Announcement) -> bool {
+        let Announcement { sender, base_version, version, counts } = announcement;
         let mut nodes = lock(&self.0);
         let node = nodes.entry(sender).or_default();
         // A call that has timed out at its sender may still arrive, after later ones.
         if version <= node.version {
-            return Some(true);
+            return true;
         }
-        if message.topic() == Topic::AllSubscriptions {
+        if topic == Topic::AllSubscriptions {
             *node = NodeSubscriptions::default();
         }
         // The counts are absolute, so they are right even if earlier changes are missing.
@@ -48,7 +47,7 @@ impl RemoteSubscriptions {
         if base_version == node.version {
             node.version = version;
         }
-        Some(node.version == version)
+        node.version == version
     }
 
     /// Forgets the subscribers of every node for which `is_alive` is false.
@@ -93,7 +92,7 @@ impl RemoteSubscriptions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_bus::bus_message;
+    use crate::{channels::Channels, cluster_bus::bus_message};
     use SubscriptionKind::{Channel, Pattern, Sharded};
     use predis_types::Incarnation;
     use std::ops::Range;
@@ -125,12 +124,16 @@ mod tests {
 
     #[test]
     fn receivers_are_summed_over_nodes_and_patterns_within_a_tenant() {
-        let remote = RemoteSubscriptions::default();
+        let channels = Channels::default();
+        let remote = &channels.remote;
         for announcement in [
             announcement(1, 0..1, &[(Channel, "news", 2), (Pattern, "n*", 10), (Sharded, "news", 100)]),
             announcement(2, 0..1, &[(Channel, "news", 1), (Pattern, "x*", 1000)]),
         ] {
-            assert_eq!(remote.apply(&announcement.encode(Topic::SubscriptionChanges)), Some(true));
+            assert_eq!(
+                channels.receive_announcement(&announcement.encode(Topic::SubscriptionChanges)),
+                Some(true)
+            );
         }
         assert_eq!(remote.receiver_count(&publish(TENANT, "news")), 13);
         assert_eq!(remote.receiver_count(&Note { is_sharded: true, ..publish(TENANT, "news") }), 100);
@@ -142,9 +145,11 @@ mod tests {
 
     #[test]
     fn a_gap_is_reported_until_all_subscriptions_arrive() {
-        let remote = RemoteSubscriptions::default();
+        let channels = Channels::default();
+        let remote = &channels.remote;
         let change = |versions, counts| {
-            remote.apply(&announcement(1, versions, counts).encode(Topic::SubscriptionChanges))
+            channels
+                .receive_announcement(&announcement(1, versions, counts).encode(Topic::SubscriptionChanges))
         };
         let receivers = || ["a", "b"].map(|channel| remote.receiver_count(&publish(TENANT, channel)));
         assert_eq!(change(0..1, &[(Channel, "a", 1)]), Some(true));
@@ -154,7 +159,7 @@ mod tests {
         assert_eq!(receivers(), [1, 1]);
 
         let all = announcement(1, 0..3, &[(Channel, "b", 1)]).encode(Topic::AllSubscriptions);
-        assert_eq!(remote.apply(&all), Some(true));
+        assert_eq!(channels.receive_announcement(&all), Some(true));
         assert_eq!(receivers(), [0, 1]);
         // A late message changes nothing.
         assert_eq!(change(0..1, &[(Channel, "a", 1)]), Some(true));
@@ -168,7 +173,7 @@ mod tests {
         for len in 1..message.args[4].len() {
             let mut truncated = message.clone();
             truncated.args[4].truncate(len);
-            assert_eq!(RemoteSubscriptions::default().apply(&truncated), None);
+            assert_eq!(Channels::default().receive_announcement(&truncated), None);
         }
     }
 }

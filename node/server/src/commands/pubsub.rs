@@ -52,6 +52,12 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
     Ok(merge_replies(&message, &replies))
 }
 
+/// Executes PARTITION RESUBSCRIBE.
+pub(super) fn resubscribe(request: &Request<'_>) -> Result<Reply, Error> {
+    request.server.context.channels.resubscribe(request.session);
+    Ok(Reply::ok())
+}
+
 /// Executes a PUBSUB subcommand for all nodes, from the subscriptions that they have announced to this one.
 pub(crate) fn inspect_without_waiting(
     server: &Server,

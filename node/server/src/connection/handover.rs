@@ -88,6 +88,7 @@ impl Connection {
         let is_local_reader = session.listener == ListenerKind::Proxy && self.reads_from_replicas();
         let needs_incarnation = self.transaction.is_open()
             || session.input_watch.get().is_some()
+            || session.min_subscription_version.load(Relaxed) > 0
             || session.is_monitor.load(Relaxed)
             || session.ring.load().is_some()
             || session.pending_writes().has_local();

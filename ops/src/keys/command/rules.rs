@@ -26,9 +26,8 @@ pub(super) fn unsupported(spec: &CommandSpec) -> Option<&'static str> {
         Wait | Waitaof => "It waits for the writes of its own connection, and each command has a new one.",
         Asking | Quit | Readonly | Readwrite | Reset | ClientCaching | ClientNoEvict | ClientNoTouch
         | ClientReply | ClientSetinfo | ClientSetname | ClientTracking | PredisTrace | PredisRing
-        | PredisEvent | PredisLookup | PredisLookupids | PredisContainsids | PredisPut | PredisPutids => {
-            "It applies to its own connection, and each command has a new one."
-        }
+        | PredisEvent | PredisLookup | PredisLookupids | PredisContainsids | PredisPut | PredisPutids
+        | PartitionResubscribe => "It applies to its own connection, and each command has a new one.",
         _ => return None,
     })
 }

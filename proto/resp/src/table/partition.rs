@@ -102,6 +102,12 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace]),
+    CommandSpec::new(CommandId::PartitionResubscribe, 2, Group::Generic, "0.2.2")
+        .summary("Withholds from this connection the messages that an earlier one may have received")
+        .complexity("O(1)")
+        .flags(&[Flag::Noscript, Flag::Fast])
+        .categories(&[Category::Pubsub])
+        .role(Role::ReadOnly),
     CommandSpec::new(CommandId::PartitionSearch, -7, Group::Generic, "0.2.1")
         .syntax("<SUMMARY | STATISTICS | RESULTS> digest partitions counts index [arg...]")
         .summary("Executes the part of FT.INFO or FT.SEARCH that concerns some partitions of this node")

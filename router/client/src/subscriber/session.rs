@@ -23,6 +23,14 @@ const TOPICS_PER_COMMAND: usize = 128;
 /// The free space for each read, in bytes.
 const READ_BYTES: usize = 16 << 10;
 
+/// Whether a session is a subscriber's first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Opening {
+    First,
+    /// An earlier session may have received messages that have yet to reach this one's node.
+    Reconnection,
+}
+
 /// Why a request on a session failed.
 pub(super) enum Failure {
     /// The connection cannot be used.
@@ -50,6 +58,7 @@ impl Session {
     /// Connects to a node, and subscribes to `topics`. No event reaches the inbox until [`Session::start`].
     pub(super) async fn open(
         upstream: &Upstream,
+        opening: Opening,
         topics: &[Topic],
         inbox: Arc<Inbox>,
         silence_limit: Duration,
@@ -62,6 +71,11 @@ impl Session {
         let addr = upstream.addr.clone();
         let mut session = Session { addr, link, inbox, silence_limit, early_events: Some(Vec::new()) };
         session.check_node().await?;
+        if opening == Opening::Reconnection {
+            session.send(&["PARTITION", "RESUBSCRIBE"]).await?;
+            // Release 0.2.1 does not know the command, and its error must not keep the subscriber away.
+            session.next_reply().await?;
+        }
         session.change(Change::Subscribe, topics).await?;
         Ok(session)
     }

@@ -3,7 +3,7 @@
 use super::{
     Change, Event, Topic,
     inbox::Inbox,
-    session::{Failure, Session},
+    session::{Failure, Opening, Session},
 };
 use crate::{
     client::Client,
@@ -48,7 +48,7 @@ impl Worker {
         let attempts = async {
             let mut attempt = 0;
             loop {
-                match self.open(attempt).await {
+                match self.open(Opening::First, attempt).await {
                     Ok(session) => return Ok(session),
                     Err(Failure::Connection(setback)) => last = Some(setback),
                     Err(Failure::Rejected(error)) => return Err(error),
@@ -131,7 +131,7 @@ impl Worker {
         let mut attempt = 0u32;
         let mut has_warned = false;
         loop {
-            match self.open(attempt).await {
+            match self.open(Opening::Reconnection, attempt).await {
                 Ok(session) => return session,
                 Err(Failure::Rejected(error)) if !std::mem::replace(&mut has_warned, true) => {
                     tracing::warn!(%error, "a subscriber cannot reconnect, and keeps trying");
@@ -143,7 +143,7 @@ impl Worker {
     }
 
     /// Makes one attempt to open a session, after the backoff for that attempt.
-    async fn open(&self, attempt: u32) -> Result<Session, Failure> {
+    async fn open(&self, opening: Opening, attempt: u32) -> Result<Session, Failure> {
         let core = self.client.core();
         let settings = &core.reach.settings;
         if let Some(retry) = attempt.checked_sub(1) {
@@ -151,6 +151,6 @@ impl Worker {
         }
         let upstream = core.routing().any(self.turn, attempt as usize).ok_or(Setback::NoNode)?;
         let topics: Vec<Topic> = self.topics.iter().cloned().collect();
-        Session::open(&upstream, &topics, self.inbox.clone(), settings.silence_limit).await
+        Session::open(&upstream, opening, &topics, self.inbox.clone(), settings.silence_limit).await
     }
 }
