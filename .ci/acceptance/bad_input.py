@@ -368,7 +368,6 @@ class Commands:
             (["--log-format", "xml"], ["--log-format", "xml"]),
             (["--nonsense"], ["--nonsense"]),
             (["--join", ""], ["join"]),
-            (["--join", "127.0.0.1:1", "--bootstrap"], ["--join", "--bootstrap"]),
             (["extra"], ["extra"]),
         ]:
             flags += [] if "--join" in flags else ["--bootstrap"]

@@ -2,8 +2,10 @@
 
 import random
 import time
+from contextlib import suppress
 
 import pytest
+import redis
 
 from harness import wait_until
 from harness.keys import value_of
@@ -28,7 +30,9 @@ def pause_under_writes(cluster, node):
         pipeline = observer.client.pipeline(transaction=False)
         for key in (f"key:{i}" for i in random.sample(range(STRINGS.count), 50)):
             pipeline.set(key, value_of(key, STRINGS.size))
-        pipeline.execute(raise_on_error=False)
+        # The proxy closes the connection if the outcome of a write is unknown.
+        with suppress(redis.ConnectionError):
+            pipeline.execute(raise_on_error=False)
 
     def has_caught_up():
         status = observer.status()

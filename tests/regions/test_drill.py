@@ -6,7 +6,7 @@ from durability.background import repeating
 from harness import missing_keys
 from harness.writer import Writer
 
-from .clusters import KEYS, ONE_VOTER_EACH, filled
+from .clusters import KEYS, filled
 
 
 @pytest.mark.slow
@@ -36,7 +36,7 @@ def test_a_recovery_keeps_what_the_standby_had_and_a_fail_back_keeps_everything(
         assert not home.writable_partitions()
         regions.configure("home-region", "eu")
         home.wait_serving()
-        home.wait_leading(ONE_VOTER_EACH)
+        home.wait_leading({"eu": 2, "us": 2, "witness": 1})
         after.wait_for_progress(5)
 
     regions.cluster.settle()
