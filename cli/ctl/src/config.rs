@@ -6,6 +6,10 @@ use clap::Subcommand;
 use predis_cli_common::failure::Failure;
 use predis_proto::admin::{GetConfigRequest, SetConfigRequest, Setting, config_client::ConfigClient};
 use serde_json::{Value, json};
+use textwrap::WordSplitter::NoHyphenation;
+
+/// The width at which the description of a setting is wrapped.
+const WRAP_COLUMNS: usize = 120;
 
 /// Show and change cluster-wide settings. Per-node settings are in each node's configuration file.
 #[derive(Debug, Subcommand)]
@@ -55,7 +59,10 @@ pub(crate) async fn run(session: &Session, command: &ConfigCommand) -> Result<An
 fn show(settings: &[Setting], name: Option<&str>) -> Result<Answer, Failure> {
     let Some(name) = name else {
         let entry = |Setting { name, value, default, rule, summary }: &Setting| {
-            format!("{name} = {value}\n    {summary}\n    rule: {rule}\n    default: {default}")
+            let details = format!("{summary}\nrule: {rule}\ndefault: {default}");
+            let indented =
+                textwrap::Options::new(WRAP_COLUMNS).initial_indent("    ").subsequent_indent("    ");
+            format!("{name} = {value}\n{}", textwrap::fill(&details, indented.word_splitter(NoHyphenation)))
         };
         let entries: Vec<String> = settings.iter().map(entry).collect();
         let text = format!("Cluster settings:\n\n{}", entries.join("\n"));
