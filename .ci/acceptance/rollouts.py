@@ -183,12 +183,14 @@ class Cluster:
         """Their `seats` or `primaries`."""
         return sum(member[what] for member in self.members(nodes))
 
-    def start(self, nodes, *more):
+    def start(self, nodes, *more, together=False):
         """Starts these, and waits until all is in place."""
         for node in nodes:
             node.more += more
             node.start()
-            lab.until(f"node {node.number} is ready", 30, node.ready)
+            if not together:
+                lab.until(f"node {node.number} is ready", 30, node.ready)
+        lab.until("they are ready", 30, lambda: all(node.ready() for node in nodes))
         lab.until("they are up", 30, lambda: all(one["status"] == "up" for one in self.members(nodes)), 0.1)
         self.ctl("cluster", "wait")
 
@@ -471,7 +473,8 @@ def lives(cluster, checks):
     first, _, third = cluster.blue
     for node in cluster.blue:
         node.start_with = ["--founder", "node-1", "--join", ",".join(f"127.0.0.1:{one.grpc}" for one in cluster.blue)]
-    cluster.start(cluster.blue, "--drain-timeout", "20")
+    # The bootstrap node waits until all of its peers have replied.
+    cluster.start(cluster.blue, "--drain-timeout", "20", together=True)
     traffic, name = Traffic(first.resp, 1000), cluster.ask("cluster", "status")["cluster"]
     health = ["health", "--metrics", f"127.0.0.1:{third.metrics}"]
     checks.that(lab.refused(cluster.predis, *health)[0] == 0, "a ready node is not healthy")
