@@ -165,6 +165,10 @@ async fn a_subscriber_reports_a_gap_between_the_messages_of_two_connections() {
     for payload in ["a", "b"] {
         let mut node = rig.nodes[0].accept().await;
         node.answer("PARTITION ACKS REPLICATED", "*0\r\n").await;
+        if !connections.is_empty() {
+            // This is the reply of an older release.
+            node.answer("PARTITION RESUBSCRIBE", "-ERR unknown subcommand\r\n").await;
+        }
         let message = format!(">4\r\n$8\r\npmessage\r\n$2\r\nn*\r\n$4\r\nnews\r\n$1\r\n{payload}\r\n");
         node.answer("psubscribe n*", &format!(">3\r\n$10\r\npsubscribe\r\n$2\r\nn*\r\n:1\r\n{message}"))
             .await;
