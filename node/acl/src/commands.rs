@@ -18,7 +18,7 @@ const FOREIGN_NAMES: &str = "\
 
 /// The subcommands of PARTITION, each with the command whose work it does. A rule for that command also applies to the
 /// subcommand, so that `-flushall` cannot be evaded, and so that the Rust client works for a user with `+dbsize`.
-const PARTITION_EQUIVALENTS: [(CommandId, CommandId); 17] = [
+const PARTITION_EQUIVALENTS: [(CommandId, CommandId); 16] = [
     (CommandId::PartitionAcks, CommandId::Wait),
     (CommandId::PartitionAcquire, CommandId::Exec),
     (CommandId::PartitionAwait, CommandId::Exec),
@@ -31,12 +31,15 @@ const PARTITION_EQUIVALENTS: [(CommandId, CommandId); 17] = [
     (CommandId::PartitionLen, CommandId::Dbsize),
     (CommandId::PartitionLock, CommandId::Exec),
     (CommandId::PartitionRandomkey, CommandId::Randomkey),
-    (CommandId::PartitionResubscribe, CommandId::Subscribe),
     (CommandId::PartitionScan, CommandId::Scan),
     (CommandId::PartitionSearch, CommandId::FtSearch),
     (CommandId::PartitionUnlock, CommandId::Exec),
     (CommandId::PartitionWatch, CommandId::Watch),
 ];
+
+/// PARTITION RESUBSCRIBE is allowed exactly when one of these is, even after `-partition`. It only withholds messages, and the Rust
+/// client cannot restore its subscriptions without it.
+const SUBSCRIBING: [CommandId; 3] = [CommandId::Subscribe, CommandId::Psubscribe, CommandId::Ssubscribe];
 
 const BITMAP_WORDS: usize = CommandId::ALL.len().div_ceil(64);
 
@@ -145,6 +148,9 @@ impl CommandRules {
                 self.first_args.push(entry);
             }
         }
+        let may_subscribe = SUBSCRIBING.iter().any(|id| self.contains(*id))
+            || self.first_args.iter().any(|(id, _)| SUBSCRIBING.contains(id));
+        self.set(CommandId::PartitionResubscribe, may_subscribe);
         // A rule overrides the earlier ones for the same name and for its subcommands.
         self.rules.retain(|rule| !matches!(rule[1..].strip_prefix(&name[..]), Some([] | [b'|', ..])));
         self.rules.push([if allows { b"+" } else { b"-" }, &name[..]].concat());

@@ -64,6 +64,13 @@ fn partition_subcommands_follow_the_commands_whose_work_they_do() {
         ("-keys +@read", "partition keys 0 *", true),
         ("+dbsize", "partition len 0", true),
         ("+@all -partition", "partition len 0", false),
+        ("+subscribe", "partition resubscribe", true),
+        ("+psubscribe", "partition resubscribe", true),
+        ("+ssubscribe", "partition resubscribe", true),
+        ("+subscribe|news", "partition resubscribe", true),
+        ("+@all -subscribe -@fast -partition", "partition resubscribe", true),
+        ("+@all -subscribe -psubscribe -ssubscribe", "partition resubscribe", false),
+        ("+publish", "partition resubscribe", false),
     ] {
         assert_eq!(check_rules(rules, command).is_ok(), is_allowed, "{rules}: {command}");
     }

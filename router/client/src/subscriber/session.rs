@@ -72,12 +72,22 @@ impl Session {
         let mut session = Session { addr, link, inbox, silence_limit, early_events: Some(Vec::new()) };
         session.check_node().await?;
         if opening == Opening::Reconnection {
-            session.send(&["PARTITION", "RESUBSCRIBE"]).await?;
-            // Release 0.2.1 does not know the command, and its error must not keep the subscriber away.
-            session.next_reply().await?;
+            session.withhold_late_messages().await?;
         }
         session.change(Change::Subscribe, topics).await?;
         Ok(session)
+    }
+
+    /// Asks the node to withhold the messages that an earlier session may have received.
+    async fn withhold_late_messages(&mut self) -> Result<(), Failure> {
+        self.send(&["PARTITION", "RESUBSCRIBE"]).await?;
+        match self.next_reply().await? {
+            // Release 0.2.1 lacks the subcommand, and `rename-command` hides the command. Neither may keep the subscriber away.
+            Reply::Error(line) if !line.starts_with("ERR unknown ") => {
+                Err(Failure::Rejected(CallError::Server(line.into_owned())))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Passes on the events that have arrived so far, and all later ones.

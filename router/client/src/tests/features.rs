@@ -179,6 +179,30 @@ async fn a_subscriber_reports_a_gap_between_the_messages_of_two_connections() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_subscriber_tries_again_if_a_node_rejects_its_resubscription() {
+    let mut rig = Rig::with(Settings::default(), view_of(1, 1, |_| 1));
+    let client = rig.client.clone();
+    let _subscriber = tokio::spawn(async move { client.subscribe([Topic::pattern("n*")]).await });
+    for (reply, subscribes) in [
+        (None, true),
+        (Some("-NOPERM no\r\n"), false),
+        (Some("+OK\r\n"), true),
+        (Some("-ERR unknown command 'PARTITION'\r\n"), true),
+    ] {
+        let mut node = rig.nodes[0].accept().await;
+        node.answer("PARTITION ACKS REPLICATED", "*0\r\n").await;
+        if let Some(reply) = reply {
+            node.answer("PARTITION RESUBSCRIBE", reply).await;
+        }
+        if subscribes {
+            node.answer("psubscribe n*", ">3\r\n$10\r\npsubscribe\r\n$2\r\nn*\r\n:1\r\n").await;
+        } else {
+            assert_eq!(node.hear().await, None);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_scan_follows_the_cursor_and_ends_after_an_error() {
     let mut view = view_of(1, 1, |_| 1);
     view.colocated_in = Some(crate::PartitionId(0));
