@@ -263,6 +263,12 @@ impl ClusterBus {
         }
     }
 
+    /// Drops what is known about the nodes that have left the cluster.
+    fn forget_nodes(&self, has_left: impl Fn(NodeId) -> bool) {
+        lock(&self.last_received).retain(|node, _| !has_left(*node));
+        lock(&self.seen_subscriptions).retain(|node, _| !has_left(*node));
+    }
+
     /// Returns true if the bus belongs to this incarnation of its node.
     pub(crate) fn is_own_incarnation(&self, incarnation: u64) -> bool {
         self.identity.get().is_some_and(|identity| identity.incarnation.0 == incarnation)
@@ -345,6 +351,7 @@ impl ClusterBus {
         if is_for_subscribers(message) {
             self.has_published.store(true, Relaxed);
         }
+        let announcements = is_published(message).then(|| lock(&self.seen_subscriptions));
         for (node, queue) in queues.iter_mut() {
             let is_recipient = match recipients {
                 Recipients::All => true,
@@ -370,8 +377,8 @@ impl ClusterBus {
             let (reply_to, receiver) = wants_reply.then(oneshot::channel).unzip();
             receivers.extend(receiver);
             queue.size_bytes += size_bytes(message);
-            let seen_subscriptions = is_published(message)
-                .then(|| lock(&self.seen_subscriptions).get(node).copied().unwrap_or_default());
+            let seen_subscriptions =
+                announcements.as_ref().map(|seen| seen.get(node).copied().unwrap_or_default());
             let message = Note { seen_subscriptions, ..message.clone() };
             queue.messages.push(QueuedMessage { message, reply_to });
             queue.wakeup.notify_one();
@@ -438,6 +445,18 @@ mod tests {
         };
         assert_eq!(seen(0), [(0, 0); 4]);
         assert_eq!(seen(1), [(1, 7), (1, 7), (2, 1), (2, 1)]);
+    }
+
+    #[test]
+    fn nothing_is_kept_about_a_node_that_has_left() {
+        let bus = ClusterBus::default();
+        for node in [1, 2] {
+            bus.accept(&RelayRequest { node, sequence: 1, ..RelayRequest::default() });
+            bus.record_announcement(Replica { node: NodeId(node), incarnation: Incarnation(1) }, 1);
+        }
+        bus.forget_nodes(|node| node == NodeId(1));
+        assert!(lock(&bus.last_received).keys().eq([&NodeId(2)]));
+        assert!(lock(&bus.seen_subscriptions).keys().eq([&NodeId(2)]));
     }
 
     #[test]

@@ -48,6 +48,8 @@ pub fn run(context: Arc<NodeContext>) -> Pending<'static, String> {
                 }
                 is_kept
             });
+            // A node with a later id has joined in metadata that has not arrived here yet.
+            bus.forget_nodes(|node| node < state.next_node_id() && state.node(node).is_none());
             for node in state.nodes().keys().copied().filter(|node| is_recipient(*node)) {
                 let scope = Scope::of_member(&state, context.node(), node);
                 let wakeup = bus.open_queue(node, scope);
@@ -96,7 +98,7 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         let queue = lock(&bus.queues).get_mut(&node).map(|queue| {
             queue.take(if queue.scope == Scope::Region { usize::MAX } else { remote_call_bytes })
         });
-        let Some(mut queue) = queue else { continue };
+        let Some(mut queue) = queue.filter(|queue| !queue.messages.is_empty()) else { continue };
         let scope = queue.scope;
         // The messages of a failed call are lost, so it outlasts a stall. But queries must not wait that long again and again
         // for a member that stays unreachable.
@@ -108,7 +110,6 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         let take_args = |message: &mut Note| Note { args: std::mem::take(&mut message.args), ..*message };
         let messages: Vec<Note> =
             queue.messages.iter_mut().map(|queued| take_args(&mut queued.message)).collect();
-        let Some(addr) = meta.address(node).filter(|_| !messages.is_empty()) else { continue };
         let concerns_subscribers = messages.iter().any(is_for_subscribers);
         let count = messages
             .iter()
@@ -128,15 +129,15 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
             ReplicaClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).relay(request).await
         };
         let sent_at = Instant::now();
-        let call = channels.call(&addr, timeout, call);
+        let call = async { channels.call(&meta.address(node)?, timeout, call).await.ok() };
         let result = if scope == Scope::Region {
             bus.watch_call(node, &mut queue.messages, call).await
         } else {
             call.await
         };
-        has_failed = result.is_err();
+        has_failed = result.is_none();
         match result {
-            Ok(response) => {
+            Some(response) => {
                 let latency = sent_at.elapsed();
                 min_latency = min_latency.min(latency);
                 remote_call_bytes =
@@ -149,7 +150,7 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
                 }
             }
             // The messages may have arrived, so a retry could deliver them twice.
-            Err(_) => {
+            None => {
                 bus.count_dropped(scope, count as u64);
                 has_gap = concerns_subscribers;
                 if has_gap && let Some(queue) = lock(&bus.queues).get_mut(&node) {
