@@ -129,15 +129,8 @@ fn actions(cause: Cause) -> String {
 /// Breaks a paragraph into lines. Those of a list item are indented.
 fn wrap(paragraph: &str) -> String {
     let indent = if paragraph.starts_with("- ") { "  " } else { "" };
-    let mut lines = vec![String::new()];
-    for word in paragraph.split(' ') {
-        match lines.last_mut().unwrap() {
-            line if line.is_empty() => line.push_str(word),
-            line if line.chars().count() + word.len() < 120 => *line += &format!(" {word}"),
-            _ => lines.push(format!("{indent}{word}")),
-        }
-    }
-    lines.join("\n")
+    let options = textwrap::Options::new(120).subsequent_indent(indent).break_words(false);
+    textwrap::fill(paragraph, options.word_splitter(textwrap::WordSplitter::NoHyphenation))
 }
 
 fn page() -> String {
