@@ -65,7 +65,7 @@ pub(crate) const CRATES: &[Crate] = &[
         is_pure: true,
         may_use: &["predis-types", "predis-resp", "predis-meta"],
     },
-    Crate { package: "predis-io", folder: "node/io", is_pure: false, may_use: &["predis-types"] },
+    Crate { package: "predis-io", folder: "proto/io", is_pure: false, may_use: &["predis-types"] },
     Crate {
         package: "predis-psync",
         folder: "proto/psync",
@@ -78,7 +78,7 @@ pub(crate) const CRATES: &[Crate] = &[
         is_pure: false,
         may_use: &["predis-types", "predis-proto", "predis-meta", "predis-io"],
     },
-    Crate { package: "predis-policy", folder: "node/policy", is_pure: true, may_use: &["predis-types"] },
+    Crate { package: "predis-policy", folder: "learn/policy", is_pure: true, may_use: &["predis-types"] },
     Crate {
         package: "predis-model",
         folder: "learn/model",

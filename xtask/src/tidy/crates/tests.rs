@@ -28,6 +28,19 @@ fn arrows_go_down_only() {
 }
 
 #[test]
+fn the_top_folders_are_layers() {
+    let layers =
+        ["proto", "router", "raft", "kernels", "learn", "node", "deploy", "ops", "cli", "chaos", "benches"];
+    let layer =
+        |row: &Crate| layers.iter().position(|top| row.folder.split('/').next() == Some(top)).unwrap();
+    for row in CRATES {
+        for used in CRATES.iter().filter(|other| row.may_use.contains(&other.package)) {
+            assert!(layer(used) <= layer(row), "{} uses {}, in a higher folder", row.folder, used.folder);
+        }
+    }
+}
+
+#[test]
 fn a_pure_crate_uses_pure_crates_only() {
     for row in CRATES.iter().filter(|row| row.is_pure) {
         for known in row.may_use {
