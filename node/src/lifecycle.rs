@@ -33,7 +33,7 @@ use predis_persistence::{
     saving::{self, Saves, rdb::RdbPath},
 };
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
-use predis_server::topology;
+use predis_server::cluster::topology;
 use predis_server::{Channels, InheritedCounters, ListenerKind, NodeContext, Subscribers, Tracking};
 use predis_status::Status;
 use predis_types::{

@@ -99,7 +99,7 @@ fn with_disk(
         data_directory,
         disk,
         log_directory: Arc::new(FileDirectory::new(data_dir.join(DEFAULT_DIRECTORY))),
-        machine_memory_bytes: predis_server::process::system_bytes(),
+        machine_memory_bytes: predis_server::stats::process::system_bytes(),
         worker: Arc::new(Threads),
         control: Some(crate::ControlRuntime::start().map_err(DataDirError::NoThreads)?),
         device: None,

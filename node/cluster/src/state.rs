@@ -4,7 +4,7 @@
 use crate::{agent::ModelCache, replication::IncomingTransfers};
 use predis_leader::damping::Damping;
 use predis_persistence::{NodeStorage, saving::Saves};
-use predis_server::{Handover, InheritedCounters, NodeContext, Server, topology::is_same_region};
+use predis_server::{Handover, InheritedCounters, NodeContext, Server, cluster::topology::is_same_region};
 use predis_types::NodeId;
 use std::{
     ops::Deref,

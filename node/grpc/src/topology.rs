@@ -11,7 +11,7 @@ use predis_access::{Access, Identity};
 use predis_meta::ClusterState;
 use predis_proto::admin::{self, FollowRequest, Place, TopologyView};
 use predis_raft::{MetaRaft, Published};
-use predis_server::topology;
+use predis_server::cluster::topology;
 use predis_types::{NodeId, TenantId};
 use std::{pin::Pin, sync::Arc, time::Duration};
 use tokio::{

@@ -3,7 +3,10 @@
 //! Every part is immutable, atomic, or replaced as a whole, so a request takes no lock here.
 
 use crate::{
-    AccessConfig, channels::Channels, proxy::Failovers, standalone::Standalone, tracking::Tracking,
+    AccessConfig,
+    proxy::Failovers,
+    pubsub::{channels::Channels, tracking::Tracking},
+    standalone::Standalone,
     tunables::Tunables,
 };
 use arc_swap::ArcSwap;

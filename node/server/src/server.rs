@@ -3,20 +3,24 @@
 use crate::{
     NodeContext,
     access::auth,
-    client_limits::ClientLimits,
-    clients::Clients,
-    collector::Collector,
+    clients::{
+        Clients,
+        client_limits::ClientLimits,
+        pause::Pauses,
+        session::{ListenerKind, Session},
+    },
     connection::{self, Connection, arrival::Arrival, handover::Handover},
-    inheritance::{BufferCounts, InheritedCounters},
-    insight::Insight,
-    pause::Pauses,
     proxy::Proxy,
-    redis_replicas::RedisReplicas,
+    pubsub::subscriber_input::SubscriberInput,
     scripts::Scripts,
-    session::{ListenerKind, Session},
     snapshots::Snapshots,
-    stats::{Counts, Stats},
-    subscriber_input::SubscriberInput,
+    standalone::redis_replicas::RedisReplicas,
+    stats::{
+        Counts, Stats,
+        collector::Collector,
+        inheritance::{BufferCounts, InheritedCounters},
+        insight::Insight,
+    },
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use predis_access::ConnectionClass;

@@ -3,9 +3,9 @@
 //! The program that runs the node changes them through `Node::tunables`, and clients change them with CONFIG SET. Those
 //! callers validate the values; this module only stores them.
 
-pub use crate::client_limits::ClientMemoryLimit;
+pub use crate::clients::client_limits::ClientMemoryLimit;
 
-use crate::client_limits::OutputLimits;
+use crate::clients::client_limits::OutputLimits;
 use predis_settings::{
     ALL, LATENCY_THRESHOLD_MS, MAX_CLIENTS, QUERY_BUFFER, SLOWLOG_THRESHOLD_US, Setting, TIMEOUT,
 };

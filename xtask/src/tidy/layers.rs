@@ -59,6 +59,6 @@ mod tests {
         let grouped = "use crate::{\n    partitions::Partition,\n    replicas::Replicas,\n};\n";
         assert_eq!(found(path, grouped), [1]);
         assert!(found("node/engine/src/backup.rs", grouped).is_empty(), "it is the highest");
-        assert!(found("node/server/src/pipeline.rs", grouped).is_empty(), "it is in another crate");
+        assert!(found("node/server/src/pipeline/mod.rs", grouped).is_empty(), "it is in another crate");
     }
 }

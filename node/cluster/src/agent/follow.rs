@@ -10,7 +10,7 @@ use predis_policy::PolicyKind;
 use predis_raft::Published;
 use predis_replica::{Members, Ownership};
 use predis_server::standalone::redis_primary;
-use predis_server::{append_log, topology};
+use predis_server::{append_log, cluster::topology};
 use predis_settings::{COPY_RATE, MAX_STALENESS, MIN_IN_SYNC};
 use predis_types::{PartitionId, Replica, parse_size};
 use std::{collections::BTreeSet, sync::Arc};

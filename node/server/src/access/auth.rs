@@ -2,8 +2,8 @@
 //!
 //! `requirepass` is kept in [`crate::standalone`] and not in [`predis_access`], so that it never enters the cluster metadata.
 
+use crate::clients::session::{ListenerKind, Session};
 use crate::context::NodeContext;
-use crate::session::{ListenerKind, Session};
 use predis_access::{DEFAULT_USER, Identity, WrongPass};
 use predis_client::Credentials;
 use predis_rollout::Labels;

@@ -1,8 +1,8 @@
 //! CLIENT ID, INFO, LIST, SETNAME, GETNAME, SETINFO, NO-EVICT, NO-TOUCH, PAUSE, UNPAUSE and UNBLOCK.
 
 use super::{Request, is_keyword, verbatim};
+use crate::clients::session::Session;
 use crate::error::{Error, quoted};
-use crate::session::Session;
 use bytes::Bytes;
 use predis_client::mark::{Mark, Usage};
 use predis_resp::{CommandId, Reply, parse_integer};

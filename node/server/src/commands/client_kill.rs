@@ -3,8 +3,8 @@
 use super::acl;
 use super::client::{parse_client_type, visible_sessions};
 use super::{Request, is_keyword};
+use crate::clients::session::Session;
 use crate::error::{Error, quoted};
-use crate::session::Session;
 use bytes::Bytes;
 use predis_resp::{Reply, parse_integer};
 use std::sync::atomic::Ordering::Relaxed;

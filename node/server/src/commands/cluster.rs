@@ -3,8 +3,8 @@
 //! Replies describe the topology that was last applied on this node, which is also the one that routes requests.
 
 use super::{Request, cluster_nodes, verbatim};
+use crate::clients::session::ListenerKind;
 use crate::error::Error;
-use crate::session::ListenerKind;
 use bytes::Bytes;
 use predis_engine::{KeyspaceCommand, KeyspaceReply};
 use predis_resp::{CommandId, Reply, parse_integer};

@@ -1,8 +1,8 @@
 //! COMMAND and its subcommands, which describe the command table to clients.
 
 use super::{Request, is_keyword, modules::MODULES};
+use crate::commands::glob;
 use crate::error::Error;
-use crate::glob;
 use bytes::Bytes;
 use predis_resp::{
     CommandId, CommandSpec, Reply, command_docs_reply, command_getkeys_reply, command_info_reply, commands,

@@ -4,9 +4,9 @@
 //! DUMP, LIST and STATS read this node's state.
 
 use super::{Request, is_keyword};
+use crate::clients::session::ListenerKind;
+use crate::commands::glob;
 use crate::error::{Error, quoted};
-use crate::glob;
-use crate::session::ListenerKind;
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply};
 use predis_script::{Function, Library};

@@ -1,7 +1,7 @@
 //! Diagnostic commands: SLOWLOG, LATENCY, MONITOR, MEMORY STATS and PREDIS.TRACE.
 
 use super::{Request, is_keyword, verbatim};
-use crate::{error::Error, process};
+use crate::{error::Error, stats::process};
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_integer};
 use predis_settings::LATENCY_THRESHOLD_MS;

@@ -15,6 +15,7 @@ mod config_rewrite;
 mod connection;
 pub(super) mod consumer;
 mod function;
+pub(crate) mod glob;
 pub(super) mod info;
 pub(super) mod insight;
 mod keyspace;
@@ -34,7 +35,7 @@ mod tracking;
 mod users;
 pub(super) mod wait;
 
-use super::{Server, error::Error, session::Session};
+use crate::{Server, clients::session::Session, error::Error};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use predis_engine::{KeyspaceCommand, KeyspaceReply, Rejection};

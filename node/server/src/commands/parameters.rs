@@ -4,9 +4,9 @@
 //! Only values that are computed, structured or stored elsewhere have a case in [`current_value`] and [`parse`].
 
 use super::Request;
-use crate::client_limits::{ClientMemoryLimit, OutputLimitsUpdate};
-use crate::notifications::EventClasses;
-use crate::session::ListenerKind;
+use crate::clients::client_limits::{ClientMemoryLimit, OutputLimitsUpdate};
+use crate::clients::session::ListenerKind;
+use crate::pubsub::notifications::EventClasses;
 use crate::tunables::Tunables;
 use predis_meta::TenantSettings;
 use predis_policy::PolicyKind;

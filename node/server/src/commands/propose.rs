@@ -1,7 +1,7 @@
 //! Changes to the cluster metadata on behalf of a client's command, such as CONFIG SET or ACL SETUSER.
 
 use super::Request;
-use crate::{dispatch, error::Error};
+use crate::{error::Error, pipeline::dispatch};
 use predis_access::lockout;
 use predis_io::Pending;
 use predis_meta::{Action, ClusterState, MetaCommand};

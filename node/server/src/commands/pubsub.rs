@@ -5,9 +5,10 @@
 //! from what its nodes have announced.
 
 use super::Request;
-use crate::cluster_bus::{Scope, bus_message};
+use crate::cluster::cluster_bus::{Scope, bus_message};
 use crate::{
-    Server, bus_handler::sum_counts, channels::SubscriptionKind, error::Error, session::ListenerKind,
+    Server, clients::session::ListenerKind, cluster::bus_handler::sum_counts, error::Error,
+    pubsub::channels::SubscriptionKind,
 };
 use bytes::Bytes;
 use predis_proto::replica::{Note, NoteAnswer, Topic};

@@ -2,8 +2,8 @@
 
 use super::{Request, info::primary_info};
 use crate::error::Error;
-use crate::redis_replicas::ReplicaSummary;
 use crate::standalone::redis_primary::{self, LinkPhase, LinkStatus};
+use crate::standalone::redis_replicas::ReplicaSummary;
 use predis_resp::Reply;
 use predis_settings::RedisPrimary;
 use predis_types::lock;

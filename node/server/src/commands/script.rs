@@ -1,8 +1,8 @@
 //! SCRIPT LOAD, EXISTS, FLUSH and KILL, and FUNCTION KILL. Each applies to all nodes, by way of the cluster bus.
 
 use super::{Request, is_keyword};
-use crate::cluster_bus::{Scope, bus_message};
-use crate::{bus_handler::sum_counts, error::Error};
+use crate::cluster::cluster_bus::{Scope, bus_message};
+use crate::{cluster::bus_handler::sum_counts, error::Error};
 use predis_proto::replica::Topic;
 use predis_resp::{CommandId, Reply};
 

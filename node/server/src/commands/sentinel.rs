@@ -1,9 +1,9 @@
 //! SENTINEL: the queries by which Sentinel clients find the primary and the replicas of standalone mode.
 
 use super::Request;
-use crate::cluster_bus::{Scope, bus_message};
+use crate::clients::session::ListenerKind;
+use crate::cluster::cluster_bus::{Scope, bus_message};
 use crate::error::Error;
-use crate::session::ListenerKind;
 use crate::standalone::Standalone;
 use crate::standalone::sentinel::MemberAddresses;
 use bytes::Bytes;

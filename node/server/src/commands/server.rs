@@ -2,9 +2,9 @@
 //! for server commands that Predis does not support.
 
 use super::{Request, is_keyword, verbatim};
-use crate::cluster_bus::{Scope, bus_message};
+use crate::cluster::cluster_bus::{Scope, bus_message};
 use crate::standalone::{ShutdownMode, Standalone};
-use crate::{ListenerKind, bus_handler::sum_counts, error::Error};
+use crate::{ListenerKind, cluster::bus_handler::sum_counts, error::Error};
 use crate::{append_log, snapshots};
 use predis_engine::time_reply;
 use predis_proto::replica::{NoteAnswer, Topic};

@@ -4,9 +4,9 @@
 //! same tenant.
 
 use super::{Request, is_keyword};
+use crate::clients::session::ListenerKind;
 use crate::error::{Error, quoted};
-use crate::session::ListenerKind;
-use crate::tracking::TrackingMode;
+use crate::pubsub::tracking::TrackingMode;
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply};
 
@@ -37,7 +37,7 @@ async fn set_tracking(request: &Request<'_>) -> Result<Reply, Error> {
     let current = session.tracking().as_deref().cloned();
     let mode = current.map_or(Ok(mode.clone()), |current| merge_modes(current, mode))?;
     // Invalidation messages contain key names, so they must not be redirected to another tenant.
-    let is_redirect_target = |other: &std::sync::Arc<crate::session::Session>| {
+    let is_redirect_target = |other: &std::sync::Arc<crate::clients::session::Session>| {
         Some(other.id) == mode.redirect && other.identity().is_some() && other.tenant() == session.tenant()
     };
     let target =

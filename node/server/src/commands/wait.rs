@@ -7,8 +7,8 @@ mod forwarded;
 pub(super) use forwarded::report_acks;
 
 use super::Request;
-use crate::session::pending_writes::Unconfirmed;
-use crate::{append_log, error::Error, session::ListenerKind};
+use crate::clients::session::pending_writes::Unconfirmed;
+use crate::{append_log, clients::session::ListenerKind, error::Error};
 use predis_client::wait::{Condition, Goal, Holders, LOG_DISABLED, Poller, fewest_replicas};
 use predis_engine::{ChangePosition, Engine};
 use predis_resp::Reply;

@@ -7,8 +7,8 @@
 use super::{Connection, socket::Socket};
 use crate::{
     Server,
+    clients::session::{ListenerKind, Session},
     pipeline::ReplyMode,
-    session::{ListenerKind, Session},
 };
 use bytes::BytesMut;
 use predis_engine::Engine;

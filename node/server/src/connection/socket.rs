@@ -2,8 +2,8 @@
 //!
 //! That input is kept in a queue of chunks. One growing buffer would be copied repeatedly, and need twice its size meanwhile.
 
-use crate::buffers::{self, BUFFER_BYTES};
-use crate::subscriber_input::WatchGuard;
+use crate::connection::buffers::{self, BUFFER_BYTES};
+use crate::pubsub::subscriber_input::WatchGuard;
 use bytes::{Buf, BufMut, BytesMut};
 use predis_io::BoxedStream;
 use std::collections::VecDeque;

@@ -1,7 +1,7 @@
 //! A connection that waits for something other than its socket, such as data for BLPOP or the end of CLIENT PAUSE.
 
 use super::{Connection, READ_CHUNK_BYTES};
-use crate::{buffers, session::Signal};
+use crate::{clients::session::Signal, connection::buffers};
 use bytes::BytesMut;
 use std::{future::poll_fn, io, pin::pin, sync::atomic::Ordering::Relaxed, task::Poll};
 

@@ -4,7 +4,7 @@
 //! they would overtake it. So the connection halts at the first such error, and the proxy sends everything after it again on a
 //! new connection. See [`predis_client::ORDERED_CONNECTION`].
 
-use crate::{connection::Connection, error::Error, session::Session};
+use crate::{clients::session::Session, connection::Connection, error::Error};
 use predis_resp::Reply;
 use std::{io, sync::atomic::Ordering::Relaxed};
 

@@ -3,7 +3,7 @@
 //! This happens before a request is planned, so everything else, including the other nodes, sees only the original names.
 
 use super::{Requests, execute_range};
-use crate::{connection::Connection, session::ListenerKind, transaction};
+use crate::{clients::session::ListenerKind, connection::Connection, transaction};
 use bytes::Bytes;
 use predis_acl::Resolved;
 use predis_resp::LookupError;

@@ -5,8 +5,10 @@ use super::{BatchEnd, CommandOutcome, Pipeline, PlannedCommand};
 use crate::{
     Server,
     connection::Connection,
-    dispatch::{self, Plan},
-    routing::Location,
+    pipeline::{
+        dispatch::{self, Plan},
+        routing::Location,
+    },
     scripts::{ClientHost, ScriptIdentity},
 };
 use predis_access::Identity;

@@ -5,14 +5,14 @@
 
 use super::{Pipeline, Requests, ordered};
 use crate::{
-    blocking,
+    clients::pause,
     commands::{self, Request, pubsub::subscription, wait::Blocking},
     connection::Connection,
-    dispatch::Plan,
     error::Error,
-    insight::{self, Executed},
-    pause, proxy, redis_replicas,
-    routing::Location,
+    pipeline::{blocking, dispatch::Plan, routing::Location},
+    proxy,
+    standalone::redis_replicas,
+    stats::insight::{self, Executed},
     transaction::{self, Unit},
 };
 use bytes::Bytes;

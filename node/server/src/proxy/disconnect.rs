@@ -4,7 +4,7 @@
 
 use crate::{
     Server,
-    session::{ListenerKind, Session},
+    clients::session::{ListenerKind, Session},
 };
 use predis_settings::PROXY_DISCONNECT;
 

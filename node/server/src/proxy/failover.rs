@@ -5,7 +5,7 @@
 //! no connection.
 
 use crate::clients::Clients;
-use crate::session::ListenerKind;
+use crate::clients::session::ListenerKind;
 use predis_raft::Published;
 use predis_router::colocated_partition;
 use predis_settings::PROXY_DISCONNECT;

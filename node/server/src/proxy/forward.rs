@@ -16,9 +16,12 @@ use super::{
 use crate::{
     commands::{Request, search::drop_indexes_after_flush},
     connection::Connection,
-    dispatch::{Plan, apply_quota, plan_on_keys},
-    pipeline::{Requests, single},
-    routing::Location,
+    pipeline::{
+        Requests,
+        dispatch::{Plan, apply_quota, plan_on_keys},
+        routing::Location,
+        single,
+    },
     transaction,
 };
 use predis_client::{Relayed, RoutedCommand};

@@ -7,7 +7,7 @@ use super::{
     router::Router,
     segment::Entry,
 };
-use crate::{buffers, error::Error};
+use crate::{connection::buffers, error::Error};
 use predis_client::RoutedCommand;
 use predis_engine::{Batch, Caller, KeyCommand, PREFETCH_GROUP, ReplyBarrier, ReplyBuffer, Suppressed};
 use predis_shard::{Request, Shard};

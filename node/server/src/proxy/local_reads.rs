@@ -7,7 +7,10 @@
 //! return to a replica as soon as it has caught up.
 
 use super::Upstream;
-use crate::{connection::Connection, context::NodeContext, session::ListenerKind, topology::is_same_region};
+use crate::{
+    clients::session::ListenerKind, cluster::topology::is_same_region, connection::Connection,
+    context::NodeContext,
+};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_client::split::{Piece, merge, split};

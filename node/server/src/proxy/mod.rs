@@ -26,10 +26,10 @@ pub(crate) use local_reads::{holds_replica, is_replica_read};
 pub(crate) use replies::record_forwarded;
 pub(crate) use upstream::{FAILURE_PREFIX, Upstream};
 
-use super::error::Error;
-use super::session::Session;
 use crate::access::auth;
+use crate::clients::session::Session;
 use crate::context::NodeContext;
+use crate::error::Error;
 use predis_client::{Connector, Credentials};
 use predis_types::{Database, Secret, lock};
 use std::collections::BTreeMap;

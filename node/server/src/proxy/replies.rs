@@ -4,7 +4,7 @@ use crate::{
     Server,
     connection::Connection,
     error::Error,
-    insight::{self, Executed},
+    stats::insight::{self, Executed},
 };
 use bytes::Bytes;
 use predis_client::Relayed;

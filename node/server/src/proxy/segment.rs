@@ -11,7 +11,11 @@ use super::{
     replies::{Finished, Outcome, reply_all},
     router::{Router, with_trace},
 };
-use crate::{buffers, connection::Connection, error::Error, pipeline::Requests};
+use crate::{
+    connection::{Connection, buffers},
+    error::Error,
+    pipeline::Requests,
+};
 use futures_util::future::{join, join_all};
 use predis_client::RoutedCommand;
 use predis_engine::{OwnedCommand, ReplyBuffer};

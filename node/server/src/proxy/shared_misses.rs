@@ -3,7 +3,7 @@
 //! An application computes those keys in one query, so they share its time. Each primary sees only its own pieces, and would
 //! charge the whole time to every key.
 
-use crate::{Server, cluster_bus::bus_message};
+use crate::{Server, cluster::cluster_bus::bus_message};
 use bytes::Bytes;
 use predis_engine::OwnedCommand;
 use predis_proto::replica::Topic;

@@ -2,7 +2,7 @@
 
 use super::{Failovers, MemberConnector};
 use crate::context::{NodeContext, retry_timeout, stall_timeout};
-use crate::{error::Error, topology};
+use crate::{cluster::topology, error::Error};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use predis_access::TenantState;

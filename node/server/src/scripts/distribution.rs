@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Server,
-    cluster_bus::{Scope, bus_message},
+    cluster::cluster_bus::{Scope, bus_message},
 };
 use bytes::Bytes;
 use predis_proto::replica::{NoteAnswer, Topic};

@@ -2,7 +2,7 @@
 
 use super::node_commands;
 use crate::access::{CommandContext, NoPermission};
-use crate::{Server, error::Error, session::Session, transaction};
+use crate::{Server, clients::session::Session, error::Error, transaction};
 use predis_access::Identity;
 use predis_acl::Resolved;
 use predis_engine::{

@@ -5,9 +5,9 @@
 
 use crate::{
     Server,
+    clients::session::Session,
     commands::{self, Request, info, pubsub, wait},
     error::Error,
-    session::Session,
 };
 use predis_engine::OwnedCommand;
 use predis_resp::{CommandId, Reply};

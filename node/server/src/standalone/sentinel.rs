@@ -5,7 +5,7 @@
 
 use super::Standalone;
 use crate::Server;
-use crate::session::Session;
+use crate::clients::session::Session;
 use bytes::Bytes;
 use predis_access::{Identity, TenantState, WrongPass};
 use predis_acl::{ChannelDefault, Definition, Permissions};

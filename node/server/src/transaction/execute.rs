@@ -6,11 +6,13 @@ use crate::{
     commands::{pubsub::subscription, wait::Blocking},
     connection::Connection,
     error::Error,
-    insight::{self, Executed},
-    pipeline::single::execute_on_node,
+    pipeline::{
+        routing::{Location, should_forward},
+        single::execute_on_node,
+    },
     proxy,
-    routing::{Location, should_forward},
     scripts::ClientHost,
+    stats::insight::{self, Executed},
 };
 use bytes::Bytes;
 use predis_engine::{

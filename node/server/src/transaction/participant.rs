@@ -10,8 +10,8 @@ use crate::{
     Server, Session,
     connection::Connection,
     error::Error,
-    insight::{self, Executed},
     scripts::ClientHost,
+    stats::insight::{self, Executed},
 };
 use bytes::Bytes;
 use predis_acl::Permissions;

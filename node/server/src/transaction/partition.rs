@@ -14,11 +14,13 @@ use super::{
     runs_in_partition,
 };
 use crate::{
+    clients::session::ListenerKind,
     connection::Connection,
-    dispatch::{Plan, over_quota, plan},
     error::Error,
-    routing::Location,
-    session::ListenerKind,
+    pipeline::{
+        dispatch::{Plan, over_quota, plan},
+        routing::Location,
+    },
 };
 use bytes::Bytes;
 use predis_engine::{KeyspaceCommand, OwnedCommand};

@@ -1,7 +1,7 @@
 //! Divides a transaction across slots into one part for each partition, and assembles the parts' replies.
 
 use super::{Unit, Watch};
-use crate::routing::Location;
+use crate::pipeline::routing::Location;
 use bytes::Bytes;
 use predis_client::split::{merge, split};
 use predis_engine::OwnedCommand;

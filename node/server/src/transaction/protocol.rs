@@ -22,7 +22,7 @@ use super::{
     partition::{parse_count, parse_partition, parse_parts},
 };
 use crate::{
-    Server, commands::is_keyword, connection::Connection, error::Error, insight, scripts::ClientHost,
+    Server, commands::is_keyword, connection::Connection, error::Error, scripts::ClientHost, stats::insight,
 };
 use bytes::Bytes;
 use predis_engine::{CallMode, LockRequest, LockSet, LockTarget, TransactionReplies};

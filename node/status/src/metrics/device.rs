@@ -7,7 +7,7 @@ use super::{
 use predis_cluster::NodeState;
 use predis_server::{
     Server,
-    tiers::{MetricFamily, families},
+    stats::tiers::{MetricFamily, families},
 };
 
 /// The families whose values come from [`families`], which INFO uses too.

@@ -22,7 +22,7 @@ use predis_cluster::{Running, links, redundancy};
 use predis_engine::Budget;
 use predis_leader::regions;
 use predis_resp::CommandId;
-use predis_server::process;
+use predis_server::stats::process;
 use predis_server::stats::{BUCKETS, CrossSlotUsage, Latency, bound_us};
 use predis_tls::Tls;
 use predis_types::{NodeId, TenantId, lock};

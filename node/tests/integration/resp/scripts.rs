@@ -4,7 +4,7 @@ use super::routing::partition_of;
 use super::tenants::{shared, user};
 use super::*;
 use predis_proto::replica::{RelayRequest, Topic};
-use predis_server::cluster_bus::bus_message;
+use predis_server::cluster::cluster_bus::bus_message;
 
 #[tokio::test]
 async fn a_script_is_one_change_within_the_slot_of_its_keys() {

@@ -1,7 +1,7 @@
 //! The `device` section of INFO: the storage tiers, the GPU, and lookups by programs on the node's machine.
 
 use super::{Fields, Request};
-use crate::tiers::families;
+use crate::stats::tiers::families;
 
 /// Writes the section. Most fields mirror a metric, and are named after the metric and its label.
 pub(super) fn write(request: &Request<'_>, fields: &mut Fields) {

@@ -2,7 +2,10 @@
 
 use super::{Fields, OtherNodes, Request, human_size};
 use crate::commands::parameters;
-use crate::{append_log, memory_marks, process};
+use crate::{
+    append_log,
+    stats::{memory_marks, process},
+};
 use std::sync::atomic::Ordering::Relaxed;
 
 impl Fields {

@@ -1,10 +1,10 @@
 //! The INFO sections on the node's state: server, clients, replication, cpu and cluster.
 
 use super::{Fields, OtherNodes, Request};
+use crate::clients::session::{BufferUsage, ListenerKind};
 use crate::commands::modules::{MODULES, Module};
 use crate::commands::{cluster, connection, parameters, replication};
-use crate::process;
-use crate::session::{BufferUsage, ListenerKind};
+use crate::stats::process;
 use predis_script::REDIS_VERSION;
 use predis_types::mix64;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -5,7 +5,7 @@
 
 use super::Request;
 use crate::commands::replication::followed_redis;
-use crate::{error::Error, session::ListenerKind};
+use crate::{clients::session::ListenerKind, error::Error};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_resp::Reply;

@@ -23,7 +23,7 @@ pub(super) fn stats(request: &Request<'_>, others: &OtherNodes, fields: &mut Fie
     }
     for (name, source) in ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"]
         .into_iter()
-        .zip(crate::channels::SubscriptionKind::ALL)
+        .zip(crate::pubsub::channels::SubscriptionKind::ALL)
     {
         fields
             .put(name, request.server.context.channels.active_names(request.session.tenant(), source).len());

@@ -9,7 +9,8 @@
 
 use super::{Request, holders_of, is_log_enabled};
 use crate::{
-    Server, Session, cluster_bus::bus_message, commands::is_keyword, connection::Connection, error::Error,
+    Server, Session, cluster::cluster_bus::bus_message, commands::is_keyword, connection::Connection,
+    error::Error,
 };
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::future::join_all;

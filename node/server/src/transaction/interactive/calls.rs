@@ -3,7 +3,7 @@
 use super::Interactive;
 use crate::{
     error::Error,
-    routing::Location,
+    pipeline::routing::Location,
     transaction::{Unit, locking::Failure, participant::CallOptions},
 };
 use bytes::Bytes;

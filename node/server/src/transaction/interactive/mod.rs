@@ -26,7 +26,9 @@ use super::{
     locking::Failure,
     protocol::Locking,
 };
-use crate::{Server, Session, connection::Connection, error::Error, insight, routing::Location};
+use crate::{
+    Server, Session, connection::Connection, error::Error, pipeline::routing::Location, stats::insight,
+};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use locks::AttemptLocks;

@@ -13,8 +13,8 @@ use crate::{
     Server,
     connection::Connection,
     error::Error,
+    pipeline::routing::Location,
     proxy::Upstream,
-    routing::Location,
     transaction::{
         Unit,
         locking::{Failure, number_arg, request},

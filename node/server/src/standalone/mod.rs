@@ -1,0 +1,332 @@
+//! Standalone mode, in which a node looks like one Redis on the user's port.
+//!
+//! ```text
+//! client --> the user's port (a proxy endpoint) --> the colocated default tenant on this node
+//!                                              '--> the internal RESP port of its primary
+//! ```
+//! [`StandaloneConfig`] is what a node starts with. [`Standalone`] is the state that all of its incarnations share.
+
+mod config;
+pub(crate) mod config_text;
+mod min_replicas;
+pub mod redis_primary;
+pub(crate) mod redis_replicas;
+pub(crate) mod sentinel;
+
+pub use config::{ConfigFile, StandaloneConfig};
+pub use predis_settings::{
+    BindAddress, LogLevel, Password, RedisPrimary, SaveRule, Settings, TlsAuthClients, TlsSettings,
+};
+
+use crate::append_log;
+use crate::commands::parameters::Change;
+use crate::tunables::Tunables;
+use crate::{Server, pubsub::notifications};
+use predis_io::{Directory, Pending};
+use predis_meta::{Action, ClusterState, Expect, TenantSettings};
+use predis_policy::PolicyKind;
+use predis_rdb::Dialect;
+use predis_settings::{
+    APPENDFSYNC, APPENDONLY, NODE_TIMEOUT, RdbDialect, cluster_parameters, find_directive,
+};
+use predis_types::{TenantId, lock};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use tokio::sync::watch;
+
+/// The sockets of the user's port. The node, which owns the network, implements it.
+pub trait UserPorts: Send + Sync + 'static {
+    /// Listens as `settings` say from now on. Open connections are not affected.
+    ///
+    /// # Errors
+    /// If a socket cannot be opened or a TLS file cannot be used. The previous settings then stay in force.
+    fn apply<'a>(&'a self, settings: &'a Settings) -> Pending<'a, Result<(), ListenError>>;
+}
+
+/// Why new [`Settings`] were not applied. The node logs the details.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListenError {
+    /// An address cannot be listened on.
+    Bind,
+    /// A TLS file cannot be used.
+    Tls,
+}
+
+/// What a SHUTDOWN command says about saving.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShutdownMode {
+    /// The node saves if it has a `save` rule.
+    Default,
+    /// The node saves.
+    Save,
+    /// The node does not save.
+    NoSave,
+}
+
+/// The state of a node in standalone mode.
+pub struct Standalone {
+    settings: watch::Sender<Settings>,
+    /// Serializes changes to `settings`, which may have to wait for sockets.
+    changing: tokio::sync::Mutex<()>,
+    ports: Arc<dyn UserPorts>,
+    /// The parameters that CONFIG GET shows and CONFIG SET cannot change.
+    pub(crate) read_only: BTreeMap<String, String>,
+    /// The file of CONFIG REWRITE.
+    pub(crate) config_file: Option<ConfigFile>,
+    /// The parameters whose values come from a flag or from CONFIG SET, and so may differ from that file.
+    pub(crate) overridden: Mutex<BTreeSet<&'static str>>,
+    pub(crate) sentinel: sentinel::Sentinel,
+    /// The latest value of each parameter that is stored in an incarnation, so that the next incarnation gets it too.
+    incarnation_parameters: Mutex<BTreeMap<&'static str, Change>>,
+    /// The eviction policy that the node was started with, if it was given one.
+    policy: Option<PolicyKind>,
+    /// The `notify-keyspace-events` that the node was started with, if it was given.
+    notifications: Option<notifications::EventClasses>,
+    /// The cluster settings that the node was started with, by name.
+    cluster_settings: BTreeMap<&'static str, String>,
+    /// The Redis that the node was told to follow at its start.
+    replicaof: Option<RedisPrimary>,
+    /// The state of the link to the Redis that the node follows.
+    pub link: Mutex<redis_primary::LinkStatus>,
+    /// Holds the snapshots of Redis's replication while they are transferred. Their names begin with `temp-`.
+    pub scratch: Arc<dyn Directory>,
+    /// The dialect of the server that the keys came from.
+    origin_dialect: Mutex<Dialect>,
+    is_importing: AtomicBool,
+    shutdown: watch::Sender<Option<ShutdownMode>>,
+}
+
+impl Standalone {
+    /// Creates the state of a node that starts with `config`, and writes the configured values into `tunables`. `ports` must
+    /// already listen as `config` says.
+    pub fn new(
+        config: StandaloneConfig,
+        ports: Arc<dyn UserPorts>,
+        scratch: Arc<dyn Directory>,
+        tunables: &Tunables,
+    ) -> Standalone {
+        let mut standalone = Standalone {
+            settings: watch::Sender::new(config.settings),
+            changing: tokio::sync::Mutex::default(),
+            ports,
+            read_only: config.read_only,
+            overridden: Mutex::new(
+                config.config_file.iter().flat_map(|file| file.overridden.clone()).collect(),
+            ),
+            config_file: config.config_file,
+            sentinel: sentinel::Sentinel::default(),
+            incarnation_parameters: Mutex::default(),
+            policy: None,
+            notifications: None,
+            cluster_settings: BTreeMap::new(),
+            replicaof: config.replicaof,
+            link: Mutex::default(),
+            scratch,
+            origin_dialect: Mutex::default(),
+            is_importing: AtomicBool::new(config.is_loading),
+            shutdown: watch::Sender::new(None),
+        };
+        for (name, change) in config.parameters.0 {
+            match change {
+                Change::Policy(policy) => standalone.policy = Some(policy),
+                Change::Notify(classes) => standalone.notifications = Some(classes),
+                Change::Cluster(value) => {
+                    standalone
+                        .cluster_settings
+                        .insert(find_directive(name).map_or(name, |row| row.name), value);
+                }
+                Change::Tunable(change) => change.apply(tunables),
+                Change::MaxMemory(bytes) => tunables.set_memory_bytes(bytes),
+                change => standalone.remember(name, change),
+            }
+        }
+        standalone
+    }
+
+    /// Returns a receiver of the settings, which is notified when CONFIG SET changes them.
+    pub fn watch_settings(&self) -> watch::Receiver<Settings> {
+        self.settings.subscribe()
+    }
+
+    /// Returns the current settings. Drop the guard soon, because it blocks changes.
+    pub fn settings(&self) -> watch::Ref<'_, Settings> {
+        self.settings.borrow()
+    }
+
+    /// Returns the dialect in which RDB files are written.
+    pub fn rdb_dialect(&self) -> Dialect {
+        match self.settings().rdb_dialect {
+            RdbDialect::Auto => self.origin_dialect(),
+            RdbDialect::Redis => Dialect::Redis,
+            RdbDialect::Valkey => Dialect::Valkey,
+        }
+    }
+
+    /// Returns the dialect of the server that the keys came from.
+    pub fn origin_dialect(&self) -> Dialect {
+        *lock(&self.origin_dialect)
+    }
+
+    /// Records the dialect of the server that the keys came from.
+    pub fn set_origin_dialect(&self, dialect: Dialect) {
+        *lock(&self.origin_dialect) = dialect;
+    }
+
+    /// Begins or ends an import. The node starts with one if [`StandaloneConfig::is_loading`] is set.
+    pub fn set_importing(&self, is_importing: bool) {
+        self.is_importing.store(is_importing, Relaxed);
+    }
+
+    /// Returns true while the keys are being replaced by those of an RDB file. They are then neither served nor saved.
+    pub fn is_importing(&self) -> bool {
+        self.is_importing.load(Relaxed)
+    }
+
+    /// Resolves when a client has sent SHUTDOWN. The program should then stop the node.
+    pub fn shutdown_requested(&self) -> Pending<'_, ()> {
+        Box::pin(async move {
+            // The sender is a field of `self`, so the channel cannot close.
+            let _ = self.shutdown.subscribe().wait_for(Option::is_some).await;
+        })
+    }
+
+    pub(crate) fn request_shutdown(&self, mode: ShutdownMode) {
+        self.shutdown.send_replace(Some(mode));
+    }
+
+    /// Returns true if the node saves its keys when it stops. As in Redis, it does if it has a `save` rule, unless SHUTDOWN
+    /// says otherwise.
+    pub fn saves_at_stop(&self) -> bool {
+        let mode = *self.shutdown.borrow();
+        self.saves_in(mode.unwrap_or(ShutdownMode::Default))
+    }
+
+    /// Returns true if a stop in this mode saves the keys.
+    pub fn saves_in(&self, mode: ShutdownMode) -> bool {
+        match mode {
+            ShutdownMode::Save => true,
+            ShutdownMode::NoSave => false,
+            ShutdownMode::Default => !self.settings().save.is_empty(),
+        }
+    }
+
+    /// Checks that the cluster can honour `replicaof` and the settings of the append-only log that this node was started with.
+    ///
+    /// # Errors
+    /// The setting that it cannot honour, and the reason.
+    pub fn check_startup_settings(&self, state: &ClusterState) -> Result<(), String> {
+        if self.replicaof.is_some() {
+            redis_primary::ensure_supported(state).map_err(|reason| format!("replicaof: {reason}"))?;
+        }
+        if self.keeps_clusters_log(state) && self.cluster_settings.contains_key(APPENDONLY.name) {
+            tracing::warn!(
+                "ignoring `appendonly no`, because the other nodes use the log: CONFIG SET turns it off on all"
+            );
+        }
+        if self.would_weaken_sync(state) {
+            tracing::warn!(
+                appendfsync = APPENDFSYNC.normalized(state),
+                "keeping the cluster's appendfsync, which is stricter than this node's: CONFIG SET changes it on all"
+            );
+        }
+        let previous_ms = NODE_TIMEOUT.normalized(state);
+        if let Some(ms) = self.cluster_settings.get(NODE_TIMEOUT.name).filter(|ms| **ms != previous_ms) {
+            tracing::info!(%previous_ms, %ms, "this node's configuration changes {NODE_TIMEOUT} on all nodes");
+        }
+        self.cluster_settings.iter().try_for_each(|(name, value)| {
+            append_log::ensure_supported(state.metadata_version(), name, value)
+                .map_err(|reason| format!("{name}: {reason}"))
+        })
+    }
+
+    /// Returns true if this node was started with a weaker `appendfsync` than the other nodes' clients rely on.
+    fn would_weaken_sync(&self, state: &ClusterState) -> bool {
+        let strength = |policy: &str| ["no", "everysec", "always"].iter().position(|known| *known == policy);
+        let given = self.cluster_settings.get(APPENDFSYNC.name);
+        state.nodes().len() > 1
+            && given.is_some_and(|given| strength(given) < strength(&APPENDFSYNC.normalized(state)))
+    }
+
+    /// Returns true if the cluster's log stays on although this node was not started with `appendonly yes`. Turning it off
+    /// deletes it, which neither a forgotten flag nor a stock `redis.conf` on a further node should do.
+    fn keeps_clusters_log(&self, state: &ClusterState) -> bool {
+        let given = self.cluster_settings.get(APPENDONLY.name);
+        append_log::is_enabled(state) && given.is_none_or(|value| value == "no" && state.nodes().len() > 1)
+    }
+
+    /// Returns the next change that gives the cluster the eviction policy, the settings of the append-only log,
+    /// `replicaof` and the notifications that this node was started with, or `None` if it has them.
+    ///
+    /// If the node was not given one of them, it keeps the cluster's value, so that `--join` alone changes nothing. Only the
+    /// sole member of a cluster returns to Redis's default, as a restarted Redis does.
+    pub fn next_startup_action(&self, state: &ClusterState) -> Option<Action> {
+        let tenant = TenantId::default();
+        let is_alone = state.nodes().len() == 1;
+        let current = &state.tenants().get(&tenant)?.settings;
+        let policy = self.policy.or(is_alone.then_some(PolicyKind::Noeviction));
+        if let Some(policy) = policy.filter(|policy| current.policy.parse() != Ok(*policy)) {
+            let settings = TenantSettings { policy: policy.name().to_owned(), ..current.clone() };
+            return Some(Action::UpdateTenant { tenant, settings, expect: Some(current.clone()) });
+        }
+        if (is_alone || self.replicaof.is_some())
+            && let Some(action) = redis_primary::action_to_follow(state, self.replicaof.as_ref())
+        {
+            return Some(action);
+        }
+        let keeps_log = self.keeps_clusters_log(state);
+        // If `appendonly no` is ignored, so are the other directives of the log.
+        let is_ignored = keeps_log && self.cluster_settings.contains_key(APPENDONLY.name);
+        for parameter in
+            cluster_parameters().into_iter().filter(|row| !is_ignored || row.id == NODE_TIMEOUT.id)
+        {
+            if parameter.name == APPENDFSYNC.name && self.would_weaken_sync(state) {
+                continue;
+            }
+            let given = self.cluster_settings.get(parameter.name).cloned();
+            let value = given.or_else(|| (is_alone && !keeps_log).then(|| parameter.normalized_default()));
+            if let Some(action) = value.and_then(|value| parameter.action_to_set(state, &value)) {
+                return Some(action);
+            }
+        }
+        let classes = self.notifications.clone().or(is_alone.then(Default::default))?;
+        let key = notifications::setting_name(tenant);
+        let value = Some(classes.text()).filter(|text| !text.is_empty());
+        (state.config().get(&key) != value.as_ref()).then_some(Action::SetConfig {
+            key,
+            value,
+            expect: Expect::Any,
+        })
+    }
+
+    /// Changes the settings with `change`, and reopens the listening sockets if `is_listening_affected`.
+    ///
+    /// # Errors
+    /// As [`UserPorts::apply`]. Nothing is changed then.
+    pub(crate) async fn update_settings(
+        &self,
+        is_listening_affected: bool,
+        change: impl FnOnce(&mut Settings),
+    ) -> Result<(), ListenError> {
+        let _changing = self.changing.lock().await;
+        let mut settings = self.settings().clone();
+        change(&mut settings);
+        if is_listening_affected {
+            self.ports.apply(&settings).await?;
+        }
+        self.settings.send_replace(settings);
+        Ok(())
+    }
+
+    /// Records the value of a parameter for the node's next incarnation.
+    pub(crate) fn remember(&self, name: &'static str, change: Change) {
+        lock(&self.incarnation_parameters).insert(name, change);
+    }
+
+    /// Applies the remembered parameters to the server of a new incarnation.
+    pub(crate) fn restore_parameters(&self, server: &Server) {
+        let databases = self.settings().databases;
+        server.context.engine.partitions.tuning.databases.store(databases.into(), Relaxed);
+        lock(&self.incarnation_parameters).values().for_each(|change| server.apply_locally(change));
+    }
+}
