@@ -1,9 +1,9 @@
 //! One shard by itself, with a budget if one likes: nobody hears of what happens there.
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use predis_policy::{PolicyKind, Pool};
 use predis_resp::{CommandSpec, Protocol, find};
-use predis_shard::{Context, Cost, Effect, HashPosition, Journal, KeyHasher, ReplyWriter, Request, Shard};
+use predis_shard::{Context, Cost, HashPosition, KeyHasher, NoJournal, ReplyWriter, Request, Shard};
 use predis_types::{PartitionId, TenantId};
 
 /// The rate at which [`Store::execute`] advances the clock.
@@ -11,12 +11,6 @@ const COMMANDS_PER_MS: u64 = 512;
 
 /// The wall-clock time at which a store starts. Stream ids have as many digits as on a real node.
 const START_UNIX_MS: i64 = 1_800_000_000_000;
-
-struct Unheard;
-
-impl Journal for Unheard {
-    fn record(&mut self, _: &Effect<&[u8]>, _: Option<&Bytes>) {}
-}
 
 /// A partition's keys, of which each costs one.
 pub struct Store {
@@ -82,7 +76,7 @@ impl Store {
         let victim = self.pool.over_with(1).then(|| self.pool.victim()).flatten();
         let Some((_, class)) = victim else { return false };
         let cx = context(self.tick, self.now_ms, &self.pool);
-        self.shard.evict(&cx, class, &mut Unheard);
+        self.shard.evict(&cx, class, &mut NoJournal);
         true
     }
 
@@ -107,7 +101,7 @@ impl Store {
             long: &mut Vec::new(),
             gaps: &mut Vec::new(),
         };
-        self.shard.execute_into(&cx, &request, &mut Unheard, out);
+        self.shard.execute_into(&cx, &request, &mut NoJournal, out);
     }
 }
 

@@ -4,7 +4,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use predis_policy::{PolicyKind, Pool};
 use predis_rdb::Dialect;
-use predis_shard::{Context, Effect, Journal, KeyHasher, Shard, SnapshotOptions};
+use predis_shard::{Context, Effect, KeyHasher, NoJournal, Shard, SnapshotOptions};
 use predis_types::{Database, PartitionId, TenantId};
 use std::hash::{BuildHasher, RandomState};
 use std::io::Write;
@@ -17,13 +17,6 @@ pub(crate) struct Keyspace {
     shard: Shard,
     pool: Pool,
     now_ms: u64,
-}
-
-/// Nothing replicates the changes.
-struct NoJournal;
-
-impl Journal for NoJournal {
-    fn record(&mut self, _effect: &Effect<&[u8]>, _owned: Option<&Bytes>) {}
 }
 
 fn context(pool: &Pool, now_ms: u64) -> Context<'_> {

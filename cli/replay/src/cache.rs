@@ -13,11 +13,11 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use predis_model::shadows::Shadows;
 use predis_policy::{Lesson, MissCost, Model, PolicyKind, Pool};
 use predis_resp::{CommandSpec, Protocol, find};
-use predis_shard::{Context, Cost, Effect, Evicted, Journal, KeyHasher, ReplyWriter, Shard};
+use predis_shard::{Context, Cost, Evicted, KeyHasher, NoJournal, ReplyWriter, Shard};
 use predis_types::limits::MAX_BULK_BYTES;
 use predis_types::{PartitionCount, TenantId, key_slot};
 
@@ -73,13 +73,6 @@ impl Tally {
     pub(crate) fn byte_hit_ratio(&self) -> f64 {
         if self.bytes == 0 { 0.0 } else { self.hit_bytes as f64 / self.bytes as f64 }
     }
-}
-
-/// Nobody is told what happens here.
-struct Unheard;
-
-impl Journal for Unheard {
-    fn record(&mut self, _: &Effect<&[u8]>, _: Option<&Bytes>) {}
 }
 
 /// A simulated cache-aside cache: each request is a GET, followed by a SET on a miss.
@@ -219,7 +212,7 @@ impl Cache {
         while self.pool.over_with(cost)
             && let Some((partition, class)) = self.pool.victim()
         {
-            if let Evicted::Key { .. } = self.shards[partition].evict(&cx, class, &mut Unheard) {
+            if let Evicted::Key { .. } = self.shards[partition].evict(&cx, class, &mut NoJournal) {
                 self.tally.evictions += 1;
             }
         }
@@ -252,7 +245,7 @@ fn answer(
         long: &mut Vec::new(),
         gaps: &mut Vec::new(),
     };
-    shard.execute_into(cx, &predis_shard::Request { command, args, hash, owned: &[] }, &mut Unheard, out);
+    shard.execute_into(cx, &predis_shard::Request { command, args, hash, owned: &[] }, &mut NoJournal, out);
 }
 
 /// The circumstances of a call. Chance plays no part in GET and SET.

@@ -143,6 +143,15 @@ pub trait Journal {
     }
 }
 
+/// A journal that discards all effects, for a shard that is neither replicated nor logged.
+#[derive(Clone, Copy, Debug)]
+pub struct NoJournal;
+
+impl Journal for NoJournal {
+    #[inline]
+    fn record(&mut self, _effect: &Effect<&[u8]>, _owned: Option<&Bytes>) {}
+}
+
 impl Journal for Effects {
     fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         self.push(match (effect, owned) {

@@ -72,7 +72,7 @@ pub use context::Context;
 pub use cost::Cost;
 pub use data::Discarded;
 pub use documents::{DocumentRead, StoredDocument, Subscription, TooManyFields};
-pub use effect::{DeleteReason, Effect, Effects, Journal};
+pub use effect::{DeleteReason, Effect, Effects, Journal, NoJournal};
 pub use estimate::LONG_WORK;
 pub use events::{Event, events};
 pub use export::{CommandSink, Snapshot, SnapshotError, SnapshotOptions, SnapshotStep};
