@@ -3,7 +3,7 @@
 use predis_chaos::{run::run, scenario};
 
 /// Scenario, seed, and what was wrong under it.
-const KEPT: [(&str, u64, &str); 11] = [
+const KEPT: &[(&str, u64, &str)] = &[
     (
         "disk-faults",
         9695,
@@ -45,7 +45,7 @@ const KEPT: [(&str, u64, &str); 11] = [
 
 #[test]
 fn what_was_wrong_once_is_right() {
-    for (name, seed, was) in KEPT {
+    for &(name, seed, was) in KEPT {
         let scenario = scenario::named(name).expect("a scenario of this name");
         assert_eq!(run(scenario, seed, false).violation, None, "{name} {seed}: {was}");
     }
