@@ -3,12 +3,11 @@
 use crate::{database_of, info::Info};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use predis_io::{BoxedStream, Connector, Pending};
+use predis_client::Tcp;
 use predis_psync::{Endpoint, Link, Tls, printable};
 use predis_resp::Reply;
 use predis_types::{Database, Secret};
 use std::{collections::BTreeMap, path::Path};
-use tokio::net::TcpStream;
 
 const FORM: &str = "a source server must be given as redis://[USER@]HOST[:PORT], or as rediss://... for TLS";
 
@@ -80,19 +79,6 @@ impl Source {
     /// Connects to this server or to another node of its cluster, and authenticates.
     pub(crate) async fn connect(&self, addr: &str) -> Result<Link> {
         Ok(Link::connect(&Tcp, &Endpoint { addr: addr.to_owned(), ..self.endpoint.clone() }).await?)
-    }
-}
-
-struct Tcp;
-
-impl Connector for Tcp {
-    fn connect(&self, addr: &str) -> Pending<'static, std::io::Result<BoxedStream>> {
-        let addr = addr.to_owned();
-        Box::pin(async move {
-            let stream = TcpStream::connect(addr).await?;
-            stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as BoxedStream)
-        })
     }
 }
 

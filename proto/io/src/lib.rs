@@ -3,7 +3,6 @@
 //! Production implements them with the operating system, and the simulator with a world that one seed determines. The crates in
 //! between cannot tell which of the two they run on.
 
-mod connector;
 pub mod directory;
 pub mod disk;
 mod listener;
@@ -11,11 +10,11 @@ mod name_cache;
 pub mod system;
 mod text_file;
 
-pub use connector::{BoxedStream, CallFaults, Connector, RpcInterceptor, Stream};
 pub use directory::{Directory, FileDirectory, MemoryDirectory, WriteError};
 pub use disk::{Disk, DiskFaults, MemoryDisk};
 pub use listener::{Binder, DescriptorSlot, Incoming, Listener, Peer, SharedListener};
 pub use name_cache::{NameCache, Resolver};
+pub use predis_net::{BoxedStream, CallFaults, Connector, RespClient, RpcInterceptor, Stream};
 pub use text_file::TextFile;
 
 use std::pin::Pin;

@@ -11,6 +11,7 @@
 //! positions, who may call it, whether it may be repeated. Deliberately knows nothing of sockets, of storage,
 //! or of what a command does.
 
+mod client;
 mod command_id;
 mod describe;
 mod encode;
@@ -34,6 +35,7 @@ mod timeout;
 mod traits;
 mod travel;
 
+pub use client::{BlockingClient, ClientError, encode_pipeline};
 pub use command_id::CommandId;
 pub use describe::{command_docs_reply, command_getkeys_reply, command_info_reply, help_reply};
 pub use encode::{encode_array_len, encode_bulk, encode_bulk_head, encode_command, encode_ok};

@@ -50,13 +50,14 @@ pub(crate) const CRATES: &[Crate] = &[
         is_pure: true,
         may_use: &["predis-types", "predis-resp", "predis-json"],
     },
+    Crate { package: "predis-net", folder: "proto/net", is_pure: false, may_use: &["predis-resp"] },
     Crate { package: "predis-proto", folder: "proto", is_pure: false, may_use: &[] },
     Crate { package: "predis-router", folder: "router", is_pure: true, may_use: &["predis-types"] },
     Crate {
         package: "predis-client",
         folder: "router/client",
         is_pure: false,
-        may_use: &["predis-types", "predis-resp", "predis-proto", "predis-router"],
+        may_use: &["predis-net", "predis-types", "predis-resp", "predis-proto", "predis-router"],
     },
     Crate { package: "predis-meta", folder: "raft/meta", is_pure: true, may_use: &["predis-types"] },
     Crate {
@@ -65,7 +66,12 @@ pub(crate) const CRATES: &[Crate] = &[
         is_pure: true,
         may_use: &["predis-types", "predis-resp", "predis-meta"],
     },
-    Crate { package: "predis-io", folder: "proto/io", is_pure: false, may_use: &["predis-types"] },
+    Crate {
+        package: "predis-io",
+        folder: "proto/io",
+        is_pure: false,
+        may_use: &["predis-net", "predis-types"],
+    },
     Crate {
         package: "predis-psync",
         folder: "proto/psync",
@@ -426,7 +432,14 @@ pub(crate) const CRATES: &[Crate] = &[
         package: "predis-load",
         folder: "cli/load",
         is_pure: false,
-        may_use: &["predis-cli-common", "predis-client", "predis-resp", "predis-trace", "predis-types"],
+        may_use: &[
+            "predis-net",
+            "predis-cli-common",
+            "predis-client",
+            "predis-resp",
+            "predis-trace",
+            "predis-types",
+        ],
     },
     Crate {
         package: "predis-convert",
@@ -447,7 +460,6 @@ pub(crate) const CRATES: &[Crate] = &[
         is_pure: false,
         may_use: &[
             "predis-psync",
-            "predis-io",
             "predis-client",
             "predis-rdb",
             "predis-resp",

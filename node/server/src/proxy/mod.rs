@@ -33,7 +33,6 @@ use crate::error::Error;
 use predis_client::{Connector, Credentials};
 use predis_types::{Database, Secret, lock};
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 
@@ -99,7 +98,7 @@ pub(super) struct Presented {
 
 /// Connects to other members' cluster ports. It prefers a member's internal address to the one that it advertises to clients.
 struct MemberConnector {
-    connector: Arc<dyn predis_io::Connector>,
+    connector: Arc<dyn Connector>,
     meta: predis_raft::MetaRaft,
 }
 
@@ -110,10 +109,6 @@ impl Connector for MemberConnector {
         let at_addr = state.nodes().values().filter(|member| member.addrs.resp == addr);
         let member = at_addr.min_by_key(|member| !member.is_up());
         let inner = member.and_then(|member| predis_rollout::Labels::of(&state, member.id).inner_resp);
-        let connecting = self.connector.connect(inner.as_deref().unwrap_or(addr));
-        Box::pin(async move {
-            let stream: io::Result<predis_io::BoxedStream> = connecting.await;
-            Ok(Box::new(stream?) as predis_client::BoxedStream)
-        })
+        self.connector.connect(inner.as_deref().unwrap_or(addr))
     }
 }

@@ -5,7 +5,7 @@ mod tcp;
 mod unixsocket;
 
 pub use clock::SystemClock;
-pub use tcp::Tcp;
+pub use predis_net::Tcp;
 pub use unixsocket::listen_locally;
 
 /// The listen backlog, which the kernel may cap. When it is full, a client's SYN is dropped, and retransmitted after a second.

@@ -1,29 +1,21 @@
-//! TCP listeners and connections, with keepalive probes and without Nagle's algorithm.
+//! TCP listeners, with keepalive probes and without Nagle's algorithm, and name resolution.
 
 use super::BACKLOG;
-use crate::{Binder, BoxedStream, Connector, Incoming, Listener, Pending, Resolver};
+use crate::{Binder, Incoming, Listener, Pending, Resolver};
+use predis_net::{Tcp, enable_keepalive};
 use rustix::net::sockopt;
 use std::{
     io,
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpSocket};
 
-/// The idle time after which TCP keepalive probes start. As with Redis's `tcp-keepalive`, three probes are sent, at intervals
-/// of a third of that time.
+/// The idle time after which TCP keepalive probes start on an accepted connection.
 const KEEPALIVE: Duration = Duration::from_secs(300);
-const KEEPALIVE_PROBES: u32 = 3;
-
-/// The idle time for connections to other nodes. A forwarded blocking command sends nothing else that would reveal a dead one.
-const OUTGOING_KEEPALIVE: Duration = Duration::from_secs(9);
 
 /// The longest idle time that Linux accepts for TCP keepalive.
 const MAX_KEEPALIVE: Duration = Duration::from_secs(32_767);
-
-/// Kernel TCP.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Tcp;
 
 struct TcpAcceptor(TcpListener);
 
@@ -47,13 +39,6 @@ impl Listener for TcpAcceptor {
             None => Ok(sockopt::set_socket_keepalive(&self.0, false)?),
         }
     }
-}
-
-fn enable_keepalive(socket: &impl std::os::fd::AsFd, idle: Duration) -> io::Result<()> {
-    sockopt::set_socket_keepalive(socket, true)?;
-    sockopt::set_tcp_keepidle(socket, idle)?;
-    sockopt::set_tcp_keepintvl(socket, (idle / KEEPALIVE_PROBES).max(Duration::from_secs(1)))?;
-    Ok(sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?)
 }
 
 /// Listens on the first usable address that `host:port` resolves to. With `is_one_family`, an IPv6 socket does not accept IPv4.
@@ -92,18 +77,6 @@ impl Binder for Tcp {
     }
 }
 
-impl Connector for Tcp {
-    fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>> {
-        let addr = addr.to_owned();
-        Box::pin(async move {
-            let stream = TcpStream::connect(addr).await?;
-            stream.set_nodelay(true)?;
-            enable_keepalive(&stream, OUTGOING_KEEPALIVE)?;
-            Ok(Box::new(stream) as BoxedStream)
-        })
-    }
-}
-
 impl Resolver for Tcp {
     fn resolve(&self, host: &str) -> Pending<'static, io::Result<Vec<IpAddr>>> {
         let lookup = tokio::net::lookup_host((host.to_owned(), 0));
@@ -114,6 +87,7 @@ impl Resolver for Tcp {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::net::TcpStream;
 
     #[tokio::test]
     async fn accepted_connections_have_the_keepalive_of_their_listener() {

@@ -1,9 +1,8 @@
-//! The interface through which a node opens connections.
+//! The interface through which nodes and clients open connections.
 //!
 //! It is independent of TLS and of the protocol on the connection.
 
-use crate::Pending;
-use std::{io, sync::Arc, time::Duration};
+use std::{io, pin::Pin, sync::Arc, time::Duration};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A bidirectional byte stream over any transport.
@@ -14,12 +13,16 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
 /// A connection of any kind.
 pub type BoxedStream = Box<dyn Stream>;
 
+/// A connection that is being opened.
+pub type Connecting = Pin<Box<dyn Future<Output = io::Result<BoxedStream>> + Send>>;
+
 /// Opens connections.
 pub trait Connector: Send + Sync + 'static {
     /// Connects to `host:port`. The caller sets the time limit.
-    fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>>;
+    fn connect(&self, addr: &str) -> Connecting;
 
     /// Returns the interceptor for the calls on this connector's connections. Only the simulator and tests have one.
+    #[doc(hidden)]
     fn interceptor(&self) -> Option<Arc<dyn RpcInterceptor>> {
         None
     }
