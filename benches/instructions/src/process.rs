@@ -6,11 +6,9 @@ use crate::{
     workloads::{self, command},
 };
 use anyhow::{Context, bail, ensure};
-use bytes::BytesMut;
-use predis_resp::{Reply, ReplyDecoder, ReplyLimits, encode_command};
+use predis_resp::{BlockingClient, Reply, encode_pipeline};
 use std::{
     fs,
-    io::{Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -24,11 +22,11 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 const CALIBRATION_PINGS: usize = 2000;
 
 /// Opens a connection to a RESP port.
-pub(crate) fn connect(addr: SocketAddr) -> anyhow::Result<TcpStream> {
+pub(crate) fn connect(addr: SocketAddr) -> anyhow::Result<BlockingClient<TcpStream>> {
     let client = TcpStream::connect(addr)?;
     client.set_nodelay(true)?;
     client.set_read_timeout(Some(Duration::from_secs(30)))?;
-    Ok(client)
+    Ok(BlockingClient::new(client))
 }
 
 /// Returns true if the node at `addr` gives the expected reply to a command.
@@ -38,27 +36,15 @@ pub(crate) fn replies(addr: SocketAddr, words: &[&str], is_expected: impl Fn(&Re
 
 /// Sends the commands, `depth` at a time, and checks each reply.
 pub(crate) fn exchange(
-    client: &mut TcpStream,
+    client: &mut BlockingClient<TcpStream>,
     commands: &[workloads::Command],
     depth: usize,
     is_expected: impl Fn(&Reply) -> bool,
 ) -> anyhow::Result<()> {
-    let mut decoder = ReplyDecoder::new(ReplyLimits::default());
-    let mut received = BytesMut::new();
-    let mut chunk = [0; 4096];
     for pipeline in commands.chunks(depth) {
-        let mut requests = BytesMut::new();
-        pipeline.iter().for_each(|command| encode_command(command, &mut requests));
-        client.write_all(&requests)?;
+        client.send(&encode_pipeline(pipeline))?;
         for command in pipeline {
-            let reply = loop {
-                if let Some(reply) = decoder.decode(&mut received)? {
-                    break reply;
-                }
-                let size = client.read(&mut chunk).context("cannot read the server's replies")?;
-                ensure!(size > 0, "the server closed the connection");
-                received.extend_from_slice(&chunk[..size]);
-            };
+            let reply = client.reply().context("cannot read the server's replies")?;
             ensure!(is_expected(&reply), "the server replied {reply:?} to {}", command[0]);
         }
     }

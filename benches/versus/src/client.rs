@@ -1,28 +1,20 @@
 //! A blocking RESP client, for preparing data and for replaying traces. `load.rs` has the clients that generate load.
 
 use crate::stop;
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use bytes::BytesMut;
-use predis_resp::{Reply, ReplyDecoder, ReplyLimits, encode_command};
-use std::{
-    io::{Read, Write},
-    net::TcpStream,
-    time::Duration,
-};
+use predis_resp::{BlockingClient, Reply, encode_command};
+use std::{net::TcpStream, time::Duration};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-const READ_BYTES: usize = 256 << 10;
 
 /// One connection, which pipelines commands.
 pub(crate) struct Client {
-    stream: TcpStream,
-    decoder: ReplyDecoder,
+    connection: BlockingClient<TcpStream>,
     /// The commands that were queued and not yet sent.
     requests: BytesMut,
     /// The number of commands whose replies have not been read.
     pending: usize,
-    received: BytesMut,
-    chunk: Vec<u8>,
 }
 
 impl Client {
@@ -31,14 +23,7 @@ impl Client {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
-        Ok(Client {
-            stream,
-            decoder: ReplyDecoder::new(ReplyLimits::default()),
-            requests: BytesMut::new(),
-            pending: 0,
-            received: BytesMut::new(),
-            chunk: vec![0; READ_BYTES],
-        })
+        Ok(Client { connection: BlockingClient::new(stream), requests: BytesMut::new(), pending: 0 })
     }
 
     /// Adds a command to the pipeline.
@@ -50,18 +35,13 @@ impl Client {
     /// Sends the pipeline, and returns its replies. Fails if one of them is an error.
     pub(crate) fn flush(&mut self) -> anyhow::Result<Vec<Reply>> {
         stop::check()?;
-        self.stream.write_all(&self.requests).context("cannot send")?;
+        self.connection.send(&self.requests).context("cannot send")?;
         self.requests.clear();
         let mut replies = Vec::with_capacity(self.pending);
         while replies.len() < self.pending {
-            match self.decoder.decode(&mut self.received)? {
-                Some(Reply::Error(line)) => bail!("the server replied: {line}"),
-                Some(reply) => replies.push(reply),
-                None => {
-                    let size = self.stream.read(&mut self.chunk).context("cannot receive")?;
-                    ensure!(size > 0, "the server closed the connection");
-                    self.received.extend_from_slice(&self.chunk[..size]);
-                }
+            match self.connection.reply().context("cannot receive")? {
+                Reply::Error(line) => bail!("the server replied: {line}"),
+                reply => replies.push(reply),
             }
         }
         self.pending = 0;

@@ -7,17 +7,16 @@ mod display;
 mod options;
 
 use anyhow::{Context, anyhow, bail};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use clap::Parser;
 use options::Options;
 use predis_cli_common::{output, runtime};
-use predis_io::BoxedStream;
-use predis_resp::{Reply, ReplyDecoder, ReplyLimits, encode_command, split_inline};
+use predis_io::{BoxedStream, RespClient};
+use predis_resp::{ClientError, Reply, split_inline};
 use std::ffi::OsString;
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::{path::Path, process::ExitCode, time::Duration};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
 const PROGRAM_NAMES: [&str; 2] = ["redis-cli", "valkey-cli"];
@@ -94,11 +93,7 @@ fn print(bytes: &[u8]) -> io::Result<()> {
     out.write_all(bytes).and_then(|()| out.flush())
 }
 
-struct Connection {
-    stream: BoxedStream,
-    input: BytesMut,
-    decoder: ReplyDecoder,
-}
+struct Connection(RespClient);
 
 impl Connection {
     async fn open(options: &Options) -> anyhow::Result<Connection> {
@@ -120,7 +115,7 @@ impl Connection {
         let stream = connected.unwrap_or_else(|_| Err(anyhow!("Connection timed out")));
         let stream =
             stream.with_context(|| format!("Could not connect to Redis at {}", options.address()))?;
-        Ok(Connection { stream, input: BytesMut::new(), decoder: ReplyDecoder::new(ReplyLimits::default()) })
+        Ok(Connection(RespClient::new(stream)))
     }
 
     /// Authenticates, and selects the database and the protocol. As in Redis, a wrong password only gets a message, so that the
@@ -165,27 +160,18 @@ impl Connection {
             if reply.is_error() || !STREAMING_COMMANDS.into_iter().any(is) {
                 return Ok(());
             }
-            reply = self.read().await?;
+            reply = self.0.reply().await.map_err(failure)?;
         }
     }
 
     async fn call<A: AsRef<[u8]>>(&mut self, words: &[A]) -> anyhow::Result<Reply> {
-        let mut request = BytesMut::new();
-        encode_command(words, &mut request);
-        self.stream.write_all(&request).await.context("Error")?;
-        self.stream.flush().await.context("Error")?;
-        self.read().await
+        self.0.call(words).await.map_err(failure)
     }
+}
 
-    async fn read(&mut self) -> anyhow::Result<Reply> {
-        loop {
-            if let Some(reply) = self.decoder.decode(&mut self.input).context("Error")? {
-                return Ok(reply);
-            }
-            self.input.reserve(16 << 10);
-            if self.stream.read_buf(&mut self.input).await.context("Error")? == 0 {
-                bail!("Error: Server closed the connection");
-            }
-        }
+fn failure(error: ClientError) -> anyhow::Error {
+    match error {
+        ClientError::Closed => anyhow!("Error: Server closed the connection"),
+        error => anyhow!(error).context("Error"),
     }
 }

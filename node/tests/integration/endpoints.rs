@@ -3,16 +3,14 @@
 //! The same commands must get the same replies from a real node over real sockets. Expiry times are absolute, so that no reply
 //! depends on when its command is executed.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use predis_client::{Client, Config};
+use predis_io::RespClient;
 use predis_node::{BootstrapConfig, Node, NodeConfig, Profile, Start, boot, system};
-use predis_resp::{Reply, ReplyDecoder, encode_command};
+use predis_resp::Reply;
 use predis_types::PartitionCount;
 use std::time::Duration;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::net::TcpStream;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -106,31 +104,19 @@ fn format_reply(reply: &Reply) -> String {
 }
 
 /// A connection to a RESP port.
-struct Connection {
-    stream: TcpStream,
-    input: BytesMut,
-    decoder: ReplyDecoder,
-}
+struct Connection(RespClient<TcpStream>);
 
 impl Connection {
     async fn open(addr: &str) -> Connection {
         let stream = TcpStream::connect(addr).await.unwrap();
-        let mut connection = Connection { stream, input: BytesMut::new(), decoder: ReplyDecoder::default() };
+        let mut connection = Connection(RespClient::new(stream));
         assert!(matches!(connection.call("HELLO 3").await, Reply::Map(_)));
         connection
     }
 
     async fn call(&mut self, line: &str) -> Reply {
-        let mut out = BytesMut::new();
-        encode_command(&line.split(' ').collect::<Vec<_>>(), &mut out);
-        self.stream.write_all(&out).await.unwrap();
-        loop {
-            if let Some(reply) = self.decoder.decode(&mut self.input).unwrap() {
-                return reply;
-            }
-            let read = tokio::time::timeout(TIMEOUT, self.stream.read_buf(&mut self.input)).await.unwrap();
-            assert!(read.unwrap() > 0, "the connection closed");
-        }
+        let args: Vec<_> = line.split(' ').collect();
+        tokio::time::timeout(TIMEOUT, self.0.call(&args)).await.unwrap().unwrap()
     }
 
     async fn assert_replies(&mut self, script: &[(&str, &str)]) {

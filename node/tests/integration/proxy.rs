@@ -1,15 +1,12 @@
 //! The proxy endpoint of a cluster of two nodes, over real sockets: pipelines, WAIT and INFO.
 
-use bytes::BytesMut;
+use predis_io::RespClient;
 use predis_meta::TenantPlacement;
 use predis_node::{BootstrapConfig, Node, NodeConfig, Profile, Start, boot, system};
-use predis_resp::{Reply, ReplyDecoder, encode_command};
+use predis_resp::Reply;
 use predis_types::{PartitionCount, Rng, SplitMix64};
 use std::{path::Path, time::Duration};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::net::TcpStream;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -104,34 +101,20 @@ pub(crate) async fn two_nodes(directory: &Path, placement: TenantPlacement) -> [
     [first, second]
 }
 
-pub(crate) struct Client {
-    stream: TcpStream,
-    input: BytesMut,
-    decoder: ReplyDecoder,
-}
+pub(crate) struct Client(RespClient<TcpStream>);
 
 impl Client {
     pub(crate) async fn connect(addr: &str) -> Client {
-        let stream = TcpStream::connect(addr).await.unwrap();
-        Client { stream, input: BytesMut::new(), decoder: ReplyDecoder::default() }
+        Client(RespClient::new(TcpStream::connect(addr).await.unwrap()))
     }
 
     /// Sends commands in one write, and returns their replies.
     pub(crate) async fn pipeline(&mut self, lines: &[&str]) -> Vec<Reply> {
-        let mut request = BytesMut::new();
-        for line in lines {
-            encode_command(&line.split(' ').collect::<Vec<_>>(), &mut request);
-        }
-        self.stream.write_all(&request).await.unwrap();
+        let commands: Vec<Vec<_>> = lines.iter().map(|line| line.split(' ').collect()).collect();
+        self.0.send(&commands).await.unwrap();
         let mut replies = Vec::new();
-        while replies.len() < lines.len() {
-            match self.decoder.decode(&mut self.input).unwrap() {
-                Some(reply) => replies.push(reply),
-                None => {
-                    let read = tokio::time::timeout(TIMEOUT, self.stream.read_buf(&mut self.input)).await;
-                    assert!(read.unwrap().unwrap() > 0, "the connection was closed");
-                }
-            }
+        for _ in lines {
+            replies.push(tokio::time::timeout(TIMEOUT, self.0.reply()).await.unwrap().unwrap());
         }
         replies
     }

@@ -1,8 +1,9 @@
 //! Asks a server for its replication stream, and receives the snapshot with which a full sync begins.
 
-use crate::{Error, Link, link::encoded, printable};
+use crate::{Error, Link, printable};
 use bytes::{Buf, Bytes};
 use predis_rdb::framing::MARK_BYTES;
+use predis_resp::encode_pipeline;
 
 /// The maximum length of a line that precedes the snapshot.
 const LINE_BYTES: usize = 1024;
@@ -36,7 +37,7 @@ impl Link {
         self.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"]).await?;
         self.ask(&["REPLCONF", "version", "9.0.0"]).await?;
         let next = known.map_or("-1".to_owned(), |known| known.offset.saturating_add(1).to_string());
-        self.send(&encoded(&["PSYNC", known.map_or("?", |known| &known.id), &next])).await?;
+        self.send(&encode_pipeline(&[["PSYNC", known.map_or("?", |known| &known.id), &next]])).await?;
         let line = self.line().await?;
         let resync = match (&line.split(' ').collect::<Vec<_>>()[..], known) {
             (["+FULLRESYNC", id, offset], _) => {
@@ -73,8 +74,8 @@ impl Link {
     /// Reads the next non-empty line. A server sends empty lines as keepalives while it prepares its snapshot.
     async fn line(&mut self) -> Result<String, Error> {
         loop {
-            let Some(end) = self.buffer.iter().take(LINE_BYTES).position(|byte| *byte == b'\n') else {
-                if self.buffer.len() >= LINE_BYTES {
+            let Some(end) = self.client.input.iter().take(LINE_BYTES).position(|byte| *byte == b'\n') else {
+                if self.client.input.len() >= LINE_BYTES {
                     return Err(Error::Protocol(format!(
                         "the source sent a line longer than {LINE_BYTES} bytes"
                     )));
@@ -82,7 +83,7 @@ impl Link {
                 self.fill().await?;
                 continue;
             };
-            let line = printable(self.buffer.split_to(end + 1).trim_ascii());
+            let line = printable(self.client.input.split_to(end + 1).trim_ascii());
             if !line.is_empty() {
                 return Ok(line);
             }
@@ -111,7 +112,7 @@ impl Download<'_> {
     /// Fails if the connection breaks or stalls.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
-            let buffer = &mut self.link.buffer;
+            let buffer = &mut self.link.client.input;
             let count = match &mut self.end {
                 End::After(0) => return Ok(None),
                 End::After(left) => {

@@ -2,14 +2,14 @@
 
 use crate::{
     Error, Link,
-    link::{SILENCE_TIMEOUT, decoder, encoded, invalid_resp, read_more},
+    link::{SILENCE_TIMEOUT, client_on, failure, read_more},
 };
 use bytes::{Bytes, BytesMut};
-use predis_io::{BoxedStream, Pending};
-use predis_resp::{Reply, ReplyDecoder};
+use predis_io::{BoxedStream, Pending, RespClient};
+use predis_resp::{ClientError, Reply, ReplyDecoder};
 use std::{sync::Arc, time::Duration};
 use tokio::{
-    io::{AsyncWriteExt, ReadHalf, WriteHalf},
+    io::{ReadHalf, WriteHalf},
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
     task::JoinSet,
     time::timeout,
@@ -45,28 +45,20 @@ impl Feed {
     /// Begins to receive the commands after `offset`. Up to `buffer_bytes` of them are buffered here, and any more in the source's
     /// output buffer.
     pub fn begin(link: Link, offset: u64, buffer_bytes: usize) -> Feed {
-        let (reading, writing) = tokio::io::split(link.stream);
+        let RespClient { stream, input: buffer, decoder, .. } = link.client;
+        let (reading, writing) = tokio::io::split(stream);
         let (sender, chunks) = mpsc::unbounded_channel();
         // An offset is acknowledged only after it has been applied, because WAIT on the source relies on that.
         let (applied, to_acknowledge) = watch::channel(0);
         let mut tasks = JoinSet::new();
-        tasks.spawn(acknowledge(writing, to_acknowledge));
+        tasks.spawn(acknowledge(RespClient::new(writing), to_acknowledge));
         tasks.spawn(async move {
             if let Err(error) = receive(reading, &sender, buffer_bytes).await {
                 let _ = sender.send(Err(error));
             }
         });
-        let buffered = offset.saturating_add(link.buffer.len() as u64);
-        Feed {
-            chunks,
-            buffer: link.buffer,
-            decoder: decoder(),
-            buffered,
-            offset,
-            error: None,
-            applied,
-            _tasks: tasks,
-        }
+        let buffered = offset.saturating_add(buffer.len() as u64);
+        Feed { chunks, buffer, decoder, buffered, offset, error: None, applied, _tasks: tasks }
     }
 
     /// Returns the source's offset after the last command that [`Feed::batch`] has returned.
@@ -96,7 +88,7 @@ impl Feed {
     async fn fill_batch(&mut self, until: u64, commands: &mut Vec<Vec<Bytes>>) -> Result<(), Error> {
         let until = until.min(self.offset.saturating_add(BATCH_BYTES));
         while self.offset < until && commands.len() < BATCH_COMMANDS {
-            if let Some(reply) = self.decoder.decode(&mut self.buffer).map_err(invalid_resp)? {
+            if let Some(reply) = self.decoder.decode(&mut self.buffer).map_err(failure)? {
                 let not_a_command =
                     || Error::Protocol("the source sent something other than a command".to_owned());
                 commands.push(strings(reply).ok_or_else(not_a_command)?);
@@ -107,8 +99,7 @@ impl Feed {
                 break;
             }
             let Ok(chunk) = timeout(PAUSE, self.chunks.recv()).await else { break };
-            let closed = || Err(Error::Connection("the source closed the connection".to_owned()));
-            let (bytes, _permit) = chunk.unwrap_or_else(closed)?;
+            let (bytes, _permit) = chunk.unwrap_or_else(|| Err(failure(ClientError::Closed)))?;
             self.buffer.extend_from_slice(&bytes);
             self.buffered = self.buffered.saturating_add(bytes.len() as u64);
         }
@@ -133,35 +124,34 @@ pub fn strings(reply: Reply) -> Option<Vec<Bytes>> {
 }
 
 async fn receive(
-    mut stream: ReadHalf<BoxedStream>,
+    stream: ReadHalf<BoxedStream>,
     chunks: &mpsc::UnboundedSender<Chunk>,
     buffer_bytes: usize,
 ) -> Result<(), Error> {
     let free_bytes = Arc::new(Semaphore::new(buffer_bytes));
-    let mut bytes = BytesMut::new();
+    let mut client = client_on(stream);
     loop {
-        read_more(&mut stream, &mut bytes, SILENCE_TIMEOUT).await.map_err(|error| {
+        read_more(&mut client, SILENCE_TIMEOUT).await.map_err(|error| {
             Error::Connection(format!(
                 "{error}; if it is still running, check its client-output-buffer-limit"
             ))
         })?;
-        let size_bytes = (bytes.len() + CHUNK_OVERHEAD_BYTES).min(buffer_bytes);
+        let size_bytes = (client.input.len() + CHUNK_OVERHEAD_BYTES).min(buffer_bytes);
         let Ok(permit) = free_bytes.clone().acquire_many_owned(size_bytes as u32).await else {
             return Ok(());
         };
-        if chunks.send(Ok((bytes.to_vec(), permit))).is_err() {
+        if chunks.send(Ok((client.input.to_vec(), permit))).is_err() {
             return Ok(());
         }
-        bytes.clear();
+        client.input.clear();
     }
 }
 
 /// Sends `REPLCONF ACK` periodically and whenever the offset changes. The reading task reports a broken connection.
-async fn acknowledge(mut stream: WriteHalf<BoxedStream>, mut applied: watch::Receiver<u64>) {
+async fn acknowledge(mut client: RespClient<WriteHalf<BoxedStream>>, mut applied: watch::Receiver<u64>) {
     loop {
         let offset = applied.borrow_and_update().to_string();
-        let command = encoded(&["REPLCONF", "ACK", offset.as_str()]);
-        if stream.write_all(&command).await.is_err() || stream.flush().await.is_err() {
+        if client.send(&[["REPLCONF", "ACK", offset.as_str()]]).await.is_err() {
             return;
         }
         if let Ok(Err(_)) = timeout(PAUSE, applied.changed()).await {

@@ -1,12 +1,12 @@
 //! A plain RESP connection to a Redis server.
 
 use crate::{Error, Tls, printable};
-use bytes::{Bytes, BytesMut};
-use predis_io::{BoxedStream, Connector};
-use predis_resp::{Reply, ReplyDecoder, ReplyLimits, encode_command};
+use bytes::Bytes;
+use predis_io::{BoxedStream, Connector, RespClient};
+use predis_resp::{ClientError, Reply, ReplyDecoder, ReplyLimits, encode_pipeline};
 use std::time::Duration;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
+    io::{AsyncRead, AsyncWriteExt},
     time::timeout,
 };
 
@@ -36,10 +36,7 @@ pub struct Endpoint {
 
 /// A connection to a server.
 pub struct Link {
-    pub(crate) stream: BoxedStream,
-    /// Bytes that were received but not consumed yet.
-    pub(crate) buffer: BytesMut,
-    decoder: ReplyDecoder,
+    pub(crate) client: RespClient,
     timeout: Duration,
 }
 
@@ -76,7 +73,7 @@ impl Link {
 
     /// Wraps an open connection, on which each read and write may take as long as `timeout`.
     pub fn new(stream: BoxedStream, timeout: Duration) -> Link {
-        Link { stream, buffer: BytesMut::new(), decoder: decoder(), timeout }
+        Link { client: client_on(stream), timeout }
     }
 
     /// Sends encoded commands.
@@ -85,15 +82,16 @@ impl Link {
     /// Fails if the connection breaks or stalls.
     pub async fn send(&mut self, commands: &[u8]) -> Result<(), Error> {
         let timed_out = |_| Error::Connection("timed out writing to the source".to_owned());
+        let stream = &mut self.client.stream;
         for chunk in commands.chunks(READ_BYTES) {
-            timeout(self.timeout, self.stream.write_all(chunk)).await.map_err(timed_out)?.map_err(broken)?;
+            timeout(self.timeout, stream.write_all(chunk)).await.map_err(timed_out)?.map_err(failure)?;
         }
-        timeout(self.timeout, self.stream.flush()).await.map_err(timed_out)?.map_err(broken)
+        timeout(self.timeout, stream.flush()).await.map_err(timed_out)?.map_err(failure)
     }
 
     /// Waits for more bytes.
     pub(crate) async fn fill(&mut self) -> Result<(), Error> {
-        read_more(&mut self.stream, &mut self.buffer, self.timeout).await
+        read_more(&mut self.client, self.timeout).await
     }
 
     /// Reads the next reply, which may be an error reply.
@@ -102,7 +100,7 @@ impl Link {
     /// Fails if the connection breaks or stalls, or if the server does not speak RESP.
     pub async fn reply(&mut self) -> Result<Reply, Error> {
         loop {
-            if let Some(reply) = self.decoder.decode(&mut self.buffer).map_err(invalid_resp)? {
+            if let Some(reply) = self.client.buffered_reply().map_err(failure)? {
                 return Ok(reply);
             }
             self.fill().await?;
@@ -114,7 +112,7 @@ impl Link {
     /// # Errors
     /// As [`Link::reply`].
     pub async fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Reply, Error> {
-        self.send(&encoded(args)).await?;
+        self.send(&encode_pipeline(&[args])).await?;
         self.reply().await
     }
 
@@ -128,38 +126,29 @@ impl Link {
     }
 }
 
-pub(crate) fn decoder() -> ReplyDecoder {
-    ReplyDecoder::new(ReplyLimits { max_bulk_bytes: MAX_DUMP_BYTES, ..ReplyLimits::default() })
+/// Wraps a connection to a source, or its reading half.
+pub(crate) fn client_on<S>(stream: S) -> RespClient<S> {
+    let decoder = ReplyDecoder::new(ReplyLimits { max_bulk_bytes: MAX_DUMP_BYTES, ..ReplyLimits::default() });
+    RespClient { decoder, read_bytes: READ_BYTES, ..RespClient::new(stream) }
 }
 
-/// Appends the next bytes from `stream` to `buffer`.
+/// Waits for more input, for at most `limit`.
 pub(crate) async fn read_more(
-    stream: &mut (impl AsyncRead + Unpin),
-    buffer: &mut BytesMut,
+    client: &mut RespClient<impl AsyncRead + Unpin>,
     limit: Duration,
 ) -> Result<(), Error> {
-    buffer.reserve(READ_BYTES);
-    let read = timeout(limit, stream.read_buf(buffer)).await;
-    match read
-        .map_err(|_| Error::Connection("timed out reading from the source".to_owned()))?
-        .map_err(broken)?
-    {
-        0 => Err(Error::Connection("the source closed the connection".to_owned())),
-        _ => Ok(()),
+    let timed_out = |_| Error::Connection("timed out reading from the source".to_owned());
+    timeout(limit, client.fill()).await.map_err(timed_out)?.map_err(failure)
+}
+
+/// Describes a failure of the connection to a source.
+pub(crate) fn failure(error: impl Into<ClientError>) -> Error {
+    match error.into() {
+        ClientError::Io(error) => Error::Connection(format!("the connection to the source broke: {error}")),
+        ClientError::Closed => Error::Connection("the source closed the connection".to_owned()),
+        ClientError::Protocol(error) => Error::Protocol(format!(
+            "the source sent invalid RESP: {}",
+            printable(error.to_string().as_bytes())
+        )),
     }
-}
-
-fn broken(error: std::io::Error) -> Error {
-    Error::Connection(format!("the connection to the source broke: {error}"))
-}
-
-pub(crate) fn invalid_resp(error: impl std::fmt::Display) -> Error {
-    Error::Protocol(format!("the source sent invalid RESP: {}", printable(error.to_string().as_bytes())))
-}
-
-/// Encodes a command as RESP.
-pub(crate) fn encoded<A: AsRef<[u8]>>(args: &[A]) -> BytesMut {
-    let mut bytes = BytesMut::new();
-    encode_command(args, &mut bytes);
-    bytes
 }

@@ -1,6 +1,5 @@
 //! The instrumented nodes of a training run, and connections to them.
 
-use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -8,6 +7,7 @@ use std::time::{Duration, Instant};
 use std::{env, fs, io, thread};
 
 use anyhow::{Context, bail, ensure};
+use predis_resp::{BlockingClient, Reply, encode_pipeline};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -109,7 +109,7 @@ impl Drop for Node {
 }
 
 /// A RESP2 connection that checks replies only for errors.
-pub(super) struct Connection(BufReader<TcpStream>);
+pub(super) struct Connection(BlockingClient<TcpStream>);
 
 impl Connection {
     pub(super) fn open(addr: SocketAddr) -> anyhow::Result<Connection> {
@@ -117,43 +117,30 @@ impl Connection {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
-        Ok(Connection(BufReader::new(stream)))
+        Ok(Connection(BlockingClient::new(stream)))
     }
 
-    /// Sends commands that [`encode`] has encoded.
+    /// Sends encoded commands.
     pub(super) fn send(&mut self, requests: &[u8]) -> anyhow::Result<()> {
-        Ok(self.0.get_mut().write_all(requests)?)
+        Ok(self.0.send(requests)?)
     }
 
     /// Sends a command, and discards its reply. Fails if that is an error.
     pub(super) fn call(&mut self, args: &[&str]) -> anyhow::Result<()> {
-        let mut request = Vec::new();
-        encode(args, &mut request);
-        self.send(&request)?;
+        self.send(&encode_pipeline(&[args]))?;
         self.skip_reply()
     }
 
     /// Reads and discards one reply. Fails if it is or contains an error.
     pub(super) fn skip_reply(&mut self) -> anyhow::Result<()> {
-        let mut line = String::new();
-        self.0.read_line(&mut line).context("cannot read a reply")?;
-        match line.trim_end().split_at_checked(1) {
-            Some(("+" | ":", _) | ("$" | "*", "-1")) => Ok(()),
-            Some(("$", size)) => {
-                io::copy(&mut (&mut self.0).take(size.parse::<u64>()? + 2), &mut io::sink())?;
-                Ok(())
-            }
-            Some(("*", count)) => (0..count.parse::<usize>()?).try_for_each(|_| self.skip_reply()),
-            Some(_) => bail!("the node replied {}", line.trim_end()),
-            None => bail!("the node closed the connection"),
-        }
+        ensure_no_error(&self.0.reply().context("cannot read a reply")?)
     }
 }
 
-/// Appends a command in RESP.
-pub(super) fn encode<A: AsRef<str>>(args: &[A], out: &mut Vec<u8>) {
-    out.extend_from_slice(format!("*{}\r\n", args.len()).as_bytes());
-    for arg in args.iter().map(AsRef::as_ref) {
-        out.extend_from_slice(format!("${}\r\n{arg}\r\n", arg.len()).as_bytes());
+fn ensure_no_error(reply: &Reply) -> anyhow::Result<()> {
+    match reply {
+        Reply::Error(line) => bail!("the node replied -{line}"),
+        Reply::Array(items) => items.iter().try_for_each(ensure_no_error),
+        _ => Ok(()),
     }
 }

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
+use predis_resp::encode_pipeline;
 
-use super::nodes::{Connection, Node, encode};
+use super::nodes::{Connection, Node};
 
 const CONNECTIONS: usize = 50;
 
@@ -179,12 +180,12 @@ impl Traffic {
 
     /// Returns the encoded commands for these templates.
     fn expand(&mut self, templates: &[&str]) -> anyhow::Result<Vec<u8>> {
-        let mut requests = Vec::new();
+        let mut commands = Vec::new();
         for template in templates {
             let args = template.split(' ').map(|word| self.expand_word(word));
-            encode(&args.collect::<anyhow::Result<Vec<_>>>()?, &mut requests);
+            commands.push(args.collect::<anyhow::Result<Vec<_>>>()?);
         }
-        Ok(requests)
+        Ok(encode_pipeline(&commands).into())
     }
 
     fn expand_word(&mut self, word: &str) -> anyhow::Result<String> {

@@ -16,9 +16,9 @@ pub use error::WireError;
 pub use slots::SlotMap;
 pub use wires::Wires;
 
-use bytes::BytesMut;
-use predis_client::{BoxedStream, Connector, Tcp, Tls};
-use predis_resp::{Reply, ReplyDecoder, encode_command};
+use predis_client::Tls;
+use predis_net::{Connector, RespClient, Tcp};
+use predis_resp::{ClientError, Reply, encode_pipeline};
 use predis_types::Secret;
 use std::{
     future::{Future, poll_fn},
@@ -27,10 +27,7 @@ use std::{
     task::{Context, Poll},
     time::Instant,
 };
-use tokio::io::{AsyncReadExt, AsyncWrite};
-
-/// Room made for each read, in bytes.
-const READ_BYTES: usize = 16 * 1024;
+use tokio::io::AsyncWrite;
 
 /// Who a connection authenticates as.
 #[derive(Clone, Debug)]
@@ -53,9 +50,7 @@ pub struct Dialer {
 /// One RESP connection to a server.
 pub struct Wire {
     addr: String,
-    stream: BoxedStream,
-    input: BytesMut,
-    decoder: ReplyDecoder,
+    client: RespClient,
 }
 
 impl Dialer {
@@ -73,7 +68,7 @@ impl Dialer {
             Ok(stream) => stream,
             Err(source) => return Err(WireError::Connect { addr, source }),
         };
-        let mut wire = Wire { addr, stream, input: BytesMut::new(), decoder: ReplyDecoder::default() };
+        let mut wire = Wire { addr, client: RespClient::new(stream) };
         if let Some(credentials) = &self.credentials {
             wire.authenticate(credentials).await?;
         }
@@ -85,12 +80,6 @@ impl Dialer {
 /// this node or another may succeed.
 pub fn is_passing(message: &str) -> bool {
     ["MOVED ", "CLUSTERDOWN ", "TRYAGAIN "].iter().any(|code| message.starts_with(code))
-}
-
-/// How far an exchange got.
-enum Step {
-    Wrote,
-    Read(usize),
 }
 
 impl Wire {
@@ -108,10 +97,8 @@ impl Wire {
 
     /// Sends one command and returns its reply. An error reply is returned as `Ok(Reply::Error(..))`.
     pub async fn call(&mut self, args: &[&[u8]]) -> Result<Reply, WireError> {
-        let mut out = BytesMut::new();
-        encode_command(args, &mut out);
         let mut answer = Reply::Null;
-        self.exchange(&out, 1, |reply, _| answer = reply).await?;
+        self.exchange(&encode_pipeline(&[args]), 1, |reply, _| answer = reply).await?;
         Ok(answer)
     }
 
@@ -133,22 +120,16 @@ impl Wire {
     /// Reads while it writes, so that a large pipeline cannot deadlock on full socket buffers.
     pub async fn exchange(
         &mut self,
-        out: &[u8],
+        mut out: &[u8],
         commands: usize,
         mut each: impl FnMut(Reply, Instant),
     ) -> Result<(), WireError> {
-        let (mut written, mut received) = (0, 0);
+        let mut received = 0;
         while received < commands {
-            let step = poll_fn(|cx| self.poll_step(cx, out, &mut written)).await;
-            match step {
-                Ok(Step::Wrote) => continue,
-                Ok(Step::Read(0)) => return Err(WireError::Closed { addr: self.addr.clone() }),
-                Ok(Step::Read(_)) => {}
-                Err(source) => return Err(WireError::Broken { addr: self.addr.clone(), source }),
-            }
+            poll_fn(|cx| self.poll_input(cx, &mut out)).await.map_err(|error| self.failure(error))?;
             let now = Instant::now();
             while received < commands
-                && let Some(reply) = self.decode()?
+                && let Some(reply) = self.client.buffered_reply().map_err(|error| self.failure(error))?
             {
                 // A push answers nothing.
                 if !matches!(reply, Reply::Push(_)) {
@@ -160,29 +141,26 @@ impl Wire {
         Ok(())
     }
 
-    /// Writes what is left, or else reads.
-    fn poll_step(&mut self, cx: &mut Context<'_>, out: &[u8], written: &mut usize) -> Poll<io::Result<Step>> {
-        if *written < out.len() {
-            match Pin::new(&mut self.stream).poll_write(cx, &out[*written..]) {
-                Poll::Ready(Ok(0)) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                Poll::Ready(Ok(bytes)) => {
-                    *written += bytes;
-                    return Poll::Ready(Ok(Step::Wrote));
-                }
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-                Poll::Pending => {}
+    /// Writes as much of `unsent` as the connection takes, and then polls for input.
+    fn poll_input(&mut self, cx: &mut Context<'_>, unsent: &mut &[u8]) -> Poll<Result<(), ClientError>> {
+        while !unsent.is_empty() {
+            match Pin::new(&mut self.client.stream).poll_write(cx, unsent)? {
+                Poll::Ready(0) => return Poll::Ready(Err(ClientError::Io(io::ErrorKind::WriteZero.into()))),
+                Poll::Ready(bytes) => *unsent = &unsent[bytes..],
+                Poll::Pending => break,
             }
         }
         // TLS keeps what was written until it is flushed.
-        if let Poll::Ready(Err(error)) = Pin::new(&mut self.stream).poll_flush(cx) {
-            return Poll::Ready(Err(error));
-        }
-        self.input.reserve(READ_BYTES);
-        pin!(self.stream.read_buf(&mut self.input)).poll(cx).map_ok(Step::Read)
+        let _ = Pin::new(&mut self.client.stream).poll_flush(cx)?;
+        pin!(self.client.fill()).poll(cx)
     }
 
-    fn decode(&mut self) -> Result<Option<Reply>, WireError> {
-        let decoded = self.decoder.decode(&mut self.input);
-        decoded.map_err(|source| WireError::Protocol { addr: self.addr.clone(), source })
+    fn failure(&self, error: ClientError) -> WireError {
+        let addr = self.addr.clone();
+        match error {
+            ClientError::Io(source) => WireError::Broken { addr, source },
+            ClientError::Closed => WireError::Closed { addr },
+            ClientError::Protocol(source) => WireError::Protocol { addr, source },
+        }
     }
 }

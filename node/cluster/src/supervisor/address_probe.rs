@@ -1,16 +1,14 @@
 //! Sends real commands to the address that a node announces to clients, to learn whether a client could use it.
 
 use crate::vitals;
-use bytes::BytesMut;
 use predis_client::EXCLUSIVE_CONNECTION;
-use predis_io::Connector;
+use predis_io::{Connector, RespClient};
 use predis_meta::{ClusterState, Member};
 use predis_raft::MetaRaft;
-use predis_resp::{Reply, ReplyDecoder, encode_command};
+use predis_resp::{ClientError, Reply};
 use predis_server::PROBE_USER;
 use predis_types::{NodeId, Secret, key_slot};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// A node that replies with one of these errors is serving, although not this key at this moment.
 const TRANSIENT_ERRORS: [&str; 3] = ["MOVED ", "TRYAGAIN ", "BUSY "];
@@ -57,24 +55,15 @@ async fn converse(
     commands.push(vec!["CLUSTER", "MYID"]);
     // Unlike other reads, this one does not count as a miss, which the gate would hold against the node.
     commands.extend(key.map(|key| vec!["OBJECT", "ENCODING", key]));
-    let mut request = BytesMut::new();
-    commands.iter().for_each(|args| encode_command(args, &mut request));
 
     let connecting = meta.channels().connector().connect(&member.addrs.resp);
-    let mut stream = connecting.await.map_err(|error| error.to_string())?;
-    stream.write_all(&request).await.map_err(|error| error.to_string())?;
-    stream.flush().await.map_err(|error| error.to_string())?;
-    let mut decoder = ReplyDecoder::default();
-    let mut input = BytesMut::new();
+    let mut client = RespClient::new(connecting.await.map_err(|error| error.to_string())?);
+    client.send(&commands).await.map_err(|error| error.to_string())?;
     for args in &commands {
-        let reply = loop {
-            if let Some(reply) = decoder.decode(&mut input).map_err(|_| "the reply is not RESP")? {
-                break reply;
-            }
-            if stream.read_buf(&mut input).await.map_err(|error| error.to_string())? == 0 {
-                return Err("the connection was closed".to_owned());
-            }
-        };
+        let reply = client.reply().await.map_err(|error| match error {
+            ClientError::Protocol(_) => "the reply is not RESP".to_owned(),
+            error => error.to_string(),
+        })?;
         match reply {
             // A node of an older release issues no token, and a tenant's clients may hold all of its connections.
             Reply::Error(line)

@@ -162,7 +162,7 @@ async fn clients_are_killed_by_address_and_by_filters() {
 async fn a_client_that_does_not_read_can_be_killed() {
     let rig = Rig::new().await;
     let (stuck, mut operator) = (rig.client(), rig.client());
-    let (_read, mut write) = tokio::io::split(stuck.stream);
+    let (_read, mut write) = tokio::io::split(stuck.0.stream);
     let mut out = BytesMut::new();
     (0..200).for_each(|_| encode_command(&["ECHO", &"x".repeat(1000)], &mut out));
     let sent = tokio::time::timeout(Duration::from_millis(50), write.write_all(&out)).await;

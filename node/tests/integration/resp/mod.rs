@@ -33,14 +33,14 @@ use predis_cluster::{NodeState, agent};
 use predis_engine::Lease;
 use predis_engine::steady::SteadyTime;
 use predis_engine::{Engine, EngineConfig};
-use predis_io::{BoxedStream, Connector, Incoming, Listener, MemoryDisk, Pending};
+use predis_io::{BoxedStream, Connector, Incoming, Listener, MemoryDisk, Pending, RespClient};
 use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, InSyncChange, NewMember, NewTenant, PartitionState, PlacementChange,
     PlacementKind, TenantPlacement, TenantSettings, VERSION,
 };
 use predis_raft::{MetaRaft, MetadataDisk, Options, Timing};
 use predis_replica::SwitchoverConfig;
-use predis_resp::{Reply, ReplyDecoder, encode_command};
+use predis_resp::{ClientError, Reply, encode_command};
 use predis_router::Topology;
 use predis_server::tunables::Tunables;
 use predis_server::{Channels, ListenerKind, NodeContext, Server, Subscribers, Tracking};
@@ -159,7 +159,7 @@ impl Rig {
                 propose_limit: LIMIT,
                 round_trip: std::time::Duration::ZERO,
                 resp_addr: "127.0.0.1:7001".to_owned(),
-                rng: Mutex::new(Box::new(SplitMix64::new(2))),
+                rng: Arc::new(Mutex::new(Box::new(SplitMix64::new(2)))),
             },
             Arc::new(predis_persistence::saving::Saves::new(Arc::new(MemoryDisk::new()), None, 0)),
             predis_node::Damping::default(),
@@ -177,7 +177,7 @@ impl Rig {
         let port = self.next_port.replace(self.next_port.get() + 1);
         let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);
         self.incoming.send(Incoming::plain(Box::new(server_end), ([10, 0, 0, 9], port).into())).unwrap();
-        Client { stream: client_end, input: BytesMut::new(), decoder: ReplyDecoder::default() }
+        Client(RespClient::new(client_end))
     }
 
     /// Commits `action` to the cluster metadata, and applies the result to the node.
@@ -314,37 +314,23 @@ async fn bootstrap() -> MetaRaft {
     meta
 }
 
-struct Client {
-    stream: DuplexStream,
-    input: BytesMut,
-    decoder: ReplyDecoder,
-}
+struct Client(RespClient<DuplexStream>);
 
 impl Client {
     async fn raw(&mut self, bytes: &[u8]) {
-        self.stream.write_all(bytes).await.unwrap();
+        self.0.stream.write_all(bytes).await.unwrap();
     }
 
     async fn send(&mut self, line: &str) {
-        let mut out = BytesMut::new();
-        encode_command(&line.split(' ').collect::<Vec<_>>(), &mut out);
-        self.raw(&out).await;
+        self.0.send(&[line.split(' ').collect::<Vec<_>>()]).await.unwrap();
     }
 
     /// Returns the next reply, or `None` if the connection was closed.
     async fn try_reply(&mut self) -> Option<Reply> {
-        let next = async {
-            loop {
-                if let Some(reply) = self.decoder.decode(&mut self.input).unwrap() {
-                    return Some(reply);
-                }
-                match self.stream.read_buf(&mut self.input).await {
-                    Ok(bytes) if bytes > 0 => {}
-                    _ => return None,
-                }
-            }
-        };
-        tokio::time::timeout(LIMIT, next).await.expect("a reply in time")
+        match tokio::time::timeout(LIMIT, self.0.reply()).await.expect("a reply in time") {
+            Err(ClientError::Protocol(error)) => panic!("invalid RESP: {error}"),
+            reply => reply.ok(),
+        }
     }
 
     async fn reply(&mut self) -> Reply {

@@ -21,7 +21,7 @@ async fn inline_and_multibulk_requests_mix_and_may_come_in_pieces() {
 #[tokio::test]
 async fn a_pipeline_keeps_its_order_across_partitions() {
     let rig = Rig::new().await;
-    let mut client = rig.client();
+    let client = rig.client();
     let mut out = BytesMut::new();
     let mut expected = Vec::new();
     for n in 0..2_000 {
@@ -36,15 +36,11 @@ async fn a_pipeline_keeps_its_order_across_partitions() {
             expected.extend([bulk(&value), Reply::error(unknown)]);
         }
     }
-    let (mut read, mut write) = tokio::io::split(client.stream);
+    let (read, mut write) = tokio::io::split(client.0.stream);
+    let mut reader = RespClient::new(read);
     let writing = tokio::spawn(async move { write.write_all(&out).await.map(|()| write) });
     for (at, expected) in expected.into_iter().enumerate() {
-        let reply = loop {
-            if let Some(reply) = client.decoder.decode(&mut client.input).unwrap() {
-                break reply;
-            }
-            assert!(read.read_buf(&mut client.input).await.unwrap() > 0);
-        };
+        let reply = reader.reply().await.unwrap();
         assert_eq!(reply, expected, "reply {at}");
     }
     writing.await.unwrap().unwrap();
@@ -54,10 +50,11 @@ async fn a_pipeline_keeps_its_order_across_partitions() {
 async fn a_client_may_send_all_before_it_reads_an_answer() {
     const COUNT: usize = 50_000;
     let rig = Rig::new().await;
-    let mut client = rig.client();
+    let client = rig.client();
     let mut out = BytesMut::new();
     (0..COUNT).for_each(|_| encode_command(&["INCR", "counter"], &mut out));
-    let (mut read, mut write) = tokio::io::split(client.stream);
+    let (read, mut write) = tokio::io::split(client.0.stream);
+    let mut reader = RespClient::new(read);
     let writing = tokio::spawn(async move { write.write_all(&out).await.map(|()| write) });
     // Nobody reads: replies fill the pipe, and then nothing more is carried out.
     writing.await.unwrap().unwrap();
@@ -70,12 +67,7 @@ async fn a_client_may_send_all_before_it_reads_an_answer() {
     let memory = line.split(' ').find_map(|field| field.strip_prefix("tot-mem=")).unwrap();
     assert!(memory.parse::<usize>().unwrap() < 4 * 1024 * 1024, "{line}");
     for n in 1..=COUNT as i64 {
-        let reply = loop {
-            if let Some(reply) = client.decoder.decode(&mut client.input).unwrap() {
-                break reply;
-            }
-            assert!(read.read_buf(&mut client.input).await.unwrap() > 0);
-        };
+        let reply = reader.reply().await.unwrap();
         assert_eq!(reply, Reply::Integer(n));
     }
 }
@@ -87,7 +79,7 @@ async fn a_client_that_sends_too_much_before_it_reads_is_cut_off() {
     let client = rig.client();
     let mut out = BytesMut::new();
     (0..100_000).for_each(|_| encode_command(&["INCR", "counter"], &mut out));
-    let (_read, mut write) = tokio::io::split(client.stream);
+    let (_read, mut write) = tokio::io::split(client.0.stream);
     assert!(write.write_all(&out).await.is_err());
     assert_eq!(rig.server.stats().query_buffer_disconnections(), 1);
 }
@@ -99,7 +91,7 @@ async fn what_a_client_sent_before_it_left_is_carried_out() {
     let client = rig.client();
     let mut out = BytesMut::new();
     (0..COUNT).for_each(|_| encode_command(&["INCR", "counter"], &mut out));
-    let (read, mut write) = tokio::io::split(client.stream);
+    let (read, mut write) = tokio::io::split(client.0.stream);
     write.write_all(&out).await.unwrap();
     drop((read, write));
     let mut other = rig.client();
@@ -138,7 +130,7 @@ async fn hundred_thousand_nested_arrays_are_refused() {
     let mut client = rig.client();
     let nested = b"*1\r\n".repeat(100_000);
     // The answer comes before all of it is sent; the rest is drained so that the answer is not lost.
-    client.stream.write_all(&nested).await.unwrap();
+    client.0.stream.write_all(&nested).await.unwrap();
     assert_eq!(client.reply().await, Reply::error("ERR Protocol error: expected '$', got '*'"));
     assert!(client.is_closed().await);
     assert_eq!(rig.client().call("PING").await, Reply::simple("PONG"));

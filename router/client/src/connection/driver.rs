@@ -41,9 +41,9 @@ pub(crate) async fn drive(
     near: Option<&Near>,
     is_proxy: bool,
 ) -> bool {
-    let (reader, writer) = split(&mut link.stream);
+    let (reader, writer) = split(&mut link.client.stream);
     let end = tokio::select! {
-        end = read(reader, &mut link.decoder, &mut link.input, link.mode, queue, near, is_proxy) => end,
+        end = read(reader, &mut link.client.decoder, &mut link.client.input, link.mode, queue, near, is_proxy) => end,
         end = write(writer, queue) => end,
         () = watchdog.wait(queue) => End::GaveUp,
     };

@@ -1,6 +1,4 @@
-//! The first words on a connection: RESP3, who is calling, and what the connection is for.
-//!
-//! Knows nothing of how the connection came to be.
+//! The handshake on a new connection: it selects RESP3, authenticates, and declares what the connection is for.
 
 use crate::{
     credentials::Login,
@@ -9,12 +7,11 @@ use crate::{
     net::BoxedStream,
     upstream::Mode,
 };
-use bytes::BytesMut;
-use predis_resp::{Reply, ReplyDecoder, encode_command};
+use predis_net::RespClient;
+use predis_resp::{ClientError, Reply, ReplyDecoder};
 use predis_types::Database;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// What is said first.
+/// The parameters of a handshake.
 pub(crate) struct Greeting {
     /// Who is calling.
     pub(crate) login: Option<Login>,
@@ -25,11 +22,9 @@ pub(crate) struct Greeting {
     pub(crate) is_proxy: bool,
 }
 
-/// A connection on which the first words were said, and what was read behind them.
+/// A connection that has completed its handshake.
 pub(crate) struct Link {
-    pub(crate) stream: BoxedStream,
-    pub(crate) decoder: ReplyDecoder,
-    pub(crate) input: BytesMut,
+    pub(crate) client: RespClient,
     pub(crate) mode: Mode,
 }
 
@@ -44,29 +39,18 @@ pub(crate) enum HandshakeError {
     Broken(String),
 }
 
-/// Says the first words and hears the answers. The caller sets the time limit.
-pub(crate) async fn shake_hands(
-    mut stream: BoxedStream,
-    greeting: &Greeting,
-) -> Result<Link, HandshakeError> {
-    let broken = |error: &dyn std::fmt::Display| HandshakeError::Broken(error.to_string());
+/// Performs the handshake. The caller sets the time limit.
+pub(crate) async fn shake_hands(stream: BoxedStream, greeting: &Greeting) -> Result<Link, HandshakeError> {
+    let broken = |error: ClientError| HandshakeError::Broken(error.to_string());
+    // The buffer grows only as needed, because the connection may stay idle.
+    let mut client = RespClient { read_bytes: 0, ..RespClient::new(stream) };
     let commands = greeting.commands();
-    let mut words = BytesMut::new();
-    commands.iter().for_each(|args| encode_command(args, &mut words));
-    stream.write_all(&words).await.map_err(|error| broken(&error))?;
-    stream.flush().await.map_err(|error| broken(&error))?;
-    let (mut decoder, mut input) = (ReplyDecoder::default(), BytesMut::new());
+    client.send(&commands).await.map_err(broken)?;
     for number in 1..=commands.len() {
         let reply = loop {
-            match decoder.decode(&mut input) {
-                Ok(Some(Reply::Push(_))) => {}
-                Ok(Some(reply)) => break reply,
-                Ok(None) => match stream.read_buf(&mut input).await {
-                    Ok(0) => return Err(broken(&"the connection was closed")),
-                    Ok(_) => {}
-                    Err(error) => return Err(broken(&error)),
-                },
-                Err(error) => return Err(broken(&error)),
+            match client.reply().await.map_err(broken)? {
+                Reply::Push(_) => {}
+                reply => break reply,
             }
         };
         // A connection is usable even if the node rejects the mark, for instance because of a quota. An ordered one is not.
@@ -79,7 +63,8 @@ pub(crate) async fn shake_hands(
         }
     }
     // Use a new decoder, so that an idle connection does not keep the memory allocated for HELLO's nested reply.
-    Ok(Link { stream, decoder: ReplyDecoder::default(), input, mode: greeting.mode })
+    client.decoder = ReplyDecoder::default();
+    Ok(Link { client, mode: greeting.mode })
 }
 
 impl Greeting {

@@ -2,20 +2,17 @@
 
 use super::{Change, Event, Message, Topic, inbox::Inbox};
 use crate::{
-    connection::Link,
     error::{CallError, Setback},
     mark::GAP_PUSH,
     redirect::{is_down, is_unknown_caller},
     upstream::{Mode, Upstream},
     wait::Goal,
 };
-use bytes::{Bytes, BytesMut};
-use predis_resp::{Reply, encode_command};
+use bytes::Bytes;
+use predis_net::RespClient;
+use predis_resp::Reply;
 use std::{sync::Arc, time::Duration};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    time::timeout,
-};
+use tokio::time::timeout;
 
 /// The number of topics in one command. The node's confirmations are read only after the command has been written.
 const TOPICS_PER_COMMAND: usize = 128;
@@ -47,7 +44,7 @@ impl From<Setback> for Failure {
 
 pub(super) struct Session {
     addr: Arc<str>,
-    link: Link,
+    client: RespClient,
     inbox: Arc<Inbox>,
     silence_limit: Duration,
     /// The events that arrive before the session is established. They must follow the gap that precedes the session.
@@ -69,7 +66,8 @@ impl Session {
                 error => Failure::Rejected(error),
             })?;
         let addr = upstream.addr.clone();
-        let mut session = Session { addr, link, inbox, silence_limit, early_events: Some(Vec::new()) };
+        let mut session =
+            Session { addr, client: link.client, inbox, silence_limit, early_events: Some(Vec::new()) };
         session.check_node().await?;
         if opening == Opening::Reconnection {
             session.withhold_late_messages().await?;
@@ -141,14 +139,7 @@ impl Session {
     }
 
     async fn send(&mut self, args: &[impl AsRef<[u8]>]) -> Result<(), Setback> {
-        let mut request = BytesMut::new();
-        encode_command(args, &mut request);
-        let stream = &mut self.link.stream;
-        let write = async {
-            stream.write_all(&request).await?;
-            stream.flush().await
-        };
-        let written = timeout(self.silence_limit, write).await;
+        let written = timeout(self.silence_limit, self.client.send(&[args])).await;
         written.map_err(|_| self.silent())?.map_err(|_| self.lost())
     }
 
@@ -164,18 +155,15 @@ impl Session {
     }
 
     async fn read(&mut self) -> Result<(), Setback> {
-        let Link { stream, decoder, input, .. } = &mut self.link;
-        input.reserve(decoder.awaited_bytes().saturating_sub(input.len()).max(READ_BYTES));
-        match stream.read_buf(input).await {
-            Ok(1..) => Ok(()),
-            Ok(0) | Err(_) => Err(self.lost()),
-        }
+        let missing_bytes = self.client.decoder.awaited_bytes().saturating_sub(self.client.input.len());
+        self.client.read_bytes = missing_bytes.max(READ_BYTES);
+        self.client.fill().await.map_err(|_| self.lost())
     }
 
     /// Passes on the buffered events, up to the first frame that is a reply or a confirmation, which it returns.
     fn decode(&mut self) -> Result<Option<Reply>, Setback> {
         loop {
-            let frame = self.link.decoder.decode(&mut self.link.input);
+            let frame = self.client.buffered_reply();
             let Some(frame) = frame.map_err(|_| self.lost())? else { return Ok(None) };
             let Reply::Push(items) = &frame else { return Ok(Some(frame)) };
             if matches!(items.first(), Some(Reply::Bulk(kind)) if kind.ends_with(b"subscribe")) {

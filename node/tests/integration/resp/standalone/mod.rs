@@ -163,7 +163,7 @@ impl Instance {
     fn connect(&self, addr: &str, from: [u8; 4]) -> Option<Client> {
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         lock(&self.network.0).get(addr)?.send(Incoming::plain(Box::new(far), (from, 50_000).into())).ok()?;
-        Some(Client { stream: near, input: BytesMut::new(), decoder: ReplyDecoder::default() })
+        Some(Client(RespClient::new(near)))
     }
 
     fn client(&self) -> Client {
@@ -181,7 +181,7 @@ impl Instance {
         let mut socket = tokio::net::TcpStream::connect(&self.node.addresses().resp).await.unwrap();
         let (near, mut far) = tokio::io::duplex(PIPE_BYTES);
         tokio::spawn(async move { tokio::io::copy_bidirectional(&mut socket, &mut far).await });
-        Client { stream: near, input: BytesMut::new(), decoder: ReplyDecoder::default() }
+        Client(RespClient::new(near))
     }
 
     fn serving(&self) -> Arc<NodeState> {

@@ -54,7 +54,7 @@ async fn a_node_without_a_password_does_not_open_a_primary_that_has_one() {
             let mut client = nodes[open].client();
             client.send("GET a").await;
             let mut received = Vec::new();
-            tokio::time::timeout(TIMEOUT, client.stream.read_buf(&mut received)).await.unwrap().unwrap();
+            tokio::time::timeout(TIMEOUT, client.0.stream.read_buf(&mut received)).await.unwrap().unwrap();
             assert!(matches!(received.first(), None | Some(b'-')), "{}", received.escape_ascii());
             checked += 1;
         }
@@ -97,7 +97,7 @@ async fn a_failover_error_closes_the_connections_of_clients() {
     primary.node.shutdown().await.unwrap();
     writer.send("INCR a").await;
     let mut received = Vec::new();
-    tokio::time::timeout(TIMEOUT, writer.stream.read_to_end(&mut received)).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, writer.0.stream.read_to_end(&mut received)).await.unwrap().unwrap();
     assert_eq!(received.escape_ascii().to_string(), "");
     assert!(idle.is_closed().await);
     replica.node.shutdown().await.unwrap();
@@ -129,7 +129,7 @@ async fn a_failover_closes_even_idle_connections() {
     primary.node.shutdown().await.unwrap();
     for mut client in clients {
         let mut received = Vec::new();
-        tokio::time::timeout(TIMEOUT, client.stream.read_to_end(&mut received)).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, client.0.stream.read_to_end(&mut received)).await.unwrap().unwrap();
         assert!(received.is_empty());
     }
     for instance in &others {
