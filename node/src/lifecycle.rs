@@ -200,7 +200,7 @@ impl Lifecycle {
                     name: standalone.dbfilename.clone(),
                 });
                 let saves = Saves::new(self.io.data_directory.clone(), rdb, self.io.clock.wall_ms());
-                let standalone = self.status.standalone().map(AsRef::as_ref);
+                let standalone = self.status.standalone().map(|standalone| &*standalone.saving);
                 let opened = saves.open(self.meta.disk(), incarnation, standalone).await;
                 Arc::new(opened.map_err(|error| format!("data directory: {error}"))?)
             }
@@ -215,12 +215,12 @@ impl Lifecycle {
             // The append-only log is loaded first. Saved keys are loaded afterwards, for the partitions that it does not have.
             node.engine.log.begin_loading(self.io.clock.wall_ms() / 1000);
         } else if previous.is_none() {
-            saving::begin_loading(&node);
+            saving::begin_loading(&node.storage);
         }
         self.status.latest.store(Some(node.storage.clone()));
         agent::check_metadata_disk(&node);
         agent::apply(&node, &published);
-        self.log.attach(&node);
+        self.log.attach(&node.storage);
         Ok(Some(node))
     }
 
@@ -261,7 +261,7 @@ impl Lifecycle {
         server.restore_loaded_scripts(std::mem::take(&mut self.loaded_scripts));
         let mut agents = self.spawn_agents(&node);
         if let Some(standalone) = node.standalone.clone() {
-            agents.spawn(follow_redis(node.storage.clone(), server.clone(), standalone));
+            agents.spawn(follow_redis(node.clone(), server.clone(), standalone));
         }
         let (stop_listeners, stopped) = watch::channel(false);
         let mut accepting = JoinSet::new();
@@ -312,8 +312,8 @@ impl Lifecycle {
         self.loaded_scripts = server.loaded_scripts();
         agents.shutdown().await;
         self.counters = server.counters_to_inherit();
-        predis_persistence::retain_replicas(&node).await;
-        if let Some(reason) = node.saves.fatal_error() {
+        predis_persistence::retain_replicas(&node.storage).await;
+        if let Some(reason) = node.storage.saves.fatal_error() {
             return Err(reason.clone());
         }
         match ended {
@@ -395,7 +395,7 @@ impl Lifecycle {
                 propose_limit: self.config.profile.propose,
                 round_trip: self.config.profile.round_trip,
                 resp_addr: self.addrs.resp.clone(),
-                rng: self.rng().into(),
+                rng: Arc::new(self.rng().into()),
             },
             saves,
             self.config.profile.damping,

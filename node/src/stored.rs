@@ -3,9 +3,9 @@
 use crate::{identity::Identity, io::Io};
 use predis_io::Pending;
 use predis_log::{LOCATION_FILE, Manifest};
-use predis_persistence::saving::rdb::{self, FileState, RdbPath};
+use predis_persistence::append_log;
+use predis_persistence::saving::rdb::{self, FileState, RdbPath, node_field_value};
 use predis_raft::last_known_state;
-use predis_server::{append_log, rdb_file::node_field_value};
 use std::io;
 
 /// The state in which the previous process has left a standalone node.

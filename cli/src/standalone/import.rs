@@ -151,7 +151,7 @@ impl Import {
         }
         let began = Instant::now();
         let expired_keys = ExpiredKeys::DropAt(SystemClock.wall_ms());
-        let loaded = rdb::replace_keys(storage, &running.server, file.as_ref(), expired_keys).await;
+        let loaded = running.server.import_rdb(file.as_ref(), expired_keys).await;
         let contents = loaded.map_err(|reason| failure(&origin, &reason))?;
         if let Source::AppendOnly(_) = &source {
             redis_files::set_aside(&settings.rdb_path(), "the append-only file has the newer keys")?;

@@ -164,7 +164,7 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
     let stop = tokio::select! {
         stop = operate(&mut node, &settings, import, process, hangups) => stop,
         () = stop_signal(&mut signals, &status) => Stop::Requested,
-        () = standalone.shutdown_requested() => {
+        () = standalone.saving.shutdown_requested() => {
             tracing::info!("stopping: a client sent SHUTDOWN");
             Stop::Requested
         }

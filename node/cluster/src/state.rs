@@ -14,9 +14,11 @@ use std::{
     },
 };
 
-/// A node's state, rebuilt whenever it starts or rejoins. It dereferences to [`NodeStorage`], and from there to [`NodeContext`].
+/// A node's state, rebuilt whenever it starts or rejoins. It dereferences to [`NodeContext`].
 pub struct NodeState {
-    /// The node's keys in memory and on disk. It also gives access to the engine, the lease and the cluster metadata.
+    /// The engine, the cluster metadata and the other parts that the RESP server shares.
+    pub context: Arc<NodeContext>,
+    /// The node's keys in memory and on disk.
     pub storage: Arc<NodeStorage>,
     /// How long nodes that fail repeatedly get no partitions.
     pub damping: Damping,
@@ -35,7 +37,22 @@ impl NodeState {
     pub fn new(context: NodeContext, saves: Arc<Saves>, damping: Damping) -> NodeState {
         NodeState {
             scanned_us: AtomicU64::new(context.booted_us),
-            storage: Arc::new(NodeStorage { context: Arc::new(context), saves }),
+            storage: Arc::new(NodeStorage {
+                cluster: context.topology.load().cluster,
+                identity: context.identity,
+                engine: context.engine.clone(),
+                saves,
+                standalone: context.standalone.as_ref().map(|standalone| standalone.saving.clone()),
+                meta: context.meta.clone(),
+                access: context.access.clone(),
+                lease: context.lease.clone(),
+                clock: context.clock.clone(),
+                time: context.time.clone(),
+                booted_us: context.booted_us,
+                round_trip: context.round_trip,
+                rng: context.rng.clone(),
+            }),
+            context: Arc::new(context),
             damping,
             model_cache: ModelCache::default(),
             stopping: AtomicBool::new(false),
@@ -55,10 +72,10 @@ impl NodeState {
 }
 
 impl Deref for NodeState {
-    type Target = NodeStorage;
+    type Target = NodeContext;
 
-    fn deref(&self) -> &NodeStorage {
-        &self.storage
+    fn deref(&self) -> &NodeContext {
+        &self.context
     }
 }
 

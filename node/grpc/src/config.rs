@@ -4,11 +4,11 @@ use super::{change::Admin, guard::Permit, membership::fetch_leader_report};
 use predis_cluster::links;
 use predis_leader::regions;
 use predis_meta::{Action, ClusterState, Expect};
+use predis_persistence::append_log;
 use predis_proto::{
     admin::{self, GetConfigReply, GetConfigRequest, SetConfigReply, SetConfigRequest, config_server},
     node::HeardReply,
 };
-use predis_server::append_log;
 use predis_settings::{HOME_REGION, MIN_IN_SYNC, REGION_COPIES, ROUND_TRIP, Setting, ctl_settings, find_ctl};
 use predis_types::NodeId;
 use tonic::{Request, Response, Status};

@@ -18,27 +18,57 @@ pub mod saving;
 pub use replica_reports::ReplicaReports;
 
 use arc_swap::ArcSwapOption;
+use predis_access::Access;
+use predis_engine::{Engine, Lease, steady::SteadyTime};
 use predis_io::Pending;
-use predis_server::NodeContext;
-use saving::Saves;
-use std::{ops::Deref, sync::Arc, time::Duration};
+use predis_raft::MetaRaft;
+use predis_types::{Clock, ClusterId, NodeId, Replica, Rng, lock};
+use saving::{Saves, StandaloneSaving};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 /// How often [`retain_replicas`] retries while a script or a long command occupies a partition.
 const RETAIN_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The keys of a running node, in memory and on disk. It dereferences to its [`NodeContext`].
+/// The keys of one incarnation in memory and on disk, and the parts of the node that storing them needs.
 pub struct NodeStorage {
-    /// The engine, the cluster metadata and the other parts that the RESP server shares.
-    pub context: Arc<NodeContext>,
+    /// The cluster's id.
+    pub cluster: ClusterId,
+    /// The node's id and incarnation.
+    pub identity: Replica,
+    /// The keys in memory.
+    pub engine: Arc<Engine>,
     /// The keys that are saved on disk.
     pub saves: Arc<Saves>,
+    /// How the node saves in standalone mode, if it runs in it.
+    pub standalone: Option<Arc<StandaloneSaving>>,
+    /// The cluster metadata.
+    pub meta: MetaRaft,
+    /// The tenants.
+    pub access: Arc<Access>,
+    /// The lease that allows the node to serve its partitions.
+    pub lease: Arc<Lease>,
+    /// The node's clock.
+    pub clock: Arc<dyn Clock>,
+    /// The clock by which keys expire.
+    pub time: Arc<SteadyTime>,
+    /// When this incarnation started, in microseconds of the monotonic clock.
+    pub booted_us: u64,
+    /// The longest round trip between members that timeouts allow for.
+    pub round_trip: Duration,
+    /// The incarnation's source of random numbers.
+    pub rng: Arc<Mutex<Box<dyn Rng>>>,
 }
 
-impl Deref for NodeStorage {
-    type Target = NodeContext;
+impl NodeStorage {
+    fn node(&self) -> NodeId {
+        self.identity.node
+    }
 
-    fn deref(&self) -> &NodeContext {
-        &self.context
+    fn random(&self) -> u64 {
+        lock(&self.rng).next_u64()
     }
 }
 
@@ -48,7 +78,7 @@ pub type LatestIncarnation = Arc<ArcSwapOption<NodeStorage>>;
 
 /// Keeps the replicas in memory after the node has stopped serving, so that it can reuse them when it rejoins, or save them at
 /// shutdown.
-pub fn retain_replicas(node: &NodeContext) -> Pending<'_, ()> {
+pub fn retain_replicas(node: &NodeStorage) -> Pending<'_, ()> {
     Box::pin(async move {
         while !node.engine.replicas.retain_all() {
             tokio::time::sleep(RETAIN_RETRY_INTERVAL).await;

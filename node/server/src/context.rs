@@ -81,7 +81,7 @@ pub struct NodeContext {
     /// The address at which clients reach this node, as `host:port`.
     pub resp_addr: String,
     /// The source of random numbers. It is not suitable for secrets.
-    pub rng: Mutex<Box<dyn Rng>>,
+    pub rng: Arc<Mutex<Box<dyn Rng>>>,
 }
 
 /// The time that members may need after a stall to reconnect and to elect a leader, on a local network.

@@ -17,7 +17,6 @@
 //! unchanged.
 
 mod access;
-pub mod append_log;
 mod clients;
 pub mod cluster;
 mod commands;
@@ -27,10 +26,8 @@ mod error;
 mod pipeline;
 mod proxy;
 mod pubsub;
-pub mod rdb_file;
 mod scripts;
 mod server;
-pub mod snapshots;
 pub mod standalone;
 pub mod stats;
 mod transaction;

@@ -13,7 +13,6 @@ use crate::{
     proxy::Proxy,
     pubsub::subscriber_input::SubscriberInput,
     scripts::Scripts,
-    snapshots::Snapshots,
     standalone::redis_replicas::RedisReplicas,
     stats::{
         Counts, Stats,
@@ -25,7 +24,8 @@ use crate::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use predis_access::ConnectionClass;
 use predis_io::{Incoming, Listener, Pending};
-use predis_types::{TenantId, lock};
+use predis_persistence::{NodeStorage, saving};
+use predis_types::lock;
 use std::{
     net::SocketAddr,
     sync::{
@@ -67,7 +67,7 @@ pub(crate) const LOOKUP_SOURCES: [&str; 3] = ["device", "host", "other_node"];
 /// The RESP server of one incarnation of a node. It serves both the cluster port and the proxy endpoint.
 pub struct Server {
     pub(crate) context: Arc<NodeContext>,
-    pub(crate) snapshots: Arc<dyn Snapshots>,
+    pub(crate) storage: Arc<NodeStorage>,
     pub(crate) clients: Arc<Clients>,
     /// The counts of clients that were disconnected for their use of memory.
     pub client_limits: Arc<ClientLimits>,
@@ -109,14 +109,14 @@ impl Server {
     /// Creates a server. It accepts no connections until [`Server::serve`] is called.
     pub fn new(
         context: Arc<NodeContext>,
-        snapshots: Arc<dyn Snapshots>,
+        storage: Arc<NodeStorage>,
         counters: InheritedCounters,
         handover: Arc<Handover>,
     ) -> Arc<Server> {
         let server = Arc::new(Server {
             proxy: Proxy::new(context.clone()),
             context,
-            snapshots,
+            storage,
             clients: Arc::new(Clients::new(handover.last_client_id.clone())),
             client_limits: counters.client_limits,
             redis_replicas: RedisReplicas::default(),
@@ -151,18 +151,18 @@ impl Server {
     pub fn is_loading(&self) -> bool {
         let context = &self.context;
         let is_served = || {
-            let partition = context.access.tenant(TenantId::default()).and_then(|tenant| tenant.colocated);
+            let partition = saving::rdb::default_partition(&self.storage);
             partition.is_some_and(|partition| context.topology.load().primary(partition).is_some())
         };
         context.standalone.as_ref().is_some_and(|standalone| {
-            standalone.is_importing() || self.snapshots.status().is_loading && !is_served()
+            standalone.saving.is_importing() || saving::status(&self.storage).is_loading && !is_served()
         })
     }
 
     /// Makes the user's port reply LOADING, also on open connections, and keeps the keys from being saved, or ends both.
     pub fn set_resyncing(&self, is_resyncing: bool) {
         if let Some(standalone) = &self.context.standalone {
-            standalone.set_importing(is_resyncing);
+            standalone.saving.set_importing(is_resyncing);
             self.is_resyncing.store(is_resyncing, Relaxed);
         }
     }

@@ -7,17 +7,17 @@
 //! The keys are replaced only by a snapshot that is known to be valid. A command that fails means that the keys differ from the
 //! Redis's, so it leads to a full sync.
 
+use predis_cluster::NodeState;
 use predis_engine::{Caller, KeyspaceCommand, KeyspaceReply};
-use predis_persistence::{
-    NodeStorage,
-    saving::rdb::{self, RdbPath, Verified},
+use predis_persistence::saving::{
+    self,
+    rdb::{self, RdbPath, Verified},
 };
 use predis_policy::PolicyKind;
 use predis_psync::{Error as LinkError, Feed, Interpreter, Link, Position, Resync, Step, printable};
 use predis_rdb::Libraries;
 use predis_server::{
     Server,
-    snapshots::Snapshots,
     standalone::{
         RedisPrimary, Standalone,
         redis_primary::{self, LinkPhase, LinkStatus},
@@ -51,7 +51,7 @@ const ACTOR: &str = "replicaof";
 
 /// Follows the configured Redis whenever this node is the primary. It never ends.
 pub(crate) async fn follow_redis(
-    storage: Arc<NodeStorage>,
+    node: Arc<NodeState>,
     server: Arc<Server>,
     standalone: Arc<Standalone>,
 ) -> String {
@@ -60,29 +60,27 @@ pub(crate) async fn follow_redis(
         server.set_resyncing(false);
     }
     loop {
-        let Some(task) = Task::wanted(&storage) else {
-            wait_until(&storage, || Task::wanted(&storage).is_some()).await;
+        let Some(task) = Task::wanted(&node) else {
+            wait_until(&node, || Task::wanted(&node).is_some()).await;
             continue;
         };
         // The node's own files are loaded first.
-        while standalone.is_importing() || !storage.lease.is_valid() {
+        while standalone.saving.is_importing() || !node.lease.is_valid() {
             sleep(START_POLL).await;
         }
         tracing::info!(
             primary = task.primary.addr(),
             "following a Redis: clients cannot write until REPLICAOF NO ONE"
         );
-        Follower { storage: &storage, server: &server, standalone: &standalone, task, stream: None }
-            .run()
-            .await;
+        Follower { node: &node, server: &server, standalone: &standalone, task, stream: None }.run().await;
         *lock(&standalone.link) = LinkStatus::default();
         tracing::info!("stopped following the Redis");
     }
 }
 
 /// Waits until a condition on the cluster metadata holds.
-async fn wait_until(storage: &NodeStorage, holds: impl Fn() -> bool) {
-    let mut applied = storage.engine.replicas.watch_metadata_index();
+async fn wait_until(node: &NodeState, holds: impl Fn() -> bool) {
+    let mut applied = node.engine.replicas.watch_metadata_index();
     if applied.wait_for(|_| holds()).await.is_err() {
         std::future::pending().await
     }
@@ -97,13 +95,13 @@ struct Task {
 }
 
 impl Task {
-    fn wanted(storage: &NodeStorage) -> Option<Task> {
-        let state = storage.meta.published().state;
+    fn wanted(node: &NodeState) -> Option<Task> {
+        let state = node.meta.published().state;
         let primary = redis_primary::configured(&state)?;
-        let partition = rdb::default_partition(storage)?;
+        let partition = rdb::default_partition(&node.storage)?;
         let placement =
-            state.partition(partition).filter(|placement| placement.primary == Some(storage.identity))?;
-        let is_applied = storage.engine.partitions.tuning.follows_redis(TenantId::default());
+            state.partition(partition).filter(|placement| placement.primary == Some(node.identity))?;
+        let is_applied = node.engine.partitions.tuning.follows_redis(TenantId::default());
         is_applied.then_some(Task { primary, partition, epoch: placement.epoch })
     }
 }
@@ -138,7 +136,7 @@ impl From<LinkError> for Failure {
 }
 
 struct Follower<'a> {
-    storage: &'a NodeStorage,
+    node: &'a NodeState,
     server: &'a Server,
     standalone: &'a Standalone,
     task: Task,
@@ -151,9 +149,9 @@ impl Follower<'_> {
     async fn run(mut self) {
         let mut data_delay = RETRY_DELAY;
         loop {
-            let connected_us = self.storage.clock.mono_us();
+            let connected_us = self.node.clock.mono_us();
             let Err(failure) = self.connect_and_follow().await;
-            if Duration::from_micros(self.storage.clock.mono_us() - connected_us) > 10 * MAX_RETRY_DELAY {
+            if Duration::from_micros(self.node.clock.mono_us() - connected_us) > 10 * MAX_RETRY_DELAY {
                 data_delay = RETRY_DELAY;
             }
             let (reason, delay) = match failure {
@@ -188,7 +186,7 @@ impl Follower<'_> {
     async fn unless_cancelled<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
         tokio::select! {
             biased;
-            () = wait_until(self.storage, || Task::wanted(self.storage).as_ref() != Some(&self.task)) => Err(Failure::Cancelled),
+            () = wait_until(self.node, || Task::wanted(self.node).as_ref() != Some(&self.task)) => Err(Failure::Cancelled),
             result = work => Ok(result),
         }
     }
@@ -210,7 +208,7 @@ impl Follower<'_> {
                 synced?
             }
         };
-        let now_us = self.storage.clock.mono_us();
+        let now_us = self.node.clock.mono_us();
         let offset = feed.offset();
         self.update(|status| {
             *status = LinkStatus { phase: LinkPhase::Up, offset, active_us: Some(now_us), error: None }
@@ -227,7 +225,7 @@ impl Follower<'_> {
     async fn connect(&self) -> Result<(Link, Resync), Failure> {
         let settings = self.standalone.settings().clone();
         let endpoint = redis_primary::endpoint(&settings, &self.task.primary).map_err(Failure::Link)?;
-        let mut link = Link::connect(&*self.storage.external_connector, &endpoint).await?;
+        let mut link = Link::connect(&*self.node.external_connector, &endpoint).await?;
         if link.is_predis().await? {
             return Err(Failure::Link(redis_primary::use_join_instead(&self.task.primary)));
         }
@@ -257,19 +255,19 @@ impl Follower<'_> {
         verified.and_then(|verified| self.ensure_loadable(&verified)).map_err(unusable)?;
 
         self.stream = None;
-        rdb::begin_import(self.storage).await.map_err(unusable)?;
+        rdb::begin_import(&self.node.storage).await.map_err(unusable)?;
         self.server.set_resyncing(true);
-        let loaded = rdb::replace_keys(self.storage, self.server, Some(file), ExpiredKeys::Keep).await;
+        let loaded = self.server.import_rdb(Some(file), ExpiredKeys::Keep).await;
         if loaded.is_err() {
             // As in Redis, no part of a snapshot is served. This fails only if the node has stopped being the primary.
-            let _ = rdb::replace_keys(self.storage, self.server, None, ExpiredKeys::Keep).await;
+            let _ = self.server.import_rdb(None, ExpiredKeys::Keep).await;
         }
-        let ended = rdb::end_import(self.storage).await;
+        let ended = rdb::end_import(&self.node.storage).await;
         self.server.set_resyncing(false);
         let RdbContents { keys, libraries, selected, .. } = ended.and(loaded).map_err(unusable)?;
         tracing::info!(keys, "loaded the Redis's snapshot");
         if !self.standalone.settings().save.is_empty() {
-            self.storage.schedule();
+            saving::schedule(&self.node.storage);
         }
         self.stream = Some(Stream { position, interpreter: Interpreter::new(selected), libraries });
         Ok(feed)
@@ -278,7 +276,7 @@ impl Follower<'_> {
     /// Checks what can be known before the present keys are given up.
     fn ensure_loadable(&self, Verified { contents, memory_bytes }: &Verified) -> Result<(), String> {
         self.server.parse_each_library(TenantId::default(), &contents.libraries.sources())?;
-        let budget = self.storage.engine.memory.budget(TenantId::default());
+        let budget = self.node.engine.memory.budget(TenantId::default());
         match budget
             .filter(|budget| budget.policy == PolicyKind::Noeviction)
             .and_then(|budget| budget.total_bytes)
@@ -303,7 +301,7 @@ impl Follower<'_> {
         self.execute(&mut stream.libraries, steps).await?;
         stream.position.offset = offset;
         self.stream = Some(stream);
-        let now_us = self.storage.clock.mono_us();
+        let now_us = self.node.clock.mono_us();
         self.update(|status| {
             status.offset = offset;
             status.active_us = Some(now_us);
@@ -331,22 +329,19 @@ impl Follower<'_> {
         }
         if !writes.is_empty() {
             let command = KeyspaceCommand::Replay(writes);
-            let executed = self.storage.engine.executor.execute_on_keyspace(
-                Caller::loader(),
-                self.task.partition,
-                command,
-            );
+            let executed =
+                self.node.engine.executor.execute_on_keyspace(Caller::loader(), self.task.partition, command);
             match executed.await {
                 Ok(KeyspaceReply::Failures(failures)) => self.check_failures(failures)?,
                 _ => return Err("this node cannot write now".to_owned()),
             }
         }
-        if has_function && Task::wanted(self.storage).is_some() {
+        if has_function && Task::wanted(self.node).is_some() {
             let parsed = self.server.parse_each_library(tenant, &libraries.sources())?;
             self.server.replace_libraries(tenant, ACTOR, &parsed).await?;
         }
         for (is_sharded, args) in messages {
-            self.storage.channels.publish_without_waiting(tenant, is_sharded, args);
+            self.node.channels.publish_without_waiting(tenant, is_sharded, args);
         }
         tokio::task::yield_now().await;
         Ok(())
@@ -354,7 +349,7 @@ impl Follower<'_> {
 
     fn check_failures(&self, failures: Vec<(bytes::Bytes, String)>) -> Result<(), String> {
         // A command on a key that this node has evicted fails although nothing is wrong.
-        let budget = self.storage.engine.memory.budget(TenantId::default());
+        let budget = self.node.engine.memory.budget(TenantId::default());
         let evicts = budget
             .is_some_and(|budget| budget.policy != PolicyKind::Noeviction && budget.total_bytes.is_some());
         let is_missing_data = |error: &str| {

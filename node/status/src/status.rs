@@ -5,10 +5,10 @@ use arc_swap::ArcSwapOption;
 use predis_cluster::{Running, agent, supervisor::LeaseManager};
 use predis_io::Pending;
 use predis_persistence::LatestIncarnation;
+use predis_persistence::saving::{self, ShutdownMode};
 use predis_raft::MetaRaft;
 use predis_rollout::GateLog;
-use predis_server::snapshots::Snapshots;
-use predis_server::standalone::{ShutdownMode, Standalone};
+use predis_server::standalone::Standalone;
 use predis_server::tunables::Tunables;
 use predis_tls::Tls;
 use predis_types::{NodeId, lock};
@@ -169,7 +169,7 @@ impl Status {
     pub fn prepare_stop(&self) -> Pending<'_, std::io::Result<()>> {
         Box::pin(async move {
             let Some(running) = self.running() else { return Ok(()) };
-            running.serving.prepare_stop(ShutdownMode::Default).await
+            saving::prepare_stop(&running.serving.storage, ShutdownMode::Default).await
         })
     }
 
@@ -209,8 +209,8 @@ impl Pages for Status {
         if startup.is_over() {
             return Ok(());
         }
-        if node.storage.status().is_loading
-            || self.standalone().is_some_and(|standalone| standalone.is_importing())
+        if saving::status(&node.storage).is_loading
+            || self.standalone().is_some_and(|standalone| standalone.saving.is_importing())
         {
             return Err("loading saved keys".to_owned());
         }
@@ -222,7 +222,7 @@ impl Pages for Status {
         if let Some(problem) = self.running().and_then(|running| agent::disk_problem(&running.serving)) {
             return Err(problem);
         }
-        if self.standalone().is_some_and(|standalone| standalone.is_importing()) {
+        if self.standalone().is_some_and(|standalone| standalone.saving.is_importing()) {
             return Err("loading an RDB file".to_owned());
         }
         self.started()

@@ -105,7 +105,9 @@ impl Replica for Replication {
     async fn saved(&self, request: Request<SavedRequest>) -> Result<Response<SavedReply>, Status> {
         self.meta.check_generation(&request)?;
         let running = self.running_in(&request.get_ref().cluster)?;
-        Ok(Response::new(predis_persistence::saving::report(&running.serving, request.get_ref()).await))
+        Ok(Response::new(
+            predis_persistence::saving::report(&running.serving.storage, request.get_ref()).await,
+        ))
     }
 
     async fn copies(&self, request: Request<CopiesRequest>) -> Result<Response<CopiesReply>, Status> {

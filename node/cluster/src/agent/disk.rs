@@ -26,7 +26,7 @@ pub fn disk_problem(node: &NodeState) -> Option<String> {
         ReadOnlyReason::Log => {
             Some(format!("the append-only log cannot be written: {}", node.engine.log.status().write_error?))
         }
-        ReadOnlyReason::Snapshot => Some(format!("snapshots fail: {}", node.saves.disk_error()?)),
+        ReadOnlyReason::Snapshot => Some(format!("snapshots fail: {}", node.storage.saves.disk_error()?)),
         ReadOnlyReason::Metadata => {
             Some(format!("the cluster metadata cannot be stored: {}", node.meta.disk().error()?))
         }

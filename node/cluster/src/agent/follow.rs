@@ -6,11 +6,12 @@ use predis_engine::Assignment;
 use predis_leader::regions;
 use predis_meta::{Ack, ClusterState, PartitionState, TenantObjective};
 use predis_model::comparison::Objective;
+use predis_persistence::append_log;
 use predis_policy::PolicyKind;
 use predis_raft::Published;
 use predis_replica::{Members, Ownership};
+use predis_server::cluster::topology;
 use predis_server::standalone::redis_primary;
-use predis_server::{append_log, cluster::topology};
 use predis_settings::{COPY_RATE, MAX_STALENESS, MIN_IN_SYNC};
 use predis_types::{PartitionId, Replica, parse_size};
 use std::{collections::BTreeSet, sync::Arc};
@@ -29,7 +30,7 @@ pub(super) async fn follow(node: Arc<NodeState>) -> String {
         }
         // A node that is down because of clock skew keeps applying the metadata, which no longer assigns it any replicas.
         if !current.state.is_live(node.identity) {
-            predis_persistence::retain_replicas(&node).await;
+            predis_persistence::retain_replicas(&node.storage).await;
         }
         apply_since(&node, &current, previous.as_ref());
         previous = Some(current);

@@ -54,7 +54,7 @@ pub fn retire<'a>(node: &'a NodeState, redirected: Pending<'a, ()>) -> Pending<'
         wait_until_vote_has_moved(node).await;
         // If this node may have a partition's only replica and will save it to disk, its peers may be stopping too. So skip the
         // leadership transfer and `NodeDown`, which need them.
-        if saves_at_stop(node)
+        if saves_at_stop(&node.storage)
             && (node.engine.replicas.has_last_replicas() || !unresponsive_peers(node).await.is_empty())
         {
             return;
@@ -127,7 +127,7 @@ pub fn wait_for_last_replicas_to_move(node: &NodeState) -> Pending<'_, ()> {
         };
         let is_needed = || {
             let state = node.meta.published().state;
-            !saves_at_stop(node)
+            !saves_at_stop(&node.storage)
                 && !node.lease.is_lost()
                 && state.nodes().values().any(can_take)
                 && node.engine.replicas.has_last_replicas()

@@ -38,9 +38,10 @@ pub fn receive(
         let updates = updates.ok_or_else(|| Status::invalid_argument("parts: a part cannot be decoded"))?;
         let partitions: Vec<PartitionId> = updates.iter().map(|update| update.partition).collect();
         let heartbeats = if request.quiet_period.is_some() { last_changes(&updates) } else { Vec::new() };
-        let replies =
-            receive_durably(node, &partitions, || node.engine.replicas.receive(from, updates, sent_after_us))
-                .await?;
+        let replies = receive_durably(&node.storage, &partitions, || {
+            node.engine.replicas.receive(from, updates, sent_after_us)
+        })
+        .await?;
         let log = &node.engine.log;
         if request.wants_sync {
             log.request_sync();

@@ -320,7 +320,7 @@ impl LeaseManager {
         }
         self.observe(&mut inner.detector, &state, now);
         let mut logged_primaries = BTreeSet::new();
-        if predis_server::append_log::is_enabled(&state) {
+        if predis_persistence::append_log::is_enabled(&state) {
             logged_primaries
                 .extend(state.partitions().iter().filter_map(|partition| Some(partition.primary?.node)));
         }

@@ -229,7 +229,7 @@ impl Supervisor {
         let state = self.meta.published().state;
         if dead.len() < 2
             || state.metadata_version() < DEPOSE_VERSION
-            || !predis_server::append_log::is_enabled(&state)
+            || !predis_persistence::append_log::is_enabled(&state)
         {
             return true;
         }
@@ -408,9 +408,9 @@ fn step_down_timeout(round_trip: Duration) -> Duration {
 
 /// Reads the cluster settings on which the leader's decisions depend.
 fn leader_settings(state: &ClusterState) -> Settings {
-    let log = predis_server::append_log::settings(state);
+    let log = predis_persistence::append_log::settings(state);
     Settings {
-        may_save: predis_server::snapshots::ensure_allowed(state).is_ok(),
+        may_save: predis_persistence::saving::ensure_allowed(state).is_ok(),
         is_log_enabled: log.is_enabled,
         syncs_before_commit: log.syncs_before_commit(),
         lost_after: LOST_AFTER.duration(state),

@@ -2,6 +2,7 @@
 //!
 //! | file | job |
 //! |---|---|
+//! | `settings.rs` | reads the log's settings, and reports its state as clients see it |
 //! | `load.rs` | loads an existing log at startup, and decides what to do about damage |
 //! | `writer.rs` | writes the queued records, and watches the free space |
 //! | `syncing.rs` | decides when to write and when to sync |
@@ -18,18 +19,21 @@ mod compaction;
 mod load;
 mod registration;
 mod removal;
+mod settings;
 mod superseded;
 mod syncing;
 mod writer;
 
 pub use acknowledge::receive_durably;
+pub(crate) use settings::sync_all;
+pub use settings::{ensure_supported, is_enabled, settings, start_compaction, status};
 pub(crate) use superseded::to_restore;
 
 use crate::{LatestIncarnation, NodeStorage, retain_replicas};
 use predis_engine::{AppendLog, LogFault, cadence::Activity};
 use predis_io::{Directory, Pending};
 use predis_log::{LOCATION_FILE, Manifest, ReadError};
-use predis_types::{Clock, lock};
+use predis_types::Clock;
 use std::{
     io,
     sync::{Arc, OnceLock},
@@ -192,7 +196,7 @@ fn failure(error: impl std::fmt::Display) -> String {
 
 /// Returns how a manifest names the node that writes it.
 fn owner_name(serving: &NodeStorage) -> String {
-    format!("node {} of cluster {}", serving.node(), serving.topology.load().cluster)
+    format!("node {} of cluster {}", serving.node(), serving.cluster)
 }
 
 impl Shared {
@@ -219,7 +223,7 @@ impl Shared {
             match self.claim_directory().await {
                 Ok(()) => {
                     let serving = self.serving().await;
-                    let manifest = Manifest::new(owner_name(&serving), lock(&serving.rng).next_u64() as u32);
+                    let manifest = Manifest::new(owner_name(&serving), serving.random() as u32);
                     *self.writer.lock().await = Some(Writer::new(self, &serving, manifest));
                     tracing::info!(directory = self.directory.path_of(""), "starting the append-only log");
                     return true;

@@ -50,9 +50,13 @@ async fn collect_batch(
     let mut next = Some(first);
     while let Some(mut flush) = next {
         if let Some(id) = flush.partition.filter(|_| flush.reply.is_some()) {
-            let topology = serving.topology.load();
-            let is_local =
-                |id: &PartitionId| topology.owners[usize::from(id.0)].primary == Some(serving.node());
+            let state = serving.meta.published().state;
+            let is_local = |id: &PartitionId| {
+                state
+                    .partition(*id)
+                    .and_then(|partition| partition.primary)
+                    .is_some_and(|primary| primary.node == serving.node())
+            };
             let unflushed = remaining.entry(flush.tenant).or_default();
             // If no FLUSHALL in progress still has to flush this partition, a new one has begun.
             if !unflushed.contains(&id) {

@@ -14,15 +14,18 @@ mod load;
 pub mod rdb;
 mod report;
 mod rules;
+mod standalone;
+mod status;
 mod stop;
 mod write;
 
 pub use files::{INDEX, SET_ASIDE_PREFIX, has_replica_in_rdb, is_segment};
 pub use flush::persist_flushes;
 pub use load::begin_loading;
-pub use predis_server::snapshots::{ensure_allowed, period_s};
 pub use report::report;
-pub use rules::saves_at_stop;
+pub use rules::{ensure_allowed, period_s, saves_at_stop, update_write_gate};
+pub use standalone::{ShutdownMode, StandaloneSaving};
+pub use status::{SnapshotStatus, SnapshotTimes, status};
 pub use stop::{at_stop, prepare_stop};
 pub use write::{SnapshotError, snapshot};
 
@@ -32,8 +35,6 @@ use predis_engine::SavedReplica;
 use predis_io::{Directory, Disk, Pending};
 use predis_raft::MetadataDisk;
 use predis_rdb::Dialect;
-use predis_server::snapshots::{SnapshotStatus, SnapshotTimes, Snapshots};
-use predis_server::standalone::{ShutdownMode, Standalone};
 use predis_types::{
     Incarnation, PartitionId, lock,
     planted::{self, Bug},
@@ -42,10 +43,7 @@ use rdb::{Fingerprint, RdbPath};
 use std::io;
 use std::sync::{
     Arc, OnceLock,
-    atomic::{
-        AtomicBool, AtomicU64,
-        Ordering::{Acquire, Relaxed},
-    },
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify};
@@ -134,7 +132,7 @@ impl Saves {
         self,
         metadata_disk: &'a MetadataDisk,
         incarnation: Incarnation,
-        standalone: Option<&'a Standalone>,
+        standalone: Option<&'a StandaloneSaving>,
     ) -> Pending<'a, io::Result<Saves>> {
         Box::pin(async move {
             let mut index = Index::read(&*self.directory)
@@ -178,7 +176,7 @@ impl Saves {
     }
 
     /// Removes from the index what it says of an RDB file that is gone or about to be imported. Returns true if it changes.
-    async fn check_rdb(&self, index: &mut Index, standalone: &Standalone) -> bool {
+    async fn check_rdb(&self, index: &mut Index, standalone: &StandaloneSaving) -> bool {
         let Some((file, record)) = self.rdb.as_ref().zip(index.rdb.as_ref()) else { return false };
         standalone.set_origin_dialect(if record.is_from_valkey { Dialect::Valkey } else { Dialect::Redis });
         let is_gone = matches!(Fingerprint::of(file).await, Ok(None));
@@ -207,38 +205,11 @@ impl Saves {
     }
 }
 
-impl Snapshots for NodeStorage {
-    fn take(&self) -> Pending<'_, io::Result<()>> {
-        Box::pin(async { snapshot(self).await.map_err(io::Error::other) })
-    }
-
-    fn apply_settings(&self) {
-        rules::update_write_gate(self);
-    }
-
-    fn prepare_stop(&self, mode: ShutdownMode) -> Pending<'_, io::Result<()>> {
-        Box::pin(prepare_stop(self, mode))
-    }
-
-    fn schedule(&self) {
-        self.saves.snapshots_requested.fetch_add(1, Relaxed);
-        self.saves.is_snapshot_scheduled.store(true, Relaxed);
-        self.saves.wake.notify_one();
-    }
-
-    fn status(&self) -> SnapshotStatus {
-        let saves = &self.saves;
-        SnapshotStatus {
-            is_loading: self.engine.log.is_loading()
-                || saves.is_loading.load(Relaxed)
-                || saves.has_unresolved_damage(),
-            is_in_progress: saves.snapshots_finished.load(Acquire) < saves.snapshots_requested.load(Relaxed),
-            has_failed: saves.has_failed.load(Relaxed),
-            last_save_s: saves.last_save_s.load(Relaxed),
-            effects_at_last_save: saves.effects_at_last_save.load(Relaxed),
-            times: *lock(&saves.times),
-        }
-    }
+/// Schedules a snapshot in the background.
+pub fn schedule(serving: &NodeStorage) {
+    serving.saves.snapshots_requested.fetch_add(1, Relaxed);
+    serving.saves.is_snapshot_scheduled.store(true, Relaxed);
+    serving.saves.wake.notify_one();
 }
 
 /// Loads saved replicas, frees those that are no longer needed, and takes snapshots. Ends only with a
@@ -252,7 +223,7 @@ pub fn keep(serving: Arc<NodeStorage>) -> Pending<'static, String> {
                 return serving.saves.fatal_error.get_or_init(|| reason).clone();
             }
             prune(&serving);
-            rules::update_write_gate(&serving);
+            update_write_gate(&serving);
             let period_s = period_s(&serving.meta.published().state);
             let since_attempt_s = (serving.clock.mono_us() - last_attempt_us) / 1_000_000;
             let is_due = period_s.is_some_and(|period_s| since_attempt_s >= period_s)

@@ -1,21 +1,33 @@
-//! Decides when a standalone node saves, by Redis's `save` rules. If there is any rule, the node also saves at shutdown, and a
+//! Decides when a node saves. A standalone node follows Redis's `save` rules: if there is any, it also saves at shutdown, and a
 //! failed snapshot makes it reject writes.
 
-use super::ensure_allowed;
 use crate::NodeStorage;
 use predis_engine::ReadOnlyReason;
-use predis_server::snapshots::Snapshots;
-use predis_server::standalone::SaveRule;
+use predis_meta::ClusterState;
+use predis_settings::{SAVE, SaveRule};
 use predis_types::lock;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// How long the rules wait after a failed snapshot, in seconds, as in Redis.
 const RETRY_DELAY_S: u64 = 5;
 
+/// Returns the period of automatic snapshots in seconds, if one is set.
+pub fn period_s(state: &ClusterState) -> Option<u64> {
+    SAVE.value(state).parse().ok()
+}
+
+/// Checks that the cluster allows snapshots.
+///
+/// # Errors
+/// The reason, if it does not.
+pub fn ensure_allowed(state: &ClusterState) -> Result<(), &'static str> {
+    if SAVE.value(state) == "no" { Err("the cluster's setting save is no") } else { Ok(()) }
+}
+
 /// Returns true if a `save` rule asks for a snapshot now. `since_attempt_s` is the time since the last attempt.
 pub(super) fn is_due(serving: &NodeStorage, since_attempt_s: u64) -> bool {
     let Some(standalone) = &serving.standalone else { return false };
-    let status = serving.status();
+    let status = super::status(serving);
     let is_retry = status.has_failed || serving.saves.is_incomplete.load(Relaxed);
     let may_save = !standalone.is_importing()
         && serving.lease.is_valid()
@@ -39,7 +51,7 @@ pub(super) fn received_full_syncs(serving: &NodeStorage) -> u64 {
 }
 
 /// Rejects or accepts writes, as `stop-writes-on-bgsave-error` and the last snapshot require.
-pub(super) fn update_write_gate(serving: &NodeStorage) {
+pub fn update_write_gate(serving: &NodeStorage) {
     let Some(standalone) = &serving.standalone else { return };
     // The lock orders concurrent calls.
     let error = lock(&serving.saves.disk_error);
@@ -68,7 +80,7 @@ pub fn saves_at_stop(serving: &NodeStorage) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use predis_server::standalone::Settings;
+    use predis_settings::Settings;
 
     #[test]
     fn a_rule_needs_both_its_time_and_its_changes() {

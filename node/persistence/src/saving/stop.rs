@@ -4,6 +4,7 @@
 //! node first takes a snapshot, and stays up if that fails.
 
 use super::{
+    ShutdownMode,
     damage::prepare_file_changes,
     ensure_allowed,
     files::{Index, Writer},
@@ -16,7 +17,6 @@ use predis_io::Pending;
 use predis_leader::regions;
 use predis_meta::PartitionState;
 use predis_replica::Cursor;
-use predis_server::{snapshots::Snapshots, standalone::ShutdownMode};
 use predis_types::{
     PartitionId, TenantId,
     planted::{self, Bug},
@@ -32,7 +32,7 @@ pub fn prepare_stop(serving: &NodeStorage, mode: ShutdownMode) -> Pending<'_, io
         let state = serving.meta.published().state;
         let Some(standalone) = &serving.standalone else { return Ok(()) };
         let is_logged = engine.log.is_active() && !engine.log.is_failing() && mode == ShutdownMode::Default;
-        let is_starting = standalone.is_importing() || serving.status().is_loading;
+        let is_starting = standalone.is_importing() || super::status(serving).is_loading;
         if !(standalone.saves_in(mode) || is_logged) || ensure_allowed(&state).is_err() || is_starting {
             return Ok(());
         }

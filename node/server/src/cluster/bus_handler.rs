@@ -1,11 +1,12 @@
 //! Handles [cluster bus](crate::cluster::cluster_bus) messages, whether they come from another node or from this one.
 
 use crate::{
-    Server, append_log,
+    Server,
     cluster::cluster_bus::{Scope, bus_message},
 };
 use predis_client::wait::Goal;
 use predis_io::Pending;
+use predis_persistence::{append_log, saving};
 use predis_proto::replica::{Note, NoteAnswer, RelayRequest, Topic};
 use predis_resp::parse_integer;
 use predis_types::TenantId;
@@ -85,15 +86,15 @@ impl Server {
 
             // The append-only log.
             (Topic::Synced, _) => reply.counts = self.report_holders(Goal::Synced, &message.args),
-            (Topic::Compact, _) => reply.counts.push(append_log::start_compaction(context).into()),
+            (Topic::Compact, _) => reply.counts.push(append_log::start_compaction(&self.storage).into()),
 
             // Settings, snapshots and metadata.
             (Topic::Configure, _) => reply.counts.push(self.configure_for_peer(&message.args).await.into()),
             (topic @ (Topic::Save | Topic::Saving), _) => {
                 if topic == Topic::Save {
-                    self.snapshots.schedule();
+                    saving::schedule(&self.storage);
                 }
-                let status = self.snapshots.status();
+                let status = saving::status(&self.storage);
                 reply.counts.extend([status.is_in_progress, status.has_failed].map(u64::from));
             }
             (Topic::CatchUp, Some(index)) => {

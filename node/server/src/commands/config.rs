@@ -8,7 +8,6 @@ use super::parameters::{self, Change, IMMUTABLE};
 use super::{Request, is_keyword};
 use crate::Server;
 use crate::access::NoPermission;
-use crate::append_log;
 use crate::cluster::cluster_bus::{self, bus_message};
 use crate::commands::glob;
 use crate::error::{Error, quoted};
@@ -17,6 +16,7 @@ use crate::standalone::{ListenError, Settings, Standalone};
 use bytes::Bytes;
 use predis_acl::{Definition, Denied};
 use predis_meta::{Action, DEFAULT_USER, Expect};
+use predis_persistence::{append_log, saving};
 use predis_proto::replica::Topic;
 use predis_resp::{CommandId, Reply};
 use predis_rollout::Labels;
@@ -318,7 +318,7 @@ impl Server {
             };
             Error::InvalidParameter { name: first.name, reason: reason.to_owned() }
         })?;
-        self.snapshots.apply_settings();
+        saving::update_write_gate(&self.storage);
         self.enforce_min_replicas();
         if assignments.iter().any(|assignment| assignment.name == REQUIREPASS.name) {
             // Whether this node has a password decides which credentials it forwards with.

@@ -95,9 +95,9 @@ pub(super) fn current_value(request: &Request<'_>, setting: &Setting) -> String 
         Id::REPLICAOF => {
             super::replication::followed_redis(request).map(|primary| primary.to_string()).unwrap_or_default()
         }
-        Id::SAVE => {
-            crate::snapshots::period_s(&state).map(|seconds| format!("{seconds} 1")).unwrap_or_default()
-        }
+        Id::SAVE => predis_persistence::saving::period_s(&state)
+            .map(|seconds| format!("{seconds} 1"))
+            .unwrap_or_default(),
         Id::STREAM_NODE_MAX_ENTRIES => tuning.stream_node_max_entries.load(Relaxed).to_string(),
         Id::TRACKED_KEYS => context.tracking.max_keys().to_string(),
         _ if setting.ctl_rule.is_some() => setting.normalized(&state),

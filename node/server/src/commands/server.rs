@@ -3,10 +3,11 @@
 
 use super::{Request, is_keyword, verbatim};
 use crate::cluster::cluster_bus::{Scope, bus_message};
-use crate::standalone::{ShutdownMode, Standalone};
+use crate::standalone::Standalone;
 use crate::{ListenerKind, cluster::bus_handler::sum_counts, error::Error};
-use crate::{append_log, snapshots};
 use predis_engine::time_reply;
+use predis_persistence::append_log;
+use predis_persistence::saving::{self, ShutdownMode};
 use predis_proto::replica::{NoteAnswer, Topic};
 use predis_resp::{CommandId, Reply, parse_double};
 use predis_script::REDIS_VERSION;
@@ -26,7 +27,9 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let context = &request.server.context;
     match (request.spec.id, &request.args[1..]) {
         (CommandId::Time, _) => Ok(time_reply(context.clock.wall_us())),
-        (CommandId::Lastsave, _) => Ok(Reply::Integer(request.server.snapshots.status().last_save_s as i64)),
+        (CommandId::Lastsave, _) => {
+            Ok(Reply::Integer(saving::status(&request.server.storage).last_save_s as i64))
+        }
         (CommandId::Save | CommandId::Bgsave, options)
             if options.iter().all(|option| is_keyword(option, "SCHEDULE")) =>
         {
@@ -77,13 +80,13 @@ async fn shut_down(request: &Request<'_>, standalone: &Standalone) -> Result<Rep
         }
     }
     tracing::info!(client = %request.session.addr, "a client has requested a shutdown");
-    if request.server.snapshots.prepare_stop(mode).await.is_err() {
+    if saving::prepare_stop(&request.server.storage, mode).await.is_err() {
         if !is_forced {
             return Err(Error::Message("Errors trying to SHUTDOWN. Check logs."));
         }
         mode = ShutdownMode::NoSave;
     }
-    standalone.request_shutdown(mode);
+    standalone.saving.request_shutdown(mode);
     request.session.wait_for_stop().await;
     request.session.kill();
     Ok(Reply::ok())
@@ -94,15 +97,15 @@ async fn save(request: &Request<'_>) -> Result<Reply, Error> {
     let context = &request.server.context;
     let is_cluster_wide = request.session.listener == ListenerKind::Proxy;
     request.require_cluster_scope()?;
-    snapshots::ensure_allowed(&context.meta.published().state).map_err(|reason| request.failure(&reason))?;
+    saving::ensure_allowed(&context.meta.published().state).map_err(|reason| request.failure(&reason))?;
     // Start the other nodes first, so that all nodes save in parallel. If that fails, this node still saves, and the
     // error is reported afterwards.
     let others = if is_cluster_wide { ask_others(request, Topic::Save).await } else { Ok(Vec::new()) };
     if request.spec.id == CommandId::Bgsave {
-        request.server.snapshots.schedule();
+        saving::schedule(&request.server.storage);
         return others.map(|_| Reply::simple("Background saving started"));
     }
-    request.server.snapshots.take().await.map_err(|error| request.failure(&error))?;
+    saving::snapshot(&request.server.storage).await.map_err(|error| request.failure(&error))?;
     let mut others = others?;
     while sum_counts(&others, SAVE_IN_PROGRESS) > 0 {
         tokio::time::sleep(SAVE_POLL_INTERVAL).await;
@@ -123,7 +126,7 @@ async fn compact_log(request: &Request<'_>) -> Result<Reply, Error> {
     if !append_log::is_enabled(&context.meta.published().state) {
         return Err(request.failure(&"appendonly is disabled: turn it on, or take a snapshot with BGSAVE"));
     }
-    if !append_log::start_compaction(context) {
+    if !append_log::start_compaction(&request.server.storage) {
         return Err(Error::Message("Background append only file rewriting already in progress"));
     }
     if request.session.listener == ListenerKind::Proxy {

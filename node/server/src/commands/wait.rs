@@ -8,9 +8,10 @@ pub(super) use forwarded::report_acks;
 
 use super::Request;
 use crate::clients::session::pending_writes::Unconfirmed;
-use crate::{append_log, clients::session::ListenerKind, error::Error};
+use crate::{clients::session::ListenerKind, error::Error};
 use predis_client::wait::{Condition, Goal, Holders, LOG_DISABLED, Poller, fewest_replicas};
 use predis_engine::{ChangePosition, Engine};
+use predis_persistence::append_log;
 use predis_resp::Reply;
 use predis_types::PartitionId;
 use std::{pin::pin, time::Duration};

@@ -5,8 +5,10 @@
 use crate::Server;
 use predis_io::Pending;
 use predis_meta::{Action, ClusterState};
+use predis_persistence::saving::rdb::{self, RdbPath};
 use predis_psync::printable;
 use predis_script::Library;
+use predis_shard::{ExpiredKeys, RdbContents};
 use predis_types::TenantId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +46,24 @@ impl Server {
             self.parse_libraries(tenant, &[source]).map_err(describe)
         };
         Ok(sources.iter().map(parse).collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
+    }
+
+    /// Replaces the default tenant's keys and functions with those of `file`, or deletes them if there is none.
+    ///
+    /// # Errors
+    /// As [`rdb::replace_keys`], or if a library cannot be loaded.
+    pub fn import_rdb<'a>(
+        &'a self,
+        file: Option<&'a RdbPath>,
+        expired_keys: ExpiredKeys,
+    ) -> Pending<'a, Result<RdbContents, String>> {
+        Box::pin(async move {
+            let tenant = TenantId::default();
+            let contents = rdb::replace_keys(&self.storage, file, expired_keys).await?;
+            let libraries = self.parse_each_library(tenant, &contents.libraries.sources())?;
+            self.replace_libraries(tenant, "import", &libraries).await?;
+            Ok(contents)
+        })
     }
 
     /// Makes `wanted` the tenant's only libraries. The audit log records `actor` as the author.

@@ -12,7 +12,7 @@ pub struct StandaloneConfig {
     pub settings: Settings,
     /// Further parameters that CONFIG GET shows and CONFIG SET cannot change, such as `dir`, by their lowercase names.
     pub read_only: BTreeMap<String, String>,
-    /// Whether the node starts with an import, which [`super::Standalone::set_importing`] ends.
+    /// Whether the node starts with an import, which [`super::StandaloneSaving::set_importing`] ends.
     pub is_loading: bool,
     /// The name of the RDB file.
     pub dbfilename: String,

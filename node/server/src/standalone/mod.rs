@@ -18,20 +18,17 @@ pub use predis_settings::{
     BindAddress, LogLevel, Password, RedisPrimary, SaveRule, Settings, TlsAuthClients, TlsSettings,
 };
 
-use crate::append_log;
 use crate::commands::parameters::Change;
 use crate::tunables::Tunables;
 use crate::{Server, pubsub::notifications};
 use predis_io::{Directory, Pending};
 use predis_meta::{Action, ClusterState, Expect, TenantSettings};
+use predis_persistence::{append_log, saving::StandaloneSaving};
 use predis_policy::PolicyKind;
-use predis_rdb::Dialect;
-use predis_settings::{
-    APPENDFSYNC, APPENDONLY, NODE_TIMEOUT, RdbDialect, cluster_parameters, find_directive,
-};
+use predis_settings::{APPENDFSYNC, APPENDONLY, NODE_TIMEOUT, cluster_parameters, find_directive};
 use predis_types::{TenantId, lock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
@@ -51,17 +48,6 @@ pub enum ListenError {
     Bind,
     /// A TLS file cannot be used.
     Tls,
-}
-
-/// What a SHUTDOWN command says about saving.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ShutdownMode {
-    /// The node saves if it has a `save` rule.
-    Default,
-    /// The node saves.
-    Save,
-    /// The node does not save.
-    NoSave,
 }
 
 /// The state of a node in standalone mode.
@@ -91,10 +77,8 @@ pub struct Standalone {
     pub link: Mutex<redis_primary::LinkStatus>,
     /// Holds the snapshots of Redis's replication while they are transferred. Their names begin with `temp-`.
     pub scratch: Arc<dyn Directory>,
-    /// The dialect of the server that the keys came from.
-    origin_dialect: Mutex<Dialect>,
-    is_importing: AtomicBool,
-    shutdown: watch::Sender<Option<ShutdownMode>>,
+    /// The state that decides when and how the keys are saved.
+    pub saving: Arc<StandaloneSaving>,
 }
 
 impl Standalone {
@@ -106,8 +90,10 @@ impl Standalone {
         scratch: Arc<dyn Directory>,
         tunables: &Tunables,
     ) -> Standalone {
+        let settings = watch::Sender::new(config.settings);
+        let saving = Arc::new(StandaloneSaving::new(settings.subscribe(), config.is_loading));
         let mut standalone = Standalone {
-            settings: watch::Sender::new(config.settings),
+            settings,
             changing: tokio::sync::Mutex::default(),
             ports,
             read_only: config.read_only,
@@ -123,9 +109,7 @@ impl Standalone {
             replicaof: config.replicaof,
             link: Mutex::default(),
             scratch,
-            origin_dialect: Mutex::default(),
-            is_importing: AtomicBool::new(config.is_loading),
-            shutdown: watch::Sender::new(None),
+            saving,
         };
         for (name, change) in config.parameters.0 {
             match change {
@@ -152,63 +136,6 @@ impl Standalone {
     /// Returns the current settings. Drop the guard soon, because it blocks changes.
     pub fn settings(&self) -> watch::Ref<'_, Settings> {
         self.settings.borrow()
-    }
-
-    /// Returns the dialect in which RDB files are written.
-    pub fn rdb_dialect(&self) -> Dialect {
-        match self.settings().rdb_dialect {
-            RdbDialect::Auto => self.origin_dialect(),
-            RdbDialect::Redis => Dialect::Redis,
-            RdbDialect::Valkey => Dialect::Valkey,
-        }
-    }
-
-    /// Returns the dialect of the server that the keys came from.
-    pub fn origin_dialect(&self) -> Dialect {
-        *lock(&self.origin_dialect)
-    }
-
-    /// Records the dialect of the server that the keys came from.
-    pub fn set_origin_dialect(&self, dialect: Dialect) {
-        *lock(&self.origin_dialect) = dialect;
-    }
-
-    /// Begins or ends an import. The node starts with one if [`StandaloneConfig::is_loading`] is set.
-    pub fn set_importing(&self, is_importing: bool) {
-        self.is_importing.store(is_importing, Relaxed);
-    }
-
-    /// Returns true while the keys are being replaced by those of an RDB file. They are then neither served nor saved.
-    pub fn is_importing(&self) -> bool {
-        self.is_importing.load(Relaxed)
-    }
-
-    /// Resolves when a client has sent SHUTDOWN. The program should then stop the node.
-    pub fn shutdown_requested(&self) -> Pending<'_, ()> {
-        Box::pin(async move {
-            // The sender is a field of `self`, so the channel cannot close.
-            let _ = self.shutdown.subscribe().wait_for(Option::is_some).await;
-        })
-    }
-
-    pub(crate) fn request_shutdown(&self, mode: ShutdownMode) {
-        self.shutdown.send_replace(Some(mode));
-    }
-
-    /// Returns true if the node saves its keys when it stops. As in Redis, it does if it has a `save` rule, unless SHUTDOWN
-    /// says otherwise.
-    pub fn saves_at_stop(&self) -> bool {
-        let mode = *self.shutdown.borrow();
-        self.saves_in(mode.unwrap_or(ShutdownMode::Default))
-    }
-
-    /// Returns true if a stop in this mode saves the keys.
-    pub fn saves_in(&self, mode: ShutdownMode) -> bool {
-        match mode {
-            ShutdownMode::Save => true,
-            ShutdownMode::NoSave => false,
-            ShutdownMode::Default => !self.settings().save.is_empty(),
-        }
     }
 
     /// Checks that the cluster can honour `replicaof` and the settings of the append-only log that this node was started with.

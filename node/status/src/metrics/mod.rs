@@ -203,7 +203,7 @@ fn replication(page: &mut Page, running: &Running) {
 }
 
 fn append_log(page: &mut Page, running: &Running) {
-    let log = predis_server::append_log::status(&running.serving);
+    let log = predis_persistence::append_log::status(&running.serving.storage);
     let values = [
         (&catalog::APPEND_LOG_ENABLED, u64::from(log.is_enabled)),
         (&catalog::APPEND_LOG_FAILING, u64::from(log.write_error.is_some())),

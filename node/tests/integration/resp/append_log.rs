@@ -2,7 +2,7 @@
 
 use super::*;
 use predis_engine::{LogSettings, SyncPolicy};
-use predis_server::append_log::settings;
+use predis_persistence::append_log::settings;
 
 const DISABLED: &str = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
 

@@ -1,24 +1,20 @@
-//! Replaces the default tenant's keys and functions with those of an RDB file. The keys are written like a client's, so they are
+//! Replaces the default tenant's keys with those of an RDB file. The keys are written like a client's, so they are
 //! replicated and logged.
 //!
 //! A marker file exists until the import is complete. The append-only log may have a part of the keys after a crash, so a node
 //! that finds the marker begins again.
 
 use super::{Fingerprint, RdbPath, RdbReader, Record, default_partition, write::is_from_valkey};
-use crate::NodeStorage;
 use crate::saving::{files::INDEX, snapshot};
+use crate::{NodeStorage, append_log};
 use predis_engine::{Caller, KeyspaceCommand, Rejection, SavedReplica};
 use predis_io::{Disk, Pending};
-use predis_server::{Server, append_log};
 use predis_shard::{Effect, ExpiredKeys, RdbContents};
 use predis_types::TenantId;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 /// The file in the data directory that marks an unfinished import.
 pub const IMPORT_MARKER: &str = "import-pending";
-
-/// The author of an import's changes in the audit log.
-const ACTOR: &str = "import";
 
 /// How often an import checks whether it can begin.
 const PRIMARY_POLL: Duration = Duration::from_millis(2);
@@ -90,13 +86,13 @@ pub fn wait_until_primary(serving: &NodeStorage) -> Pending<'_, ()> {
     })
 }
 
-/// Deletes the default tenant's keys and functions, and loads those of `file` if there is one. This node must be their primary.
+/// Deletes the default tenant's keys, and loads those of `file` if there is one. This node must be their primary. The file's
+/// function libraries are returned, for the caller to load.
 ///
 /// # Errors
 /// Fails if the file is damaged or its keys do not fit. Some of them may have been loaded then.
 pub fn replace_keys<'a>(
     serving: &'a NodeStorage,
-    server: &'a Server,
     file: Option<&'a RdbPath>,
     expired_keys: ExpiredKeys,
 ) -> Pending<'a, Result<RdbContents, String>> {
@@ -122,8 +118,6 @@ pub fn replace_keys<'a>(
             }
             contents = reader.contents;
         }
-        let libraries = server.parse_each_library(tenant, &contents.libraries.sources())?;
-        server.replace_libraries(tenant, ACTOR, &libraries).await?;
         if let Some(standalone) = &serving.standalone {
             standalone.set_origin_dialect(contents.origin);
         }

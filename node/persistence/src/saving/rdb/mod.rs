@@ -3,6 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `record` | what the index remembers of the file, and whether the file on disk is that one |
+//! | `file` | encodes a file, for the disk or for a Redis replica |
 //! | `write` | writes the file under a temporary name |
 //! | `read` | parses a file on another thread |
 //! | `import` | replaces the default tenant's keys with those of a file that this node did not write |
@@ -10,11 +11,13 @@
 //! RDB has no place for other tenants, or for the internal positions in lists and streams that replication depends on. So other
 //! tenants, and the last replica of a cluster that stops, are also saved in segments.
 
+mod file;
 mod import;
 mod read;
 mod record;
 pub(super) mod write;
 
+pub use file::{RdbFile, node_field_value};
 pub use import::{
     IMPORT_MARKER, Verified, adopt, begin_import, end_import, replace_keys, verify, wait_until_primary,
 };

@@ -1,11 +1,10 @@
 //! Writes the default tenant's keys to a temporary RDB file, which [`Writer::finish`] puts in place.
 
-use super::{Fingerprint, RdbPath, Record};
+use super::{Fingerprint, RdbFile, RdbPath, Record};
 use crate::NodeStorage;
 use crate::saving::{SnapshotError, files::Writer};
 use predis_engine::{ExportReader, ReadError, SavedReplica};
 use predis_rdb::Dialect;
-use predis_server::rdb_file::RdbFile;
 use predis_shard::SnapshotError as ExportError;
 use predis_types::{PartitionId, TenantId};
 use std::io;

@@ -2,10 +2,8 @@
 
 use super::{Fields, OtherNodes, Request, human_size};
 use crate::commands::parameters;
-use crate::{
-    append_log,
-    stats::{memory_marks, process},
-};
+use crate::stats::{memory_marks, process};
+use predis_persistence::append_log;
 use std::sync::atomic::Ordering::Relaxed;
 
 impl Fields {
@@ -59,7 +57,7 @@ fn process_memory(request: &Request<'_>, fields: &mut Fields) {
         *total += client.memory().buffer_bytes;
     }
     let backlog_bytes = engine.replication.progress().log_bytes as u64;
-    let log_bytes = append_log::status(&server.context).queued_bytes;
+    let log_bytes = append_log::status(&server.storage).queued_bytes;
     fields.put("mem_clients_normal", client_bytes);
     fields.put("mem_clients_slaves", replica_client_bytes);
     fields.put("mem_replication_backlog", backlog_bytes);

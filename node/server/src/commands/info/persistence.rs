@@ -1,16 +1,16 @@
 //! The `persistence` section of INFO: this node's snapshots and append-only log, under the names of Redis's RDB and AOF fields.
 
 use super::{Fields, Request};
-use crate::append_log;
-use crate::snapshots::SnapshotTimes;
 use predis_engine::{LoadProgress, LogStatus};
+use predis_persistence::append_log;
+use predis_persistence::saving::{self, SnapshotTimes};
 
 /// Writes the `persistence` section.
 pub(super) fn write(request: &Request<'_>, fields: &mut Fields) {
     let context = &request.server.context;
     // The number of changes covers all tenants, so it is hidden from users without cluster scope.
     let effects = request.has_cluster_scope().then(|| context.engine.replication.total_effects());
-    let status = request.server.snapshots.status();
+    let status = saving::status(&request.server.storage);
     let is_loading = if context.is_standalone() { request.server.is_loading() } else { status.is_loading };
     fields.put("loading", u8::from(is_loading));
     fields.put("rdb_bgsave_in_progress", u8::from(status.is_in_progress));
@@ -28,7 +28,7 @@ pub(super) fn write(request: &Request<'_>, fields: &mut Fields) {
     }
     fields.put("async_loading", 0);
 
-    let log = append_log::status(context);
+    let log = append_log::status(&request.server.storage);
     log_state(&log, context.clock.mono_us(), fields);
     // The log's sizes cover all tenants too.
     if !request.has_cluster_scope() {

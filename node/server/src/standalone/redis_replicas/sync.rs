@@ -1,10 +1,11 @@
 //! Serves a connection that has sent SYNC or PSYNC: a snapshot, and then commands until either side ends it.
 
 use super::{Feed, MAX_REPLICAS, ReplicaOptions, feed::Subscription};
-use crate::{NodeContext, Server, Session, connection::Connection, error::Error, rdb_file::RdbFile};
+use crate::{NodeContext, Server, Session, connection::Connection, error::Error};
 use bytes::BytesMut;
 use predis_engine::{Export, ExportReader};
 use predis_io::{BoxedStream, Directory};
+use predis_persistence::saving::rdb::RdbFile;
 use predis_resp::{CommandId, Limits, RequestDecoder, parse_integer};
 use predis_shard::CommandSink;
 use predis_types::{PartitionId, TenantId, lock};
@@ -150,8 +151,10 @@ impl Sync<'_> {
         let context = &server.context;
         let tenant = self.session.tenant();
         let permit = self.keep_alive(server.redis_replicas.snapshots.acquire()).await?;
-        let dialect =
-            self.options.dialect.or(context.standalone.as_ref().map(|standalone| standalone.rdb_dialect()));
+        let dialect = self
+            .options
+            .dialect
+            .or(context.standalone.as_ref().map(|standalone| standalone.saving.rdb_dialect()));
         let dialect = dialect.unwrap_or_default();
         let exports = &context.engine.exports;
 
@@ -223,7 +226,7 @@ impl Sync<'_> {
         if self.is_psync {
             self.write(format!("+FULLRESYNC {id} {offset}\r\n").as_bytes()).await?;
         }
-        let mut file = RdbFile::new(context, export, ExportReader::Client, libraries);
+        let mut file = RdbFile::new(&self.server.storage, export, ExportReader::Client, libraries);
         if self.options.skips_keys {
             file.skip_keys();
         }

@@ -1,7 +1,7 @@
 //! What a node is started with and what CONFIG SET changes: sockets, databases, memory and snapshots.
 
 use super::*;
-use predis_server::snapshots::Snapshots;
+use predis_persistence::saving;
 
 fn set_failed(name: &str, reason: &str) -> Reply {
     Reply::error(format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"))
@@ -148,7 +148,10 @@ async fn a_rule_takes_a_snapshot_and_without_rules_a_stop_keeps_it() {
     let instance = Launch::new(&["save 1 3"]).run(&disk).await;
     let mut client = instance.client();
     client.call("MSET a 1 b 1 c 1").await;
-    eventually("the rule has saved", async || instance.serving().status().effects_at_last_save >= 3).await;
+    eventually("the rule has saved", async || {
+        saving::status(&instance.serving().storage).effects_at_last_save >= 3
+    })
+    .await;
     assert_eq!(config_set(&mut client, "save", "").await, Reply::ok());
     client.call("SET a 2").await;
     instance.stop().await;
@@ -167,7 +170,7 @@ async fn shutdown_overrides_the_save_rules() {
         assert_eq!(client.error("SHUTDOWN SAVE NOSAVE").await, "ERR syntax error");
         client.call("INCR a").await;
         client.send(command).await;
-        instance.node.standalone().unwrap().shutdown_requested().await;
+        instance.node.standalone().unwrap().saving.shutdown_requested().await;
         instance.stop().await;
         assert!(client.is_closed().await, "{command} gets no reply");
     }

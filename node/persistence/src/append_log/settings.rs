@@ -3,7 +3,7 @@
 //! The engine applies a setting a moment after the cluster metadata has it. Clients must not notice that, so this module takes
 //! from the metadata whether the log is on.
 
-use crate::NodeContext;
+use crate::NodeStorage;
 use predis_engine::{ChangePosition, LogSettings, LogStatus, SyncPolicy};
 use predis_io::Pending;
 use predis_meta::{ClusterState, HOLDERS_VERSION};
@@ -48,42 +48,42 @@ pub fn ensure_supported(level: u32, name: &str, value: &str) -> Result<(), Strin
 }
 
 /// Returns the state of this node's log. A log that the engine has yet to turn on counts as enabled and in its first compaction.
-pub fn status(context: &NodeContext) -> LogStatus {
-    let is_enabled = is_enabled(&context.meta.published().state);
-    let mut status = context.engine.log.status();
+pub fn status(serving: &NodeStorage) -> LogStatus {
+    let is_enabled = is_enabled(&serving.meta.published().state);
+    let mut status = serving.engine.log.status();
     status.is_compacting |= is_enabled && !status.is_enabled;
     status.is_enabled = is_enabled;
     status
 }
 
 /// Starts a compaction of this node's log. Returns false if the log is off, or if one is in progress.
-pub(crate) fn start_compaction(context: &NodeContext) -> bool {
-    let status = status(context);
-    status.is_enabled && !status.is_compacting && context.engine.log.request_compaction()
+pub fn start_compaction(serving: &NodeStorage) -> bool {
+    let status = status(serving);
+    status.is_enabled && !status.is_compacting && serving.engine.log.request_compaction()
 }
 
 /// Waits until this node could recover from its log all that it has written as a primary. Returns at once if the log is off.
 ///
 /// # Errors
 /// Why the log cannot be written.
-pub fn sync_all(context: &NodeContext) -> Pending<'_, Result<(), String>> {
+pub(crate) fn sync_all(serving: &NodeStorage) -> Pending<'_, Result<(), String>> {
     Box::pin(async move {
-        let replication = &context.engine.replication;
-        let partitions = context.engine.partitions.count();
+        let replication = &serving.engine.replication;
+        let partitions = serving.engine.partitions.count();
         let mut unsynced: Vec<_> =
             partitions.iter().filter_map(|id| Some((id, replication.last_change(id)?))).collect();
         loop {
             unsynced.retain(|&(id, ChangePosition { epoch, sequence })| {
                 replication.sync_count(id, epoch, sequence).is_some_and(|synced| !synced.is_local)
             });
-            let status = status(context);
+            let status = status(serving);
             if !status.is_enabled || (unsynced.is_empty() && !status.is_compacting) {
                 return Ok(());
             }
             if let Some(error) = status.write_error {
                 return Err(error);
             }
-            context.engine.log.request_sync();
+            serving.engine.log.request_sync();
             tokio::time::sleep(SYNC_POLL_INTERVAL).await;
         }
     })

@@ -1,6 +1,6 @@
 //! Turns an export into a complete RDB file, for this node's disk or for a Redis replica.
 
-use crate::NodeContext;
+use crate::NodeStorage;
 use bytes::Bytes;
 use predis_engine::{Export, ExportReader};
 use predis_io::Pending;
@@ -29,7 +29,7 @@ pub struct RdbFile {
 impl RdbFile {
     /// Begins a file with the keys of `export`, and with the function libraries whose source code is given by name.
     pub fn new(
-        context: &NodeContext,
+        serving: &NodeStorage,
         export: Export,
         reader: ExportReader,
         libraries: &BTreeMap<String, String>,
@@ -37,11 +37,11 @@ impl RdbFile {
         let mut header = export.header();
         header.aux("redis-ver", predis_script::REDIS_VERSION);
         header.aux("redis-bits", "64");
-        header.origin(export.dialect, context.clock.wall_ms() / 1000);
+        header.origin(export.dialect, serving.clock.wall_ms() / 1000);
         // With this, two files differ in their first bytes even if they have the same keys.
-        header.aux("predis-file", &format!("{:016x}", context.random()));
+        header.aux("predis-file", &format!("{:016x}", serving.random()));
         if matches!(reader, ExportReader::Disk) {
-            header.aux("predis-node", &node_field_value(context.topology.load().cluster, context.node()));
+            header.aux("predis-node", &node_field_value(serving.cluster, serving.node()));
         }
         libraries.values().for_each(|code| header.library(code.as_bytes()));
         RdbFile {
@@ -53,7 +53,7 @@ impl RdbFile {
     }
 
     /// Leaves the keys out, so that the file has only the function libraries.
-    pub(crate) fn skip_keys(&mut self) {
+    pub fn skip_keys(&mut self) {
         self.skips_keys = true;
     }
 
