@@ -6,7 +6,8 @@
 //! ```
 //! The simulator has a single thread. It steps the two runtimes in turn, or runs both planes on one.
 
-use std::{future::poll_fn, io, pin::pin};
+use predis_engine::LockBan;
+use std::{future::poll_fn, io, mem::ManuallyDrop, pin::pin};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// The control plane also does the I/O of all gRPC connections. With two threads, one large message cannot delay a lease renewal.
@@ -27,6 +28,8 @@ impl ControlRuntime {
     pub fn start() -> io::Result<ControlRuntime> {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(CONTROL_THREADS).thread_name("predis-control").enable_all();
+        // The ban lasts as long as its thread.
+        builder.on_thread_start(|| _ = ManuallyDrop::new(LockBan::control_plane()));
         let runtime = builder.build()?;
         Ok(ControlRuntime { handle: runtime.handle().clone(), owned: Some(runtime) })
     }

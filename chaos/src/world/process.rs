@@ -93,6 +93,7 @@ impl Process {
     /// When one of its tasks did.
     pub(super) fn run(&mut self, now_ms: u64) -> Option<Exit> {
         if let Some(control) = &mut self.control {
+            let _ban = predis_engine::LockBan::control_plane();
             control.run(now_ms, pending());
         }
         let program = self.program.as_mut().filter(|_| now_ms >= self.blocked_until_ms)?;

@@ -51,7 +51,9 @@ pub use memory::{
     ActiveModels, Budget, ExpiryOutcome, Memory, ModelExperiment, Models, MoveEviction, NamedModel,
     ShadowReport, Tiers,
 };
-pub use partitions::{Caller, Flush, Flushes, LockSet, LockTarget, LongScript, Partitions, ReplicationQueue};
+pub use partitions::{
+    Caller, Flush, Flushes, LockBan, LockSet, LockTarget, LongScript, Partitions, ReplicationQueue,
+};
 pub use replicas::{
     Assignment, LogLoader, LogSurvey, ReplicaPosition, Replicas, SavedReplica, SnapshotStep, SwitchoverAction,
 };

@@ -136,6 +136,10 @@ impl LogFiles {
 
     async fn write(&mut self, payloads: &mut Payloads, should_sync: bool) -> Result<(), WriteError> {
         self.write_manifest().await?;
+        debug_assert!(
+            self.manifest.segments.last().is_some_and(|last| last.size_bytes.is_none()),
+            "only a segment that the manifest lists as open may be written"
+        );
         let offsets = &mut self.offsets;
         let location = Location {
             salt: self.manifest.salt,
@@ -193,6 +197,10 @@ impl LogFiles {
     /// # Errors
     /// Fails if the manifest cannot be written.
     pub async fn set_syncs_before_commit(&mut self, is_true: bool) -> io::Result<()> {
+        debug_assert!(
+            !is_true || self.unsynced_bytes() == 0,
+            "earlier changes must be durable before the manifest says that all committed ones are"
+        );
         self.is_manifest_stale |=
             std::mem::replace(&mut self.manifest.syncs_before_commit, is_true) != is_true;
         self.write_manifest().await
@@ -225,6 +233,7 @@ impl LogFiles {
     /// # Errors
     /// Fails if the manifest cannot be written.
     pub async fn drop_old_segments(&mut self) -> io::Result<FileOperation<()>> {
+        debug_assert!(self.unsynced_bytes() == 0, "a segment must stay until its replacement is durable");
         self.manifest.segments.retain(|segment| segment.size_bytes.is_none());
         self.is_manifest_stale = true;
         self.write_manifest().await?;
@@ -257,6 +266,10 @@ impl LogFiles {
     }
 
     fn seal(&mut self) {
+        debug_assert!(
+            self.offsets.synced == self.offsets.written,
+            "a segment must be synced before it is sealed"
+        );
         self.manifest = self.sealed_manifest();
         self.offsets = Offsets::default();
         self.is_manifest_stale = true;

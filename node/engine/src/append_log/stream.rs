@@ -245,6 +245,11 @@ impl LogStream {
         self.committed = stream.committed();
         let Some(mut queue) = self.lock() else { return };
         let after = std::mem::replace(&mut queue.position.last, stream.last());
+        debug_assert_eq!(
+            after.next(),
+            stream.last(),
+            "the log must get each of a primary's changes, in order"
+        );
         match queue.records.last_mut() {
             Some(Record::Entries { committed, entries, .. })
                 if entries.payloads().size_bytes() < FULL_RECORD_BYTES =>

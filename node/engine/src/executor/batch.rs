@@ -111,11 +111,6 @@ impl Executor {
 }
 
 impl<'e> Batch<'e> {
-    /// Returns true if the client's replies may wait for commits: under quorum, and under `appendfsync always`.
-    pub fn waits_for_commits(&self) -> bool {
-        self.is_quorum || self.executor.partitions.log.syncs_before_commit()
-    }
-
     /// Returns the hash of a key, as the shards' indexes use it.
     #[inline]
     pub fn hash(&self, key: &[u8]) -> u64 {
@@ -403,6 +398,8 @@ impl<'e> Batch<'e> {
                 && locked.is_occupied_for_long(partitions.clock.mono_us());
             return Err(if would_block { Rejection::WouldBlock } else { decision.into() });
         };
+        debug_assert!(self.lease_valid, "an operation must not begin without a lease");
+        debug_assert!(!locked.is_occupied(), "an operation must not begin in the middle of another");
         if writes
             && self.is_quorum
             && self.caller.needs_min_in_sync

@@ -271,6 +271,10 @@ impl Executor {
             Decision::ClusterDown if self.partitions.expects_lease(&locked) => Err(Rejection::Wait),
             decision => Err(decision.into()),
         }?;
+        debug_assert!(
+            locked.switchover.is_none() || entered.contains_key(&id),
+            "a switchover must admit no further transaction"
+        );
         match locked.locks.blockers(Some(lease), lease.tenant, scope, now_us).map(|other| other.age).min() {
             Some(oldest) if held.can_undo() && oldest <= lease.age => return Err(LockError::HeldByOlder),
             Some(_) => return Err(Rejection::Wait.into()),

@@ -5,11 +5,10 @@
 
 use crate::{
     memory::{Memory, is_over_budget},
-    partitions::{LockScope, LockedPartition, Partition, Partitions},
+    partitions::{LockScope, LockedPartition, Partition, PartitionGuard, Partitions},
     threads::block_in_place,
 };
 use bytes::Bytes;
-use parking_lot::MutexGuard;
 use predis_policy::Pool;
 use predis_search::{Document, Index, Schema, Source, Summary};
 use predis_shard::{FeedPosition, Shard, StoredDocument, Subscription};
@@ -120,11 +119,7 @@ impl LocalIndex {
     }
 
     /// Locks a partition, unless it is [`Progress::Busy`].
-    fn lock<'p>(
-        &self,
-        partitions: &Partitions,
-        partition: &'p Partition,
-    ) -> Option<MutexGuard<'p, LockedPartition>> {
+    fn lock<'p>(&self, partitions: &Partitions, partition: &'p Partition) -> Option<PartitionGuard<'p>> {
         partition.lock_unless_busy().filter(|locked| {
             let locks = &locked.locks;
             !locked.is_occupied()

@@ -201,6 +201,10 @@ impl Memory {
                 let (shard, cx) = replica.shard_and_context(tenant, pool, now, rng);
                 let is_locked = |key: &[u8]| locks.protects(tenant, key, now.mono_us);
                 let evicted = shard.evict_unlocked(&cx, class, &is_locked, &mut effects);
+                debug_assert!(
+                    !matches!(&evicted, Evicted::Key { key, .. } if is_locked(key)),
+                    "a locked key must not be evicted"
+                );
                 match evicted {
                     Evicted::Locked => locks.kept_victims = locks.kept_victims.saturating_add(1),
                     Evicted::Key { .. } => locks.kept_victims = 0,

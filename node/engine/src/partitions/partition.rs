@@ -7,6 +7,7 @@
 
 use super::checkout::CheckoutRecord;
 use super::local_replica::{LocalReplica, PrimaryState, ReplicaRole};
+use super::lock_order::{LockBan, Tracked};
 use super::locks::LockTable;
 use super::queue::ReplicationQueue;
 use super::waiters::Waiters;
@@ -190,6 +191,9 @@ impl LockedPartition {
     }
 }
 
+/// Holds a partition's lock. It is not `Send`, so no task can await anything under it, such as the lock of a search index.
+pub(crate) type PartitionGuard<'a> = Tracked<MutexGuard<'a, LockedPartition>>;
+
 /// One partition on this node: the lock, and the signals that are used without it.
 pub(crate) struct Partition {
     pub(crate) id: PartitionId,
@@ -235,8 +239,8 @@ impl Partition {
 
     /// Locks the partition. The caller must not hold the lock of another partition.
     #[inline]
-    pub(crate) fn lock(&self) -> MutexGuard<'_, LockedPartition> {
-        self.state.try_lock().unwrap_or_else(|| self.lock_contended())
+    pub(crate) fn lock(&self) -> PartitionGuard<'_> {
+        LockBan::partition().while_holding(self.state.try_lock().unwrap_or_else(|| self.lock_contended()))
     }
 
     /// Waits for the lock without starving the runtime.
@@ -250,8 +254,11 @@ impl Partition {
 
     /// Locks the partition for background work. Returns `None` if the lock is still held after
     /// [`BACKGROUND_LOCK_TIMEOUT`].
-    pub(crate) fn lock_unless_busy(&self) -> Option<MutexGuard<'_, LockedPartition>> {
+    pub(crate) fn lock_unless_busy(&self) -> Option<PartitionGuard<'_>> {
+        let ban = LockBan::partition();
         let first_attempt = self.state.try_lock_for(MAX_WORKER_BLOCK);
-        first_attempt.or_else(|| block_in_place(|| self.state.try_lock_for(BACKGROUND_LOCK_TIMEOUT)))
+        let guard =
+            first_attempt.or_else(|| block_in_place(|| self.state.try_lock_for(BACKGROUND_LOCK_TIMEOUT)))?;
+        Some(ban.while_holding(guard))
     }
 }

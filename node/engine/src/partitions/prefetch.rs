@@ -1,5 +1,6 @@
 //! The lock through which a node's threads share its prefetch directory.
 
+use super::lock_order::{LockBan, Tracked};
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard};
 use predis_shard::{PrefetchDirectory, SharedDirectory};
 use std::sync::PoisonError;
@@ -12,8 +13,8 @@ impl DirectoryLock {
     /// Returns the directory, unless a keyspace is updating it. Drop the guard before locking a partition, because a keyspace
     /// waits for all readers while its partition is locked.
     #[inline]
-    pub(crate) fn try_read(&self) -> Option<ShardedLockReadGuard<'_, PrefetchDirectory>> {
-        self.0.try_read().ok()
+    pub(crate) fn try_read(&self) -> Option<Tracked<ShardedLockReadGuard<'_, PrefetchDirectory>>> {
+        Some(LockBan::prefetch_directory().while_holding(self.0.try_read().ok()?))
     }
 }
 

@@ -195,6 +195,17 @@ impl Replicas {
         survey
     }
 
+    /// Returns true if a primary could not be recovered without the segments from before the current compaction.
+    pub fn primaries_need_old_segments(&self) -> bool {
+        self.partitions.all().iter().any(|partition| {
+            let locked = partition.lock();
+            let primary = locked.replica.as_ref().filter(|replica| replica.as_primary().is_some());
+            let stream =
+                primary.and_then(|replica| replica.log.as_ref()).filter(|stream| stream.is_current());
+            stream.is_some_and(|stream| stream.is_snapshot_outdated() || stream.snapshot.is_some())
+        })
+    }
+
     /// Returns true if the log has a durable copy of a partition's retained replica.
     pub fn is_retained_in_log(&self, id: PartitionId) -> bool {
         lock(&self.retained)

@@ -218,6 +218,10 @@ impl Replication {
         if effects.is_empty() {
             return None;
         }
+        debug_assert!(
+            effects.draft.is_some() || !replica.records_changes(),
+            "an operation must be encoded for the replicas, the log and the backups that receive it"
+        );
         effects.add_counts_to(&self.effect_counts);
         let ChangeOrigin { tenant, is_quorum, at_us } = origin;
         let at_ms = replica.shard.time_ms();
@@ -226,6 +230,10 @@ impl Replication {
             replica.update_snapshot_backlog();
         }
         let ReplicaRole::Primary(primary) = &mut replica.role else { return None };
+        debug_assert!(
+            primary.stream.waits_for_disk() || !self.partitions.log.settings().syncs_before_commit(),
+            "under `appendfsync always`, every primary must sync before it commits"
+        );
 
         // The effects were not encoded if no replica or backup needs them. The log still advances its sequence number.
         static EMPTY_DRAFT: ChangeEncoder = ChangeEncoder::new();

@@ -172,6 +172,10 @@ impl Compactor {
 
         let _segments = shared.old_segments.lock().await;
         let mut writer = shared.writer().await;
+        debug_assert!(
+            !shared.serving().await.engine.replicas.primaries_need_old_segments(),
+            "a segment must stay until every primary has a later snapshot"
+        );
         writer.flush(&*shared.serving().await, true).await?;
         let deletion = writer.files.drop_old_segments().await?;
         let size_bytes = writer.files.size_bytes();

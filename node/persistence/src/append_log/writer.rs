@@ -111,8 +111,13 @@ impl Writer {
         }
         let should_sync = should_sync || is_always;
         self.write(serving, log.collect(), should_sync).await?;
+        debug_assert!(
+            !is_always || log.syncs_before_commit(),
+            "commits must wait for syncs before the manifest says that they do"
+        );
         self.files.set_syncs_before_commit(is_always).await?;
         if should_sync {
+            debug_assert!(self.files.unsynced_bytes() == 0, "only synced changes may count as durable");
             serving.engine.replicas.log_synced(std::mem::take(&mut self.unsynced));
         } else if self.files.unsynced_bytes() > MAX_UNSYNCED_BYTES {
             log.request_sync();

@@ -49,6 +49,11 @@ impl Saves {
         lock(&self.damage).iter_mut().for_each(|damage| damage.is_in_rdb = true);
     }
 
+    /// Returns true if files are known to be damaged, and have not been set aside.
+    pub(super) fn has_damage(&self) -> bool {
+        lock(&self.damage).is_some()
+    }
+
     /// Returns true while it is undecided whether the node may continue without damaged keys.
     pub(super) fn has_unresolved_damage(&self) -> bool {
         lock(&self.damage).as_ref().is_some_and(|damage| !damage.is_accepted)

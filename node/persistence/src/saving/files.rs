@@ -270,6 +270,7 @@ impl<'d> Writer<'d> {
         written: Result<(), E>,
         current: &mut Index,
     ) -> Result<(), E> {
+        debug_assert!(self.index.set != current.set, "a save must not overwrite the one that it replaces");
         let committed = async {
             written?;
             if !self.segment.is_empty() {
@@ -278,6 +279,10 @@ impl<'d> Writer<'d> {
             self.index.copies.sort_by_key(|(id, _)| *id);
             self.index.write(self.directory).await?;
             if let Some((path, true)) = &self.staged_rdb {
+                debug_assert!(
+                    self.index.rdb.is_some(),
+                    "the index must name an RDB file before its renaming"
+                );
                 path.directory.rename(&path.temporary().name, &path.name).await?;
             }
             Ok(())

@@ -132,6 +132,7 @@ async fn save_retained(
         carry_over(serving, index, not_replaced(index, &writer), &[], &mut writer).await
     };
     let written = written.await;
+    debug_assert!(written.is_err() || !saves.has_damage(), "a damaged save must be set aside first");
     writer.finish(written, index).await
 }
 

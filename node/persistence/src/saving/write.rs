@@ -124,6 +124,7 @@ async fn write_snapshot(
     // The log is the better source after a crash, so it should not be behind the snapshot.
     sync_log(&serving.engine.log, writer.index.copies.iter().map(|(id, saved)| (*id, saved.last)).collect())
         .await;
+    debug_assert!(written.is_err() || !serving.saves.has_damage(), "a damaged save must be set aside first");
     writer.finish(written, index).await
 }
 

@@ -45,7 +45,10 @@ impl<'a> Coordinator<'a> {
 
     /// Takes the first locks of an attempt. The claims must be in ascending order of node.
     pub(super) async fn lock(&mut self, claims: Vec<(NodeId, Claim<'a>)>) -> Result<(), Failure> {
-        debug_assert!(self.links.is_empty() && claims.is_sorted_by_key(|(node, _)| *node));
+        debug_assert!(
+            self.links.is_empty() && claims.is_sorted_by_key(|(node, _)| *node),
+            "a transaction must take its first locks in the order of their nodes"
+        );
         let began = Instant::now();
         self.links = claims.into_iter().map(|(node, claim)| Link::new(self.client, node, claim)).collect();
         let result = lock_in_order(&mut self.links).await;

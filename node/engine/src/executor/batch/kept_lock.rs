@@ -1,13 +1,12 @@
 //! A partition's lock, kept from one command of a batch to the next.
 
-use crate::partitions::{LockedPartition, Partition};
-use parking_lot::MutexGuard;
+use crate::partitions::{LockedPartition, Partition, PartitionGuard};
 use predis_types::PartitionId;
 
 /// Holds the lock of at most one partition, so that consecutive commands on that partition take it once. The holder must drop or
 /// [release](KeptLock::release) it before it does anything else that may lock a partition.
 #[derive(Default)]
-pub struct KeptLock<'e>(Option<(PartitionId, MutexGuard<'e, LockedPartition>)>);
+pub struct KeptLock<'e>(Option<(PartitionId, PartitionGuard<'e>)>);
 
 impl<'e> KeptLock<'e> {
     /// Releases the lock, if one is held.

@@ -97,6 +97,10 @@ pub fn replace_keys<'a>(
     expired_keys: ExpiredKeys,
 ) -> Pending<'a, Result<RdbContents, String>> {
     Box::pin(async move {
+        debug_assert!(
+            serving.standalone.as_ref().is_some_and(|standalone| standalone.is_importing()),
+            "keys must be replaced only during an import, which keeps them from being served or saved"
+        );
         execute(serving, KeyspaceCommand::Flush).await?;
         let mut contents = RdbContents::default();
         let tenant = TenantId::default();
