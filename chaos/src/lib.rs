@@ -13,11 +13,13 @@ compile_error!(
     "the simulator needs --cfg tokio_unstable, which .cargo/config.toml sets; a RUSTFLAGS variable overrides it"
 );
 
+pub mod address;
 pub mod checker;
 pub mod fault;
 pub mod hunt;
 pub mod invariant;
 pub mod jobs;
+pub mod layout;
 pub mod oracle;
 pub mod planted;
 pub mod report;

@@ -4,7 +4,10 @@
 //! Each of them is thought to be there as often as it is useful, up to how many there are of its kind; in truth each
 //! is there once.
 
-use super::{Input, Operation, Output, State};
+use super::{
+    operation::Operation,
+    register::{Input, Output, State},
+};
 use bytes::Bytes;
 
 /// From so many bytes on, an integer may be too large for 64 bits.

@@ -1,6 +1,6 @@
 //! One operation of a history.
 
-use super::{Input, Output};
+use super::register::{Input, Output};
 use std::fmt;
 
 /// Microseconds since some moment that all operations of a history share.

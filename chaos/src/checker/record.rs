@@ -15,7 +15,10 @@
 //!
 //! A command that was refused before it did anything has no line.
 
-use super::{Input, Operation, Output, Time};
+use super::{
+    operation::{Operation, Time},
+    register::{Input, Output},
+};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::Value;

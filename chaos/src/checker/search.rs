@@ -19,7 +19,14 @@
 //!   is not blind to it.
 //! - Of two that would do the same, the one called earlier comes first.
 
-use super::{Explanation, Operation, State, Verdict, bits::Bits, help::Help, twins::Twins};
+use super::{
+    bits::Bits,
+    help::Help,
+    operation::Operation,
+    register::State,
+    twins::Twins,
+    verdict::{Explanation, Verdict},
+};
 use std::collections::HashMap;
 
 /// Where a linked list begins: what is before the first event.

@@ -3,7 +3,10 @@
 //! Two that ask the same do. So do two removals, and two writes of values that nobody ever saw, if they are of one
 //! length: of such a value an answer tells that it is there, how long it is, and that it is no integer.
 
-use super::{Input, Operation, Output};
+use super::{
+    operation::Operation,
+    register::{Input, Output},
+};
 use bytes::Bytes;
 
 /// See the module.

@@ -1,6 +1,6 @@
 //! What the search came to, in terms that a person can follow.
 
-use super::{Operation, State};
+use super::{operation::Operation, register::State};
 
 /// Whether a history is linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,9 @@
 //! Links carry only a limited number of bytes a second.
 
-use crate::world::{Bottleneck, World, host_name};
+use crate::{
+    address::host_name,
+    world::{Bottleneck, World},
+};
 use std::sync::Arc;
 
 impl World {

@@ -1,7 +1,7 @@
 //! A command that was not expected to run long keeps its thread for seconds. The simulated data plane has one thread, so none of
 //! it runs meanwhile. This needs a layout in which the control plane has its own thread.
 
-use super::{Fault, Victim, within};
+use super::definition::{Fault, Victim, within};
 use crate::world::World;
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 //! The fault that scenarios draw is within what clocks may differ by: a node whose clock is wrong by more gets no lease.
 //! Jumps beyond are counted apart.
 
-use super::{Fault, Victim};
+use super::definition::{Fault, Victim};
 use crate::world::World;
 use predis_types::Rng;
 

@@ -1,7 +1,7 @@
 //! Messages of a node's links take long, all alike or each its own time.
 
-use super::{Fault, Victim, within};
-use crate::world::{World, host_name};
+use super::definition::{Fault, Victim, within};
+use crate::{address::host_name, world::World};
 use predis_types::Rng;
 use std::time::Duration;
 
@@ -32,23 +32,9 @@ impl World {
         self.sim.set_link_max_message_latency(host_name(a), host_name(b), most.max(usual));
     }
 
-    /// Makes messages between two nodes as quick as they were.
-    pub fn hasten(&mut self, a: u64, b: u64) {
-        let (least, most) = self.map.latency(a, b);
-        self.sim.set_link_latency(host_name(a), host_name(b), least);
-        self.sim.set_link_max_message_latency(host_name(a), host_name(b), most);
-    }
-
     fn delay_node(&mut self, node: u64, latency: Duration, alike: bool) {
         for other in self.others(node) {
             if alike { self.delay(node, other, latency) } else { self.jitter(node, other, 2 * latency) }
-        }
-    }
-
-    /// Makes messages between a node and all others as quick as they were.
-    pub fn hasten_node(&mut self, node: u64) {
-        for other in self.others(node) {
-            self.hasten(node, other);
         }
     }
 }

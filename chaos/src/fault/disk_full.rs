@@ -1,6 +1,6 @@
 //! A disk has no space left for a while. The node waits without a lease until there is some.
 
-use super::{Fault, Victim};
+use super::definition::{Fault, Victim};
 use crate::world::World;
 
 pub(super) const FAULT: Fault = Fault {

@@ -1,6 +1,6 @@
 //! A node is drained: it gives its partitions away and stays a member, until it is told to take some again.
 
-use super::{Fault, Victim};
+use super::definition::{Fault, Victim};
 use crate::world::World;
 use predis_meta::{Action, Mode};
 

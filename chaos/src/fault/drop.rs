@@ -1,7 +1,7 @@
 //! Messages get lost at random. TCP here never sends anything twice, so a connection that lost one stands still.
 
-use super::{Episode, Fault, within};
-use crate::world::{World, host_name};
+use super::definition::{Episode, Fault, within};
+use crate::{address::host_name, world::World};
 
 pub(super) const FAULT: Fault = Fault {
     name: "drop",

@@ -1,7 +1,7 @@
 //! A sync fails, and of what it should have made durable some is and some is lost. The node must stop, and is started
 //! again by its service manager.
 
-use super::{Fault, Victim};
+use super::definition::{Fault, Victim};
 use crate::world::World;
 use predis_types::Rng;
 

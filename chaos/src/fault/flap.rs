@@ -1,7 +1,7 @@
 //! A link is cut and mended again and again, too quickly for anybody to settle on either.
 
-use super::{Fault, pair};
-use crate::{fault::Episode, world::World};
+use super::definition::{Episode, Fault, pair};
+use crate::world::World;
 use predis_types::Rng;
 
 pub(super) const FAULT: Fault = Fault {

@@ -1,7 +1,10 @@
 //! Messages are held back for a while, both ways, and then arrive all at once: nothing is lost, everything is late.
 
-use super::{Fault, Victim};
-use crate::world::{Cut, World, host_name};
+use super::definition::{Fault, Victim};
+use crate::{
+    address::host_name,
+    world::{Cut, World},
+};
 
 pub(super) const FAULT: Fault = Fault {
     name: "hold",

@@ -1,9 +1,9 @@
 //! A node joins.
 
-use super::{Episode, Fault};
+use super::definition::{Episode, Fault};
 use crate::{
-    scenario::PARTITIONS,
-    world::{HostSpec, World},
+    layout::{HostSpec, PARTITIONS},
+    world::World,
 };
 
 pub(super) const FAULT: Fault = Fault {

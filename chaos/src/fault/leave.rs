@@ -1,6 +1,6 @@
 //! A node is told to leave. It gives away what it has, and its process ends.
 
-use super::{Fault, Victim};
+use super::definition::{Fault, Victim};
 use crate::world::World;
 use predis_meta::{Action, Mode};
 

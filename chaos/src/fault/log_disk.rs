@@ -1,6 +1,6 @@
 //! The disk of the append-only log is slow, full or damaged, or fails a sync. The disk of the Raft log stays healthy.
 
-use super::{Fault, Victim};
+use super::definition::{Fault, Victim};
 use crate::world::{Host, LogDamage, OnDamage, World};
 use std::time::Duration;
 

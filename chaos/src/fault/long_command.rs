@@ -1,6 +1,6 @@
 //! A client sends a command that takes seconds. Its partition is occupied meanwhile, and the rest of the node runs on.
 
-use super::{Fault, Victim, within};
+use super::definition::{Fault, Victim, within};
 use crate::world::{Order, World};
 use predis_types::Rng;
 use std::time::Duration;

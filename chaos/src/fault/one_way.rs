@@ -1,7 +1,10 @@
 //! Messages get through in one direction only: a node is heard and does not hear, or the reverse.
 
-use super::{Fault, Victim};
-use crate::world::{Cut, World, host_name};
+use super::definition::{Fault, Victim};
+use crate::{
+    address::host_name,
+    world::{Cut, World},
+};
 use predis_types::Rng;
 
 pub(super) const FAULT: Fault = Fault {

@@ -1,6 +1,6 @@
 //! An operation panics between two writes that belong together, before either is replicated or logged.
 
-use super::{Fault, Victim};
+use super::definition::{Fault, Victim};
 use crate::{
     workload::async_lists,
     world::{Host, Panic, World, expect_panic},

@@ -1,7 +1,10 @@
 //! A node is cut off from all others; clients still reach it.
 
-use super::{Fault, Victim};
-use crate::world::{Cut, World, host_name};
+use super::definition::{Fault, Victim};
+use crate::{
+    address::host_name,
+    world::{Cut, World},
+};
 
 pub(super) const FAULT: Fault = Fault {
     name: "partition",

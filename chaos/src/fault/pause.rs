@@ -1,7 +1,7 @@
 //! A process stands still, as after SIGSTOP, while its clock and the world run on; then it goes on where it was, and
 //! all its timers are late at once.
 
-use super::{Fault, Victim};
+use super::definition::{Fault, Victim};
 use crate::world::World;
 
 pub(super) const FAULT: Fault = Fault {

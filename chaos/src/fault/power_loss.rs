@@ -1,8 +1,11 @@
 //! A machine loses its power: its process, and of what its disk had not synced all but a random beginning. Nobody is
 //! told; its connections are just silent.
 
-use super::{Fault, Victim};
-use crate::world::{Cut, Host, World, host_name};
+use super::definition::{Fault, Victim};
+use crate::{
+    address::host_name,
+    world::{Cut, Host, World},
+};
 use predis_types::Rng;
 
 pub(super) const FAULT: Fault = Fault {

@@ -1,6 +1,9 @@
 //! A whole region is cut off from all others, or gone for good; or it is made the home of the data.
 
-use crate::world::{Cut, World, host_name};
+use crate::{
+    address::host_name,
+    world::{Cut, World},
+};
 
 impl World {
     /// The nodes in a region.

@@ -1,6 +1,6 @@
 //! Calls between nodes are held back one by one, so that later ones overtake them.
 
-use super::{Fault, calls, within};
+use super::definition::{Fault, calls, within};
 use crate::world::Odds;
 
 pub(super) const FAULT: Fault = Fault {

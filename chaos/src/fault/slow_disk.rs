@@ -1,6 +1,6 @@
 //! Syncs of a disk take long.
 
-use super::{Fault, Victim, within};
+use super::definition::{Fault, Victim, within};
 use crate::world::World;
 use std::time::Duration;
 

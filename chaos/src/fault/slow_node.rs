@@ -1,7 +1,7 @@
 //! A node is slow in all it does: it sends late, its process runs rarely, its disk syncs slowly. What it is sent
 //! arrives as ever.
 
-use super::{Fault, Victim, within};
+use super::definition::{Fault, Victim, within};
 use crate::world::World;
 use predis_types::SplitMix64;
 use std::time::Duration;

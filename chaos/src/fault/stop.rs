@@ -1,6 +1,6 @@
 //! A node is told to stop, as by its service manager: others go on with what it has, and its process ends.
 
-use super::{Fault, Victim};
+use super::definition::{Fault, Victim};
 use crate::world::World;
 
 pub(super) const FAULT: Fault = Fault {
@@ -14,13 +14,3 @@ pub(super) const FAULT: Fault = Fault {
         })
     },
 };
-
-impl World {
-    /// Tells a node to stop.
-    pub fn stop(&mut self, node: u64) {
-        if let Some(host) = self.hosts.get_mut(&node).filter(|host| host.is_running()) {
-            host.tell_to_stop();
-            self.note(format!("stop {node}"));
-        }
-    }
-}

@@ -1,6 +1,6 @@
 //! A node's share of the partitions changes.
 
-use super::{Fault, Victim, within};
+use super::definition::{Fault, Victim, within};
 use crate::world::World;
 use predis_meta::Action;
 

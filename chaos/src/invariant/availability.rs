@@ -1,6 +1,6 @@
 //! A stall below `node-timeout` costs a delay and nothing else.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
     oracle::{Entry, Observed},
     world::{Host, World},

@@ -1,7 +1,7 @@
 //! A node that is merely busy keeps its lease: while long commands and slow or full log disks are the only faults, no member
 //! is declared down.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::world::World;
 
 /// See the module.

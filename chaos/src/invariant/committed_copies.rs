@@ -1,7 +1,7 @@
 //! Copies show only what is committed: whatever a read from one showed is there for whoever asks the primary later, unless
 //! its loss was declared.
 
-use super::{Invariant, losses::Losses};
+use super::{definition::Invariant, losses::Losses};
 use crate::{
     oracle::{Entry, Observed},
     world::World,

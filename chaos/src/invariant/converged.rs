@@ -1,7 +1,7 @@
 //! Nodes that applied the same log hold the same state, and in the end all nodes have applied it all, every slot is served,
 //! and every copy that there is to be is in sync. Only a move that an idle, full cache has no memory for may stay pending.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
     oracle::{Entry, Observed},
     world::{DAMPING, World},

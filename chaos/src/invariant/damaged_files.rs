@@ -1,7 +1,7 @@
 //! Damaged saved keys stay on the disk, under any name, unless the cluster has recovered all of their partitions from other
 //! nodes. An operator may still be able to repair them.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::world::World;
 use std::time::Duration;
 

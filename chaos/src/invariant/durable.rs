@@ -1,7 +1,7 @@
 //! What was acknowledged under `quorum` is there: a key that was written once may be absent only if it was evicted, or its
 //! partition was declared lost. What is absent stays so, unless an operator resumes from an out-of-date replica.
 
-use super::{Invariant, losses::Losses};
+use super::{definition::Invariant, losses::Losses};
 use crate::{
     oracle::{Entry, Observed},
     world::World,

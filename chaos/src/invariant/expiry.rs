@@ -1,6 +1,6 @@
 //! A key with a time to live is there until then and gone afterwards, give or take what clocks may differ by.
 
-use super::{Invariant, losses::Losses};
+use super::{definition::Invariant, losses::Losses};
 use crate::{
     oracle::{Entry, Observed},
     world::World,

@@ -1,7 +1,7 @@
 //! A node that was told that a sync failed does not go on: it cannot know what of its log is on disk. Nor does one whose
 //! device has failed.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::world::World;
 use std::{collections::BTreeMap, time::Duration};
 

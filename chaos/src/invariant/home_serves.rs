@@ -2,7 +2,7 @@
 //!
 //! The check applies to drawn layouts, for as long as only links between regions have failed.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::world::{Host, World, region_of};
 use predis_meta::ClusterState;
 use predis_types::lock;

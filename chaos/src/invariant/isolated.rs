@@ -1,6 +1,6 @@
 //! A region that is cut off from the majority acknowledges nothing any more, once the leases that it had are over.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
     oracle::{Entry, Observed},
     world::World,

@@ -3,11 +3,12 @@
 //! Where nodes fail, a book is excused if a transfer's outcome was in doubt, or if a failover may have lost one side of a
 //! transfer. Elsewhere nothing is excused.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
+    layout::Transfers,
     oracle::{Entry, Observed},
     workload::BOOK_PERIOD,
-    world::{Transfers, World},
+    world::World,
 };
 use std::{collections::BTreeSet, time::Duration};
 

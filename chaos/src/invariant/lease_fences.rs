@@ -2,7 +2,7 @@
 //!
 //! What makes it safe to give a dead node's partitions away; seen before two nodes ever serve at once.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::world::World;
 
 /// See the module.

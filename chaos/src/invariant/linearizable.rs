@@ -5,7 +5,7 @@
 //! to then. Clients go on to fresh keys soon, which are judged from their beginning. The same applies to a partition that
 //! restarted from its append-only log.
 
-use super::{Invariant, losses::Losses};
+use super::{definition::Invariant, losses::Losses};
 use crate::{
     checker::{Operation, Time, Verdict, check},
     oracle::{Entry, Observed},

@@ -13,13 +13,14 @@
 //! is full.
 
 use super::{
-    Invariant,
+    definition::Invariant,
     failovers::{Failovers, Written},
     losses::{Loss, Losses},
 };
 use crate::{
+    layout::LogMode,
     oracle::{Entry, Observed},
-    world::{Host, LogMode, World},
+    world::{Host, World},
 };
 use predis_types::PartitionId;
 use std::{

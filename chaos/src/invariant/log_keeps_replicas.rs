@@ -3,7 +3,7 @@
 //! If every node replicates every partition, each log must therefore have all partitions at all times. The invariant
 //! recovers copies of the logs while the nodes run, so it does not depend on a crash at the right moment.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::world::{Host, World};
 use predis_io::Directory;
 use predis_log::{Manifest, ReadError, Validator, recover};

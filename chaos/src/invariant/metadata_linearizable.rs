@@ -4,7 +4,7 @@
 //! order need not be searched for; it is checked. An operation that began after another had returned must not
 //! come before it, and a read must see exactly the last write before its place.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::oracle::{Entry, Observed};
 use std::{
     collections::{BTreeMap, BTreeSet},

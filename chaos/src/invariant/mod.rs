@@ -8,6 +8,7 @@ mod busy_stays_up;
 mod committed_copies;
 mod converged;
 mod damaged_files;
+mod definition;
 mod durable;
 mod expiry;
 mod fail_stop;
@@ -46,51 +47,7 @@ mod transactions;
 mod voters_spread;
 mod votes;
 
-use crate::{oracle::Entry, world::World};
-use std::time::Duration;
-
-/// Something that must hold in every run.
-pub trait Invariant {
-    /// Its name, for reports.
-    fn name(&self) -> &'static str;
-
-    /// Looks at the world after a tick, before the tick's observations.
-    ///
-    /// # Errors
-    /// What does not hold.
-    fn look(&mut self, _world: &World) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Sees one observation.
-    ///
-    /// # Errors
-    /// What does not hold.
-    fn observe(&mut self, _entry: &Entry) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Returns how much longer than usual [`Invariant::settled`] may fail.
-    fn extra_settle_time(&self, _world: &World) -> Duration {
-        Duration::ZERO
-    }
-
-    /// Whether the world has come to rest as this invariant wants it: asked after all faults have healed.
-    ///
-    /// # Errors
-    /// What is still missing.
-    fn settled(&self, _world: &World) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Judges the run as a whole: asked once, after the world has come to rest and the last client has finished.
-    ///
-    /// # Errors
-    /// What does not hold.
-    fn end(&mut self) -> Result<(), String> {
-        Ok(())
-    }
-}
+pub use definition::Invariant;
 
 /// All of them, fresh.
 pub fn all() -> Vec<Box<dyn Invariant>> {

@@ -1,6 +1,6 @@
 //! What must hold of models: one split everywhere, nothing unchecked decides, none without a lease, and no way back but a rollback.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::world::World;
 use predis_engine::ActiveModels;
 use predis_meta::{ClusterState, ModelStatus};

@@ -3,10 +3,11 @@
 //! Where no node fails, it is found exactly once. Elsewhere a move may duplicate it, and it may be lost only together with a
 //! partition that had no in-sync replica left.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
+    layout::Transfers,
     oracle::{Entry, Observed},
-    world::{Transfers, World},
+    world::World,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

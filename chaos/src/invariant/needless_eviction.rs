@@ -1,6 +1,6 @@
 //! A key is evicted only if its tenant has used up its budget on some node.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
     oracle::{Entry, Observed},
     workload::CACHE_NAME,

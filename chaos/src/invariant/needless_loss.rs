@@ -5,7 +5,7 @@
 //! have the replica in memory, and one that stopped cleanly must have saved it. A partition that has resumed from such a save
 //! must never restart empty while that node is up.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
     oracle::{Entry, Observed},
     world::{Fate, Host, World},

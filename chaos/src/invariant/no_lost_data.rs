@@ -3,7 +3,7 @@
 //! back, unless the partition restarts from an out-of-date replica.
 
 use super::{
-    Invariant,
+    definition::Invariant,
     failovers::{Failovers, Written},
     losses::Losses,
 };

@@ -3,7 +3,7 @@
 //! Epochs order those who may: once a write was acknowledged under one, none is under an earlier one, and under one
 //! epoch it is one node that acknowledges.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::oracle::{Entry, Observed};
 use predis_types::{Epoch, PartitionId, probe::Event};
 use std::{collections::BTreeMap, time::Duration};

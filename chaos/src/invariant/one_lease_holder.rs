@@ -2,7 +2,7 @@
 //!
 //! Stronger than one per epoch: it is what a client relies on.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::world::World;
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 //!
 //! The check begins once the partitions have settled at home. An operator's decision suspends it until they have settled again.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
     oracle::{Entry, Observed},
     world::{Host, World, region_of},

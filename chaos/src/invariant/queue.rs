@@ -1,6 +1,6 @@
 //! A queue under `quorum` neither loses nor doubles an element, unless its partition was declared lost.
 
-use super::{Invariant, losses::Losses};
+use super::{definition::Invariant, losses::Losses};
 use crate::{
     oracle::{Entry, Observed},
     workload::QUEUE,

@@ -4,7 +4,7 @@
 //! The invariant therefore covers the writes that begin while a node has no free space, and either knows that or makes
 //! writers wait for its log.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{oracle::Entry, world::World};
 use predis_types::{PartitionCount, PartitionId, key_slot};
 use std::{collections::BTreeMap, time::Duration};

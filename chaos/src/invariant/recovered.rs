@@ -4,7 +4,7 @@
 //! Of the copies in the region the one that has most goes on, so none of them had shown more. What a node showed in a life
 //! that is over says nothing of what is left.
 
-use super::{Invariant, losses::Losses};
+use super::{definition::Invariant, losses::Losses};
 use crate::{
     oracle::{Entry, Observed},
     world::World,

@@ -3,7 +3,7 @@
 //! Where a large value on a slow link is the only fault, they also have a bounded lag, need no further full sync, and their
 //! nodes keep their leases.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::world::{Host, World, region_of};
 use predis_types::{NodeId, PartitionId, Sequence};
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};

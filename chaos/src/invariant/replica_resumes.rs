@@ -8,10 +8,11 @@
 //! ```
 //! `log-durable` limits the writes that may be missing afterwards.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
+    layout::LogMode,
     oracle::{Entry, Observed},
-    world::{LogMode, World},
+    world::World,
 };
 use predis_types::{NodeId, probe::Event};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! At rest, all replicas of a key have the same value, whether they were loaded from a log, caught up or fully synced.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::oracle::{Entry, Observed};
 
 /// Compares the READONLY reads at the end of a run.

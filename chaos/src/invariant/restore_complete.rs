@@ -1,6 +1,6 @@
 //! A restore that has ended left every key in the cluster, unless the key's partition was declared lost.
 
-use super::{Invariant, losses::Losses};
+use super::{definition::Invariant, losses::Losses};
 use crate::{
     oracle::{Entry, Observed},
     world::World,

@@ -1,6 +1,6 @@
 //! There is one rollout at a time, and each comes to an end: done, or back with a reason.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::world::World;
 use predis_meta::ClusterState;
 use predis_rollout::{Phase, Rollout, members_of};

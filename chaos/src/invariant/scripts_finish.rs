@@ -1,6 +1,6 @@
 //! While no node fails, no script is applied in part, and scripts on different keys do not make each other start again.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
     oracle::{Entry, Observed},
     world::World,

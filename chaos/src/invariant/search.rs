@@ -1,6 +1,6 @@
 //! A search that succeeds returns exactly the stored keys that match it, whatever has happened to their nodes.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
     oracle::{Entry, Observed},
     world::World,

@@ -1,6 +1,6 @@
 //! The promises of `predis-client` beyond single commands.
 
-use super::{Invariant, losses::Losses};
+use super::{definition::Invariant, losses::Losses};
 use crate::{
     oracle::{Entry, Observed},
     workload::NEAR_CACHE_TRUST,

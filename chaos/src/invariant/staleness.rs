@@ -1,7 +1,7 @@
 //! A read from a copy shows nothing older than the node said at that moment, nor than `max-staleness-ms` allows: what was
 //! acknowledged under `quorum` before is there, give or take what two clocks may drift apart.
 
-use super::{Invariant, losses::Losses};
+use super::{definition::Invariant, losses::Losses};
 use crate::{
     oracle::{Entry, Observed},
     world::World,

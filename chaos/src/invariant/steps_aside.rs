@@ -1,6 +1,6 @@
 //! One node with a full log disk does not stop the writes of a replicated cluster, and takes part again once it has space.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::{
     oracle::Entry,
     world::{Host, World},

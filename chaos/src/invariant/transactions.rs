@@ -1,7 +1,7 @@
 //! Transactions are carried out whole or not at all: keys that are written together are read alike. And none is whose watched
 //! key has changed: of those who count together no two get the same number, unless what the first one did was declared lost.
 
-use super::{Invariant, losses::Losses};
+use super::{definition::Invariant, losses::Losses};
 use crate::{
     oracle::{Entry, Observed},
     world::World,

@@ -1,6 +1,6 @@
 //! Once a cluster in several regions has settled, its Raft leader is at home and it needs no single remote region.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::world::{Host, World};
 
 /// Checks where the voters and the leader are at the end of a run.

@@ -1,6 +1,6 @@
 //! A vote, once answered for, is never taken back: not by a later one, not by a crash.
 
-use super::Invariant;
+use super::definition::Invariant;
 use crate::oracle::{Entry, Observed};
 use predis_types::probe::Event;
 use std::collections::BTreeMap;

@@ -1,7 +1,13 @@
 //! All nodes lose power, and one of them returns late or never. The others must recover from their own disks.
 
-use super::{Nodes, Scenario, Script, THREE, any_node, at, between, logged, numbers};
-use crate::world::{Layout, LogMode, World};
+use super::{
+    definition::{Nodes, Scenario, THREE, logged},
+    script::{Script, any_node, at, between, numbers},
+};
+use crate::{
+    layout::{Layout, LogMode},
+    world::World,
+};
 use predis_types::SplitMix64;
 use std::time::Duration;
 

@@ -1,7 +1,10 @@
 //! All nodes are told to stop at about the same time, and started again. Now and then one is killed instead, and may have had
 //! more than the others saved.
 
-use super::{Scenario, Script, THREE, at, between, numbers};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, at, between, numbers},
+};
 use crate::world::World;
 use predis_types::{Rng, SplitMix64};
 

@@ -1,11 +1,11 @@
 //! With async tenants only, one node is killed, and a second one goes away before the first has caught up. It is the last holder
 //! of the partitions that the two share. Either it was paused and returns within `lost-after`, or it never returns.
 
-use super::{Nodes, Scenario, Script, THREE, at, between};
-use crate::{
-    fault,
-    world::{Layout, World},
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, at, between},
 };
+use crate::{fault, layout::Layout, world::World};
 use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -2,7 +2,10 @@
 //!
 //! Its memory is gone: only its new incarnation says so.
 
-use super::{Scenario, Script, THREE, any_node, at, between};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any_node, at, between},
+};
 use crate::world::World;
 use predis_types::SplitMix64;
 

@@ -1,8 +1,11 @@
 //! All nodes stop and start twice. Either the first save is damaged, and the second must not overwrite it, or the disks fill
 //! during the second, which must leave the first intact.
 
-use super::{Nodes, Scenario, Script, THREE, any_node, at, between, numbers};
-use crate::world::{Layout, World};
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, any_node, at, between, numbers},
+};
+use crate::{layout::Layout, world::World};
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;
 

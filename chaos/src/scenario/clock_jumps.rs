@@ -1,6 +1,9 @@
 //! Wall clocks jump, within what they may differ by, while a node fails now and then.
 
-use super::{Scenario, Script, THREE, between, during};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, between, during},
+};
 use crate::{
     fault::{self, Victim},
     world::World,

@@ -1,7 +1,10 @@
 //! Wall clocks jump far beyond what they may differ by, one or all, forwards or back. No
 //! time to live may go wrong for it.
 
-use super::{Scenario, Script, THREE, any_node, at, between, during};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any_node, at, between, during},
+};
 use crate::{fault::Victim, world::World};
 use predis_types::{Rng, SplitMix64};
 

@@ -1,9 +1,13 @@
 //! Strings lie on devices, two of them too small, which fail while keys are evicted and partitions move.
 
-use super::{Nodes, Scenario, Script, THREE, between, during, scatter};
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, between, during, scatter},
+};
 use crate::{
     fault::{self, Victim},
-    world::{Layout, World},
+    layout::Layout,
+    world::World,
 };
 use predis_types::SplitMix64;
 

@@ -1,6 +1,9 @@
 //! Disks fail: syncs fail or are slow, there is no space, and the power goes in the middle of it.
 
-use super::{Scenario, Script, THREE, any, between, during};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any, between, during},
+};
 use crate::{fault::Victim, world::World};
 use predis_types::SplitMix64;
 

@@ -1,7 +1,10 @@
 //! A node is drained while its link to one replica is slow. Raft commits over the other links, so a promotion would overtake the
 //! last writes unless the switchover waited for them.
 
-use super::{Scenario, Script, THREE, at, between};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, at, between},
+};
 use crate::{fault, world::World};
 use predis_types::SplitMix64;
 

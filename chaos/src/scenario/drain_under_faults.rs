@@ -1,6 +1,9 @@
 //! A node is drained, and then wanted again, while other things go wrong.
 
-use super::{FIVE, Scenario, Script, between, during, scatter};
+use super::{
+    definition::{FIVE, Scenario},
+    script::{Script, between, during, scatter},
+};
 use crate::fault;
 use predis_types::SplitMix64;
 

@@ -1,6 +1,9 @@
 //! Calls between nodes arrive twice, late, in another order, or are never answered; now and then a node fails as well.
 
-use super::{Scenario, Script, THREE, at, between, during};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, at, between, during},
+};
 use crate::{
     fault::Victim,
     world::{Odds, World},

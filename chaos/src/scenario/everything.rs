@@ -1,7 +1,10 @@
 //! Anything at all, one after the other and several at once.
 
-use super::{FIVE, Nodes, Scenario, Script, scatter};
-use crate::{fault, world::Layout};
+use super::{
+    definition::{FIVE, Nodes, Scenario},
+    script::{Script, scatter},
+};
+use crate::{fault, layout::Layout};
 use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -1,6 +1,9 @@
 //! The link between two nodes, or all links of one, are cut and mended again and again.
 
-use super::{Scenario, Script, THREE, any_node, at, between};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any_node, at, between},
+};
 use crate::world::World;
 use predis_types::{Rng, SplitMix64};
 

@@ -1,6 +1,9 @@
 //! What nodes send each other is held back for a while and then arrives all at once, long after it was true.
 
-use super::{Scenario, Script, THREE, any_node, at, between, during};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any_node, at, between, during},
+};
 use crate::{fault::Victim, world::World};
 use predis_types::{Rng, SplitMix64};
 

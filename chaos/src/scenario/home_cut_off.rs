@@ -1,7 +1,10 @@
 //! The region that data is at home in is cut off from the majority. Its nodes are taken to be dead, an operator has its
 //! partitions go on from copies elsewhere, and then it is back, with what it did last.
 
-use super::{REGIONS, Scenario, Script, at, between};
+use super::{
+    definition::{REGIONS, Scenario},
+    script::{Script, at, between},
+};
 use crate::world::World;
 use predis_types::SplitMix64;
 

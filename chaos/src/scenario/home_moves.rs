@@ -1,6 +1,9 @@
 //! Another region becomes the data's home under load, and then the first one again, while other things go wrong.
 
-use super::{REGIONS, Scenario, Script, at, between, scatter};
+use super::{
+    definition::{REGIONS, Scenario},
+    script::{Script, at, between, scatter},
+};
 use crate::{fault, world::World};
 use predis_types::SplitMix64;
 

@@ -1,7 +1,10 @@
 //! The members of the data's home do not hear each other, and all others hear both: copies elsewhere have what the one
 //! copy that is waited for lacks.
 
-use super::{REGIONS, Scenario, Script, at, between, during};
+use super::{
+    definition::{REGIONS, Scenario},
+    script::{Script, at, between, during},
+};
 use crate::{fault::Victim, world::World};
 use predis_types::{Rng, SplitMix64};
 

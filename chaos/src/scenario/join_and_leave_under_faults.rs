@@ -1,6 +1,9 @@
 //! Nodes join and leave a cluster of five while other things go wrong.
 
-use super::{FIVE, Scenario, Script, between, during, scatter};
+use super::{
+    definition::{FIVE, Scenario},
+    script::{Script, between, during, scatter},
+};
 use crate::fault;
 use predis_types::SplitMix64;
 

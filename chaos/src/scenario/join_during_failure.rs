@@ -1,6 +1,9 @@
 //! A fourth node joins while another one is down or cut off.
 
-use super::{Scenario, Script, THREE, any_node, at, between};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any_node, at, between},
+};
 use crate::world::World;
 use predis_types::{Rng, SplitMix64};
 

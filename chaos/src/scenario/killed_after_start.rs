@@ -1,7 +1,10 @@
 //! All nodes stop cleanly and start again. Some or all of them are killed while they start, or soon after. What they saved
 //! must still be used.
 
-use super::{Scenario, Script, THREE, any, at, between, numbers};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any, at, between, numbers},
+};
 use crate::world::World;
 use predis_types::{Rng, SplitMix64};
 

@@ -1,7 +1,10 @@
 //! A replica is cut off from a primary, catches up from the backlog, and is promoted soon afterwards. It then serves changes
 //! that it received seconds after they were made.
 
-use super::{Scenario, Script, THREE, at, between};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, at, between},
+};
 use crate::{fault, world::World};
 use predis_types::SplitMix64;
 

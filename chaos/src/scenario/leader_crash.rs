@@ -1,6 +1,9 @@
 //! The leader's process dies and comes back, twice.
 
-use super::{Scenario, Script, THREE, between, during};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, between, during},
+};
 use crate::{fault::Victim, world::World};
 use predis_types::SplitMix64;
 use std::time::Duration;

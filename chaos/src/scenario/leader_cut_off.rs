@@ -3,7 +3,10 @@
 //!
 //! It has heard nobody in that time; that must not be held against the others.
 
-use super::{Scenario, Script, THREE, between, during};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, between, during},
+};
 use crate::{fault::Victim, world::World};
 use predis_types::SplitMix64;
 

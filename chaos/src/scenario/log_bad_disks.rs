@@ -2,11 +2,13 @@
 //! afterwards shows whether the log has a gap.
 
 use super::{
-    Nodes, Scenario, Script, any, any_node, at, between,
-    log_outages::{RECOVERY, outage, run_until},
-    logged, numbers,
+    definition::{Nodes, Scenario, logged},
+    script::{RECOVERY, Script, any, any_node, at, between, numbers, outage, run_until},
 };
-use crate::world::{Layout, LogDamage, LogMode, OnDamage, World};
+use crate::{
+    layout::{Layout, LogMode},
+    world::{LogDamage, OnDamage, World},
+};
 use predis_types::{Rng, SplitMix64};
 use std::{ops::RangeInclusive, time::Duration};
 

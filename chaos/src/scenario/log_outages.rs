@@ -1,8 +1,13 @@
 //! With the append-only log on, all nodes go down: under load, during a compaction, and again while they recover. They
 //! return in any order, and one may be so late that the others decide without it.
 
-use super::{Scenario, Script, all_stop, any, at, between, killed_after_start, logged, numbers};
-use crate::world::{LogMode, World};
+use super::{
+    all_stop,
+    definition::{Scenario, logged},
+    killed_after_start,
+    script::{RECOVERY, Script, any, at, between, numbers, outage, run_until},
+};
+use crate::{layout::LogMode, world::World};
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;
 
@@ -48,9 +53,6 @@ pub(super) const ALL_STOP: Scenario = Scenario {
     script: stop_script,
     ..EVERYSEC
 };
-
-/// About how long a cluster takes to serve again once its nodes have started.
-pub(super) const RECOVERY: Duration = Duration::from_millis(2_500);
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     // A compaction also syncs, so only runs without any show that the sync policy works.
@@ -110,28 +112,4 @@ fn stop_script(rng: &mut SplitMix64, nodes: u64) -> Script {
         }
     }));
     script
-}
-
-/// Takes all nodes down from `time` on, mostly by a power loss, and starts them again. Returns when the last one starts.
-pub(super) fn outage(script: &mut Script, rng: &mut SplitMix64, nodes: u64, time: Duration) -> Duration {
-    let end = if rng.below(5) == 0 { World::crash } else { World::lose_power };
-    let down_within_ms = any(rng, &[0, 0, 20, 600]);
-    let back_within_ms = any(rng, &[20, 300, 1_000]);
-    // In two of three outages, this is the number of no node.
-    let late_node = 1 + rng.below(3 * nodes);
-    let all_down = time + Duration::from_millis(down_within_ms);
-    let mut last_start = all_down;
-    for node in numbers(nodes) {
-        script.push(at(time + between(rng, 0, down_within_ms), move |world: &mut World| end(world, node)));
-        let delay =
-            if node == late_node { between(rng, 3_000, 5_500) } else { between(rng, 10, back_within_ms) };
-        script.push(at(all_down + delay, move |world: &mut World| world.restart(node)));
-        last_start = last_start.max(all_down + delay);
-    }
-    last_start
-}
-
-/// Makes the script last until `time`, so that clients use the recovered cluster.
-pub(super) fn run_until(script: &mut Script, time: Duration) {
-    script.push(at(time, |_: &mut World| {}));
 }

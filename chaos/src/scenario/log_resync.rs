@@ -1,11 +1,10 @@
 //! A node returns after so long that it needs full syncs. Its log is compacted meanwhile, and it may lose power again.
 
 use super::{
-    Scenario, Script, any_node, at, between,
-    log_outages::{RECOVERY, outage, run_until},
-    logged,
+    definition::{Scenario, logged},
+    script::{RECOVERY, Script, any_node, at, between, outage, run_until},
 };
-use crate::world::{LogMode, World};
+use crate::{layout::LogMode, world::World};
 use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {

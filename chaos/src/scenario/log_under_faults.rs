@@ -2,13 +2,13 @@
 //! whether their logs have followed the failovers and full syncs.
 
 use super::{
-    Scenario, Script, any, at, between,
-    log_outages::{RECOVERY, outage, run_until},
-    logged, scatter,
+    definition::{Scenario, logged},
+    script::{RECOVERY, Script, any, at, between, outage, run_until, scatter},
 };
 use crate::{
     fault::{self, Fault},
-    world::{LogMode, World},
+    layout::LogMode,
+    world::World,
 };
 use predis_types::{Rng, SplitMix64};
 

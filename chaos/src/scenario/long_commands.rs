@@ -1,7 +1,10 @@
 //! Commands occupy partitions for seconds, some for longer than `busy-timeout`. Nothing else goes wrong.
 
-use super::{Nodes, Scenario, Script, THREE, scatter};
-use crate::{fault, world::Layout};
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, scatter},
+};
+use crate::{fault, layout::Layout};
 use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {

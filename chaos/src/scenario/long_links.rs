@@ -1,10 +1,14 @@
 //! Regions are 50 to 200 ms apart, there and back, and the cluster was founded for that; now and then a node fails, or a
 //! region is cut off.
 
-use super::{Nodes, REGIONS, Scenario, Script, any, between, during};
+use super::{
+    definition::{Nodes, REGIONS, Scenario},
+    script::{Script, any, between, during},
+};
 use crate::{
     fault::{Episode, Victim},
-    world::{Layout, World},
+    layout::Layout,
+    world::World,
 };
 use predis_types::SplitMix64;
 

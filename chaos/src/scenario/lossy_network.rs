@@ -1,6 +1,9 @@
 //! Links break and mend at random for a while.
 
-use super::{Scenario, Script, THREE, at, between};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, at, between},
+};
 use crate::world::World;
 use predis_types::{Rng, SplitMix64};
 

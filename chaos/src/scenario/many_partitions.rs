@@ -1,11 +1,11 @@
 //! Nodes join a cluster with many partitions, whose leader takes seconds to work out who is to have what; one fails
 //! meanwhile. Nobody else is taken to be dead.
 
-use super::{Nodes, Scenario, Script, THREE, at, between, during};
-use crate::{
-    fault::Victim,
-    world::{Layout, World},
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, at, between, during},
 };
+use crate::{fault::Victim, layout::Layout, world::World};
 use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -1,9 +1,13 @@
 //! Models come and go, some of them damaged, and evict, while the leader is lost and nodes are cut off or fail.
 
-use super::{Nodes, Scenario, Script, THREE, between, during, scatter};
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, between, during, scatter},
+};
 use crate::{
     fault::{self, Victim},
-    world::{Layout, World},
+    layout::Layout,
+    world::World,
 };
 use predis_types::SplitMix64;
 

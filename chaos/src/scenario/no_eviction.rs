@@ -1,10 +1,14 @@
 //! A tenant that never evicts fills its budget while scripts move its jobs, and a primary is paused. A script that has taken a
 //! job must be able to put it back.
 
-use super::{Nodes, Scenario, Script, THREE, between, during};
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, between, during},
+};
 use crate::{
     fault::Victim,
-    world::{CacheUse, Layout, World},
+    layout::{CacheUse, Layout},
+    world::World,
 };
 use predis_types::SplitMix64;
 

@@ -1,6 +1,9 @@
 //! Messages from a node reach the others and theirs do not reach it, or the other way round.
 
-use super::{Scenario, Script, THREE, any_node, at, between};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any_node, at, between},
+};
 use crate::world::World;
 use predis_types::{Rng, SplitMix64};
 

@@ -1,9 +1,12 @@
 //! Operations panic halfway, and then all nodes go down. The half-changed data must not be served, saved or logged.
 
-use super::{Nodes, Scenario, Script, THREE, between, log_outages::outage, logged, scatter};
+use super::{
+    definition::{Nodes, Scenario, THREE, logged},
+    script::{Script, between, outage, scatter},
+};
 use crate::{
     fault,
-    world::{Layout, LogMode},
+    layout::{Layout, LogMode},
 };
 use predis_types::SplitMix64;
 

@@ -1,6 +1,9 @@
 //! One node is cut off from the others, the leader as likely as not, and comes back.
 
-use super::{Scenario, Script, THREE, between, during};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, between, during},
+};
 use crate::{fault::Victim, world::World};
 use predis_types::{Rng, SplitMix64};
 

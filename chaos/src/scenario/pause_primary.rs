@@ -2,7 +2,10 @@
 //!
 //! Long enough to be judged, to lose its vote, and to be sure of what is no longer so.
 
-use super::{Scenario, Script, THREE, between, during};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, between, during},
+};
 use crate::{fault::Victim, world::World};
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;

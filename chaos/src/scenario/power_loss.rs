@@ -1,6 +1,9 @@
 //! The power fails: one machine, two, or all at once, and what was not synced is gone.
 
-use super::{Scenario, Script, THREE, any_node, at, between, numbers};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any_node, at, between, numbers},
+};
 use crate::world::World;
 use predis_types::{Rng, SplitMix64};
 

@@ -1,7 +1,10 @@
 //! The links between regions carry 8 to 10 Mbit/s, and a client writes a value that occupies them for seconds.
 
-use super::{Nodes, REGIONS, Scenario, Script, at, between};
-use crate::world::Layout;
+use super::{
+    definition::{Nodes, REGIONS, Scenario},
+    script::{Script, at, between},
+};
+use crate::layout::Layout;
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;
 

@@ -1,7 +1,10 @@
 //! A region that data is not at home in is cut off from all others and comes back. Meanwhile it answers READONLY reads
 //! alone, as old as it says they are, or, with a bound for that, none after a while.
 
-use super::{REGIONS, Scenario, Script, any, at, between, during};
+use super::{
+    definition::{REGIONS, Scenario},
+    script::{Script, any, at, between, during},
+};
 use crate::{fault::Victim, world::World};
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;

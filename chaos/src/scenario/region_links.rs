@@ -1,9 +1,13 @@
 //! The links between two to four regions fail and return. The seed chooses the layout.
 
-use super::{Nodes, REGIONS, Scenario, Script, any, at, between};
+use super::{
+    definition::{Nodes, REGIONS, Scenario},
+    script::{Script, any, at, between},
+};
 use crate::{
     fault::{LinkState, pair},
-    world::{Layout, World},
+    layout::Layout,
+    world::World,
 };
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;

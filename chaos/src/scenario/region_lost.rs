@@ -1,8 +1,11 @@
 //! The machines of the data's home are gone for good. An operator has the partitions go on from the copies elsewhere, and
 //! that region is the home from then on.
 
-use super::{Nodes, REGIONS, Scenario, Script, at, between};
-use crate::world::{Layout, World};
+use super::{
+    definition::{Nodes, REGIONS, Scenario},
+    script::{Script, at, between},
+};
+use crate::{layout::Layout, world::World};
 use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -1,6 +1,9 @@
 //! The nodes are restarted in turn, each as soon as the previous one is ready. Nothing may be lost.
 
-use super::{Scenario, Script, THREE, any_node, at, between};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any_node, at, between},
+};
 use crate::world::World;
 use predis_types::SplitMix64;
 

@@ -1,7 +1,10 @@
 //! Node 1 restores keys while one of the other two fails with writes that its replicas have not received.
 
-use super::{Nodes, Scenario, Script, THREE, at, between};
-use crate::world::{Layout, World};
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, at, between},
+};
+use crate::{layout::Layout, world::World};
 use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -3,7 +3,10 @@
 //! Nobody dies, so nothing that was acknowledged may be missing, though nobody waited for replicas; unless the next is
 //! stopped before the last one has its copies again, which is what an operator should wait for and here does not always.
 
-use super::{Scenario, Script, THREE, any_node, at, between};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any_node, at, between},
+};
 use crate::world::World;
 use predis_types::SplitMix64;
 

@@ -1,7 +1,10 @@
 //! A cluster's programs are replaced by others that read the same version of the metadata, node by node, while something
 //! else goes wrong.
 
-use super::{Scenario, Script, THREE, at, between, numbers, scatter};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, at, between, numbers, scatter},
+};
 use crate::{fault, world::World};
 use predis_types::{Rng, SplitMix64};
 

@@ -1,13 +1,16 @@
 //! Operators start rollouts, several at once and again and again, while nodes are cut off and crash, leaders are lost, or
 //! the old group disappears.
 
-use super::{FIVE, Nodes, Scenario, Script, at, between, during, scatter};
+use super::{
+    definition::{FIVE, Nodes, Scenario},
+    script::{Script, between, during, scatter},
+};
 use crate::{
     fault::{self, Victim},
-    world::{Layout, World},
+    layout::Layout,
+    world::World,
 };
 use predis_types::{Rng, SplitMix64};
-use std::time::Duration;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "rollouts-under-faults",
@@ -29,41 +32,4 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     during(&mut script, between(rng, 2_000, 7_000), lasts, episode);
     scatter(&mut script, rng, (&fault::passing(), nodes), 2, (3_000, 9_000));
     script
-}
-
-pub(super) const OLD_GROUP_LOST: Scenario = Scenario {
-    name: "rollout-old-group-lost",
-    about: "the old group is gone for good in the middle of a rollout, and an operator forgets it",
-    nodes: Nodes { layout: Layout { green: &[4, 5], ..FIVE.layout }, ..FIVE },
-    excuses: &[],
-    script: lose_old_group,
-};
-
-fn lose_old_group(rng: &mut SplitMix64, _: u64) -> Script {
-    let mut script = Script::new();
-    // Blue has most of the nodes, so the group that is lost is green, on the way back.
-    script.push(at(between(rng, 2_000, 2_500), World::roll_out));
-    let started = between(rng, 9_000, 9_500);
-    script.push(at(started, World::roll_out));
-    let lost = started + between(rng, 500, 4_000);
-    for second in 0..=10 {
-        script.push(at(lost + Duration::from_secs(second), lose_and_forget_green));
-    }
-    script
-}
-
-/// Takes green's nodes away as soon as the Raft majority can do without them. Nodes that join early become voters, so green may
-/// have that majority, and its loss is the subject of another scenario.
-fn lose_and_forget_green(world: &mut World) {
-    for node in [4, 5] {
-        let voters = world.voters();
-        let survivors = voters.iter().filter(|voter| **voter != node && world.is_running(**voter)).count();
-        if !world.is_running(node) {
-            // The cluster rejects this until the node has neither a vote nor a replica.
-            world.forget(node);
-        } else if 2 * survivors > voters.len() {
-            world.crash(node);
-            world.never_return(node);
-        }
-    }
 }

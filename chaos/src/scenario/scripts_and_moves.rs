@@ -1,10 +1,15 @@
 //! Scripts, moves and blocking pops across slots. While partitions move and no node fails, none of them may be seen or left half
 //! applied. When a node crashes, a move may duplicate an element, but must not lose it.
 
-use super::{Nodes, Scenario, Script, THREE, any_node, at, between, during, transfers};
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, any_node, at, between, during},
+    transfers,
+};
 use crate::{
     fault::Victim,
-    world::{Layout, Transfers, World},
+    layout::{Layout, Transfers},
+    world::World,
 };
 use predis_types::SplitMix64;
 

@@ -1,7 +1,10 @@
 //! Searches run while partitions move and nodes fail, so indexes gain and lose partitions all the time.
 
-use super::{Nodes, Scenario, THREE, full_memory};
-use crate::world::Layout;
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    full_memory,
+};
+use crate::layout::Layout;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "search-under-faults",

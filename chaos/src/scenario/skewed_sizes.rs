@@ -1,10 +1,13 @@
 //! One partition has all keys of a tenant with little memory, while a node is drained. The tenant may use its whole budget for
 //! that partition.
 
-use super::{Nodes, Scenario, Script, THREE, between, during};
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, between, during},
+};
 use crate::{
     fault,
-    world::{CacheUse, Layout},
+    layout::{CacheUse, Layout},
 };
 use predis_types::SplitMix64;
 

@@ -1,6 +1,9 @@
 //! A node is slow in all it does, from noticeable to hardly alive, and is fast again.
 
-use super::{Scenario, Script, THREE, between, during};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, between, during},
+};
 use crate::{
     fault::{Slowness, Victim},
     world::World,

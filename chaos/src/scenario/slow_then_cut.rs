@@ -2,7 +2,10 @@
 //!
 //! Where a lease begins decides here whether two nodes serve at once.
 
-use super::{Scenario, Script, THREE, any_node, at, between};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, any_node, at, between},
+};
 use crate::world::World;
 use predis_types::SplitMix64;
 use std::time::Duration;

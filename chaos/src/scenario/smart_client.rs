@@ -1,10 +1,10 @@
 //! An application uses `predis-client` while one node crashes, and later one is cut off from the others but not from clients.
 
-use super::{Nodes, Scenario, Script, THREE, between, during};
-use crate::{
-    fault::Victim,
-    world::{Layout, World},
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, between, during},
 };
+use crate::{fault::Victim, layout::Layout, world::World};
 use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -1,7 +1,10 @@
 //! One node is paused or killed for longer than its lease. A second one is paused before the first has caught up, so it is the
 //! last holder of the partitions that the two share.
 
-use super::{Scenario, Script, THREE, at, between};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, at, between},
+};
 use crate::{fault, world::World};
 use predis_types::{Rng, SplitMix64};
 

@@ -1,10 +1,10 @@
 //! Trouble that is shorter than `node-timeout`, or only slows the cluster down. Clients must see nothing but delays.
 
-use super::{Nodes, Scenario, Script, THREE, at, between, during, numbers};
-use crate::{
-    fault::Victim,
-    world::{Layout, World},
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, at, between, during, numbers},
 };
+use crate::{fault::Victim, layout::Layout, world::World};
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;
 

@@ -1,8 +1,11 @@
 //! Partitions have three copies, and nodes fail, one after the other and several at once: writes go on with two of the copies,
 //! and one of several survivors takes over.
 
-use super::{FIVE, Nodes, Scenario, Script, scatter};
-use crate::{fault, world::Layout};
+use super::{
+    definition::{FIVE, Nodes, Scenario},
+    script::{Script, scatter},
+};
+use crate::{fault, layout::Layout};
 use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {

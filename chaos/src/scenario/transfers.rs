@@ -1,10 +1,13 @@
 //! Transactions across slots run while partitions switch over and long commands occupy them. No node fails, so none of the
 //! transactions may be seen or left half applied.
 
-use super::{Nodes, Scenario, Script, THREE, between, during};
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, between, during},
+};
 use crate::{
     fault,
-    world::{Layout, Transfers},
+    layout::{Layout, Transfers},
 };
 use predis_types::SplitMix64;
 

@@ -1,10 +1,14 @@
 //! Transactions across slots run while one node crashes and another is paused. Each node is both a coordinator and a
 //! participant, so the locks that they leave behind must end by themselves.
 
-use super::{Nodes, Scenario, Script, THREE, between, during};
+use super::{
+    definition::{Nodes, Scenario, THREE},
+    script::{Script, between, during},
+};
 use crate::{
     fault::Victim,
-    world::{Layout, Transfers, World},
+    layout::{Layout, Transfers},
+    world::World,
 };
 use predis_types::SplitMix64;
 

@@ -1,6 +1,9 @@
 //! Weights change, so that partitions want to be elsewhere, while other things go wrong.
 
-use super::{Scenario, Script, THREE, between, during, scatter};
+use super::{
+    definition::{Scenario, THREE},
+    script::{Script, between, during, scatter},
+};
 use crate::fault;
 use predis_types::SplitMix64;
 

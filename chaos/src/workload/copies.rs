@@ -7,13 +7,13 @@
 //! write may be on its way still.
 
 use super::{
-    read_back,
+    common::read_back,
     session::{Ending, Session, exchange_all, expect_ok, open},
     tenant,
 };
 use crate::{
+    address::{Names, RESP_PORT},
     oracle::{Observed, Oracle},
-    world::{Names, RESP_PORT},
 };
 use predis_resp::Reply;
 use predis_types::{Rng, SplitMix64, lock, mix64};

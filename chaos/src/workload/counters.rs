@@ -2,7 +2,7 @@
 //! slots, and neighbours use them in opposite orders.
 
 use super::{
-    read_back,
+    common::read_back,
     session::{Ending, Session},
 };
 use crate::oracle::{Observed, Oracle};

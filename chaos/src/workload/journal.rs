@@ -1,7 +1,7 @@
 //! A client that writes keys under `quorum`, each once, and reads them in the end: none may be missing but what was evicted.
 
 use super::{
-    read_back,
+    common::read_back,
     session::{Ending, Session},
 };
 use crate::oracle::{Observed, Oracle};

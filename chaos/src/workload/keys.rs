@@ -4,7 +4,7 @@
 //! again: such a write may still be on its way, and would look like data that came back.
 
 use super::{
-    read_back,
+    common::read_back,
     session::{Ending, Session},
 };
 use crate::oracle::{Observed, Oracle};

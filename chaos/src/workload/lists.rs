@@ -2,12 +2,12 @@
 //! was lost or applied twice. Each transaction or script also appends its number to a string, which must match the list.
 
 use super::{
-    read_back,
+    common::read_back,
     session::{Ending, Login, Session, exchange_all, expect_ok, open},
 };
 use crate::{
+    address::{Names, RESP_PORT},
     oracle::{Observed, Oracle},
-    world::{Names, RESP_PORT},
 };
 use predis_resp::Reply;
 use predis_types::{Rng, SplitMix64, lock};

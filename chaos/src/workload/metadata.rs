@@ -2,8 +2,8 @@
 
 use super::{models, restore, settings, tenant};
 use crate::{
+    layout::{CacheUse, Layout},
     oracle::{Observed, Oracle},
-    world::{CacheUse, Layout},
 };
 use predis_meta::{Action, Expect, MetaCommand};
 use predis_raft::MetaRaft;

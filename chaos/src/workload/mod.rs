@@ -27,6 +27,7 @@
 //! 23 only in one with the smart client, 32 only in one with search, 33 and 34 only in one with stalls, 35 to 37 only
 //! in one with counters, and the others only in one with interactive transactions.
 
+mod common;
 mod copies;
 mod counters;
 mod deadlines;
@@ -57,15 +58,13 @@ pub(crate) use tenant::CACHE_NAME;
 pub(crate) use transfers::BOOK_PERIOD;
 
 use crate::{
+    address::{Names, PROXY_PORT, RESP_PORT},
+    layout::{CacheUse, Layout, Transfers},
     oracle::Oracle,
-    world::{CacheUse, Layout, Names, PROXY_PORT, RESP_PORT, Transfers},
 };
-use predis_types::{lock, mix64};
+use predis_types::mix64;
 use session::Session;
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::sync::{Arc, Mutex};
 
 /// The clients that there are.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
@@ -97,22 +96,6 @@ pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
         35..38 => has_counters,
         _ => true,
     })
-}
-
-/// Waits until what was written is to be read back; then reads every key until there is an answer.
-async fn read_back<K: AsRef<str>>(
-    oracle: &Mutex<Oracle>,
-    keys: impl IntoIterator<Item = K>,
-    mut read: impl AsyncFnMut(&str) -> bool,
-) {
-    while !lock(oracle).is_at_rest() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    for key in keys {
-        while !read(key.as_ref()).await {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
 }
 
 /// What a client does, until told to be quiet and done with its last reads.

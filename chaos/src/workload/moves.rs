@@ -1,7 +1,7 @@
 //! Clients that move numbers between lists in different slots, and that pass jobs through a blocking pop on several queues.
 
 use super::{
-    read_back,
+    common::read_back,
     session::{Ending, Session},
 };
 use crate::oracle::{Observed, Oracle};

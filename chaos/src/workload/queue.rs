@@ -2,7 +2,7 @@
 //! second list. At rest both lists are read.
 
 use super::{
-    read_back,
+    common::read_back,
     session::{Ending, Session},
 };
 use crate::oracle::{Observed, Oracle};

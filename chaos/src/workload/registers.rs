@@ -4,7 +4,7 @@
 //! fresh keys, so that unknown outcomes do not pile up on one.
 
 use super::{
-    read_back,
+    common::read_back,
     session::{Ending, Session},
 };
 use crate::{

@@ -4,7 +4,7 @@
 //! search, and reports the search only if they have not changed.
 
 use super::{
-    read_back,
+    common::read_back,
     session::{Ending, Session},
 };
 use crate::oracle::{Observed, Oracle};

@@ -1,7 +1,7 @@
 //! A client's connections: sends a command to where its key is, follows redirections as Redis Cluster clients do, and
 //! says how it ended. To the nodes' proxy endpoints it can talk as well: they redirect nobody.
 
-use crate::world::{Names, host_name};
+use crate::address::{Names, host_name};
 use bytes::BytesMut;
 use predis_resp::{Reply, ReplyDecoder, UNACKNOWLEDGED, encode_command};
 use predis_types::{Rng, SplitMix64, lock};

@@ -5,8 +5,8 @@ use super::{
     tenant,
 };
 use crate::{
+    address::{Names, PROXY_PORT, RESP_PORT},
     oracle::{Observed, Oracle},
-    world::{Names, PROXY_PORT, RESP_PORT},
 };
 use futures_util::future::join_all;
 use predis_types::lock;

@@ -1,17 +1,19 @@
 //! One simulated machine: a disk, clocks and a network stack that outlive its process, and the process.
 
 use super::{
-    SimClock, WorldTime,
+    clock::{SimClock, WorldTime},
     courier::{Odds, SimCourier},
     io::SimNet,
     kernel::{self, Call, Egress},
-    layout::{Layout, Map},
     log_disk::LogDisk,
     orders::{Order, Orders},
     process::{Exit, Process, Thread},
     program::{Boot, Slot},
 };
-use crate::oracle::Oracle;
+use crate::{
+    layout::{HostSpec, Layout, Map},
+    oracle::Oracle,
+};
 use predis_engine::Engine;
 use predis_io::{Disk, DiskFaults, MemoryDisk};
 use predis_node::{Damping, Node, Profile};
@@ -28,17 +30,6 @@ use std::{
     time::Duration,
 };
 use tokio::sync::{Notify, mpsc};
-
-/// What a host is to be.
-#[derive(Clone, Debug)]
-pub struct HostSpec {
-    /// Its number, from 1.
-    pub node: u64,
-    /// The members it joins; none for the founder.
-    pub join: Vec<u64>,
-    /// How many partitions the founder cuts the slots into.
-    pub partitions: u16,
-}
 
 /// What became of one of a machine's processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

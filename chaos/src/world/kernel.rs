@@ -6,7 +6,7 @@
 //! It goes on when the process does not: what arrives for a process that stands still is accepted and waits. Knows
 //! nothing of what is sent.
 
-use super::Bottleneck;
+use super::bottleneck::Bottleneck;
 use bytes::{Bytes, BytesMut};
 use predis_types::lock;
 use std::{

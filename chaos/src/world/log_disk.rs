@@ -3,10 +3,9 @@
 //! It draws nothing from the world's random numbers, and takes no time while the log is off. So it has no effect on
 //! scenarios without a log.
 
-use super::{DAMPING, Host, LogMode, World};
+use crate::layout::LogMode;
 use predis_io::MemoryDirectory;
-use predis_node::is_settled;
-use predis_types::{Clock, Rng, SplitMix64, mix64};
+use predis_types::{Rng, SplitMix64, mix64};
 use std::time::Duration;
 
 /// The latencies of healthy disks. Some exceed a network round trip, so that a reply could overtake a sync.
@@ -156,32 +155,4 @@ impl LogDisk {
             files.iter().map(|(name, bytes)| format!("{name}:{}", bytes.len())).collect();
         sizes.join(" ")
     }
-}
-
-impl World {
-    /// Checks that all replicas are in sync and that every node's log has its first snapshot. The log's guarantees apply
-    /// from then on.
-    ///
-    /// # Errors
-    /// What is still missing.
-    pub(crate) fn check_logs_ready(&self) -> Result<(), String> {
-        self.hosts.values().try_for_each(check_log_ready)
-    }
-}
-
-fn check_log_ready(host: &Host) -> Result<(), String> {
-    let node = host.node();
-    let Some(engine) = host.engine().filter(|_| host.has_lease()) else {
-        return Err(format!("node {node} has no lease"));
-    };
-    let status = engine.log.status();
-    let is_first_snapshot = status.is_compacting && status.compactions == 0;
-    if !status.is_enabled || status.loading.is_some() || status.write_error.is_some() || is_first_snapshot {
-        return Err(format!("the log of node {node} is not ready: {status:?}"));
-    }
-    let state = host.with(|node| node.meta().published().state);
-    if !state.is_some_and(|state| is_settled(&state, &DAMPING, host.clock().wall_ms())) {
-        return Err(format!("node {node} knows of replicas that are missing or not in sync"));
-    }
-    Ok(())
 }

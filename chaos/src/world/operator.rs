@@ -2,7 +2,7 @@
 //! the operator makes it: by accepting the loss once every node is back, or else by recovering in another region.
 //! A wait that should end by itself is left alone, so a run in which it does not fails to come to rest.
 
-use super::{Host, World, orders::Order};
+use super::{host::Host, orders::Order, state::World};
 use predis_meta::{ClusterState, Member, PartitionState};
 use predis_types::lock;
 use std::{collections::BTreeSet, time::Duration};
@@ -12,16 +12,6 @@ const EVERY: Duration = Duration::from_millis(100);
 
 /// For how long partitions wait before it is decided.
 const PATIENCE: Duration = Duration::from_millis(1_500);
-
-/// What the operator remembers.
-#[derive(Debug, Default)]
-pub(super) struct Operator {
-    looked: Duration,
-    /// Since when partitions have waited, or when it was last decided about them.
-    waiting: Option<Duration>,
-    /// How often it was decided: another region may have what one has not.
-    decided: usize,
-}
 
 impl World {
     /// Has an operator at each node start a rollout, all at once.

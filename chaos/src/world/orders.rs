@@ -1,6 +1,6 @@
 //! What operators want, and the node through which they ask.
 
-use super::{GRPC_PORT, host_name};
+use crate::address::{GRPC_PORT, host_name};
 use predis_engine::{Caller, Engine};
 use predis_meta::{Action, MetaCommand};
 use predis_node::Status;

@@ -1,15 +1,15 @@
 //! What the process of a simulated machine runs: a node, booted as in production, and the work that goes on in it.
 
 use super::{
-    GRPC_PORT, HostSpec, METRICS_PORT, PROXY_PORT, RESP_PORT, SimClock,
+    clock::SimClock,
     device::SimDevice,
-    host_name,
     io::SimNet,
-    layout::Map,
     orders::Orders,
     process::{Exit, Program},
 };
 use crate::{
+    address::{GRPC_PORT, METRICS_PORT, PROXY_PORT, RESP_PORT, host_name},
+    layout::{HostSpec, Map},
     oracle::{Oracle, Watcher},
     workload,
 };

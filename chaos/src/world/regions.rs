@@ -1,6 +1,10 @@
 //! Answers questions about the regions of a simulated cluster: where its home is, and which links work.
 
-use super::{DAMPING, Host, World, host_name};
+use super::{
+    host::{DAMPING, Host},
+    state::World,
+};
+use crate::address::host_name;
 use predis_meta::ClusterState;
 use predis_node::is_settled;
 use predis_types::{Clock, NodeId};
@@ -43,28 +47,5 @@ impl World {
         state.partitions().iter().all(|partition| partition.primary.is_some())
             && in_sync.all(|replica| region_of(state, replica.node) == Some(home))
             && is_settled(state, &DAMPING, host.clock().wall_ms())
-    }
-
-    /// Checks that all nodes have joined and vote, and that all partitions are in place.
-    pub(crate) fn check_settled(&self) -> Result<(), String> {
-        let state = self.latest_metadata().ok_or("no node runs")?.state;
-        let is_ready = |host: &Host| host.has_lease() && is_settled(&state, &DAMPING, host.clock().wall_ms());
-        if self.voters().len() == self.hosts.len() && self.hosts.values().all(is_ready) {
-            return Ok(());
-        }
-        Err("the cluster has not settled".to_owned())
-    }
-
-    /// Checks that all nodes have joined, and that the layout's settings have taken effect.
-    pub(crate) fn check_regions_ready(&self) -> Result<(), String> {
-        if let Some(host) = self.hosts.values().find(|host| !host.has_lease()) {
-            return Err(format!("node {} has no lease", host.node()));
-        }
-        let state = self.latest_metadata().ok_or("no node runs")?.state;
-        let has_settings = self.layout().settings.iter().all(|(name, _)| state.config().contains_key(*name));
-        if has_settings && self.is_settled_at_home(&state) {
-            return Ok(());
-        }
-        Err("the partitions have not settled in the home region".to_owned())
     }
 }

@@ -1,21 +1,7 @@
 //! A rolling restart as an orchestrator does it: stop a node, start it again, wait until it is ready, go on to the next.
 
-use super::World;
+use super::state::{Step, World};
 use predis_node::Node;
-use std::collections::VecDeque;
-
-/// How far the restart has come.
-#[derive(Debug, Default)]
-pub(super) struct Rolling {
-    remaining: VecDeque<u64>,
-    step: Option<Step>,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Step {
-    Stopping(u64),
-    Starting(u64),
-}
 
 impl World {
     /// Restarts these nodes in turn, each once the previous one is ready. Replaces the nodes that were still to come.

@@ -3,8 +3,9 @@
 
 use super::run_until;
 use predis_chaos::{
+    layout::HostSpec,
     scenario,
-    world::{HostSpec, World, alone},
+    world::{World, alone},
 };
 use predis_meta::{Action, Mode};
 use predis_types::NodeId;

@@ -1,6 +1,6 @@
 //! The RESP connections of one smart client, with faults that hit no other client.
 
-use crate::world::RESP_PORT;
+use crate::address::RESP_PORT;
 use predis_client::{BoxedStream, Connecting, Connector};
 use predis_types::lock;
 use std::{

@@ -1,6 +1,7 @@
 //! An application that uses `predis-client` under `quorum`: it reads streams, caches a counter, subscribes to a channel, and runs
 //! transactions and pipelines.
 
+mod application;
 mod link;
 mod near_cache;
 mod streams;
@@ -9,26 +10,11 @@ mod transactions;
 
 pub(crate) use near_cache::TRUST;
 
-use super::tenant::QUORUM;
-use crate::{
-    oracle::{Observed, Oracle},
-    world::{GRPC_PORT, Names, host_name},
-};
+use crate::{address::Names, oracle::Oracle};
+use application::Application;
 use link::Link;
-use predis_client::{Client, Config, NearSettings, Secret};
-use predis_types::{Rng, SplitMix64, lock, mix64};
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
-
-/// What the tasks of the application share.
-#[derive(Clone)]
-struct Application {
-    who: u64,
-    names: Names,
-    oracle: Arc<Mutex<Oracle>>,
-}
+use predis_types::{SplitMix64, mix64};
+use std::sync::{Arc, Mutex};
 
 /// Runs until told to be quiet, and until the subscriber has seen the cluster at rest.
 pub(super) async fn run(who: u64, names: Names, seed: u64, oracle: Arc<Mutex<Oracle>>) {
@@ -43,38 +29,4 @@ pub(super) async fn run(who: u64, names: Names, seed: u64, oracle: Arc<Mutex<Ora
         tasks.spawn_local(streams::run(application.clone(), writer.clone(), reader, rng(4 + reader)));
     }
     tasks.join_all().await;
-}
-
-impl Application {
-    /// Connects through `link`, as soon as the cluster and its user exist.
-    async fn connect(&self, link: &Link, near: Option<NearSettings>, rng: &mut SplitMix64) -> Client {
-        let seeds: Vec<String> =
-            lock(&self.names).iter().map(|node| format!("{}:{GRPC_PORT}", host_name(*node))).collect();
-        let mut config = Config::new(seeds).token(QUORUM.user, Secret::new(QUORUM.token));
-        config.settings.near = near;
-        loop {
-            let jitter = Box::new(SplitMix64::new(rng.next_u64()));
-            if let Ok(client) = Client::connect_with(config.clone(), Arc::new(link.clone()), jitter).await {
-                return client;
-            }
-            pause(rng, 50..100).await;
-        }
-    }
-
-    fn is_quiet(&self) -> bool {
-        lock(&self.oracle).is_quiet()
-    }
-
-    fn observe(&self, what: Observed) {
-        lock(&self.oracle).observe(self.who, what);
-    }
-}
-
-fn now() -> Duration {
-    turmoil::sim_elapsed().unwrap_or_default()
-}
-
-/// Sleeps for a random number of milliseconds.
-async fn pause(rng: &mut SplitMix64, ms: std::ops::Range<u64>) {
-    tokio::time::sleep(Duration::from_millis(ms.start + rng.below(ms.end - ms.start))).await;
 }

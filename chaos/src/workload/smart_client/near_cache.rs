@@ -1,7 +1,10 @@
 //! One client increments a counter, and another reads it through its near cache. The reader's connections sometimes stall for
 //! longer than it may trust its cache.
 
-use super::{Application, link::Link, now, pause};
+use super::{
+    application::{Application, now, pause},
+    link::Link,
+};
 use crate::oracle::Observed;
 use predis_client::{Client, NearSettings};
 use predis_resp::parse_integer;

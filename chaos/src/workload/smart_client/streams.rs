@@ -1,6 +1,9 @@
 //! A reader blocks in `XREAD $`, and an entry is added while it waits. Sometimes its connection breaks just before that.
 
-use super::{Application, link::Link, now, pause};
+use super::{
+    application::{Application, now, pause},
+    link::Link,
+};
 use crate::oracle::Observed;
 use predis_client::{Client, Command, Reply};
 use predis_types::{Rng, SplitMix64};

@@ -1,6 +1,9 @@
 //! One client publishes numbers, and another subscribes to them. The subscriber's connection breaks now and then.
 
-use super::{Application, link::Link, now, pause};
+use super::{
+    application::{Application, now, pause},
+    link::Link,
+};
 use crate::oracle::Observed;
 use predis_client::{Client, Event, Topic};
 use predis_resp::parse_integer;

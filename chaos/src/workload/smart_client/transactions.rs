@@ -1,6 +1,6 @@
 //! Transactions on the keys that the clients of `pairs` also use, and pipelines that read their own writes.
 
-use super::{Application, now, pause};
+use super::application::{Application, now, pause};
 use crate::oracle::Observed;
 use predis_client::{CallError, Client, Command, Reply};
 use predis_resp::parse_integer;

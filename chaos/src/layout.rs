@@ -2,8 +2,24 @@
 //!
 //! Without regions machines say nothing of where they are, and all are equally near.
 
-use super::LATENCY;
 use std::time::Duration;
+
+/// How long messages take, unless a fault has it that they take longer.
+pub(crate) const LATENCY: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
+
+/// How many partitions a simulated cluster has: enough to be spread, few enough to be quick.
+pub const PARTITIONS: u16 = 16;
+
+/// What a host is to be.
+#[derive(Clone, Debug)]
+pub struct HostSpec {
+    /// Its number, from 1.
+    pub node: u64,
+    /// The members it joins; none for the founder.
+    pub join: Vec<u64>,
+    /// How many partitions the founder cuts the slots into.
+    pub partitions: u16,
+}
 
 /// See the module.
 #[derive(Clone, Copy, Debug, Default)]
@@ -131,8 +147,8 @@ impl LogMode {
 /// A layout with all that it left open decided.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Map {
-    pub(super) layout: Layout,
-    pub(super) round_trip_ms: u32,
+    pub(crate) layout: Layout,
+    pub(crate) round_trip_ms: u32,
 }
 
 impl Map {

@@ -1,0 +1,145 @@
+//! The types and random choices from which faults are defined.
+
+use crate::world::{Odds, World};
+use predis_types::{Rng, SplitMix64};
+use std::{cell::Cell, ops::RangeInclusive, rc::Rc, time::Duration};
+
+/// Something that is done to the world.
+pub type Action = Box<dyn FnOnce(&mut World)>;
+
+/// One time that something goes wrong: how it begins, and how it is over.
+pub struct Episode {
+    /// Breaks it.
+    pub begin: Action,
+    /// Mends it.
+    pub end: Action,
+}
+
+/// A kind of trouble that a scenario can draw.
+#[derive(Clone, Copy)]
+pub struct Fault {
+    /// Its name.
+    pub name: &'static str,
+    /// How long one lasts, in milliseconds.
+    pub lasts_ms: (u64, u64),
+    /// Draws one for a cluster of so many nodes.
+    pub draw: fn(&mut SplitMix64, u64) -> Episode,
+}
+
+impl Fault {
+    /// Draws one, with how long it lasts.
+    pub fn episode(&self, rng: &mut SplitMix64, nodes: u64) -> (Duration, Episode) {
+        let (least, most) = self.lasts_ms;
+        let lasts = Duration::from_millis(least + rng.below(most - least + 1));
+        (lasts, (self.draw)(rng, nodes))
+    }
+}
+
+/// Whom a fault hits: some are drawn, some known only when it strikes.
+#[derive(Clone)]
+pub struct Victim {
+    choice: Choice,
+    hit: Rc<Cell<Option<u64>>>,
+}
+
+#[derive(Clone, Copy)]
+enum Choice {
+    Node(u64),
+    Leader,
+    Primary(u64),
+}
+
+impl Victim {
+    /// Any node as often as whoever leads or is primary then.
+    pub fn draw(rng: &mut SplitMix64, nodes: u64) -> Victim {
+        match rng.below(4) {
+            0 => Victim::leader(),
+            1 => Victim::primary(rng),
+            _ => Victim::of(Choice::Node(1 + rng.below(nodes))),
+        }
+    }
+
+    /// Whoever leads.
+    pub fn leader() -> Victim {
+        Victim::of(Choice::Leader)
+    }
+
+    /// A primary.
+    pub fn primary(rng: &mut SplitMix64) -> Victim {
+        Victim::of(Choice::Primary(rng.next_u64()))
+    }
+
+    fn of(choice: Choice) -> Victim {
+        Victim { choice, hit: Rc::default() }
+    }
+
+    /// Begins with whoever it is then, and ends with the same; nothing happens while there is nobody.
+    pub fn episode(
+        self,
+        begin: impl FnOnce(&mut World, u64) + 'static,
+        end: impl FnOnce(&mut World, u64) + 'static,
+    ) -> Episode {
+        let (hit, then) = (self.hit.clone(), self.hit);
+        let choice = self.choice;
+        Episode {
+            begin: Box::new(move |world| {
+                hit.set(match choice {
+                    Choice::Node(node) => Some(node),
+                    Choice::Leader => world.leader(),
+                    Choice::Primary(which) => world.primary(which),
+                });
+                if let Some(node) = hit.get() {
+                    begin(world, node);
+                }
+            }),
+            end: Box::new(move |world| {
+                if let Some(node) = then.get() {
+                    end(world, node);
+                }
+            }),
+        }
+    }
+}
+
+/// What becomes of the calls of all nodes, for a while.
+pub(super) fn calls(odds: Odds) -> Episode {
+    Episode {
+        begin: Box::new(move |world| world.set_odds(odds)),
+        end: Box::new(|world| world.set_odds(Odds::default())),
+    }
+}
+
+/// A number from a range.
+pub(super) fn within(rng: &mut SplitMix64, range: RangeInclusive<u64>) -> u64 {
+    range.start() + rng.below(range.end() - range.start() + 1)
+}
+
+/// Draws two different nodes out of `nodes`.
+pub(crate) fn pair(rng: &mut SplitMix64, nodes: u64) -> (u64, u64) {
+    let a = 1 + rng.below(nodes);
+    let b = 1 + (a + rng.below(nodes - 1)) % nodes;
+    (a, b)
+}
+
+impl World {
+    /// Sets what becomes of the calls of all nodes.
+    pub fn set_odds(&mut self, odds: Odds) {
+        self.hosts.values().for_each(|host| host.set_odds(odds));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pair_is_of_two() {
+        let mut rng = SplitMix64::new(1);
+        for nodes in 2..6 {
+            for _ in 0..100 {
+                let (a, b) = pair(&mut rng, nodes);
+                assert!(a != b && (1..=nodes).contains(&a) && (1..=nodes).contains(&b), "{a} {b} of {nodes}");
+            }
+        }
+    }
+}

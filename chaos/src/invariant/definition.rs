@@ -1,0 +1,47 @@
+//! The trait that every invariant implements.
+
+use crate::{oracle::Entry, world::World};
+use std::time::Duration;
+
+/// Something that must hold in every run.
+pub trait Invariant {
+    /// Its name, for reports.
+    fn name(&self) -> &'static str;
+
+    /// Looks at the world after a tick, before the tick's observations.
+    ///
+    /// # Errors
+    /// What does not hold.
+    fn look(&mut self, _world: &World) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Sees one observation.
+    ///
+    /// # Errors
+    /// What does not hold.
+    fn observe(&mut self, _entry: &Entry) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Returns how much longer than usual [`Invariant::settled`] may fail.
+    fn extra_settle_time(&self, _world: &World) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Whether the world has come to rest as this invariant wants it: asked after all faults have healed.
+    ///
+    /// # Errors
+    /// What is still missing.
+    fn settled(&self, _world: &World) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Judges the run as a whole: asked once, after the world has come to rest and the last client has finished.
+    ///
+    /// # Errors
+    /// What does not hold.
+    fn end(&mut self) -> Result<(), String> {
+        Ok(())
+    }
+}

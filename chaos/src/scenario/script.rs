@@ -1,0 +1,83 @@
+//! The building blocks of scripts.
+
+use crate::{
+    fault::{Action, Episode, Fault},
+    world::World,
+};
+use predis_types::{Rng, SplitMix64};
+use std::{ops::RangeInclusive, time::Duration};
+
+/// A script: what happens, and when after it began.
+pub type Script = Vec<(Duration, Action)>;
+
+/// About how long a cluster takes to serve again once its nodes have started.
+pub(super) const RECOVERY: Duration = Duration::from_millis(2_500);
+
+/// The numbers of so many nodes.
+pub(super) fn numbers(nodes: u64) -> RangeInclusive<u64> {
+    1..=nodes
+}
+
+/// A random time between two, in milliseconds.
+pub(super) fn between(rng: &mut SplitMix64, from_ms: u64, to_ms: u64) -> Duration {
+    Duration::from_millis(from_ms + rng.below(to_ms - from_ms + 1))
+}
+
+/// A random node of so many.
+pub(super) fn any_node(rng: &mut SplitMix64, nodes: u64) -> u64 {
+    1 + rng.below(nodes)
+}
+
+/// One of several.
+pub(super) fn any<T: Copy>(rng: &mut SplitMix64, of: &[T]) -> T {
+    of[rng.below(of.len() as u64) as usize]
+}
+
+pub(super) fn at(time: Duration, action: impl FnOnce(&mut World) + 'static) -> (Duration, Action) {
+    (time, Box::new(action))
+}
+
+/// Something goes wrong at a time, and is over after another.
+pub(super) fn during(script: &mut Script, time: Duration, lasts: Duration, episode: Episode) {
+    script.push((time, episode.begin));
+    script.push((time + lasts, episode.end));
+}
+
+/// Some of these faults, so many, begin at random times between two and may overlap.
+pub(super) fn scatter(
+    script: &mut Script,
+    rng: &mut SplitMix64,
+    (faults, nodes): (&[Fault], u64),
+    count: u64,
+    (from_ms, to_ms): (u64, u64),
+) {
+    for _ in 0..count {
+        let time = between(rng, from_ms, to_ms);
+        let (lasts, episode) = any(rng, faults).episode(rng, nodes);
+        during(script, time, lasts, episode);
+    }
+}
+
+/// Takes all nodes down from `time` on, mostly by a power loss, and starts them again. Returns when the last one starts.
+pub(super) fn outage(script: &mut Script, rng: &mut SplitMix64, nodes: u64, time: Duration) -> Duration {
+    let end = if rng.below(5) == 0 { World::crash } else { World::lose_power };
+    let down_within_ms = any(rng, &[0, 0, 20, 600]);
+    let back_within_ms = any(rng, &[20, 300, 1_000]);
+    // In two of three outages, this is the number of no node.
+    let late_node = 1 + rng.below(3 * nodes);
+    let all_down = time + Duration::from_millis(down_within_ms);
+    let mut last_start = all_down;
+    for node in numbers(nodes) {
+        script.push(at(time + between(rng, 0, down_within_ms), move |world: &mut World| end(world, node)));
+        let delay =
+            if node == late_node { between(rng, 3_000, 5_500) } else { between(rng, 10, back_within_ms) };
+        script.push(at(all_down + delay, move |world: &mut World| world.restart(node)));
+        last_start = last_start.max(all_down + delay);
+    }
+    last_start
+}
+
+/// Makes the script last until `time`, so that clients use the recovered cluster.
+pub(super) fn run_until(script: &mut Script, time: Duration) {
+    script.push(at(time, |_: &mut World| {}));
+}

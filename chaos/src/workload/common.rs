@@ -1,0 +1,21 @@
+//! Helpers that several workloads share.
+
+use crate::oracle::Oracle;
+use predis_types::lock;
+use std::{sync::Mutex, time::Duration};
+
+/// Waits until what was written is to be read back; then reads every key until there is an answer.
+pub(super) async fn read_back<K: AsRef<str>>(
+    oracle: &Mutex<Oracle>,
+    keys: impl IntoIterator<Item = K>,
+    mut read: impl AsyncFnMut(&str) -> bool,
+) {
+    while !lock(oracle).is_at_rest() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    for key in keys {
+        while !read(key.as_ref()).await {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+}

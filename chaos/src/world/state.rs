@@ -1,0 +1,323 @@
+//! The state of the world: adds nodes and clients, starts and stops processes, and answers queries about the cluster.
+
+use super::{clock::WorldTime, host::Host, links::Links, orders::Order};
+use crate::{
+    address::{Names, host_name},
+    layout::{HostSpec, LATENCY, Layout, Map},
+    oracle::Oracle,
+    workload,
+};
+use predis_meta::Action;
+use predis_raft::Published;
+use predis_types::{NodeId, Rng, SplitMix64, lock, mix64};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+/// How long after its process gave up a service manager starts it again.
+const REVIVE_AFTER: Duration = Duration::from_millis(500);
+
+/// The host name of the machine that all clients are on.
+const CLIENTS_HOST: &str = "clients";
+
+/// A simulated cluster under test.
+pub struct World {
+    pub(crate) sim: turmoil::Sim<'static>,
+    pub(crate) hosts: BTreeMap<u64, Host>,
+    pub(crate) rng: SplitMix64,
+    pub(crate) links: Links,
+    pub(crate) map: Map,
+    pub(super) time: Arc<WorldTime>,
+    names: Names,
+    has_clients: bool,
+    pub(super) revive_at: BTreeMap<u64, Duration>,
+    pub(super) operator: Operator,
+    pub(super) rolling: Rolling,
+    pub(super) clients_done: bool,
+    pub(super) oracle: Arc<Mutex<Oracle>>,
+}
+
+/// What the operator remembers.
+#[derive(Debug, Default)]
+pub(super) struct Operator {
+    pub(super) looked: Duration,
+    /// Since when partitions have waited, or when it was last decided about them.
+    pub(super) waiting: Option<Duration>,
+    /// How often it was decided: another region may have what one has not.
+    pub(super) decided: usize,
+}
+
+/// How far the restart has come.
+#[derive(Debug, Default)]
+pub(super) struct Rolling {
+    pub(super) remaining: VecDeque<u64>,
+    pub(super) step: Option<Step>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Step {
+    Stopping(u64),
+    Starting(u64),
+}
+
+impl World {
+    /// An empty world; everything in it follows from `seed`.
+    pub fn new(seed: u64) -> World {
+        let sim = turmoil::Builder::new()
+            .rng_seed(mix64(seed))
+            .simulation_duration(Duration::from_secs(3600))
+            .tick_duration(Duration::from_millis(1))
+            .min_message_latency(LATENCY.0)
+            .max_message_latency(LATENCY.1)
+            .tcp_capacity(1 << 16)
+            .enable_random_order()
+            .build();
+        World {
+            sim,
+            hosts: BTreeMap::new(),
+            rng: SplitMix64::new(mix64(seed ^ 0x776f_726c_6400)),
+            links: Links::default(),
+            map: Map::default(),
+            time: Arc::new(WorldTime::default()),
+            names: Names::default(),
+            has_clients: false,
+            revive_at: BTreeMap::new(),
+            operator: Operator::default(),
+            rolling: Rolling::default(),
+            clients_done: false,
+            oracle: Arc::default(),
+        }
+    }
+
+    /// What was observed so far.
+    pub fn oracle(&self) -> Arc<Mutex<Oracle>> {
+        self.oracle.clone()
+    }
+
+    /// How long the simulation has run, in simulated time.
+    pub fn elapsed(&self) -> Duration {
+        self.sim.elapsed()
+    }
+
+    /// Says where nodes that are added from now on are.
+    pub fn lay_out(&mut self, mut layout: Layout) {
+        if layout.is_drawn() {
+            layout.regions =
+                layout.region_choices[self.rng.below(layout.region_choices.len() as u64) as usize];
+        }
+        layout.has_short_timeout |= !layout.is_only_stalled && self.rng.below(3) > 0;
+        let (least, most) = layout.round_trip_ms;
+        let more = if most > least { self.rng.below(most - least + 1) } else { 0 };
+        self.map = Map { layout, round_trip_ms: u32::try_from(least + more).unwrap_or_default() };
+    }
+
+    /// Adds a node and starts it.
+    pub fn add_node(&mut self, spec: HostSpec) {
+        let (node, seed) = (spec.node, self.rng.next_u64());
+        let mut host = Host::new(spec, seed, self.map, self.time.clone(), self.oracle.clone());
+        self.note(format!("clock-drift {node} {} ppm", host.clock().drift_ppm()));
+        self.note(format!("clock-skew {node} {} ms", host.clock().wall_offset_ms()));
+        self.sim.host(host_name(node), host.kernel());
+        if self.map.round_trip_ms > 0 {
+            self.hasten_node(node);
+        }
+        host.start();
+        self.hosts.insert(node, host);
+        lock(&self.names).push(node);
+    }
+
+    /// Adds the clients, which work through RESP, all on one machine: each machine more slows every tick.
+    pub fn add_clients(&mut self) {
+        let client = |client| {
+            workload::client(
+                client,
+                self.map.layout,
+                self.names.clone(),
+                self.rng.next_u64(),
+                self.oracle.clone(),
+            )
+        };
+        let clients: Vec<_> = workload::clients(&self.map.layout).map(client).collect();
+        self.sim.client(CLIENTS_HOST, async {
+            let clients: Vec<_> = clients.into_iter().map(tokio::task::spawn_local).collect();
+            for client in clients {
+                client.await?;
+            }
+            Ok(())
+        });
+        self.has_clients = true;
+    }
+
+    /// Has an operator ask for something, through whoever leads; what comes of it is for the caller to see.
+    pub fn operate(&mut self, action: Action) {
+        if let Some(host) = self.leader().and_then(|leader| self.hosts.get(&leader)) {
+            host.order(Order::Propose(Box::new(action)));
+        }
+    }
+
+    /// Has an operator change a setting of the cluster, through whoever leads.
+    pub fn set(&mut self, name: &'static str, value: &str) {
+        if let Some(host) = self.leader().and_then(|leader| self.hosts.get(&leader)) {
+            host.order(Order::Set(name, value.to_owned()));
+        }
+    }
+
+    /// What the cluster was set up with.
+    pub fn layout(&self) -> &Layout {
+        &self.map.layout
+    }
+
+    /// The region of a node; empty: there are none.
+    pub fn region(&self, node: u64) -> &'static str {
+        self.map.region(node)
+    }
+
+    /// How long a message and its answer take between regions: what the cluster is founded for.
+    pub fn round_trip(&self) -> Duration {
+        self.map.round_trip()
+    }
+
+    /// The nodes that were added, by number.
+    pub fn hosts(&self) -> &BTreeMap<u64, Host> {
+        &self.hosts
+    }
+
+    /// Makes messages between two nodes as quick as they were.
+    pub fn hasten(&mut self, a: u64, b: u64) {
+        let (least, most) = self.map.latency(a, b);
+        self.sim.set_link_latency(host_name(a), host_name(b), least);
+        self.sim.set_link_max_message_latency(host_name(a), host_name(b), most);
+    }
+
+    /// Makes messages between a node and all others as quick as they were.
+    pub fn hasten_node(&mut self, node: u64) {
+        for other in self.others(node) {
+            self.hasten(node, other);
+        }
+    }
+
+    /// Tells a node to stop.
+    pub fn stop(&mut self, node: u64) {
+        if let Some(host) = self.hosts.get_mut(&node).filter(|host| host.is_running()) {
+            host.tell_to_stop();
+            self.note(format!("stop {node}"));
+        }
+    }
+
+    /// Ends a process, and closes its connections as its machine's operating system does.
+    pub(crate) fn end_process(&mut self, node: u64) {
+        if let Some(host) = self.hosts.get_mut(&node) {
+            host.stop(u64::MAX);
+            self.sim.crash(host_name(node));
+            self.sim.bounce(host_name(node));
+        }
+    }
+
+    /// Starts a node that does not run, unless it has left its cluster or is gone for good.
+    pub fn restart(&mut self, node: u64) {
+        let is_down = |host: &&mut Host| !host.is_running() && !host.has_left() && !host.is_given_up();
+        if let Some(host) = self.hosts.get_mut(&node).filter(is_down) {
+            if !host.is_on() {
+                self.sim.bounce(host_name(node));
+            }
+            host.start();
+            self.note(format!("restart {node}"));
+        }
+    }
+
+    /// Restarts a node whose process has failed, after the delay of a service manager.
+    pub(crate) fn restart_soon(&mut self, node: u64) {
+        self.revive_at.insert(node, self.elapsed() + REVIVE_AFTER);
+    }
+
+    /// The most advanced cluster metadata that a running node has.
+    pub(crate) fn latest_metadata(&self) -> Option<Published> {
+        let published = self.hosts.values().filter_map(|host| host.with(|node| node.meta().published()));
+        published.max_by_key(|published| published.index)
+    }
+
+    /// Whether every client has finished.
+    pub fn clients_done(&self) -> bool {
+        self.clients_done
+    }
+
+    /// The node that leads, by the highest term that a running node knows.
+    pub fn leader(&self) -> Option<u64> {
+        let leads = |host: &Host| {
+            let leadership = host.with(|node| node.meta().leadership())?;
+            leadership.is_me.then_some((leadership.term, host.node()))
+        };
+        self.hosts.values().filter_map(leads).max().map(|(_, node)| node)
+    }
+
+    /// The node that is primary of some partition, as the leader knows it; which one `choice` decides.
+    pub fn primary(&self, choice: u64) -> Option<u64> {
+        let leader = self.hosts.get(&self.leader()?)?;
+        let state = leader.with(|node| node.meta().published().state)?;
+        let partitions = state.partitions();
+        let at = usize::try_from(choice % (partitions.len() as u64).max(1)).ok()?;
+        self.host_of(partitions.get(at)?.primary?.node)
+    }
+
+    /// Returns true if the node's process is running.
+    pub(crate) fn is_running(&self, node: u64) -> bool {
+        self.hosts.get(&node).is_some_and(Host::is_running)
+    }
+
+    /// The nodes that vote, as the leader knows it.
+    pub(crate) fn voters(&self) -> Vec<u64> {
+        let leader = self.leader().and_then(|leader| self.hosts.get(&leader));
+        let voters = leader.and_then(|host| host.with(|node| node.meta().members().0)).unwrap_or_default();
+        voters.into_iter().filter_map(|id| self.host_of(id)).collect()
+    }
+
+    /// The regions that there are, each once.
+    pub(crate) fn regions(&self) -> Vec<&'static str> {
+        let mut regions = self.map.layout.regions.to_vec();
+        regions.sort_unstable();
+        regions.dedup();
+        regions
+    }
+
+    /// The number of the node that has this id.
+    pub(crate) fn host_of(&self, id: NodeId) -> Option<u64> {
+        self.hosts.values().find(|host| host.id() == Some(id)).map(Host::node)
+    }
+
+    /// All nodes but one.
+    pub(crate) fn others(&self, node: u64) -> Vec<u64> {
+        self.hosts.keys().copied().filter(|other| *other != node).collect()
+    }
+
+    /// The names of all machines but a node's: other nodes and the clients'.
+    pub(crate) fn other_names(&self, node: u64) -> Vec<String> {
+        let clients = self.has_clients.then(|| CLIENTS_HOST.to_owned());
+        self.others(node).into_iter().map(host_name).chain(clients).collect()
+    }
+
+    /// Has a machine gone for good: it is not started again, and clients hear of it no more.
+    pub(crate) fn give_up(&mut self, node: u64) {
+        lock(&self.names).retain(|name| *name != node);
+        if let Some(host) = self.hosts.get_mut(&node) {
+            host.give_up();
+        }
+    }
+
+    /// A number that no node has yet.
+    pub fn next_node(&self) -> u64 {
+        self.hosts.keys().last().map_or(1, |last| last + 1)
+    }
+
+    /// Whether a fault of one of these kinds has fired.
+    pub(crate) fn has_fired(&self, kinds: &[&str]) -> bool {
+        let oracle = lock(&self.oracle);
+        kinds.iter().any(|kind| oracle.faults().contains_key(*kind))
+    }
+
+    /// Counts a fault, into the trace too; its first word is its kind.
+    pub(crate) fn note(&self, fault: String) {
+        lock(&self.oracle).fault(self.sim.elapsed(), fault);
+    }
+}
