@@ -18,3 +18,8 @@ pub(crate) type Names = Arc<Mutex<Vec<u64>>>;
 pub fn host_name(node: u64) -> String {
     format!("node-{node}")
 }
+
+/// The address of a node's gRPC endpoint.
+pub fn grpc_address(node: u64) -> String {
+    format!("{}:{GRPC_PORT}", host_name(node))
+}

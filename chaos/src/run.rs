@@ -79,18 +79,19 @@ pub fn run(scenario: Scenario, seed: u64, keep_trace: bool) -> Outcome {
 /// Runs a scenario under a seed for about so many simulated seconds, judged by every invariant. It takes longer if
 /// the last of its scripts does.
 pub fn run_for(scenario: Scenario, seed: u64, seconds: u64, keep_trace: bool) -> Outcome {
-    judged(scenario, (seed, seconds), keep_trace, None, |name| !scenario.excuses.contains(&name))
+    judged(scenario, seed, seconds, keep_trace, None, |name| !scenario.excuses.contains(&name))
 }
 
 /// Runs a scenario with a bug planted, judged by the named invariants alone: one that complains earlier would
 /// hide whether they notice at all.
 pub fn run_planted(scenario: Scenario, seed: u64, keep_trace: bool, bug: Bug, by: &[&str]) -> Outcome {
-    judged(scenario, (seed, SECONDS), keep_trace, Some(bug), |name| by.contains(&name))
+    judged(scenario, seed, SECONDS, keep_trace, Some(bug), |name| by.contains(&name))
 }
 
 fn judged(
     scenario: Scenario,
-    (seed, seconds): (u64, u64),
+    seed: u64,
+    seconds: u64,
     keep_trace: bool,
     bug: Option<Bug>,
     by: impl Fn(&str) -> bool,

@@ -30,7 +30,7 @@ impl Fault {
     /// Draws one, with how long it lasts.
     pub fn episode(&self, rng: &mut SplitMix64, nodes: u64) -> (Duration, Episode) {
         let (least, most) = self.lasts_ms;
-        let lasts = Duration::from_millis(least + rng.below(most - least + 1));
+        let lasts = Duration::from_millis(within(rng, least..=most));
         (lasts, (self.draw)(rng, nodes))
     }
 }
@@ -110,7 +110,7 @@ pub(super) fn calls(odds: Odds) -> Episode {
 }
 
 /// A number from a range.
-pub(super) fn within(rng: &mut SplitMix64, range: RangeInclusive<u64>) -> u64 {
+pub(crate) fn within(rng: &mut SplitMix64, range: RangeInclusive<u64>) -> u64 {
     range.start() + rng.below(range.end() - range.start() + 1)
 }
 

@@ -39,8 +39,8 @@ mod stop;
 mod upgrade;
 mod weight;
 
-pub(crate) use definition::pair;
 pub use definition::{Action, Episode, Fault, Victim};
+pub(crate) use definition::{pair, within};
 pub(crate) use region_link::LinkState;
 pub use slow_node::Slowness;
 

@@ -1,17 +1,12 @@
 //! All machines lose power while every replica is in sync, and one of them stays away.
 
-use crate::world::{DAMPING, Host, World};
-use predis_node::is_settled;
-use predis_types::Clock;
+use crate::world::{Host, World};
 
 impl World {
     /// Cuts the power of all machines. It does nothing unless all replicas are in sync, because the absence of one node
     /// could otherwise lose data through no fault of Predis.
     pub fn lose_all_power_in_sync(&mut self) {
-        let is_in_sync = |host: &Host| {
-            host.with(|node| is_settled(&node.meta().published().state, &DAMPING, host.clock().wall_ms()))
-                == Some(true)
-        };
+        let is_in_sync = |host: &Host| host.metadata().is_some_and(|state| host.is_settled(&state));
         if self.hosts.values().all(is_in_sync) {
             self.note("outage".to_owned());
             (1..self.next_node()).for_each(|node| self.lose_power(node));

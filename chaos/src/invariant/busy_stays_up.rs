@@ -2,7 +2,7 @@
 //! is declared down.
 
 use super::definition::Invariant;
-use crate::world::World;
+use crate::world::{Host, World};
 
 /// See the module.
 pub struct BusyStaysUp;
@@ -20,8 +20,7 @@ impl Invariant for BusyStaysUp {
         {
             return Ok(());
         }
-        let states =
-            world.hosts().values().filter_map(|host| host.with(|node| node.meta().published().state));
+        let states = world.hosts().values().filter_map(Host::metadata);
         for state in states {
             if let Some(member) = state.nodes().values().find(|member| !member.is_up()) {
                 return Err(format!(

@@ -4,11 +4,10 @@
 use super::definition::Invariant;
 use crate::{
     oracle::{Entry, Observed},
-    world::{DAMPING, World},
+    world::World,
 };
 use predis_meta::ClusterState;
-use predis_node::is_settled;
-use predis_types::{Clock, SLOTS, probe::Event};
+use predis_types::{SLOTS, probe::Event};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -63,9 +62,7 @@ impl Invariant for Converged {
                     return Err(format!("node {node}: {}", serving.lease.not_ready_reason()));
                 }
                 let published = running.meta().published();
-                if !is_settled(&published.state, &DAMPING, host.clock().wall_ms())
-                    && !self.is_only_unbalanced(world, &published.state)
-                {
+                if !host.is_settled(&published.state) && !self.is_only_unbalanced(world, &published.state) {
                     return Err(format!("node {node}: copies are missing or not in sync, or on their way"));
                 }
                 if running.meta().is_joint() {

@@ -49,7 +49,7 @@ impl Invariant for Isolation {
         self.transfers = world.layout().transfers;
         if self.transfers == Transfers::WithFailures {
             let is_healthy = world.hosts().values().all(|host| {
-                let state = host.with(|node| node.meta().published().state);
+                let state = host.metadata();
                 state.is_some_and(|state| {
                     state.partitions().iter().all(|partition| partition.primary.is_some())
                 })

@@ -21,7 +21,7 @@ impl Invariant for NoLeaseAfterVerdict {
                 continue;
             }
             for witness in world.hosts().values() {
-                let state = witness.with(|node| node.meta().published().state);
+                let state = witness.metadata();
                 let member = state.as_ref().and_then(|state| state.node(node));
                 let over = member.is_some_and(|member| {
                     member.incarnation > incarnation || (member.incarnation == incarnation && !member.is_up())

@@ -87,7 +87,7 @@ pub struct LogDurable {
 }
 
 fn policy_of(host: &Host) -> Option<Policy> {
-    let state = host.with(|node| node.meta().published().state)?;
+    let state = host.metadata()?;
     Some(match state.config().get("appendfsync").map(String::as_str) {
         Some("always") => Policy::Always,
         Some("no") => Policy::No,

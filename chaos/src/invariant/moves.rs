@@ -7,7 +7,7 @@ use super::definition::Invariant;
 use crate::{
     layout::Transfers,
     oracle::{Entry, Observed},
-    world::World,
+    world::{Host, World},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,8 +32,7 @@ impl Invariant for Moves {
         self.is_active = world.layout().has_interactive_transactions;
         self.may_duplicate = world.layout().transfers == Transfers::WithFailures;
         if self.is_active && self.may_duplicate {
-            let mut states =
-                world.hosts().values().filter_map(|host| host.with(|node| node.meta().published().state));
+            let mut states = world.hosts().values().filter_map(Host::metadata);
             self.has_lost_partition |=
                 states.any(|state| state.partitions().iter().any(|partition| partition.lost > 0));
         }

@@ -7,7 +7,7 @@ use predis_rollout::{Phase, Rollout, members_of};
 use std::sync::Arc;
 
 fn last(world: &World) -> Option<(Rollout, Arc<ClusterState>)> {
-    let state = world.hosts().get(&world.leader()?)?.with(|node| node.meta().published().state)?;
+    let state = world.hosts().get(&world.leader()?)?.metadata()?;
     Some((Rollout::of(&state)?, state))
 }
 

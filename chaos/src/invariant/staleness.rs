@@ -56,7 +56,7 @@ impl Invariant for Staleness {
     fn look(&mut self, world: &World) -> Result<(), String> {
         self.losses.look(world);
         for host in world.hosts().values() {
-            let state = host.with(|node| node.meta().published().state);
+            let state = host.metadata();
             let bound = state.and_then(|state| state.config().get(MAX_STALENESS)?.parse().ok());
             let (known, bound) =
                 (self.bounds.entry(host.node()).or_default(), bound.map(Duration::from_millis));

@@ -17,32 +17,32 @@ const LOST_AFTER: (&str, &str) = ("lost-after", "2s");
 const LOGGED: Layout =
     Layout { settings: &[LOST_AFTER, ("appendonly", "yes")], ..logged(3, 2, LogMode::EverySecond).layout };
 
+/// All nodes lose power and one never returns, with appendfsync always.
 pub(super) const ALWAYS: Scenario = Scenario {
     name: "log-always-node-gone",
-    about: "all nodes lose power and one never returns, with appendfsync always",
     nodes: logged(3, 2, LogMode::Always),
     excuses: &[],
     script: |rng, nodes| script(rng, nodes, Duration::from_secs(9), World::never_return),
 };
 
+/// All nodes lose power and one never returns, with appendfsync everysec and async tenants.
 pub(super) const EVERYSEC: Scenario = Scenario {
     name: "log-everysec-node-gone",
-    about: "all nodes lose power and one never returns, with appendfsync everysec and async tenants",
     nodes: Nodes { layout: Layout { is_async_only: true, ..LOGGED }, ..THREE },
     ..ALWAYS
 };
 
+/// All nodes lose power and one returns long after lost-after, with a quorum tenant.
 pub(super) const QUORUM: Scenario = Scenario {
     name: "log-everysec-node-late",
-    about: "all nodes lose power and one returns long after lost-after, with a quorum tenant",
     nodes: Nodes { layout: LOGGED, ..THREE },
     excuses: &[],
     script: |rng, nodes| script(rng, nodes, Duration::from_secs(9), World::restart),
 };
 
+/// All nodes lose power and one never returns, with snapshots and no log.
 pub(super) const SNAPSHOTS: Scenario = Scenario {
     name: "save-node-gone",
-    about: "all nodes lose power and one never returns, with snapshots and no log",
     nodes: Nodes {
         layout: Layout { is_async_only: true, settings: &[("save", "1")], ..THREE.layout },
         ..THREE

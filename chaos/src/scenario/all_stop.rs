@@ -8,13 +8,7 @@ use super::{
 use crate::world::World;
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "all-stop",
-    about: "all nodes stop, and go on from what they saved",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "all-stop", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let (mut script, spread) = (Script::new(), [2, 100, 1_000][rng.below(3) as usize]);

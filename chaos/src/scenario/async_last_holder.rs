@@ -10,7 +10,6 @@ use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "async-last-holder",
-    about: "the last holder of async data returns within lost-after, or not at all",
     nodes: Nodes { layout: Layout { is_async_only: true, ..THREE.layout }, ..THREE },
     excuses: &[],
     script,

@@ -9,27 +9,19 @@ use crate::{layout::Layout, world::World};
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;
 
-pub(super) const DAMAGED: Scenario = Scenario {
-    name: "save-damaged",
-    about: "a file of one node's saved keys is damaged or missing",
-    nodes: THREE,
-    excuses: &[],
-    script: damage_script,
-};
+/// A file of one node's saved keys is damaged or missing.
+pub(super) const DAMAGED: Scenario =
+    Scenario { name: "save-damaged", nodes: THREE, excuses: &[], script: damage_script };
 
+/// A file of the only saved copy of some partitions is damaged or missing.
 pub(super) const DAMAGED_UNREPLICATED: Scenario = Scenario {
     name: "save-damaged-unreplicated",
-    about: "a file of the only saved copy of some partitions is damaged or missing",
     nodes: Nodes { layout: Layout { copies: Some(1), is_async_only: true, ..THREE.layout }, ..THREE },
     ..DAMAGED
 };
 
-pub(super) const FULL: Scenario = Scenario {
-    name: "save-full-disk",
-    about: "disks fill up during snapshots, and during the save at a stop",
-    script: full_script,
-    ..DAMAGED
-};
+/// Disks fill up during snapshots, and during the save at a stop.
+pub(super) const FULL: Scenario = Scenario { name: "save-full-disk", script: full_script, ..DAMAGED };
 
 /// How long nodes get to stop before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_millis(4_500);

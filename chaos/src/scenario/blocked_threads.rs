@@ -9,7 +9,6 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "blocked-threads",
-    about: "commands block a node's data plane for seconds",
     nodes: Nodes { layout: Layout { has_control_thread: true, is_only_busy: true, ..THREE.layout }, ..THREE },
     excuses: &[],
     script,
@@ -17,6 +16,6 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
-    scatter(&mut script, rng, (&[fault::BLOCKED_THREAD], nodes), 3, (1_200, 4_000));
+    scatter(&mut script, rng, &[fault::BLOCKED_THREAD], nodes, 3, 1_200..=4_000);
     script
 }

@@ -10,8 +10,7 @@ use crate::{
 };
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const SCENARIO: Scenario =
-    Scenario { name: "clock-jumps", about: "wall clocks jump", nodes: THREE, excuses: &[], script };
+pub(super) const SCENARIO: Scenario = Scenario { name: "clock-jumps", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();

@@ -8,13 +8,7 @@ use super::{
 use crate::{fault::Victim, world::World};
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "clocks-far-off",
-    about: "wall clocks jump by seconds to an hour",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "clocks-far-off", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();

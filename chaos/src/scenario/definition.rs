@@ -12,8 +12,6 @@ use predis_types::SplitMix64;
 pub struct Scenario {
     /// Its name on the command line.
     pub name: &'static str,
-    /// What happens, in a few words.
-    pub about: &'static str,
     /// The nodes that the cluster begins with.
     pub nodes: Nodes,
     /// The invariants that need not hold in it, by name: the trouble is beyond what the product bears.

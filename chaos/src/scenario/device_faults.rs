@@ -13,7 +13,6 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "device-faults",
-    about: "devices run out of memory and fail while partitions move",
     nodes: Nodes {
         layout: Layout {
             cache_bytes: Some(64 << 10),
@@ -34,6 +33,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         let episode = Victim::draw(rng, nodes).episode(World::break_device, |_, _| {});
         during(&mut script, between(rng, from, to), between(rng, 1_200, 1_500), episode);
     }
-    scatter(&mut script, rng, (&fault::passing(), nodes), 1, (1_500, 5_000));
+    scatter(&mut script, rng, &fault::passing(), nodes, 1, 1_500..=5_000);
     script
 }

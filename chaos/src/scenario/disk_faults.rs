@@ -7,13 +7,7 @@ use super::{
 use crate::{fault::Victim, world::World};
 use predis_types::SplitMix64;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "disk-faults",
-    about: "syncs fail or are slow, disks are full, power goes",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "disk-faults", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();

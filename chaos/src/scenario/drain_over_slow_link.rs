@@ -8,13 +8,8 @@ use super::{
 use crate::{fault, world::World};
 use predis_types::SplitMix64;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "drain-over-slow-link",
-    about: "a node is drained while its link to a replica is slow",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "drain-over-slow-link", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let (drained, distant) = fault::pair(rng, nodes);

@@ -7,13 +7,8 @@ use super::{
 use crate::fault;
 use predis_types::SplitMix64;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "drain-under-faults",
-    about: "a node is drained while others fail",
-    nodes: FIVE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "drain-under-faults", nodes: FIVE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
@@ -23,6 +18,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         during(&mut script, time, lasts, episode);
         time += between(rng, 500, 2_000);
     }
-    scatter(&mut script, rng, (&fault::passing(), nodes), 2, (1_500, 4_000));
+    scatter(&mut script, rng, &fault::passing(), nodes, 2, 1_500..=4_000);
     script
 }

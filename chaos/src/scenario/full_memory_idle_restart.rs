@@ -9,12 +9,8 @@ use crate::world::World;
 use predis_types::SplitMix64;
 use std::time::Duration;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "full-memory-idle-restart",
-    about: "a node of a full cache restarts as the clients stop writing, and must regain its replicas",
-    script,
-    ..full_memory::SCENARIO
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "full-memory-idle-restart", script, ..full_memory::SCENARIO };
 
 /// The heaviest node is the one that limits the cache. The cache grows while it is down, so its replicas no longer fit, and
 /// its new process has never evicted a key.

@@ -8,13 +8,7 @@ use super::{
 use crate::world::World;
 use predis_types::SplitMix64;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "home-cut-off",
-    about: "the data's home is cut off, given up, and comes back",
-    nodes: REGIONS,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "home-cut-off", nodes: REGIONS, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, _: u64) -> Script {
     let cut = between(rng, 2_000, 3_500);

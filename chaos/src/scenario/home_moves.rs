@@ -7,13 +7,7 @@ use super::{
 use crate::{fault, world::World};
 use predis_types::SplitMix64;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "home-moves",
-    about: "the data's home changes while others fail",
-    nodes: REGIONS,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "home-moves", nodes: REGIONS, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
@@ -22,6 +16,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         script.push(at(time, move |world: &mut World| world.move_home(region)));
         time += between(rng, 300, 2_500);
     }
-    scatter(&mut script, rng, (&fault::passing(), nodes), 1, (1_800, 4_500));
+    scatter(&mut script, rng, &fault::passing(), nodes, 1, 1_800..=4_500);
     script
 }

@@ -8,13 +8,7 @@ use super::{
 use crate::{fault::Victim, world::World};
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "home-torn",
-    about: "the link within the data's home is cut, again and again",
-    nodes: REGIONS,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "home-torn", nodes: REGIONS, excuses: &[], script };
 
 /// The nodes at home.
 const HOME: [u64; 2] = [1, 3];

@@ -7,13 +7,8 @@ use super::{
 use crate::world::World;
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "join-during-failure",
-    about: "a node joins while another one fails",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "join-during-failure", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let (victim, cut) = (any_node(rng, nodes), rng.below(2) == 0);

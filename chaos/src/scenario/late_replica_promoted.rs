@@ -8,13 +8,8 @@ use super::{
 use crate::{fault, world::World};
 use predis_types::SplitMix64;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "late-replica-promoted",
-    about: "a replica catches up late and is then promoted",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "late-replica-promoted", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let (primary, replica) = fault::pair(rng, nodes);

@@ -8,13 +8,7 @@ use crate::{fault::Victim, world::World};
 use predis_types::SplitMix64;
 use std::time::Duration;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "leader-crash",
-    about: "the leader crashes and restarts, twice",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "leader-crash", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, _: u64) -> Script {
     let mut script = Script::new();

@@ -10,13 +10,7 @@ use super::{
 use crate::{fault::Victim, world::World};
 use predis_types::SplitMix64;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "leader-cut-off",
-    about: "the leader is cut off for about a lease",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "leader-cut-off", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, _: u64) -> Script {
     let mut script = Script::new();

@@ -14,39 +14,32 @@ use std::{ops::RangeInclusive, time::Duration};
 
 const ANY_POLICY: Nodes = logged(3, 2, LogMode::Changing);
 
+/// Syncs of the append-only log take up to seconds.
 pub(super) const SLOW: Scenario = Scenario {
     name: "log-slow-disk",
-    about: "syncs of the append-only log take up to seconds",
     nodes: Nodes { layout: Layout { is_only_busy: true, ..ANY_POLICY.layout }, ..ANY_POLICY },
     excuses: &[],
     script: slow_script,
 };
 
-pub(super) const FULL: Scenario = Scenario {
-    name: "log-full-disk",
-    about: "the disks of the append-only log are full, or nearly so",
-    script: full_script,
-    ..SLOW
-};
+/// The disks of the append-only log are full, or nearly so.
+pub(super) const FULL: Scenario = Scenario { name: "log-full-disk", script: full_script, ..SLOW };
 
+/// A bit flips in the log of a node whose partitions have replicas.
 pub(super) const DAMAGED: Scenario = Scenario {
     name: "log-damaged",
-    about: "a bit flips in the log of a node whose partitions have replicas",
     nodes: logged(3, 2, LogMode::Always),
     excuses: &[],
     script: |rng, nodes| damage_script(rng, nodes, LogDamage::FlippedBit),
 };
 
-pub(super) const DAMAGED_UNREPLICATED: Scenario = Scenario {
-    name: "log-damaged-unreplicated",
-    about: "a bit flips in the only log that has a partition",
-    nodes: logged(3, 1, LogMode::Always),
-    ..DAMAGED
-};
+/// A bit flips in the only log that has a partition.
+pub(super) const DAMAGED_UNREPLICATED: Scenario =
+    Scenario { name: "log-damaged-unreplicated", nodes: logged(3, 1, LogMode::Always), ..DAMAGED };
 
+/// A file of a node's log is missing or truncated.
 pub(super) const FILE_MISSING: Scenario = Scenario {
     name: "log-file-missing",
-    about: "a file of a node's log is missing or truncated",
     script: |rng, nodes| {
         let damage =
             any(rng, &[LogDamage::MissingSegment, LogDamage::MissingManifest, LogDamage::TruncatedManifest]);
@@ -55,26 +48,22 @@ pub(super) const FILE_MISSING: Scenario = Scenario {
     ..DAMAGED
 };
 
-pub(super) const ONE_FULL: Scenario = Scenario {
-    name: "log-one-full-disk",
-    about: "one node's log disk stays full, so the node must step aside",
-    script: one_full_script,
-    ..SLOW
-};
+/// One node's log disk stays full, so the node must step aside.
+pub(super) const ONE_FULL: Scenario = Scenario { name: "log-one-full-disk", script: one_full_script, ..SLOW };
 
 const ONE_NODE: Nodes = logged(1, 1, LogMode::EverySecond);
 
+/// The log's disk fills up while writers wait for a slow sync.
 pub(super) const UNWRITABLE: Scenario = Scenario {
     name: "log-unwritable",
-    about: "the log's disk fills up while writers wait for a slow sync",
     nodes: Nodes { layout: Layout { is_async_only: true, ..ONE_NODE.layout }, ..ONE_NODE },
     excuses: &[],
     script: unwritable_script,
 };
 
+/// The only node restarts after a failed sync, and then loses power.
 pub(super) const FAILED_SYNC: Scenario = Scenario {
     name: "log-failed-sync",
-    about: "the only node restarts after a failed sync, and then loses power",
     nodes: logged(1, 1, LogMode::Changing),
     excuses: &[],
     script: failed_sync_script,

@@ -11,48 +11,28 @@ use crate::{layout::LogMode, world::World};
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;
 
-pub(super) const ALWAYS: Scenario = Scenario {
-    name: "log-always",
-    about: "all nodes lose power, with appendfsync always",
-    nodes: logged(3, 2, LogMode::Always),
-    excuses: &[],
-    script,
-};
+/// All nodes lose power, with appendfsync always.
+pub(super) const ALWAYS: Scenario =
+    Scenario { name: "log-always", nodes: logged(3, 2, LogMode::Always), excuses: &[], script };
 
-pub(super) const ALWAYS_UNREPLICATED: Scenario = Scenario {
-    name: "log-always-unreplicated",
-    about: "all nodes lose power, with appendfsync always and a replication factor of 1",
-    nodes: logged(3, 1, LogMode::Always),
-    ..ALWAYS
-};
+/// All nodes lose power, with appendfsync always and a replication factor of 1.
+pub(super) const ALWAYS_UNREPLICATED: Scenario =
+    Scenario { name: "log-always-unreplicated", nodes: logged(3, 1, LogMode::Always), ..ALWAYS };
 
-pub(super) const ALWAYS_AFTER_FAILOVER: Scenario = Scenario {
-    name: "log-always-after-failover",
-    about: "replicas whose disks have stalled are promoted, and then lose power",
-    script: failover_script,
-    ..ALWAYS
-};
+/// Replicas whose disks have stalled are promoted, and then lose power.
+pub(super) const ALWAYS_AFTER_FAILOVER: Scenario =
+    Scenario { name: "log-always-after-failover", script: failover_script, ..ALWAYS };
 
-pub(super) const EVERYSEC: Scenario = Scenario {
-    name: "log-everysec",
-    about: "all nodes lose power, with appendfsync everysec",
-    nodes: logged(3, 2, LogMode::EverySecond),
-    ..ALWAYS
-};
+/// All nodes lose power, with appendfsync everysec.
+pub(super) const EVERYSEC: Scenario =
+    Scenario { name: "log-everysec", nodes: logged(3, 2, LogMode::EverySecond), ..ALWAYS };
 
-pub(super) const EVERYSEC_ONE_NODE: Scenario = Scenario {
-    name: "log-everysec-one-node",
-    about: "the only node loses power, with appendfsync everysec",
-    nodes: logged(1, 1, LogMode::EverySecond),
-    ..ALWAYS
-};
+/// The only node loses power, with appendfsync everysec.
+pub(super) const EVERYSEC_ONE_NODE: Scenario =
+    Scenario { name: "log-everysec-one-node", nodes: logged(1, 1, LogMode::EverySecond), ..ALWAYS };
 
-pub(super) const ALL_STOP: Scenario = Scenario {
-    name: "log-all-stop",
-    about: "all nodes stop cleanly, and resume from their logs",
-    script: stop_script,
-    ..EVERYSEC
-};
+/// All nodes stop cleanly, and resume from their logs.
+pub(super) const ALL_STOP: Scenario = Scenario { name: "log-all-stop", script: stop_script, ..EVERYSEC };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     // A compaction also syncs, so only runs without any show that the sync policy works.

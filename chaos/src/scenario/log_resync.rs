@@ -7,13 +7,8 @@ use super::{
 use crate::{layout::LogMode, world::World};
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "log-resync",
-    about: "full syncs are interrupted by compactions and power losses",
-    nodes: logged(3, 3, LogMode::EverySecond),
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "log-resync", nodes: logged(3, 3, LogMode::EverySecond), excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let node = any_node(rng, nodes);

@@ -12,24 +12,17 @@ use crate::{
 };
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const ALWAYS: Scenario = Scenario {
-    name: "log-always-under-faults",
-    about: "single nodes fail and then all, with appendfsync always",
-    nodes: logged(3, 2, LogMode::Always),
-    excuses: &[],
-    script,
-};
+/// Single nodes fail and then all, with appendfsync always.
+pub(super) const ALWAYS: Scenario =
+    Scenario { name: "log-always-under-faults", nodes: logged(3, 2, LogMode::Always), excuses: &[], script };
 
-pub(super) const EVERYSEC: Scenario = Scenario {
-    name: "log-everysec-under-faults",
-    about: "single nodes fail and then all, with appendfsync everysec",
-    nodes: logged(3, 2, LogMode::EverySecond),
-    ..ALWAYS
-};
+/// Single nodes fail and then all, with appendfsync everysec.
+pub(super) const EVERYSEC: Scenario =
+    Scenario { name: "log-everysec-under-faults", nodes: logged(3, 2, LogMode::EverySecond), ..ALWAYS };
 
+/// `appendfsync` changes while nodes fail, with a replication factor of 3.
 pub(super) const POLICY_CHANGES: Scenario = Scenario {
     name: "log-policy-changes",
-    about: "appendfsync changes while nodes fail, with a replication factor of 3",
     nodes: logged(3, 3, LogMode::Changing),
     excuses: &[],
     script: changing_script,
@@ -43,7 +36,7 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         fault::ALL.iter().copied().filter(|fault| FAULTS.contains(&fault.name)).collect();
     faults.extend([fault::STOP, fault::FAILED_LOG_SYNC]);
     let count = 2 + rng.below(4);
-    scatter(&mut script, rng, (&faults, nodes), count, (300, 4_000));
+    scatter(&mut script, rng, &faults, nodes, count, 300..=4_000);
     if rng.below(2) == 0 {
         // It is always the same node, because a drain is not cancelled while there is no leader.
         let drain = between(rng, 300, 5_000);

@@ -9,7 +9,6 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "long-commands",
-    about: "commands occupy partitions for seconds",
     nodes: Nodes {
         layout: Layout { settings: &[("busy-timeout", "3s")], is_only_busy: true, ..THREE.layout },
         ..THREE
@@ -20,6 +19,6 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
-    scatter(&mut script, rng, (&[fault::LONG_COMMAND], nodes), 4, (1_200, 2_500));
+    scatter(&mut script, rng, &[fault::LONG_COMMAND], nodes, 4, 1_200..=2_500);
     script
 }

@@ -14,7 +14,6 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "long-links",
-    about: "regions are far from each other, and nodes fail",
     nodes: Nodes { layout: Layout { round_trip_ms: (50, 200), ..REGIONS.layout }, ..REGIONS },
     excuses: &[],
     script,

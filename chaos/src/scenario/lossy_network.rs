@@ -7,13 +7,7 @@ use super::{
 use crate::world::World;
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "lossy-network",
-    about: "links break and mend at random",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "lossy-network", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, _: u64) -> Script {
     let from = between(rng, 800, 1_500);

@@ -10,7 +10,6 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "many-partitions",
-    about: "nodes join and fail where a placement takes seconds to work out",
     nodes: Nodes { layout: Layout { partitions: Some(1024), calculates_ms: 1_500, ..THREE.layout }, ..THREE },
     excuses: &[],
     script,

@@ -13,7 +13,6 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "models-under-faults",
-    about: "trials, promotions and rollbacks while leaders and links fail",
     nodes: Nodes {
         layout: Layout { cache_bytes: Some(64 * 1024), has_models: true, ..THREE.layout },
         ..THREE
@@ -26,7 +25,7 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
     let (time, down) = (between(rng, 1_500, 3_000), between(rng, 10, 1_500));
     during(&mut script, time, down, Victim::leader().episode(World::crash, World::restart));
-    scatter(&mut script, rng, (&[fault::PARTITION], nodes), 1, (2_000, 5_000));
-    scatter(&mut script, rng, (&fault::passing(), nodes), 2, (1_500, 5_000));
+    scatter(&mut script, rng, &[fault::PARTITION], nodes, 1, 2_000..=5_000);
+    scatter(&mut script, rng, &fault::passing(), nodes, 2, 1_500..=5_000);
     script
 }

@@ -14,7 +14,6 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "no-eviction",
-    about: "scripts move jobs while memory is over budget",
     nodes: Nodes {
         layout: Layout { cache_bytes: Some(64 * 1024), cache_use: CacheUse::Jobs, ..THREE.layout },
         ..THREE

@@ -7,13 +7,8 @@ use super::{
 use crate::world::World;
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "one-way-partition",
-    about: "a node is heard but does not hear, or the reverse",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "one-way-partition", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();

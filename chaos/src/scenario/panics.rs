@@ -10,24 +10,21 @@ use crate::{
 };
 use predis_types::SplitMix64;
 
+/// Operations panic halfway, while nodes take snapshots.
 pub(super) const WITH_SNAPSHOTS: Scenario = Scenario {
     name: "panics",
-    about: "operations panic halfway, while nodes take snapshots",
     nodes: Nodes { layout: Layout { has_lists: true, settings: &[("save", "1")], ..THREE.layout }, ..THREE },
     excuses: &[],
     script,
 };
 
-pub(super) const WITH_LOG: Scenario = Scenario {
-    name: "log-panics",
-    about: "operations panic halfway, with appendfsync always",
-    nodes: logged(3, 2, LogMode::Always),
-    ..WITH_SNAPSHOTS
-};
+/// Operations panic halfway, with appendfsync always.
+pub(super) const WITH_LOG: Scenario =
+    Scenario { name: "log-panics", nodes: logged(3, 2, LogMode::Always), ..WITH_SNAPSHOTS };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
-    scatter(&mut script, rng, (&[fault::PANIC], nodes), 3, (1_000, 4_000));
+    scatter(&mut script, rng, &[fault::PANIC], nodes, 3, 1_000..=4_000);
     let time = between(rng, 5_000, 6_000);
     outage(&mut script, rng, nodes, time);
     script

@@ -7,13 +7,8 @@ use super::{
 use crate::{fault::Victim, world::World};
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "partition-and-heal",
-    about: "a node is cut off and comes back",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "partition-and-heal", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();

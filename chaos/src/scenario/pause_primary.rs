@@ -10,13 +10,7 @@ use crate::{fault::Victim, world::World};
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "pause-primary",
-    about: "a node stands still and goes on",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "pause-primary", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "region-bandwidth",
-    about: "a large value crosses slow links between regions",
     nodes: Nodes {
         layout: Layout {
             region_choices: &[

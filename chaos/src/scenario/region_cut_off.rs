@@ -9,13 +9,8 @@ use crate::{fault::Victim, world::World};
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "region-cut-off",
-    about: "a region with copies is cut off and comes back",
-    nodes: REGIONS,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "region-cut-off", nodes: REGIONS, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();

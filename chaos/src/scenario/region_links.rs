@@ -2,7 +2,7 @@
 
 use super::{
     definition::{Nodes, REGIONS, Scenario},
-    script::{Script, any, at, between},
+    script::{Script, any, at, between, run_until},
 };
 use crate::{
     fault::{LinkState, pair},
@@ -40,24 +40,21 @@ const DRAWN: Layout = Layout {
     ..REGIONS.layout
 };
 
+/// Links between pairs of regions fail and return in any order.
 pub(super) const ANY_ORDER: Scenario = Scenario {
     name: "region-links",
-    about: "links between pairs of regions fail and return in any order",
     nodes: Nodes { layout: DRAWN, ..REGIONS },
     excuses: &[],
     script: any_order,
 };
 
-pub(super) const HOME_RETURNS: Scenario = Scenario {
-    name: "region-one-link-back",
-    about: "the home region is cut off, and regains all links but the one to the leader",
-    script: home_returns,
-    ..ANY_ORDER
-};
+/// The home region is cut off, and regains all links but the one to the leader.
+pub(super) const HOME_RETURNS: Scenario =
+    Scenario { name: "region-one-link-back", script: home_returns, ..ANY_ORDER };
 
+/// The standby region is declared down, and then the home region fails.
 pub(super) const STALE_STANDBY: Scenario = Scenario {
     name: "region-stale-standby",
-    about: "the standby region is declared down, and then the home region fails",
     nodes: Nodes {
         // A quorum tenant or a long `lost-after` would make the partitions wait even without a standby.
         layout: Layout {
@@ -94,7 +91,7 @@ fn any_order(rng: &mut SplitMix64, _: u64) -> Script {
         }));
     }
     // The last state outlasts the time that `home-serves` allows after a cut.
-    script.push(at(time + between(rng, 11_000, 13_000), |_| {}));
+    run_until(&mut script, time + between(rng, 11_000, 13_000));
     script
 }
 
@@ -113,7 +110,7 @@ fn home_returns(rng: &mut SplitMix64, _: u64) -> Script {
         world.set_region_link(from, to, state);
     }));
     // This outlasts the time that `home-serves` allows after the home has regained a majority.
-    script.push(at(back_at + between(rng, 16_000, 17_000), |_| {}));
+    run_until(&mut script, back_at + between(rng, 16_000, 17_000));
     script
 }
 
@@ -129,6 +126,6 @@ fn stale_standby(rng: &mut SplitMix64, _: u64) -> Script {
         script.push(at(time, |world| world.for_each_in(HOME, World::crash)));
         script.push(at(time + between(rng, 100, 3_000), |world| world.for_each_in(HOME, World::restart)));
     }
-    script.push(at(time + between(rng, 10_000, 14_000), |_| {}));
+    run_until(&mut script, time + between(rng, 10_000, 14_000));
     script
 }

@@ -3,14 +3,13 @@
 
 use super::{
     definition::{Nodes, REGIONS, Scenario},
-    script::{Script, at, between},
+    script::{Script, at, between, run_until},
 };
 use crate::{layout::Layout, world::World};
 use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "region-lost",
-    about: "the data's home is gone for good, and copies go on",
     nodes: Nodes {
         layout: Layout { settings: &[("home-region", "eu"), ("region-copies", "2")], ..REGIONS.layout },
         ..REGIONS
@@ -33,6 +32,6 @@ fn script(rng: &mut SplitMix64, _: u64) -> Script {
     }
     script.push(at(lost, |world: &mut World| world.lose_region("eu")));
     // Time to judge, to decide, and to work on.
-    script.push(at(lost + between(rng, 4_000, 5_500), |_: &mut World| {}));
+    run_until(&mut script, lost + between(rng, 4_000, 5_500));
     script
 }

@@ -7,13 +7,8 @@ use super::{
 use crate::world::World;
 use predis_types::SplitMix64;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "restart-when-ready",
-    about: "a rolling restart that waits for nothing but readiness",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "restart-when-ready", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let (first, begin) = (any_node(rng, nodes), between(rng, 1_500, 2_000));

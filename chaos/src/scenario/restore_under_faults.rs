@@ -9,7 +9,6 @@ use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "restore-under-faults",
-    about: "keys are restored while primaries fail ahead of their replicas",
     nodes: Nodes { layout: Layout { has_restore: true, ..THREE.layout }, ..THREE },
     excuses: &[],
     script,

@@ -8,13 +8,8 @@ use super::{
 use crate::{fault, world::World};
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "rolling-upgrade",
-    about: "programs are replaced by others of the same metadata version, node by node",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "rolling-upgrade", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
@@ -26,6 +21,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         script.push(at(time, move |world: &mut World| world.restart(node)));
         time += between(rng, 200, 1_200);
     }
-    scatter(&mut script, rng, (&fault::passing(), nodes), 1, (1_500, 4_000));
+    scatter(&mut script, rng, &fault::passing(), nodes, 1, 1_500..=4_000);
     script
 }

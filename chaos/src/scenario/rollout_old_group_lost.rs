@@ -10,7 +10,6 @@ use std::time::Duration;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "rollout-old-group-lost",
-    about: "the old group is gone for good in the middle of a rollout, and an operator forgets it",
     nodes: Nodes { layout: Layout { green: &[4, 5], ..FIVE.layout }, ..FIVE },
     excuses: &[],
     script,

@@ -14,7 +14,6 @@ use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "rollouts-under-faults",
-    about: "partitions go from blue to green while nodes fail and leaders are lost",
     nodes: Nodes { layout: Layout { green: &[4, 5], ..FIVE.layout }, ..FIVE },
     excuses: &[],
     script,
@@ -30,6 +29,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         _ => fault::PARTITION.episode(rng, nodes),
     };
     during(&mut script, between(rng, 2_000, 7_000), lasts, episode);
-    scatter(&mut script, rng, (&fault::passing(), nodes), 2, (3_000, 9_000));
+    scatter(&mut script, rng, &fault::passing(), nodes, 2, 3_000..=9_000);
     script
 }

@@ -1,7 +1,7 @@
 //! The building blocks of scripts.
 
 use crate::{
-    fault::{Action, Episode, Fault},
+    fault::{Action, Episode, Fault, within},
     world::World,
 };
 use predis_types::{Rng, SplitMix64};
@@ -20,7 +20,7 @@ pub(super) fn numbers(nodes: u64) -> RangeInclusive<u64> {
 
 /// A random time between two, in milliseconds.
 pub(super) fn between(rng: &mut SplitMix64, from_ms: u64, to_ms: u64) -> Duration {
-    Duration::from_millis(from_ms + rng.below(to_ms - from_ms + 1))
+    Duration::from_millis(within(rng, from_ms..=to_ms))
 }
 
 /// A random node of so many.
@@ -47,12 +47,13 @@ pub(super) fn during(script: &mut Script, time: Duration, lasts: Duration, episo
 pub(super) fn scatter(
     script: &mut Script,
     rng: &mut SplitMix64,
-    (faults, nodes): (&[Fault], u64),
+    faults: &[Fault],
+    nodes: u64,
     count: u64,
-    (from_ms, to_ms): (u64, u64),
+    begin_ms: RangeInclusive<u64>,
 ) {
     for _ in 0..count {
-        let time = between(rng, from_ms, to_ms);
+        let time = between(rng, *begin_ms.start(), *begin_ms.end());
         let (lasts, episode) = any(rng, faults).episode(rng, nodes);
         during(script, time, lasts, episode);
     }

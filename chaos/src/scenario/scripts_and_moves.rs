@@ -17,25 +17,25 @@ const fn nodes(transfers: Transfers) -> Nodes {
     Nodes { layout: Layout { transfers, has_interactive_transactions: true, ..THREE.layout }, ..THREE }
 }
 
+/// Scripts, moves and blocking pops across slots run while partitions move.
 pub(super) const WHILE_MOVING: Scenario = Scenario {
     name: "scripts-and-moves",
-    about: "scripts, moves and blocking pops across slots run while partitions move",
     nodes: nodes(Transfers::WithoutFailures),
     excuses: &[],
     script: transfers::script,
 };
 
+/// Scripts and moves across slots run while nodes crash.
 pub(super) const UNDER_FAULTS: Scenario = Scenario {
     name: "scripts-and-moves-under-faults",
-    about: "scripts and moves across slots run while nodes crash",
     nodes: nodes(Transfers::WithFailures),
     excuses: &[],
     script: crash_twice,
 };
 
+/// Short and long scripts across slots run through a rolling restart.
 pub(super) const THROUGH_RESTARTS: Scenario = Scenario {
     name: "scripts-through-restarts",
-    about: "short and long scripts across slots run through a rolling restart",
     nodes: Nodes { layout: Layout { has_counters: true, ..THREE.layout }, ..THREE },
     excuses: &[],
     script: restart_in_turn,

@@ -8,7 +8,6 @@ use crate::layout::Layout;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "search-under-faults",
-    about: "JSON documents are changed and searched while nodes fail and partitions move",
     nodes: Nodes { layout: Layout { has_search: true, ..THREE.layout }, ..THREE },
     ..full_memory::SCENARIO
 };

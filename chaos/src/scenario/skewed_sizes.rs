@@ -13,7 +13,6 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "skewed-sizes",
-    about: "one partition takes a tenant's whole budget while a node is drained",
     nodes: Nodes {
         layout: Layout { cache_bytes: Some(96 * 1024), cache_use: CacheUse::Skewed, ..THREE.layout },
         ..THREE

@@ -10,13 +10,7 @@ use crate::world::World;
 use predis_types::SplitMix64;
 use std::time::Duration;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "slow-then-cut",
-    about: "a node's links grow slow, then are cut",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "slow-then-cut", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();

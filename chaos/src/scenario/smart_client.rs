@@ -9,7 +9,6 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "smart-client",
-    about: "the Rust client reads streams, caches, subscribes and runs transactions while nodes fail",
     nodes: Nodes { layout: Layout { has_smart_client: true, ..THREE.layout }, ..THREE },
     excuses: &[],
     script,

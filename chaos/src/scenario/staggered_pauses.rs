@@ -8,13 +8,8 @@ use super::{
 use crate::{fault, world::World};
 use predis_types::{Rng, SplitMix64};
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "staggered-pauses",
-    about: "a node is paused while another is still catching up",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "staggered-pauses", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let (first, second) = fault::pair(rng, nodes);

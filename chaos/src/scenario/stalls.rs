@@ -2,7 +2,7 @@
 
 use super::{
     definition::{Nodes, Scenario, THREE},
-    script::{Script, at, between, during, numbers},
+    script::{Script, at, between, during, numbers, run_until},
 };
 use crate::{fault::Victim, layout::Layout, world::World};
 use predis_types::{Rng, SplitMix64};
@@ -13,26 +13,22 @@ const STALLED: Nodes = Nodes { layout: Layout { is_only_stalled: true, ..THREE.l
 /// The time after a stall in which the cluster returns to normal. Two stalls without a break would be one longer stall.
 const RECOVERY: Duration = Duration::from_millis(1_500);
 
-pub(super) const PAUSES: Scenario = Scenario {
-    name: "short-pauses",
-    about: "one node, two or all are paused for less than node-timeout",
-    nodes: STALLED,
-    excuses: &[],
-    script: pauses,
-};
+/// One node, two or all are paused for less than node-timeout.
+pub(super) const PAUSES: Scenario =
+    Scenario { name: "short-pauses", nodes: STALLED, excuses: &[], script: pauses };
 
+/// The leader is paused while every sync takes up to 0.7 s.
 pub(super) const SLOW_DISKS: Scenario = Scenario {
     name: "election-on-slow-disks",
-    about: "the leader is paused while every sync takes up to 0.7 s",
     nodes: STALLED,
     // A replica cannot acknowledge changes while it waits for its disk to store newer metadata.
     excuses: &["replicas-stay-in-sync"],
     script: slow_disks,
 };
 
+/// Clients write for a moment many times faster than the links can replicate.
 pub(super) const WRITE_BURST: Scenario = Scenario {
     name: "write-burst",
-    about: "clients write for a moment many times faster than the links can replicate",
     nodes: Nodes { layout: Layout { partitions: Some(64), ..STALLED.layout }, ..STALLED },
     excuses: &[],
     script: write_burst,
@@ -51,7 +47,7 @@ fn pauses(rng: &mut SplitMix64, nodes: u64) -> Script {
             script.push(at(begin + length, move |world| world.resume(node)));
         }
     }
-    script.push(at(begin + length + RECOVERY, |_| {}));
+    run_until(&mut script, begin + length + RECOVERY);
     script
 }
 

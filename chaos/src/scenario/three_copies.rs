@@ -10,7 +10,6 @@ use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "three-copies",
-    about: "nodes fail where partitions have three copies",
     nodes: Nodes { layout: Layout { copies: Some(3), ..FIVE.layout }, ..FIVE },
     excuses: &[],
     script,
@@ -19,6 +18,6 @@ pub(super) const SCENARIO: Scenario = Scenario {
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
     let count = 3 + rng.below(6);
-    scatter(&mut script, rng, (&fault::passing(), nodes), count, (1_000, 6_000));
+    scatter(&mut script, rng, &fault::passing(), nodes, count, 1_000..=6_000);
     script
 }

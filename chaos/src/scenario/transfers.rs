@@ -13,7 +13,6 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "transfers",
-    about: "transactions across slots run while partitions move",
     nodes: Nodes { layout: Layout { transfers: Transfers::WithoutFailures, ..THREE.layout }, ..THREE },
     excuses: &[],
     script,

@@ -14,7 +14,6 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "transfers-under-faults",
-    about: "transactions across slots run while nodes crash and pause",
     nodes: Nodes { layout: Layout { transfers: Transfers::WithFailures, ..THREE.layout }, ..THREE },
     excuses: &[],
     script,

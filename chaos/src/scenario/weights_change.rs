@@ -7,13 +7,7 @@ use super::{
 use crate::fault;
 use predis_types::SplitMix64;
 
-pub(super) const SCENARIO: Scenario = Scenario {
-    name: "weights-change",
-    about: "weights change while others fail",
-    nodes: THREE,
-    excuses: &[],
-    script,
-};
+pub(super) const SCENARIO: Scenario = Scenario { name: "weights-change", nodes: THREE, excuses: &[], script };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
@@ -23,6 +17,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         during(&mut script, time, lasts, episode);
         time += between(rng, 300, 1_200);
     }
-    scatter(&mut script, rng, (&fault::passing(), nodes), 1, (1_500, 4_000));
+    scatter(&mut script, rng, &fault::passing(), nodes, 1, 1_500..=4_000);
     script
 }

@@ -1,6 +1,7 @@
 //! Helpers that several workloads share.
 
 use crate::oracle::Oracle;
+use predis_resp::Reply;
 use predis_types::lock;
 use std::{sync::Mutex, time::Duration};
 
@@ -18,4 +19,15 @@ pub(super) async fn read_back<K: AsRef<str>>(
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
+}
+
+/// The simulated time, for a task on the clients' machine.
+pub(super) fn now() -> Duration {
+    turmoil::sim_elapsed().unwrap_or_default()
+}
+
+/// The text of a bulk reply.
+pub(super) fn text(reply: &Reply) -> Option<String> {
+    let Reply::Bulk(value) = reply else { return None };
+    Some(String::from_utf8_lossy(value).into_owned())
 }

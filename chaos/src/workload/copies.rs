@@ -7,7 +7,7 @@
 //! write may be on its way still.
 
 use super::{
-    common::read_back,
+    common::{now, read_back},
     session::{Ending, Session, exchange_all, expect_ok, open},
     tenant,
 };
@@ -88,7 +88,7 @@ impl Writer<'_> {
     /// Writes; false when the key must not be written again.
     async fn write(&mut self, (key, version): &Key) -> bool {
         let (key, version) = (key.clone(), *version);
-        let started = turmoil::sim_elapsed().unwrap_or_default();
+        let started = now();
         lock(&self.oracle).observe(self.who, Observed::CopiedTried { key: key.clone(), version });
         match self.session.request(&key, &["SET", &key, &version.to_string()]).await {
             Ending::Answer(Reply::Simple(_)) => {
@@ -102,7 +102,7 @@ impl Writer<'_> {
 
     /// Reads the latest; false when there was no answer.
     async fn read(&mut self, key: &str) -> bool {
-        let started = turmoil::sim_elapsed().unwrap_or_default();
+        let started = now();
         let Ending::Answer(reply) = self.session.request(key, &["GET", key]).await else { return false };
         let Some(version) = version(&reply) else { return false };
         let key = key.to_owned();
@@ -125,7 +125,7 @@ impl Reader<'_> {
             tokio::time::sleep(Duration::from_millis(1 + rng.below(8))).await;
             let Some(node) = any(&self.names, &mut rng) else { continue };
             let Some(key) = any(self.known, &mut rng) else { continue };
-            let started = turmoil::sim_elapsed().unwrap_or_default();
+            let started = now();
             let Ok(Ok(replies)) = tokio::time::timeout(LIMIT, self.ask(node, &key)).await else {
                 self.connections.remove(&node);
                 continue;

@@ -1,6 +1,9 @@
 //! A client that writes keys with a time to live under `quorum`, and looks whether they are still there.
 
-use super::session::{Ending, Session};
+use super::{
+    common::now,
+    session::{Ending, Session},
+};
 use crate::oracle::{Observed, Oracle};
 use predis_resp::Reply;
 use predis_types::{Rng, SplitMix64, lock};
@@ -26,7 +29,7 @@ pub(super) async fn deadlines(
     let mut count = 0;
     while !lock(&oracle).is_quiet() {
         tokio::time::sleep(Duration::from_millis(5 + rng.below(15))).await;
-        let started = turmoil::sim_elapsed().unwrap_or_default();
+        let started = now();
         if rng.below(4) == 0 {
             count += 1;
             let (key, ttl_ms) = (format!("deadline-{who}-{count}"), 50 + rng.below(ttl_range_ms));

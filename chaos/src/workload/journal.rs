@@ -1,7 +1,7 @@
 //! A client that writes keys under `quorum`, each once, and reads them in the end: none may be missing but what was evicted.
 
 use super::{
-    common::read_back,
+    common::{now, read_back},
     session::{Ending, Session},
 };
 use crate::oracle::{Observed, Oracle};
@@ -53,7 +53,7 @@ pub(super) async fn journal(
         tokio::time::sleep(Duration::from_millis(5 + rng.below(25))).await;
         let (key, value) = (format!("{}-{who}-{count}", lines.name), format!("line {count}"));
         let value = format!("{value:0$}", lines.size_bytes);
-        let started = turmoil::sim_elapsed().unwrap_or_default();
+        let started = now();
         if let Ending::Answer(Reply::Simple(_)) = session.request(&key, &["SET", &key, &value]).await {
             acknowledged += 1;
             // Vitter's algorithm R.

@@ -4,7 +4,7 @@
 //! again: such a write may still be on its way, and would look like data that came back.
 
 use super::{
-    common::read_back,
+    common::{now, read_back},
     session::{Ending, Session},
 };
 use crate::oracle::{Observed, Oracle};
@@ -60,7 +60,7 @@ pub(super) async fn keys(who: u64, session: Session, seed: u64, oracle: Arc<Mute
 impl Client {
     /// Writes; false when the key must not be used again.
     async fn write(&mut self, key: String, version: u64) -> bool {
-        let started = turmoil::sim_elapsed().unwrap_or_default();
+        let started = now();
         match self.session.request(&key, &["SET", &key, &version.to_string()]).await {
             Ending::Answer(Reply::Simple(_)) => {
                 lock(&self.oracle).observe(self.who, Observed::KeyWritten { started, key, version });

@@ -1,6 +1,9 @@
 //! A client that writes one value which takes seconds to cross a link with limited bandwidth.
 
-use super::session::{Ending, Session};
+use super::{
+    common::now,
+    session::{Ending, Session},
+};
 use crate::oracle::Oracle;
 use predis_resp::Reply;
 use predis_types::{Rng, SplitMix64, lock};
@@ -26,8 +29,7 @@ pub(super) async fn write(mut session: Session, seed: u64, oracle: Arc<Mutex<Ora
                 session.request(KEY, &["SET", KEY, &value]).await;
             }
             Ending::Answer(_) => {
-                let now = turmoil::sim_elapsed().unwrap_or_default();
-                lock(&oracle).fault(now, format!("large-value {size_bytes}"));
+                lock(&oracle).fault(now(), format!("large-value {size_bytes}"));
                 return;
             }
             Ending::Refused | Ending::Unknown => {}

@@ -2,7 +2,7 @@
 //! was lost or applied twice. Each transaction or script also appends its number to a string, which must match the list.
 
 use super::{
-    common::read_back,
+    common::{now, read_back},
     session::{Ending, Login, Session, exchange_all, expect_ok, open},
 };
 use crate::{
@@ -89,10 +89,6 @@ fn text(reply: &Reply) -> String {
         Reply::Array(elements) => elements.iter().map(text).collect(),
         _ => String::new(),
     }
-}
-
-fn now() -> Duration {
-    turmoil::sim_elapsed().unwrap_or_default()
 }
 
 impl Client {

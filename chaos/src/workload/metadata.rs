@@ -14,7 +14,7 @@ use std::{
 };
 
 /// What the settings written here begin with.
-pub const PREFIX: &str = "chaos-";
+const PREFIX: &str = "chaos-";
 
 const SETTINGS: u64 = 3;
 const LIMIT: Duration = Duration::from_secs(1);

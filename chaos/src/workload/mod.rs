@@ -51,7 +51,7 @@ mod tenant;
 mod transfers;
 
 pub(crate) use lists::async_lists;
-pub use metadata::{PREFIX as METADATA_PREFIX, metadata};
+pub use metadata::metadata;
 pub use queue::QUEUE;
 pub(crate) use smart_client::TRUST as NEAR_CACHE_TRUST;
 pub(crate) use tenant::CACHE_NAME;
@@ -142,6 +142,6 @@ pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64,
         35 | 36 => counters::increment(who, session, 1, oracle).await,
         37 => counters::increment(who, session, counters::LONG_ROUNDS, oracle).await,
         8 | 9 => copies::copies(who, session, names, seed, oracle).await,
-        _ => registers::registers((who, client == 3), session, seed, oracle).await,
+        _ => registers::registers(who, client == 3, session, seed, oracle).await,
     }
 }

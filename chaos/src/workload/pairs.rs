@@ -1,7 +1,10 @@
 //! Clients that write two keys in one transaction under `quorum`: nobody may see one without the other. They count together
 //! as well, each step only if nobody else has counted since it looked: no number comes twice.
 
-use super::session::{Ending, Session};
+use super::{
+    common::{now, text},
+    session::{Ending, Session},
+};
 use crate::oracle::{Observed, Oracle};
 use predis_resp::Reply;
 use predis_types::{Rng, SplitMix64, lock};
@@ -36,13 +39,6 @@ pub(super) async fn pairs(who: u64, session: Session, seed: u64, oracle: Arc<Mut
     }
 }
 
-fn text(reply: &Reply) -> Option<String> {
-    match reply {
-        Reply::Bulk(value) => Some(String::from_utf8_lossy(value).into_owned()),
-        _ => None,
-    }
-}
-
 impl Client {
     async fn write(&mut self, name: &str, value: &str) {
         let (one, other) = (format!("{name}a"), format!("{name}b"));
@@ -63,7 +59,7 @@ impl Client {
 
     async fn count(&mut self, name: &str) {
         let key = format!("{name}n");
-        let started = turmoil::sim_elapsed().unwrap_or_default();
+        let started = now();
         let looked = self.session.together(name, &[&["WATCH", &key], &["GET", &key]], true).await;
         let Ending::Answer(reply) = looked else { return };
         let number = text(&reply).and_then(|number| number.parse().ok()).unwrap_or(0_u64) + 1;

@@ -2,7 +2,7 @@
 //! second list. At rest both lists are read.
 
 use super::{
-    common::read_back,
+    common::{now, read_back},
     session::{Ending, Session},
 };
 use crate::oracle::{Observed, Oracle};
@@ -33,7 +33,7 @@ pub(super) async fn add(who: u64, mut session: Session, seed: u64, oracle: Arc<M
     let mut rng = SplitMix64::new(seed);
     for number in (0..).take_while(|_| !lock(&oracle).is_quiet()) {
         tokio::time::sleep(Duration::from_millis(1 + rng.below(50))).await;
-        let (text, started) = (number.to_string(), turmoil::sim_elapsed().unwrap_or_default());
+        let (text, started) = (number.to_string(), now());
         let script = "return redis.call('RPUSH', KEYS[1], ARGV[1])";
         let command: &[&str] =
             if number % 4 == 0 { &["EVAL", script, "1", QUEUE, &text] } else { &["RPUSH", QUEUE, &text] };
@@ -50,7 +50,7 @@ pub(super) async fn take(who: u64, mut session: Session, rotates: bool, oracle: 
         if rotates {
             session.request(QUEUE, &["EVAL", ROTATE, "1", TAKEN]).await;
         }
-        let started = turmoil::sim_elapsed().unwrap_or_default();
+        let started = now();
         if let Ending::Answer(reply) =
             session.request(QUEUE, &["BLMOVE", QUEUE, TAKEN, "LEFT", "RIGHT", "0.2"]).await
         {
@@ -62,7 +62,7 @@ pub(super) async fn take(who: u64, mut session: Session, rotates: bool, oracle: 
     let commands: [&[&str]; 4] =
         [&["MULTI"], &["LRANGE", QUEUE, "0", "-1"], &["LRANGE", TAKEN, "0", "-1"], &["EXEC"]];
     read_back(&oracle, [QUEUE], async |key| {
-        let started = turmoil::sim_elapsed().unwrap_or_default();
+        let started = now();
         let Ending::Answer(Reply::Array(lists)) = session.together(key, &commands, true).await else {
             return false;
         };

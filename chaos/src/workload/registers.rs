@@ -4,7 +4,7 @@
 //! fresh keys, so that unknown outcomes do not pile up on one.
 
 use super::{
-    common::read_back,
+    common::{now, read_back},
     session::{Ending, Session},
 };
 use crate::{
@@ -39,7 +39,8 @@ struct Client {
 
 /// Runs until told to be quiet; then the client that is to `look_back` reads every key that ever was.
 pub(super) async fn registers(
-    (who, look_back): (u64, bool),
+    who: u64,
+    look_back: bool,
     session: Session,
     seed: u64,
     oracle: Arc<Mutex<Oracle>>,
@@ -61,15 +62,15 @@ pub(super) async fn registers(
 }
 
 fn generation() -> u64 {
-    turmoil::sim_elapsed().unwrap_or_default().as_secs() / GENERATION.as_secs()
+    now().as_secs() / GENERATION.as_secs()
 }
 
 fn name(generation: u64, at: u64) -> String {
     format!("register-{generation}-{at}")
 }
 
-fn now() -> Time {
-    turmoil::sim_elapsed().unwrap_or_default().as_micros() as Time
+fn now_us() -> Time {
+    now().as_micros() as Time
 }
 
 impl Client {
@@ -97,16 +98,16 @@ impl Client {
     async fn ask(&mut self, key: &str, input: Input) -> bool {
         for attempt in 0..ATTEMPTS {
             if attempt > 0 {
-                let at = turmoil::sim_elapsed().unwrap_or_default();
+                let at = now();
                 lock(&self.oracle).fault(at, format!("retry {key}"));
             }
-            let (call, args) = (now(), args(key, &input));
+            let (call, args) = (now_us(), args(key, &input));
             let ending = self.session.request(key, &args).await;
             let operation = match ending {
                 Ending::Refused => return false,
                 Ending::Unknown => Operation::open(call, input.clone()),
                 Ending::Answer(reply) => match output(&input, &reply) {
-                    Some(output) => Operation::ended(call, now(), input.clone(), output),
+                    Some(output) => Operation::ended(call, now_us(), input.clone(), output),
                     None => Operation::open(call, input.clone()),
                 },
             };

@@ -4,7 +4,7 @@
 //! search, and reports the search only if they have not changed.
 
 use super::{
-    common::read_back,
+    common::{read_back, text},
     session::{Ending, Session},
 };
 use crate::oracle::{Observed, Oracle};
@@ -54,8 +54,7 @@ async fn compare(who: u64, session: &mut Session, oracle: &Mutex<Oracle>) -> Opt
     let numbers = read_numbers(session).await.filter(|after| *after == before)?;
     let stored =
         (0..).zip(numbers).filter(|(_, number)| *number > Some(0)).map(|(number, _)| key(number)).collect();
-    let found =
-        reply.iter().filter_map(bytes_of).map(|key| String::from_utf8_lossy(key).into_owned()).collect();
+    let found = reply.iter().filter_map(text).collect();
     lock(oracle).observe(who, Observed::Searched { found, stored });
     Some(())
 }
@@ -65,9 +64,5 @@ async fn read_numbers(session: &mut Session) -> Option<Vec<Option<i64>>> {
     let read: Vec<&str> =
         ["JSON.MGET"].into_iter().chain(keys.iter().map(String::as_str)).chain([".n"]).collect();
     let Ending::Answer(Reply::Array(values)) = session.request(INDEX, &read).await else { return None };
-    Some(values.iter().map(|value| parse_integer(bytes_of(value)?)).collect())
-}
-
-fn bytes_of(reply: &Reply) -> Option<&[u8]> {
-    if let Reply::Bulk(bytes) = reply { Some(bytes) } else { None }
+    Some(values.iter().map(|value| parse_integer(text(value)?.as_bytes())).collect())
 }

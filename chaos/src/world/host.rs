@@ -16,6 +16,7 @@ use crate::{
 };
 use predis_engine::Engine;
 use predis_io::{Disk, DiskFaults, MemoryDisk};
+use predis_meta::ClusterState;
 use predis_node::{Damping, Node, Profile};
 use predis_replica::StreamConfig;
 use predis_types::{Clock, NodeId, PartitionId, Rng, SplitMix64, lock, mix64};
@@ -86,7 +87,7 @@ pub struct Host {
 }
 
 /// Scripts last for seconds: a node that was left out for longer would have no part in the rest.
-pub(crate) const DAMPING: Damping = Damping { repeat_window_ms: 10_000, first_ms: 500, max_ms: 2_000 };
+const DAMPING: Damping = Damping { repeat_window_ms: 10_000, first_ms: 500, max_ms: 2_000 };
 
 type Software = Pin<Box<dyn Future<Output = turmoil::Result>>>;
 
@@ -243,6 +244,16 @@ impl Host {
             return None;
         }
         lock(&self.slot).as_ref().map(look)
+    }
+
+    /// The cluster metadata that its node has applied, if it is running.
+    pub(crate) fn metadata(&self) -> Option<Arc<ClusterState>> {
+        self.with(|node| node.meta().published().state)
+    }
+
+    /// Whether all replicas in `state` are in place and in sync, at the time of this machine's clock.
+    pub(crate) fn is_settled(&self, state: &ClusterState) -> bool {
+        predis_node::is_settled(state, &DAMPING, self.clock.wall_ms())
     }
 
     /// Its clocks.

@@ -31,7 +31,6 @@ mod task_ids;
 pub(crate) use bottleneck::Bottleneck;
 pub use clock::{SimClock, WorldTime};
 pub use courier::Odds;
-pub(crate) use host::DAMPING;
 pub(crate) use host::DamagedSave;
 pub use host::{Fate, Host};
 pub(crate) use links::Cut;

@@ -22,7 +22,7 @@ impl World {
 
     /// Has an operator ask the leader to forget a node.
     pub fn forget(&mut self, node: u64) {
-        let leader = self.leader().and_then(|leader| self.hosts.get(&leader));
+        let leader = self.leader_host();
         if let Some((leader, id)) = leader.zip(self.hosts.get(&node).and_then(Host::id)) {
             leader.order(Order::Forget(id.0));
         }
@@ -36,8 +36,8 @@ impl World {
             return;
         }
         self.operator.looked = now;
-        let leader = self.leader().and_then(|leader| self.hosts.get(&leader));
-        let state = leader.and_then(|host| host.with(|node| node.meta().published().state));
+        let leader = self.leader_host();
+        let state = leader.and_then(Host::metadata);
         let Some((leader, state)) = leader.map(Host::node).zip(state) else { return };
         if self.is_operator_away(&state) || !state.partitions().iter().any(|partition| waits(&partition)) {
             self.operator.waiting = None;

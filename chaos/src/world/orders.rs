@@ -1,6 +1,6 @@
 //! What operators want, and the node through which they ask.
 
-use crate::address::{GRPC_PORT, host_name};
+use crate::address::grpc_address;
 use predis_engine::{Caller, Engine};
 use predis_meta::{Action, MetaCommand};
 use predis_node::Status;
@@ -79,10 +79,7 @@ impl Orders {
                 Some(Order::Forget(node_id)) => {
                     let request = ForgetRequest { node_id };
                     let forget = |line| async move { ClusterClient::new(line).forget(request).await };
-                    let _ = meta
-                        .channels()
-                        .call(&format!("{}:{GRPC_PORT}", host_name(node)), LIMIT, forget)
-                        .await;
+                    let _ = meta.channels().call(&grpc_address(node), LIMIT, forget).await;
                 }
                 Some(Order::Recover(region, lost)) => {
                     let _ = recover(node, meta, region, lost).await;
@@ -111,7 +108,7 @@ impl Orders {
 async fn set(node: u64, meta: &MetaRaft, name: &str, value: String) -> Result<SetConfigReply, CallError> {
     let request = SetConfigRequest { name: name.to_owned(), value: Some(value) };
     let set = |line| async move { ConfigClient::new(line).set(request).await };
-    meta.channels().call(&format!("{}:{GRPC_PORT}", host_name(node)), LIMIT, set).await
+    meta.channels().call(&grpc_address(node), LIMIT, set).await
 }
 
 /// What `predis ctl cluster recover REGION --lost ... --yes` does there.
@@ -123,20 +120,20 @@ async fn recover(
 ) -> Result<RecoverReply, CallError> {
     let request = RecoverRequest { region: region.to_owned(), lost, dry_run: false, confirm: true };
     let recover = |line| async move { ClusterClient::new(line).recover(request).await };
-    meta.channels().call(&format!("{}:{GRPC_PORT}", host_name(node)), 10 * LIMIT, recover).await
+    meta.channels().call(&grpc_address(node), 10 * LIMIT, recover).await
 }
 
 /// The waits that `predis ctl cluster status` shows there.
 async fn waits(node: u64, meta: &MetaRaft) -> Result<Vec<Wait>, CallError> {
     let status = |line| async move { ClusterClient::new(line).status(StatusRequest::default()).await };
-    Ok(meta.channels().call(&format!("{}:{GRPC_PORT}", host_name(node)), LIMIT, status).await?.waits)
+    Ok(meta.channels().call(&grpc_address(node), LIMIT, status).await?.waits)
 }
 
 /// What `predis ctl cluster accept-loss --yes` does there.
 async fn accept_loss(node: u64, meta: &MetaRaft) -> Result<AcceptLossReply, CallError> {
     let request = AcceptLossRequest { dry_run: false, confirm: true };
     let accept = |line| async move { ClusterClient::new(line).accept_loss(request).await };
-    meta.channels().call(&format!("{}:{GRPC_PORT}", host_name(node)), LIMIT, accept).await
+    meta.channels().call(&grpc_address(node), LIMIT, accept).await
 }
 
 /// Occupies a partition the way a command such as `SORT` of a large list does, while simulated time passes.
@@ -162,5 +159,5 @@ async fn roll_out(node: u64, meta: &MetaRaft) -> Result<StartRolloutReply, CallE
         health: 0.99,
     });
     let start = |line| async move { RolloutsClient::new(line).start(StartRolloutRequest { terms }).await };
-    meta.channels().call(&format!("{}:{GRPC_PORT}", host_name(node)), LIMIT, start).await
+    meta.channels().call(&grpc_address(node), LIMIT, start).await
 }

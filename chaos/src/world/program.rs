@@ -8,7 +8,7 @@ use super::{
     process::{Exit, Program},
 };
 use crate::{
-    address::{GRPC_PORT, METRICS_PORT, PROXY_PORT, RESP_PORT, host_name},
+    address::{GRPC_PORT, METRICS_PORT, PROXY_PORT, RESP_PORT, grpc_address, host_name},
     layout::{HostSpec, Map},
     oracle::{Oracle, Watcher},
     workload,
@@ -164,7 +164,7 @@ fn config(spec: &HostSpec, map: &Map, profile: Profile, first: bool) -> NodeConf
                 ..usual
             })
         }
-        seeds => Start::Join(seeds.iter().map(|seed| format!("{}:{GRPC_PORT}", host_name(*seed))).collect()),
+        seeds => Start::Join(seeds.iter().map(|seed| grpc_address(*seed)).collect()),
     };
     NodeConfig {
         name: host_name(spec.node),

@@ -1,17 +1,12 @@
 //! The conditions that some scenarios wait for before their faults begin.
 
-use super::{
-    host::{DAMPING, Host},
-    state::World,
-};
-use predis_node::is_settled;
-use predis_types::Clock;
+use super::{host::Host, state::World};
 
 impl World {
     /// Checks that all nodes have joined and vote, and that all partitions are in place.
     pub(crate) fn check_settled(&self) -> Result<(), String> {
         let state = self.latest_metadata().ok_or("no node runs")?.state;
-        let is_ready = |host: &Host| host.has_lease() && is_settled(&state, &DAMPING, host.clock().wall_ms());
+        let is_ready = |host: &Host| host.has_lease() && host.is_settled(&state);
         if self.voters().len() == self.hosts.len() && self.hosts.values().all(is_ready) {
             return Ok(());
         }
@@ -51,8 +46,8 @@ fn check_log_ready(host: &Host) -> Result<(), String> {
     if !status.is_enabled || status.loading.is_some() || status.write_error.is_some() || is_first_snapshot {
         return Err(format!("the log of node {node} is not ready: {status:?}"));
     }
-    let state = host.with(|node| node.meta().published().state);
-    if !state.is_some_and(|state| is_settled(&state, &DAMPING, host.clock().wall_ms())) {
+    let state = host.metadata();
+    if !state.is_some_and(|state| host.is_settled(&state)) {
         return Err(format!("node {node} knows of replicas that are missing or not in sync"));
     }
     Ok(())

@@ -1,13 +1,9 @@
 //! Answers questions about the regions of a simulated cluster: where its home is, and which links work.
 
-use super::{
-    host::{DAMPING, Host},
-    state::World,
-};
+use super::{host::Host, state::World};
 use crate::address::host_name;
 use predis_meta::ClusterState;
-use predis_node::is_settled;
-use predis_types::{Clock, NodeId};
+use predis_types::NodeId;
 
 /// Returns the region of a member.
 pub(crate) fn region_of(state: &ClusterState, node: NodeId) -> Option<&str> {
@@ -46,6 +42,6 @@ impl World {
         let mut in_sync = state.partitions().iter().flat_map(|partition| &partition.in_sync);
         state.partitions().iter().all(|partition| partition.primary.is_some())
             && in_sync.all(|replica| region_of(state, replica.node) == Some(home))
-            && is_settled(state, &DAMPING, host.clock().wall_ms())
+            && host.is_settled(state)
     }
 }

@@ -152,14 +152,14 @@ impl World {
 
     /// Has an operator ask for something, through whoever leads; what comes of it is for the caller to see.
     pub fn operate(&mut self, action: Action) {
-        if let Some(host) = self.leader().and_then(|leader| self.hosts.get(&leader)) {
+        if let Some(host) = self.leader_host() {
             host.order(Order::Propose(Box::new(action)));
         }
     }
 
     /// Has an operator change a setting of the cluster, through whoever leads.
     pub fn set(&mut self, name: &'static str, value: &str) {
-        if let Some(host) = self.leader().and_then(|leader| self.hosts.get(&leader)) {
+        if let Some(host) = self.leader_host() {
             host.order(Order::Set(name, value.to_owned()));
         }
     }
@@ -252,10 +252,15 @@ impl World {
         self.hosts.values().filter_map(leads).max().map(|(_, node)| node)
     }
 
+    /// The machine of the Raft leader.
+    pub(super) fn leader_host(&self) -> Option<&Host> {
+        self.hosts.get(&self.leader()?)
+    }
+
     /// The node that is primary of some partition, as the leader knows it; which one `choice` decides.
     pub fn primary(&self, choice: u64) -> Option<u64> {
-        let leader = self.hosts.get(&self.leader()?)?;
-        let state = leader.with(|node| node.meta().published().state)?;
+        let leader = self.leader_host()?;
+        let state = leader.metadata()?;
         let partitions = state.partitions();
         let at = usize::try_from(choice % (partitions.len() as u64).max(1)).ok()?;
         self.host_of(partitions.get(at)?.primary?.node)
@@ -268,7 +273,7 @@ impl World {
 
     /// The nodes that vote, as the leader knows it.
     pub(crate) fn voters(&self) -> Vec<u64> {
-        let leader = self.leader().and_then(|leader| self.hosts.get(&leader));
+        let leader = self.leader_host();
         let voters = leader.and_then(|host| host.with(|node| node.meta().members().0)).unwrap_or_default();
         voters.into_iter().filter_map(|id| self.host_of(id)).collect()
     }

@@ -2,7 +2,7 @@
 
 use super::link::Link;
 use crate::{
-    address::{GRPC_PORT, Names, host_name},
+    address::{Names, grpc_address},
     oracle::{Observed, Oracle},
     workload::tenant::QUORUM,
 };
@@ -29,8 +29,7 @@ impl Application {
         near: Option<NearSettings>,
         rng: &mut SplitMix64,
     ) -> Client {
-        let seeds: Vec<String> =
-            lock(&self.names).iter().map(|node| format!("{}:{GRPC_PORT}", host_name(*node))).collect();
+        let seeds: Vec<String> = lock(&self.names).iter().map(|node| grpc_address(*node)).collect();
         let mut config = Config::new(seeds).token(QUORUM.user, Secret::new(QUORUM.token));
         config.settings.near = near;
         loop {
@@ -49,10 +48,6 @@ impl Application {
     pub(super) fn observe(&self, what: Observed) {
         lock(&self.oracle).observe(self.who, what);
     }
-}
-
-pub(super) fn now() -> Duration {
-    turmoil::sim_elapsed().unwrap_or_default()
 }
 
 /// Sleeps for a random number of milliseconds.

@@ -2,10 +2,10 @@
 //! longer than it may trust its cache.
 
 use super::{
-    application::{Application, now, pause},
+    application::{Application, pause},
     link::Link,
 };
-use crate::oracle::Observed;
+use crate::{oracle::Observed, workload::common::now};
 use predis_client::{Client, NearSettings};
 use predis_resp::parse_integer;
 use predis_types::SplitMix64;

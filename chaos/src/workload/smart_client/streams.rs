@@ -1,10 +1,10 @@
 //! A reader blocks in `XREAD $`, and an entry is added while it waits. Sometimes its connection breaks just before that.
 
 use super::{
-    application::{Application, now, pause},
+    application::{Application, pause},
     link::Link,
 };
-use crate::oracle::Observed;
+use crate::{oracle::Observed, workload::common::now};
 use predis_client::{Client, Command, Reply};
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;

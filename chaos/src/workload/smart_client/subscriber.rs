@@ -1,10 +1,10 @@
 //! One client publishes numbers, and another subscribes to them. The subscriber's connection breaks now and then.
 
 use super::{
-    application::{Application, now, pause},
+    application::{Application, pause},
     link::Link,
 };
-use crate::oracle::Observed;
+use crate::{oracle::Observed, workload::common::now};
 use predis_client::{Client, Event, Topic};
 use predis_resp::parse_integer;
 use predis_types::{SplitMix64, lock};

@@ -1,8 +1,11 @@
 //! Transactions on the keys that the clients of `pairs` also use, and pipelines that read their own writes.
 
-use super::application::{Application, now, pause};
-use crate::oracle::Observed;
-use predis_client::{CallError, Client, Command, Reply};
+use super::application::{Application, pause};
+use crate::{
+    oracle::Observed,
+    workload::common::{now, text},
+};
+use predis_client::{CallError, Client, Command};
 use predis_resp::parse_integer;
 use predis_types::{Rng, SplitMix64};
 
@@ -53,9 +56,4 @@ async fn read_own_write(client: &Client, value: String) -> Option<Observed> {
     let results = client.pipeline(&commands).await;
     let [Ok(_), Ok(_), Ok(read), _] = &results[..] else { return None };
     Some(Observed::PairRead { name: key.to_owned(), values: [Some(value), text(read)] })
-}
-
-fn text(reply: &Reply) -> Option<String> {
-    let Reply::Bulk(value) = reply else { return None };
-    Some(String::from_utf8_lossy(value).into_owned())
 }
