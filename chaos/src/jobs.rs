@@ -27,7 +27,7 @@ use std::{
 pub const WORKER: &str = "--worker";
 
 /// How long one run may take, in real time: one that takes longer will never end.
-const LIMIT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// One run to be made.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -126,8 +126,8 @@ fn serve(jobs: &[Job], next: &AtomicUsize, done: &Sender<(usize, Outcome)>) {
         let at = next.fetch_add(1, Ordering::Relaxed);
         let Some(job) = jobs.get(at) else { break };
         let outcome = match &mut worker {
-            Some(worker) => Worker::ask(worker, job),
-            None => Worker::start().and_then(|started| worker.insert(started).ask(job)),
+            Some(worker) => Worker::run(worker, job),
+            None => Worker::start().and_then(|started| worker.insert(started).run(job)),
         };
         let outcome = outcome.unwrap_or_else(|error| {
             worker = None;
@@ -141,29 +141,29 @@ fn serve(jobs: &[Job], next: &AtomicUsize, done: &Sender<(usize, Outcome)>) {
 
 struct Worker {
     child: Child,
-    answers: Receiver<io::Result<String>>,
+    replies: Receiver<io::Result<String>>,
 }
 
 impl Worker {
     fn start() -> io::Result<Worker> {
         let mut command = Command::new(std::env::current_exe()?);
         let mut child = command.arg(WORKER).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let said = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        let (answer, answers) = mpsc::channel();
-        thread::spawn(move || BufReader::new(said).lines().try_for_each(|line| answer.send(line)));
-        Ok(Worker { child, answers })
+        let stdout = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let (reply, replies) = mpsc::channel();
+        thread::spawn(move || BufReader::new(stdout).lines().try_for_each(|line| reply.send(line)));
+        Ok(Worker { child, replies })
     }
 
-    fn ask(&mut self, job: &Job) -> io::Result<Outcome> {
+    fn run(&mut self, job: &Job) -> io::Result<Outcome> {
         let stdin = self.child.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
         writeln!(stdin, "{}", serde_json::to_string(job)?)?;
-        let answer = self.answers.recv_timeout(LIMIT).map_err(|error| match error {
+        let reply = self.replies.recv_timeout(TIMEOUT).map_err(|error| match error {
             mpsc::RecvTimeoutError::Timeout => {
-                io::Error::other(format!("no end after {LIMIT:?} of real time"))
+                io::Error::other(format!("no end after {TIMEOUT:?} of real time"))
             }
             mpsc::RecvTimeoutError::Disconnected => io::Error::other("the process that ran it died"),
         })?;
-        Ok(serde_json::from_str(&answer?)?)
+        Ok(serde_json::from_str(&reply?)?)
     }
 }
 

@@ -49,7 +49,7 @@ pub struct Layout {
     /// The nodes of the group green; the others are blue.
     pub green: &'static [u64],
     /// How long calculations take that are done apart, in milliseconds, such as who is to have which partition.
-    pub calculates_ms: u64,
+    pub calculation_ms: u64,
     /// Whether the control plane has a thread of its own. Waking a task of the other plane then takes up to a millisecond.
     pub has_control_thread: bool,
     /// Whether slow commands or bad log disks are the only faults until a node is killed, so that none may be declared down.
@@ -146,12 +146,12 @@ impl LogMode {
 
 /// A layout with all that it left open decided.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Map {
+pub(crate) struct ResolvedLayout {
     pub(crate) layout: Layout,
     pub(crate) round_trip_ms: u32,
 }
 
-impl Map {
+impl ResolvedLayout {
     /// The region of a node; empty: it says none.
     pub(crate) fn region(&self, node: u64) -> &'static str {
         let regions = self.layout.regions;
@@ -179,11 +179,11 @@ mod tests {
     #[test]
     fn regions_are_dealt_out_and_links_between_them_are_long() {
         let layout = Layout { regions: &["a", "a", "b"], ..Layout::default() };
-        let map = Map { layout, round_trip_ms: 100 };
+        let map = ResolvedLayout { layout, round_trip_ms: 100 };
         assert_eq!([1, 2, 3, 4, 6].map(|node| map.region(node)), ["a", "a", "b", "a", "b"]);
         assert_eq!(map.latency(1, 4), LATENCY);
         assert_eq!(map.latency(2, 3).1, Duration::from_millis(50));
-        assert_eq!(Map::default().region(2), "");
-        assert_eq!(Map::default().latency(1, 2), LATENCY);
+        assert_eq!(ResolvedLayout::default().region(2), "");
+        assert_eq!(ResolvedLayout::default().latency(1, 2), LATENCY);
     }
 }

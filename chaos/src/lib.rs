@@ -16,12 +16,12 @@ compile_error!(
 pub mod address;
 pub mod checker;
 pub mod fault;
-pub mod hunt;
 pub mod invariant;
 pub mod jobs;
 pub mod layout;
 pub mod oracle;
 pub mod planted;
+pub mod planted_runs;
 pub mod report;
 pub mod run;
 pub mod scenario;

@@ -3,8 +3,8 @@
 use clap::Parser;
 use mimalloc::MiMalloc;
 use predis_chaos::{
-    hunt::hunt,
     jobs::{self, Job},
+    planted_runs::run_cases,
     report::{Report, failure},
     run::{Outcome, SECONDS},
     scenario,
@@ -111,7 +111,7 @@ fn scenarios(args: &Args) -> ExitCode {
             planted: None,
         })
         .collect();
-    let mut watch = Watch::new(args, jobs.len());
+    let mut progress = Progress::new(args, jobs.len());
     let mut report = Report::new();
     // At once: whoever ends a long session early has them all the same.
     let ended = |job: &Job, outcome: &Outcome| {
@@ -120,10 +120,10 @@ fn scenarios(args: &Args) -> ExitCode {
         }
     };
     jobs::run_all(&jobs, args.jobs, ended, |job, outcome| {
-        watch.seen(&outcome);
+        progress.record(&outcome);
         report.add(job, &outcome);
     });
-    report.finish(watch.began.elapsed());
+    report.finish(progress.began.elapsed());
     if args.json {
         println!("{}", serde_json::to_string(&report).unwrap_or_default());
     } else {
@@ -135,19 +135,20 @@ fn scenarios(args: &Args) -> ExitCode {
 
 fn planted(args: &Args) -> ExitCode {
     let seeds: Vec<u64> = (args.first_seed..args.first_seed + args.seeds).collect();
-    let mut watch = Watch::new(args, 0);
+    let mut progress = Progress::new(args, 0);
     let prefix = args.scenario.as_deref().unwrap_or_default();
-    let hunted = hunt(prefix, &seeds, args.every_seed, args.trace, args.jobs, |outcome| watch.seen(outcome));
-    if hunted.is_empty() {
+    let results =
+        run_cases(prefix, &seeds, args.every_seed, args.trace, args.jobs, |outcome| progress.record(outcome));
+    if results.is_empty() {
         eprintln!("error: --scenario {prefix}: no planted bug uses such a scenario");
         return ExitCode::from(2);
     }
-    let missed = hunted.iter().filter(|case| case.caught == 0).count();
+    let missed = results.iter().filter(|case| case.caught == 0).count();
     if args.json {
-        println!("{}", serde_json::to_string(&hunted).unwrap_or_default());
+        println!("{}", serde_json::to_string(&results).unwrap_or_default());
         return if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
-    for case in &hunted {
+    for case in &results {
         let (bug, caught, runs, text) = (&case.bug, case.caught, case.runs, &case.text);
         match case.seed {
             Some(seed) => {
@@ -159,34 +160,43 @@ fn planted(args: &Args) -> ExitCode {
             }
         }
     }
-    let (runs, seconds) = (hunted.iter().map(|case| case.runs).sum::<u64>(), watch.began.elapsed().as_secs());
-    println!("planted {}, not caught {missed}, runs {runs}, seconds {seconds}", hunted.len());
+    let (runs, seconds) =
+        (results.iter().map(|case| case.runs).sum::<u64>(), progress.began.elapsed().as_secs());
+    println!("planted {}, not caught {missed}, runs {runs}, seconds {seconds}", results.len());
     if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Tells whoever waits what has come of the runs so far.
-struct Watch {
+struct Progress {
     began: Instant,
-    told: Instant,
+    printed_at: Instant,
     progress: bool,
     planted: bool,
     runs: usize,
-    of: usize,
+    total: usize,
     failed: usize,
 }
 
-impl Watch {
-    fn new(args: &Args, of: usize) -> Watch {
-        let (began, told) = (Instant::now(), Instant::now());
-        Watch { began, told, progress: args.progress, planted: args.planted, runs: 0, of, failed: 0 }
+impl Progress {
+    fn new(args: &Args, total: usize) -> Progress {
+        let (began, printed_at) = (Instant::now(), Instant::now());
+        Progress {
+            began,
+            printed_at,
+            progress: args.progress,
+            planted: args.planted,
+            runs: 0,
+            total,
+            failed: 0,
+        }
     }
 
-    fn seen(&mut self, outcome: &Outcome) {
+    fn record(&mut self, outcome: &Outcome) {
         outcome.text.iter().for_each(|line| println!("{line}"));
         self.runs += 1;
         self.failed += usize::from(outcome.violation.is_some());
         if self.progress {
-            self.tell();
+            self.print();
         } else if !self.planted {
             let (hash, lines) = outcome.trace;
             let held = if outcome.violation.is_none() { "held" } else { "FAILED" };
@@ -195,15 +205,15 @@ impl Watch {
         }
     }
 
-    fn tell(&mut self) {
-        if self.told.elapsed() < PROGRESS_EVERY {
+    fn print(&mut self) {
+        if self.printed_at.elapsed() < PROGRESS_EVERY {
             return;
         }
-        self.told = Instant::now();
+        self.printed_at = Instant::now();
         let (runs, failed, seconds) = (self.runs, self.failed, self.began.elapsed().as_secs_f64());
         let rate = runs as f64 * 60.0 / seconds;
-        let of = if self.of > 0 { format!(" of {}", self.of) } else { String::new() };
-        let complained = if self.planted { "caught" } else { "failed" };
-        eprintln!("{runs}{of} runs, {failed} {complained}, {seconds:.0} s, {rate:.0} a minute");
+        let total = if self.total > 0 { format!(" of {}", self.total) } else { String::new() };
+        let label = if self.planted { "caught" } else { "failed" };
+        eprintln!("{runs}{total} runs, {failed} {label}, {seconds:.0} s, {rate:.0} a minute");
     }
 }

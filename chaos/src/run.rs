@@ -25,19 +25,19 @@ use std::{
 /// How long a run is unless told, in simulated seconds.
 pub const SECONDS: u64 = 6;
 /// How much of it is not under faults: the calm after them, and coming to rest.
-const REST: Duration = Duration::from_secs(2);
+const FAULT_FREE_PERIOD: Duration = Duration::from_secs(2);
 /// What is too little time for another script.
 const SHORTEST_SCRIPT: Duration = Duration::from_secs(2);
 /// How long the workloads go on after everything has healed.
-const CALM: Duration = Duration::from_millis(1_000);
+const LOAD_AFTER_HEAL: Duration = Duration::from_millis(1_000);
 /// How long the cluster may take to come to rest after that, and clients to read everything back then.
-const SETTLE: Duration = Duration::from_secs(15);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How many round trips between regions it may take on top of that: copies may have been drawn to go by one key a message.
-const TRIPS: u32 = 75;
+const SETTLE_ROUND_TRIPS: u32 = 75;
 /// How many operations a run must have answered.
-const LEAST_OPERATIONS: u64 = 100;
+const MIN_OPERATIONS: u64 = 100;
 /// How often it is asked whether it has.
-const ASK_EVERY_TICKS: u64 = 50;
+const POLL_TICKS: u64 = 50;
 
 /// What came of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -79,29 +79,29 @@ pub fn run(scenario: Scenario, seed: u64, keep_trace: bool) -> Outcome {
 /// Runs a scenario under a seed for about so many simulated seconds, judged by every invariant. It takes longer if
 /// the last of its scripts does.
 pub fn run_for(scenario: Scenario, seed: u64, seconds: u64, keep_trace: bool) -> Outcome {
-    judged(scenario, seed, seconds, keep_trace, None, |name| !scenario.excuses.contains(&name))
+    run_checked(scenario, seed, seconds, keep_trace, None, |name| !scenario.excuses.contains(&name))
 }
 
 /// Runs a scenario with a bug planted, judged by the named invariants alone: one that complains earlier would
 /// hide whether they notice at all.
-pub fn run_planted(scenario: Scenario, seed: u64, keep_trace: bool, bug: Bug, by: &[&str]) -> Outcome {
-    judged(scenario, seed, SECONDS, keep_trace, Some(bug), |name| by.contains(&name))
+pub fn run_planted(scenario: Scenario, seed: u64, keep_trace: bool, bug: Bug, enabled: &[&str]) -> Outcome {
+    run_checked(scenario, seed, SECONDS, keep_trace, Some(bug), |name| enabled.contains(&name))
 }
 
-fn judged(
+fn run_checked(
     scenario: Scenario,
     seed: u64,
     seconds: u64,
     keep_trace: bool,
     bug: Option<Bug>,
-    by: impl Fn(&str) -> bool,
+    enabled: impl Fn(&str) -> bool,
 ) -> Outcome {
-    let _only = world::alone();
+    let _only = world::exclusive_run();
     planted::plant(bug);
     let oracle: Arc<Mutex<Arc<Mutex<Oracle>>>> = Arc::default();
     let seen = oracle.clone();
     let ran = catch_unwind(AssertUnwindSafe(|| {
-        let mut run = Run::new(seed, &by);
+        let mut run = Run::new(seed, &enabled);
         *lock(&seen) = run.world.oracle();
         if keep_trace {
             lock(&run.world.oracle()).trace().keep();
@@ -137,10 +137,10 @@ struct Run {
 }
 
 impl Run {
-    fn new(seed: u64, by: impl Fn(&str) -> bool) -> Run {
+    fn new(seed: u64, enabled: impl Fn(&str) -> bool) -> Run {
         let world = World::new(seed);
         let oracle = world.oracle();
-        let invariants = invariant::all().into_iter().filter(|invariant| by(invariant.name())).collect();
+        let invariants = invariant::all().into_iter().filter(|invariant| enabled(invariant.name())).collect();
         Run { world, oracle, invariants }
     }
 
@@ -157,7 +157,7 @@ impl Run {
         }
         let node_count = self.world.hosts().len() as u64;
         let mut rng = SplitMix64::new(mix64(seed ^ 0x7363_7269_7074));
-        let trouble = length.saturating_sub(REST);
+        let fault_period = length.saturating_sub(FAULT_FREE_PERIOD);
         loop {
             let began = self.world.elapsed();
             let mut script = (scenario.script)(&mut rng, node_count);
@@ -166,14 +166,14 @@ impl Run {
                 self.until(began + time)?;
                 action(&mut self.world);
             }
-            if self.world.elapsed() + SHORTEST_SCRIPT > trouble {
+            if self.world.elapsed() + SHORTEST_SCRIPT > fault_period {
                 break;
             }
         }
-        self.until(trouble)?;
+        self.until(fault_period)?;
         self.world.heal();
-        self.until(self.world.elapsed() + CALM)?;
-        lock(&self.oracle).hush();
+        self.until(self.world.elapsed() + LOAD_AFTER_HEAL)?;
+        lock(&self.oracle).stop_workloads();
         self.settle()
     }
 
@@ -184,28 +184,28 @@ impl Run {
         check: fn(&World) -> Result<(), String>,
     ) -> Result<(), Violation> {
         while let Err(missing) = check(&self.world) {
-            if self.world.elapsed() >= SETTLE + TRIPS * self.world.round_trip() {
+            if self.world.elapsed() >= SETTLE_TIMEOUT + SETTLE_ROUND_TRIPS * self.world.round_trip() {
                 return Err(self.violation(name, missing));
             }
-            self.until(self.world.elapsed() + Duration::from_millis(ASK_EVERY_TICKS))?;
+            self.until(self.world.elapsed() + Duration::from_millis(POLL_TICKS))?;
         }
         Ok(())
     }
 
     fn settle(&mut self) -> Result<(), Violation> {
-        let settle = SETTLE + TRIPS * self.world.round_trip();
+        let settle = SETTLE_TIMEOUT + SETTLE_ROUND_TRIPS * self.world.round_trip();
         let mut limit = self.world.elapsed() + settle;
         loop {
-            for _ in 0..ASK_EVERY_TICKS {
+            for _ in 0..POLL_TICKS {
                 self.tick()?;
             }
-            let asked = self.invariants.iter().find_map(|invariant| {
+            let unsettled = self.invariants.iter().find_map(|invariant| {
                 let missing = invariant.settled(&self.world).err()?;
                 Some((invariant.name(), missing, invariant.extra_settle_time(&self.world)))
             });
-            match asked {
-                None if !lock(&self.oracle).is_at_rest() => {
-                    lock(&self.oracle).rest();
+            match unsettled {
+                None if !lock(&self.oracle).is_settled() => {
+                    lock(&self.oracle).mark_settled();
                     limit = self.world.elapsed() + settle;
                 }
                 None if self.world.clients_done() => return self.end(),
@@ -225,11 +225,11 @@ impl Run {
     }
 
     fn end(&mut self) -> Result<(), Violation> {
-        let judged = self.invariants.iter_mut().find_map(|invariant| {
-            let complaint = invariant.end().err()?;
-            Some((invariant.name(), complaint))
+        let checked = self.invariants.iter_mut().find_map(|invariant| {
+            let violation = invariant.end().err()?;
+            Some((invariant.name(), violation))
         });
-        match judged {
+        match checked {
             Some((name, text)) => Err(self.violation(name, text)),
             None => self.check_progress(),
         }
@@ -238,7 +238,7 @@ impl Run {
     /// A run in which hardly anything was answered proves nothing.
     fn check_progress(&self) -> Result<(), Violation> {
         let operations = lock(&self.oracle).operations();
-        if operations >= LEAST_OPERATIONS {
+        if operations >= MIN_OPERATIONS {
             return Ok(());
         }
         Err(self.violation("progress", format!("only {operations} operations were answered")))
@@ -254,12 +254,12 @@ impl Run {
     fn tick(&mut self) -> Result<(), Violation> {
         self.world.step().map_err(|text| self.violation("nodes-run", text))?;
         let entries = lock(&self.oracle).take();
-        let complaint = self.invariants.iter_mut().find_map(|invariant| {
-            let looked = invariant.look(&self.world);
-            let judged = looked.and_then(|()| entries.iter().try_for_each(|entry| invariant.observe(entry)));
-            Some((invariant.name(), judged.err()?))
+        let violation = self.invariants.iter_mut().find_map(|invariant| {
+            let polled = invariant.poll(&self.world);
+            let checked = polled.and_then(|()| entries.iter().try_for_each(|entry| invariant.observe(entry)));
+            Some((invariant.name(), checked.err()?))
         });
-        match complaint {
+        match violation {
             None => Ok(()),
             Some((name, text)) => Err(self.violation(name, text)),
         }

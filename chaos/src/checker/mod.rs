@@ -12,14 +12,14 @@
 //! many keys is linearizable exactly if each key's is: this is for one.
 
 mod bits;
-mod help;
+mod equivalence;
+mod lookahead;
 mod operation;
 mod record;
 mod register;
 mod search;
 #[cfg(test)]
 mod tests;
-mod twins;
 mod verdict;
 
 pub use operation::{Operation, Time};

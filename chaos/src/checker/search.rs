@@ -21,10 +21,10 @@
 
 use super::{
     bits::Bits,
-    help::Help,
+    equivalence::Equivalence,
+    lookahead::Lookahead,
     operation::Operation,
     register::State,
-    twins::Twins,
     verdict::{Explanation, Verdict},
 };
 use std::collections::HashMap;
@@ -57,7 +57,7 @@ struct Open {
     /// The event after its call.
     call: usize,
     /// The last one before it that would do as well.
-    twin: Option<usize>,
+    equivalent: Option<usize>,
 }
 
 /// What is tried next.
@@ -120,7 +120,7 @@ impl<'a> Search<'a> {
         for (_, kind, at) in order {
             let event = events.len();
             match (kind, history[at].ret) {
-                (0, None) => open.push(Open { at, call: event, twin: None }),
+                (0, None) => open.push(Open { at, call: event, equivalent: None }),
                 (0, Some(_)) => {
                     number_of[at] = ended.len();
                     events.push(Event::Call(ended.len()));
@@ -133,10 +133,12 @@ impl<'a> Search<'a> {
                 }
             }
         }
-        let twins = Twins::of(history);
+        let equivalence = Equivalence::of(history);
         for number in 0..open.len() {
             let operation = &history[open[number].at];
-            open[number].twin = (0..number).rev().find(|twin| twins.are(&history[open[*twin].at], operation));
+            open[number].equivalent = (0..number)
+                .rev()
+                .find(|equivalent| equivalence.holds(&history[open[*equivalent].at], operation));
         }
         let count = events.len();
         Search {
@@ -163,7 +165,7 @@ impl<'a> Search<'a> {
         while !self.is_done() {
             let Some(at) = self.settle(cursor) else {
                 self.note_stuck();
-                match self.put_back() {
+                match self.backtrack() {
                     Some(back) => cursor = back,
                     None => break,
                 }
@@ -176,7 +178,7 @@ impl<'a> Search<'a> {
                 continue;
             }
             self.take_free();
-            cursor = if self.is_new() { self.first() } else { self.put_back().unwrap_or(self.first()) };
+            cursor = if self.is_new() { self.first() } else { self.backtrack().unwrap_or(self.first()) };
         }
         match self.furthest {
             Some((_, explanation)) if !self.is_done() => Verdict::Violation(explanation),
@@ -202,8 +204,10 @@ impl<'a> Search<'a> {
             Cursor::Open { number, before } => (number, before),
         };
         while self.open.get(number).is_some_and(|open| open.call <= before) {
-            let twin = self.open[number].twin;
-            if !self.taken_open.contains(number) && twin.is_none_or(|twin| self.taken_open.contains(twin)) {
+            let equivalent = self.open[number].equivalent;
+            if !self.taken_open.contains(number)
+                && equivalent.is_none_or(|equivalent| self.taken_open.contains(equivalent))
+            {
                 return Some(Cursor::Open { number, before });
             }
             number += 1;
@@ -271,13 +275,13 @@ impl<'a> Search<'a> {
     /// Whether anything that ended and may come next could notice what an open operation makes of the key, with the
     /// help of others.
     fn may_be_noticed(&self, number: usize, before: usize, state: &State) -> bool {
-        let mut help = Help::default();
+        let mut lookahead = Lookahead::default();
         for (other, open) in self.open.iter().enumerate().take_while(|(_, open)| open.call <= before) {
             if other != number && !self.taken_open.contains(other) {
-                help.add(&self.history[open.at].input);
+                lookahead.add(&self.history[open.at].input);
             }
         }
-        self.ended_next().any(|(_, at)| help.may_notice(&self.state, state, &self.history[at]))
+        self.ended_next().any(|(_, at)| lookahead.may_notice(&self.state, state, &self.history[at]))
     }
 
     /// Takes whatever only reads and fits.
@@ -299,7 +303,7 @@ impl<'a> Search<'a> {
     }
 
     /// Puts back what was taken last, up to an operation that something else may be tried in place of: what that is.
-    fn put_back(&mut self) -> Option<Cursor> {
+    fn backtrack(&mut self) -> Option<Cursor> {
         loop {
             let Taken { cursor, state, free } = self.path.pop()?;
             self.unmark(cursor);

@@ -25,20 +25,20 @@ pub struct Explanation {
 }
 
 /// How many operations of a prefix are told: the state says what matters of those before.
-const TOLD: usize = 4;
+const SHOWN: usize = 4;
 
 impl Explanation {
     /// Tells it in one line; `history` is the one that was judged.
     pub fn describe(&self, history: &[Operation]) -> String {
-        let told = |at: &usize| history.get(*at).map(Operation::to_string).unwrap_or_default();
+        let show = |at: &usize| history.get(*at).map(Operation::to_string).unwrap_or_default();
         let (count, total) = (self.prefix.len(), history.len());
-        let last: Vec<String> = self.prefix[count.saturating_sub(TOLD)..].iter().map(told).collect();
+        let last: Vec<String> = self.prefix[count.saturating_sub(SHOWN)..].iter().map(show).collect();
         let after = if last.is_empty() { "at the beginning".to_owned() } else { last.join(", ") };
         let state = match &self.state {
             Some(value) => format!("holds \"{}\"", value.escape_ascii()),
             None => "is absent".to_owned(),
         };
-        let stuck = told(&self.stuck);
+        let stuck = show(&self.stuck);
         format!(
             "{count} of {total} operations follow each other, the last: {after}; the key {state}; then nothing explains {stuck}"
         )

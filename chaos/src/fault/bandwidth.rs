@@ -9,7 +9,7 @@ use std::sync::Arc;
 impl World {
     /// Limits each direction of the link between each pair of regions.
     pub(crate) fn limit_bandwidth(&mut self, bytes_per_second: u64) {
-        self.note(format!("bandwidth {bytes_per_second}"));
+        self.record_fault(format!("bandwidth {bytes_per_second}"));
         let regions = self.regions();
         for from in &regions {
             for to in regions.iter().filter(|to| *to != from) {
@@ -23,7 +23,7 @@ impl World {
 
     /// Limits each direction of the link between each pair of nodes.
     pub(crate) fn limit_all_links(&mut self, bytes_per_second: u64) {
-        self.note(format!("bandwidth {bytes_per_second}"));
+        self.record_fault(format!("bandwidth {bytes_per_second}"));
         for (source, host) in &self.hosts {
             for target in self.other_names(*source) {
                 host.egress().limit(target, Arc::new(Bottleneck::new(bytes_per_second)));

@@ -22,7 +22,7 @@ impl World {
     pub fn block_thread(&mut self, node: u64, takes: Duration) {
         if let Some(host) = self.hosts.get_mut(&node).filter(|host| host.is_running()) {
             host.block_data_plane(takes);
-            self.note(format!("blocked-thread {node} {takes:?}"));
+            self.record_fault(format!("blocked-thread {node} {takes:?}"));
         }
     }
 }

@@ -34,7 +34,7 @@ impl World {
         host.clock().set_wall_offset_ms(offset_ms);
         let far = offset_ms.unsigned_abs() > ALLOWED_MS || before_ms.unsigned_abs() > ALLOWED_MS;
         let kind = if far { "clock-jump-far" } else { "clock-jump" };
-        self.note(format!("{kind} {node} from {before_ms} to {offset_ms} ms"));
+        self.record_fault(format!("{kind} {node} from {before_ms} to {offset_ms} ms"));
     }
 
     /// Sets the wall clocks of all nodes.

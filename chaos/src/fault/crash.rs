@@ -14,7 +14,7 @@ impl World {
     pub fn crash(&mut self, node: u64) {
         if self.hosts.get(&node).is_some_and(|host| host.is_running()) {
             self.end_process(node);
-            self.note(format!("crash {node}"));
+            self.record_fault(format!("crash {node}"));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The types and random choices from which faults are defined.
 
-use crate::world::{Odds, World};
+use crate::world::{RpcFaultRates, World};
 use predis_types::{Rng, SplitMix64};
 use std::{cell::Cell, ops::RangeInclusive, rc::Rc, time::Duration};
 
@@ -102,10 +102,10 @@ impl Victim {
 }
 
 /// What becomes of the calls of all nodes, for a while.
-pub(super) fn calls(odds: Odds) -> Episode {
+pub(super) fn calls(rates: RpcFaultRates) -> Episode {
     Episode {
-        begin: Box::new(move |world| world.set_odds(odds)),
-        end: Box::new(|world| world.set_odds(Odds::default())),
+        begin: Box::new(move |world| world.set_rpc_faults(rates)),
+        end: Box::new(|world| world.set_rpc_faults(RpcFaultRates::default())),
     }
 }
 
@@ -123,8 +123,8 @@ pub(crate) fn pair(rng: &mut SplitMix64, nodes: u64) -> (u64, u64) {
 
 impl World {
     /// Sets what becomes of the calls of all nodes.
-    pub fn set_odds(&mut self, odds: Odds) {
-        self.hosts.values().for_each(|host| host.set_odds(odds));
+    pub fn set_rpc_faults(&mut self, rates: RpcFaultRates) {
+        self.hosts.values().for_each(|host| host.set_rpc_faults(rates));
     }
 }
 

@@ -12,21 +12,21 @@ pub(super) const FAULT: Fault = Fault {
         let latency = Duration::from_millis(within(rng, 10..=150));
         let alike = rng.below(2) == 0;
         Victim::draw(rng, nodes)
-            .episode(move |world, node| world.delay_node(node, latency, alike), World::hasten_node)
+            .episode(move |world, node| world.delay_node(node, latency, alike), World::reset_node_latency)
     },
 };
 
 impl World {
     /// Makes every message between two nodes take this long.
     pub fn delay(&mut self, a: u64, b: u64, latency: Duration) {
-        self.note(format!("delay {a} {b} {latency:?}"));
+        self.record_fault(format!("delay {a} {b} {latency:?}"));
         let latency = latency.max(self.map.latency(a, b).1);
         self.sim.set_link_latency(host_name(a), host_name(b), latency);
     }
 
     /// Makes messages between two nodes take anything up to this long; most take less.
     pub fn jitter(&mut self, a: u64, b: u64, most: Duration) {
-        self.note(format!("delay {a} {b} up to {most:?}"));
+        self.record_fault(format!("delay {a} {b} up to {most:?}"));
         let (least, usual) = self.map.latency(a, b);
         self.sim.set_link_latency(host_name(a), host_name(b), least);
         self.sim.set_link_max_message_latency(host_name(a), host_name(b), most.max(usual));

@@ -7,7 +7,7 @@ impl World {
     pub fn break_device(&mut self, node: u64) {
         if let Some(host) = self.hosts.get(&node).filter(|host| host.is_running()) {
             host.break_device();
-            self.note(format!("device-failure {node}"));
+            self.record_fault(format!("device-failure {node}"));
         }
     }
 }

@@ -14,7 +14,7 @@ impl World {
     pub fn fill_disk(&mut self, node: u64) {
         if let Some(host) = self.hosts.get(&node) {
             host.disk().fill(true);
-            self.note(format!("disk-full {node}"));
+            self.record_fault(format!("disk-full {node}"));
         }
     }
 

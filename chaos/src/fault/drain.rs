@@ -13,7 +13,7 @@ pub(super) const FAULT: Fault = Fault {
 impl World {
     /// Drains a node.
     pub fn drain(&mut self, node: u64) {
-        self.note(format!("drain {node}"));
+        self.record_fault(format!("drain {node}"));
         self.set_mode(node, Mode::Draining);
     }
 

@@ -19,12 +19,12 @@ impl World {
     /// Loses this share of the messages between nodes, with all that is on the link just then.
     pub fn drop_messages(&mut self, loss: f64) {
         if loss > 0.0 {
-            self.note(format!("drop {loss}"));
+            self.record_fault(format!("drop {loss}"));
         }
         for (a, b) in self.pairs() {
             self.sim.set_link_fail_rate(host_name(a), host_name(b), loss);
             if loss == 0.0 && self.links.of(&host_name(a), &host_name(b)).is_none() {
-                self.mend(a, b);
+                self.heal_link(a, b);
             }
         }
     }

@@ -17,12 +17,12 @@ impl World {
         let kept = self.rng.below(4) as usize;
         if let Some(host) = self.hosts.get(&node).filter(|host| host.is_running()) {
             host.disk().fail_sync(Some(kept));
-            self.note(format!("failed-sync {node} keeps up to {kept}"));
+            self.record_fault(format!("failed-sync {node} keeps up to {kept}"));
         }
     }
 
     /// Lets the next sync be, if it has not come yet.
-    pub(crate) fn spare_sync(&mut self, node: u64) {
+    pub(crate) fn cancel_sync_failure(&mut self, node: u64) {
         if let Some(host) = self.hosts.get(&node) {
             host.disk().fail_sync(None);
         }

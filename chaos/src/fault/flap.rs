@@ -12,21 +12,21 @@ pub(super) const FAULT: Fault = Fault {
         // One flap: whoever wants more of them draws more.
         let whole = rng.below(2) == 0;
         let cut = move |world: &mut World| if whole { world.flap_off(a) } else { world.flap_cut(a, b) };
-        let mend = move |world: &mut World| if whole { world.rejoin(a) } else { world.mend(a, b) };
-        Episode { begin: Box::new(cut), end: Box::new(mend) }
+        let heal = move |world: &mut World| if whole { world.rejoin(a) } else { world.heal_link(a, b) };
+        Episode { begin: Box::new(cut), end: Box::new(heal) }
     },
 };
 
 impl World {
     /// Cuts the link between two nodes for a moment.
     pub fn flap_cut(&mut self, a: u64, b: u64) {
-        self.note(format!("flap {a} {b}"));
+        self.record_fault(format!("flap {a} {b}"));
         self.partition(a, b);
     }
 
     /// Cuts a node off for a moment.
     pub fn flap_off(&mut self, node: u64) {
-        self.note(format!("flap {node}"));
+        self.record_fault(format!("flap {node}"));
         self.isolate(node);
     }
 }

@@ -15,7 +15,7 @@ pub(super) const FAULT: Fault = Fault {
 impl World {
     /// Holds back what two nodes send each other.
     pub fn hold(&mut self, a: u64, b: u64) {
-        self.note(format!("hold {a} {b}"));
+        self.record_fault(format!("hold {a} {b}"));
         let (a, b) = (host_name(a), host_name(b));
         self.links.cut(&a, &b, Cut::Held);
         self.sim.hold(a, b);
@@ -23,8 +23,8 @@ impl World {
 
     /// Lets what was held back between two nodes arrive.
     pub fn release(&mut self, a: u64, b: u64) {
-        self.note(format!("release {a} {b}"));
-        self.mend(a, b);
+        self.record_fault(format!("release {a} {b}"));
+        self.heal_link(a, b);
     }
 
     /// Holds back all that a node and the others send each other.

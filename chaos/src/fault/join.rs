@@ -25,7 +25,7 @@ impl World {
             return;
         }
         let node = self.next_node();
-        self.note(format!("join {node}"));
+        self.record_fault(format!("join {node}"));
         self.add_node(HostSpec { node, join, partitions: PARTITIONS });
     }
 }

@@ -20,7 +20,7 @@ impl World {
         let Some(host) = self.hosts.get_mut(&node).filter(|host| !host.has_left()) else { return };
         let Some(id) = host.id().filter(|_| staying > FEWEST) else { return };
         host.set_leaving();
-        self.note(format!("leave {node}"));
+        self.record_fault(format!("leave {node}"));
         self.operate(Action::SetMode { node: id, mode: Mode::Leaving });
     }
 }

@@ -11,11 +11,11 @@ pub(super) const FAILED_SYNC: Fault = Fault {
 };
 
 impl World {
-    /// Makes the operations of a node's log disk take `more` time. [`World::quick_disk`] ends that.
+    /// Makes the operations of a node's log disk take `more` time. [`World::reset_disk_latency`] ends that.
     pub fn slow_log(&mut self, node: u64, more: Duration) {
         if let Some(host) = self.hosts.get(&node) {
             host.log_disk().slow(more);
-            self.note(format!("slow-log {node} {more:?}"));
+            self.record_fault(format!("slow-log {node} {more:?}"));
         }
     }
 
@@ -23,7 +23,7 @@ impl World {
     pub fn fill_log_disk(&mut self, node: u64, free_bytes: u64) {
         if let Some(host) = self.hosts.get_mut(&node) {
             host.log_disk_mut().set_free_bytes(Some(free_bytes));
-            self.note(format!("log-full {node} has {free_bytes} bytes free"));
+            self.record_fault(format!("log-full {node} has {free_bytes} bytes free"));
         }
     }
 
@@ -38,7 +38,7 @@ impl World {
     pub fn fail_log_sync(&mut self, node: u64) {
         if let Some(host) = self.hosts.get_mut(&node).filter(|host| host.has_lease()) {
             host.log_disk_mut().fail_next_sync();
-            self.note(format!("failed-log-sync {node}"));
+            self.record_fault(format!("failed-log-sync {node}"));
         }
     }
 
@@ -46,7 +46,7 @@ impl World {
     pub(crate) fn damage_log(&mut self, node: u64, damage: LogDamage, on_damage: OnDamage) {
         let host = self.hosts.get_mut(&node).filter(|host| !host.is_running());
         if let Some(place) = host.and_then(|host| host.log_disk_mut().damage(damage, on_damage)) {
-            self.note(format!("log-damage {node} {place}"));
+            self.record_fault(format!("log-damage {node} {place}"));
         }
     }
 

@@ -1,7 +1,7 @@
 //! A client sends a command that takes seconds. Its partition is occupied meanwhile, and the rest of the node runs on.
 
 use super::definition::{Fault, Victim, within};
-use crate::world::{Order, World};
+use crate::world::{AdminRequest, World};
 use predis_types::Rng;
 use std::time::Duration;
 
@@ -22,8 +22,8 @@ impl World {
     /// Runs a command that takes this long in one of a node's partitions; `choice` decides which.
     pub fn run_long_command(&mut self, node: u64, choice: u64, takes: Duration) {
         if let Some(host) = self.hosts.get(&node).filter(|host| host.is_running()) {
-            host.order(Order::LongCommand(choice, takes));
-            self.note(format!("long-command {node} {takes:?}"));
+            host.submit(AdminRequest::LongCommand(choice, takes));
+            self.record_fault(format!("long-command {node} {takes:?}"));
         }
     }
 }

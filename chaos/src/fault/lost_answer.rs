@@ -1,10 +1,10 @@
 //! Calls between nodes are carried out and never answered.
 
 use super::definition::{Fault, calls, within};
-use crate::world::Odds;
+use crate::world::RpcFaultRates;
 
 pub(super) const FAULT: Fault = Fault {
     name: "lost-answer",
     lasts_ms: (500, 4_000),
-    draw: |rng, _| calls(Odds { unanswered: within(rng, 5..=60), ..Odds::default() }),
+    draw: |rng, _| calls(RpcFaultRates { unanswered: within(rng, 5..=60), ..RpcFaultRates::default() }),
 };

@@ -94,7 +94,7 @@ pub const ALL: &[Fault] = &[
 ];
 
 /// Those that pass and leave the cluster what it was asked to be, and its clocks as they were.
-pub fn passing() -> Vec<Fault> {
+pub fn transient() -> Vec<Fault> {
     let stays = [CLOCK_JUMP, DRAIN, JOIN, LEAVE, WEIGHT].map(|fault| fault.name);
     ALL.iter().copied().filter(|fault| !stays.contains(&fault.name)).collect()
 }

@@ -11,24 +11,25 @@ pub(super) const FAULT: Fault = Fault {
     name: "one-way",
     lasts_ms: (100, 3_000),
     draw: |rng, nodes| {
-        let deaf = rng.below(2) == 0;
-        Victim::draw(rng, nodes).episode(move |world, node| world.deafen(node, deaf), World::rejoin)
+        let is_inbound = rng.below(2) == 0;
+        Victim::draw(rng, nodes)
+            .episode(move |world, node| world.isolate_one_way(node, is_inbound), World::rejoin)
     },
 };
 
 impl World {
     /// Cuts the link from one node to another; the way back stays.
     pub fn partition_oneway(&mut self, from: u64, to: u64) {
-        self.note(format!("one-way {from} {to}"));
+        self.record_fault(format!("one-way {from} {to}"));
         let (from, to) = (host_name(from), host_name(to));
         self.links.cut(&from, &to, Cut::From(true));
         self.sim.partition_oneway(from, to);
     }
 
     /// Makes a node deaf to all others, or else dumb.
-    pub fn deafen(&mut self, node: u64, deaf: bool) {
+    pub fn isolate_one_way(&mut self, node: u64, is_inbound: bool) {
         for other in self.others(node) {
-            let (from, to) = if deaf { (other, node) } else { (node, other) };
+            let (from, to) = if is_inbound { (other, node) } else { (node, other) };
             self.partition_oneway(from, to);
         }
     }

@@ -8,7 +8,7 @@ impl World {
     pub fn lose_all_power_in_sync(&mut self) {
         let is_in_sync = |host: &Host| host.metadata().is_some_and(|state| host.is_settled(&state));
         if self.hosts.values().all(is_in_sync) {
-            self.note("outage".to_owned());
+            self.record_fault("outage".to_owned());
             (1..self.next_node()).for_each(|node| self.lose_power(node));
         }
     }
@@ -17,7 +17,7 @@ impl World {
     pub fn never_return(&mut self, node: u64) {
         if self.hosts.get(&node).is_some_and(|host| !host.is_running()) {
             self.give_up(node);
-            self.note(format!("gone {node}"));
+            self.record_fault(format!("gone {node}"));
         }
     }
 }

@@ -35,7 +35,7 @@ impl World {
             expect_panic(|| engine.executor.panic_after(caller, partition, &command, site))
         });
         let Some(panic) = panic else { return };
-        self.note(format!("panic {node} {site:?}"));
+        self.record_fault(format!("panic {node} {site:?}"));
         if panic == Panic::Fatal {
             self.end_process(node);
             self.restart_soon(node);

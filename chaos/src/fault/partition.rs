@@ -15,16 +15,16 @@ pub(super) const FAULT: Fault = Fault {
 impl World {
     /// Cuts the links between two nodes, both ways; what is on its way is lost.
     pub fn partition(&mut self, a: u64, b: u64) {
-        self.note(format!("partition {a} {b}"));
+        self.record_fault(format!("partition {a} {b}"));
         let (a, b) = (host_name(a), host_name(b));
         self.links.cut(&a, &b, Cut::Both);
         self.sim.partition(a, b);
     }
 
     /// Mends the links between two nodes, both ways; what was held on them arrives.
-    pub fn mend(&mut self, a: u64, b: u64) {
+    pub fn heal_link(&mut self, a: u64, b: u64) {
         let (a, b) = (host_name(a), host_name(b));
-        self.links.mended(&a, &b);
+        self.links.healed(&a, &b);
         self.sim.release(a, b);
     }
 
@@ -38,7 +38,7 @@ impl World {
     /// Mends all links of a node.
     pub fn rejoin(&mut self, node: u64) {
         for other in self.others(node) {
-            self.mend(node, other);
+            self.heal_link(node, other);
         }
     }
 }

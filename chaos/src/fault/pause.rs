@@ -15,7 +15,7 @@ impl World {
     pub fn pause(&mut self, node: u64) {
         if let Some(host) = self.hosts.get_mut(&node).filter(|host| host.is_running() && !host.is_paused()) {
             host.set_paused(true);
-            self.note(format!("pause {node}"));
+            self.record_fault(format!("pause {node}"));
         }
     }
 

@@ -28,7 +28,7 @@ impl World {
         disk.lose_power();
         let after = disk.listing();
         if after != before {
-            self.note(format!("torn-log {node} had [{before}], keeps [{after}]"));
+            self.record_fault(format!("torn-log {node} had [{before}], keeps [{after}]"));
         }
     }
 
@@ -36,8 +36,10 @@ impl World {
     fn note_interrupted_work(&self, node: u64) {
         let Some(host) = self.hosts.get(&node).filter(|host| host.is_running()) else { return };
         match host.engine().map(|engine| engine.log.status()).filter(|status| status.loading.is_none()) {
-            None => self.note(format!("power-loss-in-recovery {node}")),
-            Some(status) if status.is_compacting => self.note(format!("power-loss-in-compaction {node}")),
+            None => self.record_fault(format!("power-loss-in-recovery {node}")),
+            Some(status) if status.is_compacting => {
+                self.record_fault(format!("power-loss-in-compaction {node}"))
+            }
             Some(_) => {}
         }
     }
@@ -48,9 +50,9 @@ impl World {
         let kept = self.rng.below(unsynced + 1);
         host.stop(kept);
         self.unplug(node);
-        self.note(format!("power-loss {node} keeps {kept} of {unsynced} unsynced writes"));
+        self.record_fault(format!("power-loss {node} keeps {kept} of {unsynced} unsynced writes"));
         if kept < unsynced {
-            self.note(format!("torn-write {node} loses {}", unsynced - kept));
+            self.record_fault(format!("torn-write {node} loses {}", unsynced - kept));
         }
     }
 

@@ -57,7 +57,7 @@ impl World {
     /// Mends all links of a region.
     pub fn rejoin_region(&mut self, region: &str) {
         for (a, b) in self.links_of(region) {
-            self.mend(a, b);
+            self.heal_link(a, b);
         }
     }
 
@@ -68,7 +68,7 @@ impl World {
         if lost.is_empty() || !self.is_minority(&lost) {
             return;
         }
-        self.note(format!("lose-region {region}"));
+        self.record_fault(format!("lose-region {region}"));
         for node in lost {
             self.lose_power(node);
             self.give_up(node);
@@ -77,7 +77,7 @@ impl World {
 
     /// Has an operator make a region the home of the data, which is refused while partitions wait to be recovered.
     pub fn move_home(&mut self, region: &str) {
-        self.note(format!("move-home {region}"));
+        self.record_fault(format!("move-home {region}"));
         self.set("home-region", region);
     }
 }

@@ -16,9 +16,9 @@ pub(crate) enum LinkState {
 impl World {
     /// Replaces the state of the link between two regions.
     pub(crate) fn set_region_link(&mut self, from: &str, to: &str, state: LinkState) {
-        self.note(format!("region-link {from} {to} {state:?}"));
+        self.record_fault(format!("region-link {from} {to} {state:?}"));
         for (source, target) in self.links_between(from, to) {
-            self.mend(source, target);
+            self.heal_link(source, target);
             match state {
                 LinkState::Healed => {}
                 LinkState::Cut => self.partition(source, target),

@@ -30,7 +30,7 @@ impl World {
         let saved_bytes: usize = saved_files(host.disk()).values().map(Vec::len).sum();
         let free_bytes = saved_bytes * percent as usize / 100;
         host.disk().limit_file_space(Some(free_bytes));
-        self.note(format!("save-full {node} has {free_bytes} bytes free"));
+        self.record_fault(format!("save-full {node} has {free_bytes} bytes free"));
     }
 
     /// Deletes, truncates or flips a bit in one file of the keys that a stopped node has saved. It does so once in a run.
@@ -56,6 +56,6 @@ impl World {
         let mut files = saved_files(host.disk());
         files.remove(INDEX);
         host.note_damaged_save(DamagedSave { files, partitions });
-        self.note(format!("save-damage {node} {name} {damage}"));
+        self.record_fault(format!("save-damage {node} {name} {damage}"));
     }
 }

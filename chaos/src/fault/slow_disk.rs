@@ -9,8 +9,10 @@ pub(super) const FAULT: Fault = Fault {
     lasts_ms: (300, 3_000),
     draw: |rng, nodes| {
         let more = Duration::from_millis(within(rng, 10..=500));
-        Victim::draw(rng, nodes)
-            .episode(move |world, node| world.slow_disk(node, more), |world, node| world.quick_disk(node))
+        Victim::draw(rng, nodes).episode(
+            move |world, node| world.slow_disk(node, more),
+            |world, node| world.reset_disk_latency(node),
+        )
     },
 };
 
@@ -19,12 +21,12 @@ impl World {
     pub fn slow_disk(&mut self, node: u64, more: Duration) {
         if let Some(host) = self.hosts.get(&node) {
             host.slow_disk(more);
-            self.note(format!("slow-disk {node} {more:?}"));
+            self.record_fault(format!("slow-disk {node} {more:?}"));
         }
     }
 
     /// Makes them as quick as they were.
-    pub fn quick_disk(&mut self, node: u64) {
+    pub fn reset_disk_latency(&mut self, node: u64) {
         if let Some(host) = self.hosts.get(&node) {
             host.slow_disk(Duration::ZERO);
         }

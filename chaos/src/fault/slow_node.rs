@@ -43,7 +43,7 @@ impl World {
     pub fn slow_down(&mut self, node: u64, slowness: Slowness) {
         if let Some(host) = self.hosts.get_mut(&node) {
             host.set_slowness(slowness.late, slowness.runs_every_ms, slowness.sync);
-            self.note(format!("slow-node {node} {slowness:?}"));
+            self.record_fault(format!("slow-node {node} {slowness:?}"));
         }
     }
 

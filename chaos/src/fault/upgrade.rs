@@ -5,7 +5,7 @@ use crate::world::World;
 impl World {
     /// Ends a node's process at once, for another program to go on with what it wrote.
     pub fn upgrade(&mut self, node: u64) {
-        self.note(format!("upgrade {node}"));
+        self.record_fault(format!("upgrade {node}"));
         self.crash(node);
     }
 }

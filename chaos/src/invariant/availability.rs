@@ -33,7 +33,7 @@ impl Invariant for NoFailoverInStall {
         "no-failover-in-stall"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let Some(state) = state_in_stall(world) else { return Ok(()) };
         if let Some(member) = state.nodes().values().find(|member| !member.is_up()) {
             return Err(format!("{} was declared dead", member.name));
@@ -59,7 +59,7 @@ impl Invariant for NoErrorInStall {
         "no-error-in-stall"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         self.has_begun = self.has_begun || state_in_stall(world).is_some();
         Ok(())
     }
@@ -84,7 +84,7 @@ impl Invariant for ReplicasStayInSync {
         "replicas-stay-in-sync"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let Some(state) = state_in_stall(world) else { return Ok(()) };
         let now = world.elapsed();
         let hosts = || world.hosts().values();

@@ -12,7 +12,7 @@ impl Invariant for BusyStaysUp {
         "busy-stays-up"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         // Members count as down until they have booted, so the check begins with the first such fault.
         if !world.layout().is_only_busy
             || !world.has_fired(&["long-command", "blocked-thread", "slow-log", "log-full"])

@@ -23,8 +23,8 @@ impl Invariant for CommittedCopies {
         "committed-copies"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
-        self.losses.look(world);
+    fn poll(&mut self, world: &World) -> Result<(), String> {
+        self.losses.poll(world);
         Ok(())
     }
 

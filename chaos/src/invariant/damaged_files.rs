@@ -19,7 +19,7 @@ impl Invariant for DamagedFilesKept {
         "damaged-files-kept"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         if world.elapsed() < self.next_check {
             return Ok(());
         }

@@ -12,7 +12,7 @@ pub trait Invariant {
     ///
     /// # Errors
     /// What does not hold.
-    fn look(&mut self, _world: &World) -> Result<(), String> {
+    fn poll(&mut self, _world: &World) -> Result<(), String> {
         Ok(())
     }
 

@@ -28,8 +28,8 @@ impl Invariant for Durable {
         "durable"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
-        self.losses.look(world);
+    fn poll(&mut self, world: &World) -> Result<(), String> {
+        self.losses.poll(world);
         Ok(())
     }
 
@@ -41,8 +41,10 @@ impl Invariant for Durable {
             }
             Observed::LineRead { key, value } => {
                 let Some((started, written)) = self.written.get(key) else { return Ok(()) };
-                let is_gone =
-                    self.gone.get(key).is_some_and(|since| !self.losses.went_on(key, *since, entry.at));
+                let is_gone = self
+                    .gone
+                    .get(key)
+                    .is_some_and(|since| !self.losses.resumed_from_replica(key, *since, entry.at));
                 match value {
                     Some(_) if is_gone => Err(format!("{key} came back, it was gone")),
                     Some(value) if value == written => Ok(()),

@@ -48,8 +48,8 @@ impl Invariant for Expiry {
         "expiry"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
-        self.losses.look(world);
+    fn poll(&mut self, world: &World) -> Result<(), String> {
+        self.losses.poll(world);
         Ok(())
     }
 

@@ -16,13 +16,13 @@ pub struct FailStop {
 }
 
 impl FailStop {
-    fn judge(&mut self, now: Duration, node: u64, knows: bool, stands_still: bool) -> Result<(), String> {
+    fn check(&mut self, now: Duration, node: u64, knows: bool, is_paused: bool) -> Result<(), String> {
         if !knows {
             self.knows.remove(&node);
             return Ok(());
         }
         let since = self.knows.entry(node).or_insert(now);
-        if stands_still {
+        if is_paused {
             *since = now;
         }
         if now - *since > LIMIT {
@@ -39,11 +39,11 @@ impl Invariant for FailStop {
         "fail-stop"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let now = world.elapsed();
         world.hosts().values().try_for_each(|host| {
             let knows = host.is_running() && (host.disk_faults().syncs > 0 || host.has_broken_device());
-            self.judge(now, host.node(), knows, host.is_paused())
+            self.check(now, host.node(), knows, host.is_paused())
         })
     }
 }
@@ -55,12 +55,12 @@ mod tests {
     #[test]
     fn whoever_knows_has_a_moment_to_stop_and_time_standing_still_does_not_count() {
         let mut invariant = FailStop::default();
-        let mut judge = |at, knows, still| invariant.judge(Duration::from_millis(at), 1, knows, still);
-        assert_eq!(judge(0, true, false), Ok(()));
-        assert_eq!(judge(2_000, true, true), Ok(()));
-        assert_eq!(judge(3_900, true, false), Ok(()));
-        assert!(judge(4_100, true, false).is_err());
-        assert_eq!(judge(4_200, false, false), Ok(()), "it has stopped");
-        assert_eq!(judge(9_000, true, false), Ok(()));
+        let mut check = |at, knows, still| invariant.check(Duration::from_millis(at), 1, knows, still);
+        assert_eq!(check(0, true, false), Ok(()));
+        assert_eq!(check(2_000, true, true), Ok(()));
+        assert_eq!(check(3_900, true, false), Ok(()));
+        assert!(check(4_100, true, false).is_err());
+        assert_eq!(check(4_200, false, false), Ok(()), "it has stopped");
+        assert_eq!(check(9_000, true, false), Ok(()));
     }
 }

@@ -56,13 +56,13 @@ pub(super) struct Failovers {
 
 impl Failovers {
     /// Looks at what every node has applied.
-    pub(super) fn look(&mut self, world: &World) {
+    pub(super) fn poll(&mut self, world: &World) {
         for (change, id) in self.follow(world) {
-            world.note(format!("{change} {id}"));
+            world.record_fault(format!("{change} {id}"));
         }
     }
 
-    /// Like [`Failovers::look`], but returns the failovers and moves instead of counting them as faults.
+    /// Like [`Failovers::poll`], but returns the failovers and moves instead of counting them as faults.
     pub(super) fn follow(&mut self, world: &World) -> Vec<(&'static str, PartitionId)> {
         let mut changes = Vec::new();
         self.round_trip = world.round_trip();
@@ -116,7 +116,7 @@ impl Failovers {
     ) -> Result<(), String> {
         let unreplicated = UNREPLICATED + ROUND_TRIPS * self.round_trip;
         for written in missing {
-            let told = format!("{key} = {}", written.version);
+            let description = format!("{key} = {}", written.version);
             let mut may: Vec<&mut Failover> = self
                 .of
                 .entry(id)
@@ -127,12 +127,12 @@ impl Failovers {
             match may.as_mut_slice() {
                 [] => {
                     return Err(format!(
-                        "{told} was acknowledged at {:?} and is missing",
+                        "{description} was acknowledged at {:?} and is missing",
                         written.acknowledged
                     ));
                 }
                 // Which of several it was is not known, and so not what else they may have lost.
-                [failover] => failover.lost(written.acknowledged, told)?,
+                [failover] => failover.lost(written.acknowledged, description)?,
                 _ => {}
             }
         }
@@ -157,16 +157,16 @@ impl Failover {
         written.started <= self.at && self.at <= now && is_new
     }
 
-    fn survived(&mut self, started: Duration, told: String) -> Result<(), String> {
+    fn survived(&mut self, started: Duration, description: String) -> Result<(), String> {
         if self.survived.as_ref().is_none_or(|(latest, _)| started > *latest) {
-            self.survived = Some((started, told));
+            self.survived = Some((started, description));
         }
         self.check()
     }
 
-    fn lost(&mut self, acknowledged: Duration, told: String) -> Result<(), String> {
+    fn lost(&mut self, acknowledged: Duration, description: String) -> Result<(), String> {
         if self.lost.as_ref().is_none_or(|(earliest, _)| acknowledged < *earliest) {
-            self.lost = Some((acknowledged, told));
+            self.lost = Some((acknowledged, description));
         }
         self.check()
     }

@@ -37,7 +37,7 @@ impl Invariant for HomeServes {
         "home-serves"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let now = world.elapsed();
         if !world.layout().is_drawn() || now < self.next_poll {
             return Ok(());

@@ -26,7 +26,7 @@ impl Invariant for IsolatedIsSilent {
         "isolated-is-silent"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let lease_us = Profile::lan().with_round_trip(world.round_trip()).lease.lease_us;
         self.lease = Duration::from_micros(lease_us);
         let (now, isolated) = (world.elapsed(), world.isolated());

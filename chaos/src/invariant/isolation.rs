@@ -45,7 +45,7 @@ impl Invariant for Isolation {
         "isolation"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         self.transfers = world.layout().transfers;
         if self.transfers == Transfers::WithFailures {
             let is_healthy = world.hosts().values().all(|host| {

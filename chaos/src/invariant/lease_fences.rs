@@ -13,7 +13,7 @@ impl Invariant for NoLeaseAfterVerdict {
         "no-lease-after-verdict"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         for holder in world.hosts().values() {
             let Some(running) = holder.with(|node| node.status().running()).flatten() else { continue };
             let (node, incarnation) = (running.serving.node(), running.serving.identity.incarnation);

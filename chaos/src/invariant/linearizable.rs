@@ -37,8 +37,8 @@ impl Invariant for Linearizable {
         "linearizable"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
-        self.losses.look(world);
+    fn poll(&mut self, world: &World) -> Result<(), String> {
+        self.losses.poll(world);
         Ok(())
     }
 

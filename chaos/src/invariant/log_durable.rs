@@ -251,13 +251,13 @@ impl Invariant for LogDurable {
         "log-durable"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         self.mode = world.layout().log;
         if !self.mode.is_on() {
             return Ok(());
         }
         self.has_delays = self.mode == LogMode::Changing || world.has_fired(&DELAYS);
-        self.losses.look(world);
+        self.losses.poll(world);
         self.failovers.follow(world);
         if let Some(policy) = world.hosts().values().filter_map(policy_of).min()
             && self.policies.last().is_none_or(|(_, last)| *last != policy)

@@ -35,7 +35,7 @@ impl Invariant for LogKeepsReplicas {
         "log-keeps-replicas"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let layout = world.layout();
         let is_fully_replicated = layout.copies.map(usize::from) == Some(world.hosts().len());
         if !layout.log.is_on() || !is_fully_replicated || world.elapsed() < self.next_check {

@@ -23,7 +23,7 @@ pub(super) struct Loss {
 
 impl Loss {
     /// Whether the partition went on from a replica that may have lacked something.
-    fn went_on(&self) -> bool {
+    fn resumed_from_replica(&self) -> bool {
         self.recovered_in.is_some() || self.is_from_log || self.is_restored
     }
 }
@@ -44,7 +44,7 @@ pub(super) struct Losses {
     partitions: Option<PartitionCount>,
     // By the most advanced state that any node has; as many of them as the partition has been lost.
     of: BTreeMap<PartitionId, Vec<Loss>>,
-    looked: Duration,
+    polled_at: Duration,
     has_log: bool,
     // The index of the state that was looked at last at each node: there is nothing new in the same one.
     seen: BTreeMap<u64, u64>,
@@ -52,7 +52,7 @@ pub(super) struct Losses {
 
 impl Losses {
     /// Looks at what every node has applied.
-    pub(super) fn look(&mut self, world: &World) {
+    pub(super) fn poll(&mut self, world: &World) {
         let now = world.elapsed();
         self.has_log = world.layout().log.is_on();
         for host in world.hosts().values() {
@@ -71,7 +71,7 @@ impl Losses {
                 }
             }
         }
-        self.looked = now;
+        self.polled_at = now;
     }
 
     /// A partition turns out to have been lost so often.
@@ -79,7 +79,7 @@ impl Losses {
         let losses = self.of.entry(id).or_default();
         while (losses.len() as u64) < count {
             losses.push(Loss {
-                after: self.looked,
+                after: self.polled_at,
                 by: now,
                 recovered_in: None,
                 is_from_log: self.has_log,
@@ -117,9 +117,9 @@ impl Losses {
     }
 
     /// Whether a partition went on from a copy since a write of one of its keys began: that may have had less.
-    pub(super) fn went_on(&self, key: &str, started: Duration, at: Duration) -> bool {
+    pub(super) fn resumed_from_replica(&self, key: &str, started: Duration, at: Duration) -> bool {
         let mut since = self.of(key).iter().filter(|loss| loss.by + 2 * TICK >= started && loss.after <= at);
-        since.any(Loss::went_on)
+        since.any(Loss::resumed_from_replica)
     }
 }
 
@@ -132,7 +132,7 @@ impl Losses {
     pub(super) fn at(times_ms: &[u64]) -> Losses {
         let mut losses = Losses { partitions: PartitionCount::new(1), ..Losses::default() };
         for (count, at) in (1..).zip(times_ms) {
-            losses.looked = Duration::from_millis(at - 1);
+            losses.polled_at = Duration::from_millis(at - 1);
             losses.lost(PartitionId(0), count, Duration::from_millis(*at));
         }
         losses

@@ -15,7 +15,7 @@ use std::{
 };
 
 /// How long a node that runs may take to notice that its lease is over: it looks ten times a second, and may be slow.
-const NOTICED: Duration = Duration::from_millis(400);
+const DETECTION_TIME: Duration = Duration::from_millis(400);
 
 /// The nodes that serve and know of models, each with the state that it has applied.
 fn nodes(world: &World) -> impl Iterator<Item = (u64, Arc<NodeState>, Arc<ClusterState>)> {
@@ -54,7 +54,7 @@ impl Invariant for OneSplit {
         "one-split"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         for (node, serving, state) in nodes(world) {
             let index = serving.meta.published().index;
             if serving.topology.load().version != index {
@@ -89,7 +89,7 @@ impl Invariant for OnlyCheckedModels {
         "only-checked-models"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         for (node, serving, state) in nodes(world) {
             for (_, ActiveModels { models, .. }) in in_force(&serving) {
                 let mut all = models
@@ -115,7 +115,7 @@ impl Invariant for NoModelWithoutLease {
         "no-model-without-lease"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let is_wrong = |serving: &NodeState| {
             !serving.lease.is_valid() && in_force(serving).any(|(_, now)| now.policy == PolicyKind::Learned)
         };
@@ -123,9 +123,9 @@ impl Invariant for NoModelWithoutLease {
             nodes(world).filter(|(_, serving, _)| is_wrong(serving)).map(|(node, ..)| node).collect();
         self.0.retain(|node, _| wrong.contains(node));
         let now = world.elapsed();
-        let late = wrong.into_iter().find(|node| now > *self.0.entry(*node).or_insert(now) + NOTICED);
+        let late = wrong.into_iter().find(|node| now > *self.0.entry(*node).or_insert(now) + DETECTION_TIME);
         late.map_or(Ok(()), |node| {
-            Err(format!("node {node} has had no lease for {NOTICED:?}, and a model still decides"))
+            Err(format!("node {node} has had no lease for {DETECTION_TIME:?}, and a model still decides"))
         })
     }
 }
@@ -139,7 +139,7 @@ impl Invariant for ModelsMoveOn {
         "models-move-on"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         use ModelStatus::{Candidate, Production, Retired, RolledBack, Trial};
         let is_newer = |state: &Arc<ClusterState>| {
             self.0.as_ref().is_none_or(|last| last.applied_index() < state.applied_index())

@@ -28,7 +28,7 @@ impl Invariant for Moves {
         "moves"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         self.is_active = world.layout().has_interactive_transactions;
         self.may_duplicate = world.layout().transfers == Transfers::WithFailures;
         if self.is_active && self.may_duplicate {

@@ -38,7 +38,7 @@ impl Invariant for NoNeedlessEviction {
         "no-needless-eviction"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let Some(budget) = world.layout().cache_bytes else { return Ok(()) };
         let percent = |host: &Host| Some((host.node(), used_bytes(host)? * 100 / budget));
         self.used_percent = world.hosts().values().filter_map(percent).collect();

@@ -93,7 +93,7 @@ impl Invariant for NoNeedlessLoss {
         "no-needless-loss"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let Some(latest) = world.latest_metadata().filter(|latest| latest.index > self.index) else {
             return Ok(());
         };

@@ -44,8 +44,9 @@ impl NoLostData {
         let Some(partition) = self.losses.partition(name) else { return Ok(()) };
         self.failovers.answered(partition, at);
         let Some(key) = self.keys.get_mut(name) else { return Ok(()) };
-        let is_gone =
-            |version: &u64| key.gone.get(version).is_some_and(|since| !self.losses.went_on(name, *since, at));
+        let is_gone = |version: &u64| {
+            key.gone.get(version).is_some_and(|since| !self.losses.resumed_from_replica(name, *since, at))
+        };
         if let Some(version) = version.filter(is_gone) {
             return Err(format!("{name} = {version} came back, it was gone"));
         }
@@ -55,7 +56,7 @@ impl NoLostData {
         // A loss leaves nothing, so it explains nothing where something is left; unless the partition went on from a copy
         // that may have lacked something.
         let unexplained = |written: &Written| {
-            let is_left = version.is_some() && !self.losses.went_on(name, written.started, at);
+            let is_left = version.is_some() && !self.losses.resumed_from_replica(name, written.started, at);
             is_left || !self.losses.explain(name, written.started, at)
         };
         let missing: Vec<Written> = missing.into_iter().filter(unexplained).collect();
@@ -73,9 +74,9 @@ impl Invariant for NoLostData {
         "no-lost-data"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
-        self.losses.look(world);
-        self.failovers.look(world);
+    fn poll(&mut self, world: &World) -> Result<(), String> {
+        self.losses.poll(world);
+        self.failovers.poll(world);
         Ok(())
     }
 

@@ -14,7 +14,7 @@ impl Invariant for OneLeaseHolder {
         "one-lease-holder"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let mut holders = BTreeMap::new();
         for host in world.hosts().values() {
             let serving = host.with(|node| node.status().running()).flatten();

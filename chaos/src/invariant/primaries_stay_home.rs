@@ -61,7 +61,7 @@ impl Invariant for PrimariesStayHome {
         "primaries-stay-home"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         if world.layout().regions.is_empty() {
             return Ok(());
         }

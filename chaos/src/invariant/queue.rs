@@ -24,8 +24,8 @@ impl Invariant for Queue {
         "queue"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
-        self.losses.look(world);
+    fn poll(&mut self, world: &World) -> Result<(), String> {
+        self.losses.poll(world);
         Ok(())
     }
 

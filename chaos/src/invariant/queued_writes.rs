@@ -22,7 +22,7 @@ impl Invariant for NoQueuedAck {
         "no-queued-ack"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let before = std::mem::take(&mut self.stuck_since);
         for host in world.hosts().values().filter(|host| host.log_disk().is_unwritable()) {
             let Some(engine) =

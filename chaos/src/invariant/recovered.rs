@@ -27,13 +27,13 @@ impl Invariant for Recovered {
         "recovered"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
-        self.losses.look(world);
+    fn poll(&mut self, world: &World) -> Result<(), String> {
+        self.losses.poll(world);
         for host in world.hosts().values() {
             let running = host.with(|node| node.status().running()).flatten();
-            let life = running.map(|running| running.serving.identity.incarnation);
-            let before = self.nodes.insert(host.node(), (world.region(host.node()), life));
-            if before.is_some_and(|(_, before)| before != life) {
+            let incarnation = running.map(|running| running.serving.identity.incarnation);
+            let before = self.nodes.insert(host.node(), (world.region(host.node()), incarnation));
+            if before.is_some_and(|(_, before)| before != incarnation) {
                 self.shown.values_mut().for_each(|shown| shown.retain(|(_, node, _)| *node != host.node()));
             }
         }
@@ -75,7 +75,7 @@ mod tests {
 
     /// Node 3, in `b`, showed a version at 1 s; at 2 s the partition was lost, and went on from a copy in a region or
     /// began empty; then the primary is asked.
-    fn judge(recovered_in: Option<&str>, shown: u64, latest: Option<u64>) -> Result<(), String> {
+    fn check(recovered_in: Option<&str>, shown: u64, latest: Option<u64>) -> Result<(), String> {
         let losses = Losses::recovered(2_000, recovered_in);
         let mut invariant = Recovered { losses, ..Recovered::default() };
         invariant.nodes.insert(3, ("b", None));
@@ -89,12 +89,12 @@ mod tests {
 
     #[test]
     fn what_copies_there_had_shown_is_there() {
-        assert_eq!(judge(Some("b"), 4, Some(4)), Ok(()));
+        assert_eq!(check(Some("b"), 4, Some(4)), Ok(()));
         assert!(
-            judge(Some("b"), 4, Some(3)).unwrap_err().contains("from a copy in b, where 4 was shown at 1s")
+            check(Some("b"), 4, Some(3)).unwrap_err().contains("from a copy in b, where 4 was shown at 1s")
         );
-        assert!(judge(Some("b"), 4, None).is_err());
-        assert_eq!(judge(Some("c"), 4, None), Ok(()), "another region's copies may have less");
-        assert_eq!(judge(None, 4, None), Ok(()), "it began empty, and that was declared");
+        assert!(check(Some("b"), 4, None).is_err());
+        assert_eq!(check(Some("c"), 4, None), Ok(()), "another region's copies may have less");
+        assert_eq!(check(None, 4, None), Ok(()), "it began empty, and that was declared");
     }
 }

@@ -87,7 +87,7 @@ impl Invariant for RemoteCatchesUp {
         "remote-catches-up"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let now = world.elapsed();
         if !world.layout().has_large_value || now < self.next_poll || !world.has_fired(&["bandwidth"]) {
             return Ok(());

@@ -49,7 +49,7 @@ impl Invariant for ReplicaResumes {
         "replica-resumes"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         self.has_had_outage = world.has_fired(&["outage"]);
         let majority_since = self.majority_since.take();
         let Some(latest) = world.latest_metadata() else { return Ok(()) };

@@ -17,9 +17,9 @@ impl Invariant for RestoreComplete {
         "restore-complete"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         if world.layout().has_restore {
-            self.losses.look(world);
+            self.losses.poll(world);
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ impl Invariant for ScriptsFinish {
         "scripts-finish"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         if !world.layout().has_counters || self.has_seen_stop {
             return Ok(());
         }

@@ -18,7 +18,7 @@ impl Invariant for SearchAgrees {
         "search-agrees"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         self.is_active = world.layout().has_search;
         Ok(())
     }

@@ -22,8 +22,8 @@ impl Invariant for StreamSkipsNothing {
         "stream-skips-nothing"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
-        self.losses.look(world);
+    fn poll(&mut self, world: &World) -> Result<(), String> {
+        self.losses.poll(world);
         Ok(())
     }
 
@@ -52,8 +52,8 @@ impl Invariant for NearCacheBounded {
         "near-cache-bounded"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
-        self.losses.look(world);
+    fn poll(&mut self, world: &World) -> Result<(), String> {
+        self.losses.poll(world);
         Ok(())
     }
 

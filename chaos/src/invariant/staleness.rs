@@ -18,7 +18,7 @@ const ROUNDING: Duration = Duration::from_millis(2);
 const DRIFT: u32 = 100;
 
 /// A node has heard of a setting a moment before it heeds it.
-const HEEDED_WITHIN: Duration = Duration::from_millis(10);
+const APPLIED_WITHIN: Duration = Duration::from_millis(10);
 
 /// An acknowledged write.
 struct Written {
@@ -38,13 +38,13 @@ pub struct Staleness {
 
 impl Staleness {
     /// How much a read that began then may lack: what the node said, or less if it had been told to.
-    fn bound(&self, node: u64, said: Option<Duration>, started: Duration) -> Duration {
-        let said = said.unwrap_or_default();
+    fn bound(&self, node: u64, reported: Option<Duration>, started: Duration) -> Duration {
+        let reported = reported.unwrap_or_default();
         let known = self.bounds.get(&node).map_or(&[][..], Vec::as_slice);
-        let heeded = known.partition_point(|(since, _)| *since + HEEDED_WITHIN <= started);
-        let since_then = heeded.checked_sub(1).map_or(&[][..], |last| &known[last..]);
+        let applied = known.partition_point(|(since, _)| *since + APPLIED_WITHIN <= started);
+        let since_then = applied.checked_sub(1).map_or(&[][..], |last| &known[last..]);
         let bounds: Option<Vec<Duration>> = since_then.iter().map(|(_, bound)| *bound).collect();
-        bounds.and_then(|bounds| bounds.into_iter().max()).map_or(said, |bound| said.min(bound))
+        bounds.and_then(|bounds| bounds.into_iter().max()).map_or(reported, |bound| reported.min(bound))
     }
 }
 
@@ -53,8 +53,8 @@ impl Invariant for Staleness {
         "staleness"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
-        self.losses.look(world);
+    fn poll(&mut self, world: &World) -> Result<(), String> {
+        self.losses.poll(world);
         for host in world.hosts().values() {
             let state = host.metadata();
             let bound = state.and_then(|state| state.config().get(MAX_STALENESS)?.parse().ok());
@@ -104,7 +104,7 @@ mod tests {
     }
 
     /// Versions 1 and 2 were acknowledged at 1 s and 2 s; a read at 3 s by a node that may be as old as `allowed`.
-    fn judge(losses_ms: &[u64], version: Option<u64>, stale: Option<u64>, allowed: Option<u64>) -> bool {
+    fn check(losses_ms: &[u64], version: Option<u64>, stale: Option<u64>, allowed: Option<u64>) -> bool {
         judge_since(1_000, losses_ms, version, stale, allowed)
     }
 
@@ -131,18 +131,18 @@ mod tests {
 
     #[test]
     fn a_copy_is_as_old_as_it_says_or_younger() {
-        assert!(judge(&[], Some(2), Some(0), None) && judge(&[], Some(2), None, None));
-        assert!(judge(&[], Some(1), Some(1_000), None), "the second was acknowledged after that");
-        assert!(!judge(&[], Some(1), Some(900), None));
-        assert!(!judge(&[], Some(1), None, None), "who has no copy is the primary");
-        assert!(judge(&[], None, Some(2_000), None) && !judge(&[], None, Some(1_900), None));
-        assert!(judge(&[2_500], None, Some(0), None), "its partition was lost");
+        assert!(check(&[], Some(2), Some(0), None) && check(&[], Some(2), None, None));
+        assert!(check(&[], Some(1), Some(1_000), None), "the second was acknowledged after that");
+        assert!(!check(&[], Some(1), Some(900), None));
+        assert!(!check(&[], Some(1), None, None), "who has no copy is the primary");
+        assert!(check(&[], None, Some(2_000), None) && !check(&[], None, Some(1_900), None));
+        assert!(check(&[2_500], None, Some(0), None), "its partition was lost");
     }
 
     #[test]
     fn a_copy_is_no_older_than_is_allowed() {
-        assert!(judge(&[], Some(1), Some(1_500), Some(1_000)));
-        assert!(!judge(&[], Some(1), Some(1_500), Some(500)));
+        assert!(check(&[], Some(1), Some(1_500), Some(1_000)));
+        assert!(!check(&[], Some(1), Some(1_500), Some(500)));
         assert!(judge_since(2_995, &[], Some(1), Some(1_500), Some(500)), "it heard of that a moment ago");
     }
 }

@@ -25,7 +25,7 @@ impl Invariant for BadDiskStepsAside {
         "bad-disk-steps-aside"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
+    fn poll(&mut self, world: &World) -> Result<(), String> {
         let hosts = || world.hosts().values();
         let full: Vec<&Host> = hosts().filter(|host| host.log_disk().is_full()).collect();
         if full.len() != 1 || world.layout().copies == Some(1) || !hosts().all(Host::has_lease) {

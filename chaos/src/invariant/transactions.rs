@@ -21,8 +21,8 @@ impl Invariant for Transactions {
         "transactions"
     }
 
-    fn look(&mut self, world: &World) -> Result<(), String> {
-        self.losses.look(world);
+    fn poll(&mut self, world: &World) -> Result<(), String> {
+        self.losses.poll(world);
         Ok(())
     }
 

@@ -321,8 +321,8 @@ pub struct Oracle {
     trace: Trace,
     faults: BTreeMap<String, u64>,
     operations: u64,
-    quiet: bool,
-    at_rest: bool,
+    should_stop: bool,
+    is_settled: bool,
     now: Duration,
 }
 
@@ -376,36 +376,36 @@ impl Oracle {
     }
 
     /// Tells the workloads to finish.
-    pub fn hush(&mut self) {
-        self.quiet = true;
+    pub fn stop_workloads(&mut self) {
+        self.should_stop = true;
     }
 
     /// Whether the workloads should finish.
-    pub fn is_quiet(&self) -> bool {
-        self.quiet
+    pub fn should_stop(&self) -> bool {
+        self.should_stop
     }
 
     /// Tells the workloads that the cluster has come to rest: what they wrote is read back from now on.
-    pub fn rest(&mut self) {
-        self.at_rest = true;
+    pub fn mark_settled(&mut self) {
+        self.is_settled = true;
     }
 
     /// Whether what was written is to be read back.
-    pub fn is_at_rest(&self) -> bool {
-        self.at_rest
+    pub fn is_settled(&self) -> bool {
+        self.is_settled
     }
 }
 
 /// The probe of one node.
-pub struct Watcher {
+pub struct NodeProbe {
     node: u64,
     oracle: Arc<Mutex<Oracle>>,
 }
 
-impl Watcher {
+impl NodeProbe {
     /// A probe that reports to the oracle.
-    pub fn new(node: u64, oracle: Arc<Mutex<Oracle>>) -> Watcher {
-        Watcher { node, oracle }
+    pub fn new(node: u64, oracle: Arc<Mutex<Oracle>>) -> NodeProbe {
+        NodeProbe { node, oracle }
     }
 
     /// The node's process began, for the n-th time.
@@ -414,7 +414,7 @@ impl Watcher {
     }
 }
 
-impl Probe for Watcher {
+impl Probe for NodeProbe {
     fn event(&self, event: Event) {
         lock(&self.oracle).observe(self.node, Observed::Probe(event));
     }

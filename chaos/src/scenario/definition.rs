@@ -66,7 +66,7 @@ const fn near(count: u64) -> Nodes {
         has_models: false,
         green: &[],
         device_bytes: &[],
-        calculates_ms: 0,
+        calculation_ms: 0,
         has_control_thread: false,
         is_only_busy: false,
         is_only_stalled: false,

@@ -33,6 +33,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         let episode = Victim::draw(rng, nodes).episode(World::break_device, |_, _| {});
         during(&mut script, between(rng, from, to), between(rng, 1_200, 1_500), episode);
     }
-    scatter(&mut script, rng, &fault::passing(), nodes, 1, 1_500..=5_000);
+    scatter(&mut script, rng, &fault::transient(), nodes, 1, 1_500..=5_000);
     script
 }

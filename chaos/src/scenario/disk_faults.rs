@@ -19,7 +19,9 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         let episode = match any(rng, &["sync", "full", "slow", "power"]) {
             "sync" => victim.episode(World::fail_sync, |_, _| {}),
             "full" => victim.episode(World::fill_disk, World::clear_disk),
-            "slow" => victim.episode(move |world, node| world.slow_disk(node, more), World::quick_disk),
+            "slow" => {
+                victim.episode(move |world, node| world.slow_disk(node, more), World::reset_disk_latency)
+            }
             _ => victim.episode(World::lose_power, World::restart),
         };
         during(&mut script, time, lasts, episode);

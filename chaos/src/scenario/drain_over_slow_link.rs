@@ -19,7 +19,7 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     vec![
         at(begin, move |world: &mut World| world.delay(drained, distant, latency)),
         at(begin + between(rng, 100, 300), move |world: &mut World| world.drain(drained)),
-        at(end, move |world: &mut World| world.hasten(drained, distant)),
+        at(end, move |world: &mut World| world.reset_latency(drained, distant)),
         at(end, move |world: &mut World| world.undrain(drained)),
     ]
 }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     fault::Victim,
-    world::{Odds, World},
+    world::{RpcFaultRates, World},
 };
 use predis_types::{Rng, SplitMix64};
 
@@ -17,9 +17,10 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
     let from = between(rng, 500, 1_500);
     let to = from + between(rng, 2_000, 4_000);
-    let odds = Odds { twice: rng.below(300), late: rng.below(200), unanswered: rng.below(30) };
-    script.push(at(from, move |world: &mut World| world.set_odds(odds)));
-    script.push(at(to, |world: &mut World| world.set_odds(Odds::default())));
+    let rates =
+        RpcFaultRates { duplicated: rng.below(300), delayed: rng.below(200), unanswered: rng.below(30) };
+    script.push(at(from, move |world: &mut World| world.set_rpc_faults(rates)));
+    script.push(at(to, |world: &mut World| world.set_rpc_faults(RpcFaultRates::default())));
     if rng.below(2) == 0 {
         // Calls to whoever led before reach somebody who does no more.
         let (time, lasts) = (from + between(rng, 200, 1_000), between(rng, 100, 1_500));

@@ -26,7 +26,7 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         script.push(at(
             time,
             move |world: &mut World| {
-                if whole { world.rejoin(node) } else { world.mend(node, other) }
+                if whole { world.rejoin(node) } else { world.heal_link(node, other) }
             },
         ));
         time += between(rng, 20, 500);

@@ -19,6 +19,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let time = between(rng, 1_000, 3_000);
     let (lasts, episode) = fault::WEIGHT.episode(rng, nodes);
     during(&mut script, time, lasts, episode);
-    scatter(&mut script, rng, &fault::passing(), nodes, 3, 1_500..=5_000);
+    scatter(&mut script, rng, &fault::transient(), nodes, 3, 1_500..=5_000);
     script
 }

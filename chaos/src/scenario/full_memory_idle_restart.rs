@@ -18,7 +18,7 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let node = any_node(rng, nodes);
     let crash = between(rng, 4_000, 5_000);
     vec![
-        at(Duration::from_millis(800), move |world: &mut World| world.weigh(node, 200)),
+        at(Duration::from_millis(800), move |world: &mut World| world.set_weight(node, 200)),
         at(crash, move |world: &mut World| world.crash(node)),
         at(crash + between(rng, 300, 2_500), move |world: &mut World| world.restart(node)),
     ]

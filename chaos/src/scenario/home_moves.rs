@@ -16,6 +16,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         script.push(at(time, move |world: &mut World| world.move_home(region)));
         time += between(rng, 300, 2_500);
     }
-    scatter(&mut script, rng, &fault::passing(), nodes, 1, 1_800..=4_500);
+    scatter(&mut script, rng, &fault::transient(), nodes, 1, 1_800..=4_500);
     script
 }

@@ -24,7 +24,7 @@ fn script(rng: &mut SplitMix64, _: u64) -> Script {
             during(&mut script, time + between(rng, 50, 1_500), between(rng, 50, 1_500), dies);
         }
         time += lasts;
-        script.push(at(time, |world: &mut World| world.mend(HOME[0], HOME[1])));
+        script.push(at(time, |world: &mut World| world.heal_link(HOME[0], HOME[1])));
         time += between(rng, 300, 1_500);
     }
     script

@@ -18,6 +18,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         during(&mut script, time, lasts, episode);
         time += between(rng, 200, 1_500);
     }
-    scatter(&mut script, rng, &fault::passing(), nodes, 2, 1_500..=4_000);
+    scatter(&mut script, rng, &fault::transient(), nodes, 2, 1_500..=4_000);
     script
 }

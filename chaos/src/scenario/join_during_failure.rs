@@ -16,6 +16,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let joins = fails + between(rng, 0, 1_200);
     let returns = joins + between(rng, 0, 2_000);
     let fail = move |world: &mut World| if cut { world.isolate(victim) } else { world.crash(victim) };
-    let mend = move |world: &mut World| if cut { world.rejoin(victim) } else { world.restart(victim) };
-    vec![at(fails, fail), at(joins, World::join), at(returns, mend)]
+    let heal = move |world: &mut World| if cut { world.rejoin(victim) } else { world.restart(victim) };
+    vec![at(fails, fail), at(joins, World::join), at(returns, heal)]
 }

@@ -94,7 +94,7 @@ fn slow_script(rng: &mut SplitMix64, nodes: u64) -> Script {
     for node in one_or_all(rng, nodes) {
         let more = between(rng, 100, 4_000);
         script.push(at(begin, move |world: &mut World| world.slow_log(node, more)));
-        script.push(at(end, move |world: &mut World| world.quick_disk(node)));
+        script.push(at(end, move |world: &mut World| world.reset_disk_latency(node)));
     }
     // An outage during a slow sync shows whether writers were made to wait for it.
     let time = end + Duration::from_millis(any(rng, &[0, 2_000]));
@@ -139,7 +139,7 @@ fn unwritable_script(rng: &mut SplitMix64, nodes: u64) -> Script {
         script.push(at(time, move |world: &mut World| world.slow_log(node, more)));
         time += between(rng, 2_000, 2_500);
         script.push(at(time, move |world: &mut World| world.fill_log_disk(node, 0)));
-        script.push(at(time, move |world: &mut World| world.quick_disk(node)));
+        script.push(at(time, move |world: &mut World| world.reset_disk_latency(node)));
         time += between(rng, 1_500, 2_000);
         script.push(at(time, move |world: &mut World| world.clear_log_disk(node)));
         time += between(rng, 1_000, 2_000);

@@ -72,7 +72,7 @@ fn failover_script(rng: &mut SplitMix64, nodes: u64) -> Script {
         if node != first_node {
             script.push(at(stall, move |world: &mut World| world.slow_log(node, Duration::from_secs(10))));
             script.push(at(cut, move |world: &mut World| world.lose_power(node)));
-            script.push(at(start, move |world: &mut World| world.quick_disk(node)));
+            script.push(at(start, move |world: &mut World| world.reset_disk_latency(node)));
         }
         script.push(at(start, move |world: &mut World| world.restart(node)));
     }

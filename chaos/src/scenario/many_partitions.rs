@@ -10,7 +10,10 @@ use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "many-partitions",
-    nodes: Nodes { layout: Layout { partitions: Some(1024), calculates_ms: 1_500, ..THREE.layout }, ..THREE },
+    nodes: Nodes {
+        layout: Layout { partitions: Some(1024), calculation_ms: 1_500, ..THREE.layout },
+        ..THREE
+    },
     excuses: &[],
     script,
 };

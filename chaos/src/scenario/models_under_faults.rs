@@ -26,6 +26,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let (time, down) = (between(rng, 1_500, 3_000), between(rng, 10, 1_500));
     during(&mut script, time, down, Victim::leader().episode(World::crash, World::restart));
     scatter(&mut script, rng, &[fault::PARTITION], nodes, 1, 2_000..=5_000);
-    scatter(&mut script, rng, &fault::passing(), nodes, 2, 1_500..=5_000);
+    scatter(&mut script, rng, &fault::transient(), nodes, 2, 1_500..=5_000);
     script
 }

@@ -14,8 +14,8 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
     let mut time = between(rng, 1_000, 2_000);
     for _ in 0..2 {
-        let (node, deaf) = (any_node(rng, nodes), rng.below(2) == 0);
-        script.push(at(time, move |world: &mut World| world.deafen(node, deaf)));
+        let (node, is_inbound) = (any_node(rng, nodes), rng.below(2) == 0);
+        script.push(at(time, move |world: &mut World| world.isolate_one_way(node, is_inbound)));
         time += between(rng, 200, 2_500);
         script.push(at(time, move |world: &mut World| world.rejoin(node)));
         time += between(rng, 100, 1_000);

@@ -26,7 +26,7 @@ fn script(rng: &mut SplitMix64, _: u64) -> Script {
         script.push(at(held, |world: &mut World| world.partition(2, 3)));
         script.push(at(failed, move |world: &mut World| fail(world, victim)));
         script.push(at(failed + between(rng, 1_000, 2_500), move |world: &mut World| {
-            world.mend(2, 3);
+            world.heal_link(2, 3);
             recover(world, victim);
         }));
     }

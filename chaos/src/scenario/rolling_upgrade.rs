@@ -21,6 +21,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         script.push(at(time, move |world: &mut World| world.restart(node)));
         time += between(rng, 200, 1_200);
     }
-    scatter(&mut script, rng, &fault::passing(), nodes, 1, 1_500..=4_000);
+    scatter(&mut script, rng, &fault::transient(), nodes, 1, 1_500..=4_000);
     script
 }

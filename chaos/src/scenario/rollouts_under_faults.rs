@@ -29,6 +29,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         _ => fault::PARTITION.episode(rng, nodes),
     };
     during(&mut script, between(rng, 2_000, 7_000), lasts, episode);
-    scatter(&mut script, rng, &fault::passing(), nodes, 2, 3_000..=9_000);
+    scatter(&mut script, rng, &fault::transient(), nodes, 2, 3_000..=9_000);
     script
 }

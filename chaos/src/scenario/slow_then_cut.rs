@@ -26,7 +26,7 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         time += between(rng, 1_200, 1_800);
         script.push(at(time, move |world: &mut World| {
             world.rejoin(node);
-            world.hasten_node(node);
+            world.reset_node_latency(node);
         }));
         time += Duration::from_millis(500);
     }

@@ -58,7 +58,7 @@ fn slow_disks(rng: &mut SplitMix64, nodes: u64) -> Script {
     for node in numbers(nodes) {
         let latency = between(rng, 450, 700);
         script.push(at(begin, move |world| world.slow_disk(node, latency)));
-        script.push(at(end, move |world| world.quick_disk(node)));
+        script.push(at(end, move |world| world.reset_disk_latency(node)));
     }
     during(
         &mut script,

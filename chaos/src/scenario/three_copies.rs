@@ -18,6 +18,6 @@ pub(super) const SCENARIO: Scenario = Scenario {
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
     let count = 3 + rng.below(6);
-    scatter(&mut script, rng, &fault::passing(), nodes, count, 1_000..=6_000);
+    scatter(&mut script, rng, &fault::transient(), nodes, count, 1_000..=6_000);
     script
 }

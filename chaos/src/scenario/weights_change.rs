@@ -17,6 +17,6 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         during(&mut script, time, lasts, episode);
         time += between(rng, 300, 1_200);
     }
-    scatter(&mut script, rng, &fault::passing(), nodes, 1, 1_500..=4_000);
+    scatter(&mut script, rng, &fault::transient(), nodes, 1, 1_500..=4_000);
     script
 }

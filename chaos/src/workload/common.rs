@@ -11,7 +11,7 @@ pub(super) async fn read_back<K: AsRef<str>>(
     keys: impl IntoIterator<Item = K>,
     mut read: impl AsyncFnMut(&str) -> bool,
 ) {
-    while !lock(oracle).is_at_rest() {
+    while !lock(oracle).is_settled() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     for key in keys {

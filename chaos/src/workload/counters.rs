@@ -3,7 +3,7 @@
 
 use super::{
     common::read_back,
-    session::{Ending, Session},
+    session::{Response, Session},
 };
 use crate::oracle::{Observed, Oracle};
 use predis_resp::Reply;
@@ -42,7 +42,7 @@ pub(super) async fn increment(who: u64, mut session: Session, rounds: u64, oracl
         let own_rounds = own_rounds.to_string();
         let mut args = vec!["EVAL", INCREMENT, "0", &own_rounds];
         args.extend(keys.iter().map(String::as_str));
-        let Ending::Answer(Reply::Array(replies)) = session.request(&keys[0], &args).await else {
+        let Response::Reply(Reply::Array(replies)) = session.request(&keys[0], &args).await else {
             return false;
         };
         let count = |reply: &Reply| if let Reply::Integer(count) = reply { count.unsigned_abs() } else { 0 };
@@ -53,7 +53,7 @@ pub(super) async fn increment(who: u64, mut session: Session, rounds: u64, oracl
     if rounds > 1 {
         tokio::time::sleep(LONG_START).await;
     }
-    while !lock(&oracle).is_quiet() {
+    while !lock(&oracle).should_stop() {
         // Each long script delays a stop, so the first that completes is the last.
         if run(rounds).await && rounds > 1 {
             break;

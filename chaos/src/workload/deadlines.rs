@@ -2,7 +2,7 @@
 
 use super::{
     common::now,
-    session::{Ending, Session},
+    session::{Response, Session},
 };
 use crate::oracle::{Observed, Oracle};
 use predis_resp::Reply;
@@ -14,7 +14,7 @@ use std::{
 };
 
 /// How many of the latest keys are read. They span several seconds, so that most are still read well after they expire.
-const LOOKED_AT: usize = 64;
+const RECENT_KEYS: usize = 64;
 
 /// Runs until told to be quiet. Times to live are spread over `ttl_range_ms`.
 pub(super) async fn deadlines(
@@ -27,24 +27,24 @@ pub(super) async fn deadlines(
     let mut rng = SplitMix64::new(seed);
     let mut keys: VecDeque<String> = VecDeque::new();
     let mut count = 0;
-    while !lock(&oracle).is_quiet() {
+    while !lock(&oracle).should_stop() {
         tokio::time::sleep(Duration::from_millis(5 + rng.below(15))).await;
         let started = now();
         if rng.below(4) == 0 {
             count += 1;
             let (key, ttl_ms) = (format!("deadline-{who}-{count}"), 50 + rng.below(ttl_range_ms));
             let set = ["SET", &key, "x", "PX", &ttl_ms.to_string()];
-            if let Ending::Answer(Reply::Simple(_)) = session.request(&key, &set).await {
+            if let Response::Reply(Reply::Simple(_)) = session.request(&key, &set).await {
                 keys.push_back(key.clone());
                 let ttl = Duration::from_millis(ttl_ms);
                 lock(&oracle).observe(who, Observed::DeadlineSet { started, key, ttl });
             }
-            if keys.len() > LOOKED_AT {
+            if keys.len() > RECENT_KEYS {
                 keys.pop_front();
             }
         } else if !keys.is_empty() {
             let key = keys[rng.below(keys.len() as u64) as usize].clone();
-            if let Ending::Answer(Reply::Integer(found)) = session.request(&key, &["EXISTS", &key]).await {
+            if let Response::Reply(Reply::Integer(found)) = session.request(&key, &["EXISTS", &key]).await {
                 let there = found > 0;
                 lock(&oracle).observe(who, Observed::DeadlineRead { started, key, there });
             }

@@ -2,7 +2,7 @@
 
 use super::{
     common::{now, read_back},
-    session::{Ending, Session},
+    session::{Response, Session},
 };
 use crate::oracle::{Observed, Oracle};
 use predis_resp::Reply;
@@ -47,14 +47,14 @@ pub(super) async fn journal(
     let mut rng = SplitMix64::new(seed);
     let (mut written, mut acknowledged) = (Vec::new(), 0);
     for count in 0_u64.. {
-        if lock(&oracle).is_quiet() {
+        if lock(&oracle).should_stop() {
             break;
         }
         tokio::time::sleep(Duration::from_millis(5 + rng.below(25))).await;
         let (key, value) = (format!("{}-{who}-{count}", lines.name), format!("line {count}"));
         let value = format!("{value:0$}", lines.size_bytes);
         let started = now();
-        if let Ending::Answer(Reply::Simple(_)) = session.request(&key, &["SET", &key, &value]).await {
+        if let Response::Reply(Reply::Simple(_)) = session.request(&key, &["SET", &key, &value]).await {
             acknowledged += 1;
             // Vitter's algorithm R.
             match usize::try_from(rng.below(acknowledged)) {
@@ -75,8 +75,8 @@ pub(super) async fn journal(
 /// Reads a key; false when there was no answer.
 async fn read(who: u64, session: &mut Session, key: &str, oracle: &Mutex<Oracle>) -> bool {
     let value = match session.request(key, &["GET", key]).await {
-        Ending::Answer(Reply::Bulk(value)) => Some(String::from_utf8_lossy(&value).into_owned()),
-        Ending::Answer(Reply::Null) => None,
+        Response::Reply(Reply::Bulk(value)) => Some(String::from_utf8_lossy(&value).into_owned()),
+        Response::Reply(Reply::Null) => None,
         _ => return false,
     };
     lock(oracle).observe(who, Observed::LineRead { key: key.to_owned(), value });

@@ -5,7 +5,7 @@
 
 use super::{
     common::{now, read_back},
-    session::{Ending, Session},
+    session::{Response, Session},
 };
 use crate::oracle::{Observed, Oracle};
 use predis_resp::Reply;
@@ -39,7 +39,7 @@ pub(super) async fn keys(who: u64, session: Session, seed: u64, oracle: Arc<Mute
         Key { name: format!("key-{who}-{at}-{generation}"), version: 0 }
     };
     let mut keys: Vec<Key> = (0..KEYS).map(&mut fresh).collect();
-    while !lock(&client.oracle).is_quiet() {
+    while !lock(&client.oracle).should_stop() {
         tokio::time::sleep(Duration::from_millis(5 + rng.below(25))).await;
         let at = rng.below(KEYS as u64) as usize;
         if rng.below(2) == 0 {
@@ -62,20 +62,20 @@ impl Client {
     async fn write(&mut self, key: String, version: u64) -> bool {
         let started = now();
         match self.session.request(&key, &["SET", &key, &version.to_string()]).await {
-            Ending::Answer(Reply::Simple(_)) => {
+            Response::Reply(Reply::Simple(_)) => {
                 lock(&self.oracle).observe(self.who, Observed::KeyWritten { started, key, version });
                 true
             }
-            Ending::Refused => true,
-            Ending::Answer(_) | Ending::Unknown => false,
+            Response::Rejected => true,
+            Response::Reply(_) | Response::Unknown => false,
         }
     }
 
     /// Reads; false when there was no answer.
     async fn read(&mut self, key: &str) -> bool {
         let version = match self.session.request(key, &["GET", key]).await {
-            Ending::Answer(Reply::Null) => None,
-            Ending::Answer(Reply::Bulk(value)) => {
+            Response::Reply(Reply::Null) => None,
+            Response::Reply(Reply::Bulk(value)) => {
                 std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok())
             }
             _ => return false,

@@ -2,7 +2,7 @@
 
 use super::{
     common::now,
-    session::{Ending, Session},
+    session::{Response, Session},
 };
 use crate::oracle::Oracle;
 use predis_resp::Reply;
@@ -18,21 +18,21 @@ const KEY: &str = "large-value";
 pub(super) async fn write(mut session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let size_bytes = (4 << 20) + SplitMix64::new(seed).below(2 << 20);
     let value = "v".repeat(size_bytes as usize);
-    while !lock(&oracle).is_quiet() {
+    while !lock(&oracle).should_stop() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         if !lock(&oracle).faults().contains_key("bandwidth") {
             continue;
         }
         // A write that timed out may have been executed, and repeating it would double the load on the link.
         match session.request(KEY, &["EXISTS", KEY]).await {
-            Ending::Answer(Reply::Integer(0)) => {
+            Response::Reply(Reply::Integer(0)) => {
                 session.request(KEY, &["SET", KEY, &value]).await;
             }
-            Ending::Answer(_) => {
+            Response::Reply(_) => {
                 lock(&oracle).fault(now(), format!("large-value {size_bytes}"));
                 return;
             }
-            Ending::Refused | Ending::Unknown => {}
+            Response::Rejected | Response::Unknown => {}
         }
     }
 }

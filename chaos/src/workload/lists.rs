@@ -3,7 +3,7 @@
 
 use super::{
     common::{now, read_back},
-    session::{Ending, Login, Session, exchange_all, expect_ok, open},
+    session::{Login, Response, Session, exchange_all, expect_ok, open},
 };
 use crate::{
     address::{Names, RESP_PORT},
@@ -51,7 +51,7 @@ pub(super) async fn lists(
     let mut client = Client { who, session, login, oracle: oracle.clone() };
     let keys: Vec<String> = hash_tags(who).collect();
     let mut number = 0;
-    while !lock(&oracle).is_quiet() {
+    while !lock(&oracle).should_stop() {
         tokio::time::sleep(Duration::from_millis(1 + rng.below(12))).await;
         let key = &keys[rng.below(LISTS) as usize];
         if rng.below(8) == 0 {
@@ -96,16 +96,16 @@ impl Client {
         let (list, string) = pair(key);
         let element = format!("{number} ");
         let started = now();
-        let ending = if number.is_multiple_of(4) {
+        let response = if number.is_multiple_of(4) {
             self.session.request(key, &["EVAL", APPEND, "2", &list, &string, &element]).await
         } else {
             let commands: [&[&str]; 4] =
                 [&["MULTI"], &["RPUSH", &list, &element], &["APPEND", &string, &element], &["EXEC"]];
-            self.session.together(key, &commands, true).await
+            self.session.pipeline(key, &commands, true).await
         };
-        let is_acknowledged = match &ending {
-            Ending::Answer(Reply::Integer(_)) => true,
-            Ending::Answer(Reply::Array(replies)) => matches!(replies.first(), Some(Reply::Integer(_))),
+        let is_acknowledged = match &response {
+            Response::Reply(Reply::Integer(_)) => true,
+            Response::Reply(Reply::Array(replies)) => matches!(replies.first(), Some(Reply::Integer(_))),
             _ => false,
         };
         if is_acknowledged {
@@ -120,7 +120,7 @@ impl Client {
         let (list, string) = pair(key);
         let commands: [&[&str]; 4] =
             [&["MULTI"], &["LRANGE", &list, "0", "-1"], &["GET", &string], &["EXEC"]];
-        let Ending::Answer(Reply::Array(replies)) = self.session.together(key, &commands, true).await else {
+        let Response::Reply(Reply::Array(replies)) = self.session.pipeline(key, &commands, true).await else {
             return false;
         };
         let [elements @ Reply::Array(_), value] = replies.as_slice() else { return false };

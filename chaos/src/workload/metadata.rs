@@ -17,13 +17,13 @@ use std::{
 const PREFIX: &str = "chaos-";
 
 const SETTINGS: u64 = 3;
-const LIMIT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Has the clients' tenants made, and the cluster's settings, then writes and reads settings of its own until told to be
 /// quiet.
 pub async fn metadata(node: u64, meta: MetaRaft, layout: Layout, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     if !layout.is_async_only {
-        tenant::make(&meta, tenant::QUORUM, None, "lru").await;
+        tenant::ensure(&meta, tenant::QUORUM, None, "lru").await;
     }
     if layout.cache_bytes.is_some() {
         let policy = match layout.cache_use {
@@ -31,7 +31,7 @@ pub async fn metadata(node: u64, meta: MetaRaft, layout: Layout, seed: u64, orac
             _ if layout.has_models => "learned",
             _ => "lru",
         };
-        tenant::make(&meta, tenant::CACHE, layout.cache_bytes, policy).await;
+        tenant::ensure(&meta, tenant::CACHE, layout.cache_bytes, policy).await;
     }
     if layout.has_models {
         tokio::spawn(models::models(meta.clone(), !seed, oracle.clone()));
@@ -40,13 +40,13 @@ pub async fn metadata(node: u64, meta: MetaRaft, layout: Layout, seed: u64, orac
         tokio::spawn(restore::run(node, meta.clone(), oracle.clone()));
     }
     if layout.has_short_timeout {
-        settings::make(&meta, &[("node-timeout", "1s")]).await;
+        settings::ensure(&meta, &[("node-timeout", "1s")]).await;
     }
-    settings::make(&meta, layout.settings).await;
+    settings::ensure(&meta, layout.settings).await;
     let mut rng = SplitMix64::new(seed);
     let mut count = 0;
     // A real cluster is not changed many times a second, and slow disks could not keep up with that.
-    while !layout.is_only_stalled && !lock(&oracle).is_quiet() {
+    while !layout.is_only_stalled && !lock(&oracle).should_stop() {
         tokio::time::sleep(Duration::from_millis(20 + rng.below(120))).await;
         let started = lock(&oracle).now();
         if rng.below(2) == 0 {
@@ -58,11 +58,11 @@ pub async fn metadata(node: u64, meta: MetaRaft, layout: Layout, seed: u64, orac
             let action =
                 Action::SetConfig { key: key.clone(), value: Some(value.clone()), expect: Expect::Any };
             let command = MetaCommand { at_ms: 1, actor: "chaos".to_owned(), action };
-            if let Ok(agreed) = meta.propose(&command, LIMIT).await {
+            if let Ok(agreed) = meta.propose(&command, TIMEOUT).await {
                 let index = agreed.index;
                 lock(&oracle).observe(node, Observed::MetaWritten { started, key, value, index });
             }
-        } else if let Ok(read) = meta.read(LIMIT).await {
+        } else if let Ok(read) = meta.read(TIMEOUT).await {
             let ours = read.state.config().iter().filter(|(key, _)| key.starts_with(PREFIX));
             let values = ours.map(|(key, value)| (key.clone(), value.clone())).collect();
             lock(&oracle).observe(node, Observed::MetaRead { started, index: read.index, values });

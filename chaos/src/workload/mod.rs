@@ -28,7 +28,6 @@
 //! in one with counters, and the others only in one with interactive transactions.
 
 mod common;
-mod copies;
 mod counters;
 mod deadlines;
 mod journal;
@@ -41,6 +40,7 @@ mod moves;
 mod pairs;
 mod queue;
 mod registers;
+mod replica_reads;
 mod restore;
 mod search;
 mod session;
@@ -141,7 +141,7 @@ pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64,
         34 => stalls::write_burst(names, seed, oracle).await,
         35 | 36 => counters::increment(who, session, 1, oracle).await,
         37 => counters::increment(who, session, counters::LONG_ROUNDS, oracle).await,
-        8 | 9 => copies::copies(who, session, names, seed, oracle).await,
+        8 | 9 => replica_reads::replica_reads(who, session, names, seed, oracle).await,
         _ => registers::registers(who, client == 3, session, seed, oracle).await,
     }
 }

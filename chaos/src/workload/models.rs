@@ -14,15 +14,16 @@ use std::{
     time::Duration,
 };
 
-const LIMIT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Changes the models of the tenant that has little memory, until told to be quiet.
 pub(super) async fn models(meta: MetaRaft, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let mut rng = SplitMix64::new(seed);
-    while !lock(&oracle).is_quiet() {
+    while !lock(&oracle).should_stop() {
         if let Some(action) = draw(&meta.published().state, &mut rng) {
             // Much is refused, as others were first.
-            let _ = meta.propose(&MetaCommand { at_ms: 1, actor: "trainer".to_owned(), action }, LIMIT).await;
+            let _ =
+                meta.propose(&MetaCommand { at_ms: 1, actor: "trainer".to_owned(), action }, TIMEOUT).await;
         }
         tokio::time::sleep(Duration::from_millis(30 + rng.below(150))).await;
     }

@@ -2,7 +2,7 @@
 
 use super::{
     common::read_back,
-    session::{Ending, Session},
+    session::{Response, Session},
 };
 use crate::oracle::{Observed, Oracle};
 use predis_resp::{Reply, parse_integer};
@@ -30,12 +30,12 @@ fn number_in(reply: &Reply) -> Option<u64> {
 pub(super) async fn seed_and_count(who: u64, mut session: Session, oracle: Arc<Mutex<Oracle>>) {
     let mut wanted = LISTS.len() as u64 * NUMBERS_PER_LIST;
     for number in 0..FIRST_JOB {
-        if wanted == 0 || lock(&oracle).is_quiet() {
+        if wanted == 0 || lock(&oracle).should_stop() {
             break;
         }
         let list = LISTS[number as usize % LISTS.len()];
         let commands: [&[&str]; 2] = [&["RPUSH", list, &number.to_string()], &["WAIT", "1", "300"]];
-        if let Ending::Answer(Reply::Integer(1..)) = session.together(list, &commands, true).await {
+        if let Response::Reply(Reply::Integer(1..)) = session.pipeline(list, &commands, true).await {
             lock(&oracle).observe(who, Observed::ElementAdded { number });
             wanted -= 1;
         } else {
@@ -48,7 +48,7 @@ pub(super) async fn seed_and_count(who: u64, mut session: Session, oracle: Arc<M
     commands.extend(reads.iter().map(|read| &read[..]));
     commands.push(&["EXEC"]);
     let count = async |key: &str| {
-        let Ending::Answer(Reply::Array(lists)) = session.together(key, &commands, true).await else {
+        let Response::Reply(Reply::Array(lists)) = session.pipeline(key, &commands, true).await else {
             return false;
         };
         for list in lists {
@@ -65,7 +65,7 @@ pub(super) async fn seed_and_count(who: u64, mut session: Session, oracle: Arc<M
 /// Moves numbers from one list to another until the simulation stops its workload.
 pub(super) async fn move_elements(mut session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let mut rng = SplitMix64::new(seed);
-    while !lock(&oracle).is_quiet() {
+    while !lock(&oracle).should_stop() {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let [from, to] = [(); 2].map(|()| LISTS[rng.below(LISTS.len() as u64) as usize]);
         let lmove = ["LMOVE", from, to, "LEFT", "RIGHT"];
@@ -79,14 +79,14 @@ pub(super) async fn push_jobs(who: u64, mut session: Session, seed: u64, oracle:
     let mut rng = SplitMix64::new(seed);
     for first in (FIRST_JOB..).step_by(2) {
         tokio::time::sleep(Duration::from_millis(5 + rng.below(80))).await;
-        if lock(&oracle).is_quiet() {
+        if lock(&oracle).should_stop() {
             return;
         }
         let [one, other] = [(); 2].map(|()| QUEUES[rng.below(QUEUES.len() as u64) as usize]);
         let jobs = [first, first + 1].map(|number| number.to_string());
         let commands: [&[&str]; 4] =
             [&["MULTI"], &["RPUSH", one, &jobs[0]], &["RPUSH", other, &jobs[1]], &["EXEC"]];
-        if let Ending::Answer(_) = session.together(one, &commands, true).await {
+        if let Response::Reply(_) = session.pipeline(one, &commands, true).await {
             (first..first + 2)
                 .for_each(|number| lock(&oracle).observe(who, Observed::ElementAdded { number }));
         }
@@ -95,16 +95,16 @@ pub(super) async fn push_jobs(who: u64, mut session: Session, seed: u64, oracle:
 
 /// Waits for jobs on all queues, until the simulation stops its workload.
 pub(super) async fn pop_jobs(who: u64, mut session: Session, oracle: Arc<Mutex<Oracle>>) {
-    while !lock(&oracle).is_quiet() {
+    while !lock(&oracle).should_stop() {
         match session.request(QUEUES[0], &["BLPOP", QUEUES[0], QUEUES[1], QUEUES[2], "0.1"]).await {
-            Ending::Answer(Reply::Array(popped)) => {
+            Response::Reply(Reply::Array(popped)) => {
                 if let Some(number) = popped.last().and_then(number_in) {
                     lock(&oracle).observe(who, Observed::ElementFound { number });
                 }
             }
-            Ending::Answer(_) => {}
-            Ending::Unknown => lock(&oracle).observe(who, Observed::PopInDoubt),
-            Ending::Refused => tokio::time::sleep(Duration::from_millis(10)).await,
+            Response::Reply(_) => {}
+            Response::Unknown => lock(&oracle).observe(who, Observed::PopInDoubt),
+            Response::Rejected => tokio::time::sleep(Duration::from_millis(10)).await,
         }
     }
 }

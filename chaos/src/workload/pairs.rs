@@ -3,7 +3,7 @@
 
 use super::{
     common::{now, text},
-    session::{Ending, Session},
+    session::{Response, Session},
 };
 use crate::oracle::{Observed, Oracle};
 use predis_resp::Reply;
@@ -26,7 +26,7 @@ struct Client {
 pub(super) async fn pairs(who: u64, session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let (mut client, mut rng) = (Client { who, session, oracle }, SplitMix64::new(seed));
     for count in 0_u64.. {
-        if lock(&client.oracle).is_quiet() {
+        if lock(&client.oracle).should_stop() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(1 + rng.below(12))).await;
@@ -43,12 +43,14 @@ impl Client {
     async fn write(&mut self, name: &str, value: &str) {
         let (one, other) = (format!("{name}a"), format!("{name}b"));
         let commands: [&[&str]; 4] = [&["MULTI"], &["SET", &one, value], &["SET", &other, value], &["EXEC"]];
-        self.session.together(name, &commands, true).await;
+        self.session.pipeline(name, &commands, true).await;
     }
 
     async fn read(&mut self, name: &str) {
         let (one, other) = (format!("{name}a"), format!("{name}b"));
-        let Ending::Answer(reply) = self.session.request(name, &["MGET", &one, &other]).await else { return };
+        let Response::Reply(reply) = self.session.request(name, &["MGET", &one, &other]).await else {
+            return;
+        };
         if let Reply::Array(values) = &reply
             && let [one, other] = values.as_slice()
         {
@@ -60,12 +62,12 @@ impl Client {
     async fn count(&mut self, name: &str) {
         let key = format!("{name}n");
         let started = now();
-        let looked = self.session.together(name, &[&["WATCH", &key], &["GET", &key]], true).await;
-        let Ending::Answer(reply) = looked else { return };
+        let looked = self.session.pipeline(name, &[&["WATCH", &key], &["GET", &key]], true).await;
+        let Response::Reply(reply) = looked else { return };
         let number = text(&reply).and_then(|number| number.parse().ok()).unwrap_or(0_u64) + 1;
         let commands: [&[&str]; 3] = [&["MULTI"], &["SET", &key, &number.to_string()], &["EXEC"]];
         // Elsewhere nothing is watched.
-        if let Ending::Answer(Reply::Array(_)) = self.session.together(name, &commands, false).await {
+        if let Response::Reply(Reply::Array(_)) = self.session.pipeline(name, &commands, false).await {
             lock(&self.oracle).observe(self.who, Observed::Counted { started, key, number });
         }
     }

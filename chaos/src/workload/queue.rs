@@ -3,7 +3,7 @@
 
 use super::{
     common::{now, read_back},
-    session::{Ending, Session},
+    session::{Response, Session},
 };
 use crate::oracle::{Observed, Oracle};
 use predis_resp::{Reply, parse_integer};
@@ -31,13 +31,13 @@ fn numbers(reply: &Reply) -> Vec<i64> {
 /// Runs until told to be quiet.
 pub(super) async fn add(who: u64, mut session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let mut rng = SplitMix64::new(seed);
-    for number in (0..).take_while(|_| !lock(&oracle).is_quiet()) {
+    for number in (0..).take_while(|_| !lock(&oracle).should_stop()) {
         tokio::time::sleep(Duration::from_millis(1 + rng.below(50))).await;
         let (text, started) = (number.to_string(), now());
         let script = "return redis.call('RPUSH', KEYS[1], ARGV[1])";
         let command: &[&str] =
             if number % 4 == 0 { &["EVAL", script, "1", QUEUE, &text] } else { &["RPUSH", QUEUE, &text] };
-        if let Ending::Answer(_) = session.request(QUEUE, command).await {
+        if let Response::Reply(_) = session.request(QUEUE, command).await {
             lock(&oracle).observe(who, Observed::Queued { started, number, is_taken: false });
         }
     }
@@ -45,13 +45,13 @@ pub(super) async fn add(who: u64, mut session: Session, seed: u64, oracle: Arc<M
 
 /// Runs until told to be quiet, and reads what is left. If it `rotates`, a script also removes a number and puts it back.
 pub(super) async fn take(who: u64, mut session: Session, rotates: bool, oracle: Arc<Mutex<Oracle>>) {
-    while !lock(&oracle).is_quiet() {
+    while !lock(&oracle).should_stop() {
         tokio::time::sleep(Duration::from_millis(15)).await;
         if rotates {
             session.request(QUEUE, &["EVAL", ROTATE, "1", TAKEN]).await;
         }
         let started = now();
-        if let Ending::Answer(reply) =
+        if let Response::Reply(reply) =
             session.request(QUEUE, &["BLMOVE", QUEUE, TAKEN, "LEFT", "RIGHT", "0.2"]).await
         {
             numbers(&reply).into_iter().for_each(|number| {
@@ -63,7 +63,7 @@ pub(super) async fn take(who: u64, mut session: Session, rotates: bool, oracle: 
         [&["MULTI"], &["LRANGE", QUEUE, "0", "-1"], &["LRANGE", TAKEN, "0", "-1"], &["EXEC"]];
     read_back(&oracle, [QUEUE], async |key| {
         let started = now();
-        let Ending::Answer(Reply::Array(lists)) = session.together(key, &commands, true).await else {
+        let Response::Reply(Reply::Array(lists)) = session.pipeline(key, &commands, true).await else {
             return false;
         };
         lock(&oracle).observe(

@@ -5,7 +5,7 @@
 
 use super::{
     common::{now, read_back},
-    session::{Ending, Session},
+    session::{Response, Session},
 };
 use crate::{
     checker::{Input, Operation, Output, Time},
@@ -37,22 +37,22 @@ struct Client {
     count: u64,
 }
 
-/// Runs until told to be quiet; then the client that is to `look_back` reads every key that ever was.
+/// Runs until told to be quiet; then the client that is to `reads_back` reads every key that ever was.
 pub(super) async fn registers(
     who: u64,
-    look_back: bool,
+    reads_back: bool,
     session: Session,
     seed: u64,
     oracle: Arc<Mutex<Oracle>>,
 ) {
     let mut client = Client { who, session, oracle, rng: SplitMix64::new(seed), count: 0 };
-    while !lock(&client.oracle).is_quiet() {
+    while !lock(&client.oracle).should_stop() {
         tokio::time::sleep(Duration::from_millis(client.rng.below(8))).await;
         let (generation, at) = (generation(), client.rng.below(KEYS));
         let input = client.draw(at);
         client.ask(&name(generation, at), input).await;
     }
-    if look_back {
+    if reads_back {
         // How many generations there were is known by then.
         let generations = iter::once_with(generation).flat_map(|last| 0..=last);
         let keys = generations.flat_map(|generation| (0..KEYS).map(move |at| name(generation, at)));
@@ -102,11 +102,11 @@ impl Client {
                 lock(&self.oracle).fault(at, format!("retry {key}"));
             }
             let (call, args) = (now_us(), args(key, &input));
-            let ending = self.session.request(key, &args).await;
-            let operation = match ending {
-                Ending::Refused => return false,
-                Ending::Unknown => Operation::open(call, input.clone()),
-                Ending::Answer(reply) => match output(&input, &reply) {
+            let response = self.session.request(key, &args).await;
+            let operation = match response {
+                Response::Rejected => return false,
+                Response::Unknown => Operation::open(call, input.clone()),
+                Response::Reply(reply) => match output(&input, &reply) {
                     Some(output) => Operation::ended(call, now_us(), input.clone(), output),
                     None => Operation::open(call, input.clone()),
                 },

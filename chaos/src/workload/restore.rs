@@ -32,7 +32,7 @@ pub(super) async fn run(node: u64, meta: MetaRaft, oracle: Arc<Mutex<Oracle>>) {
     let Some(partitions) = meta.published().state.cluster().map(|cluster| cluster.partitions) else { return };
     let mut restore = Restore { meta, partitions, token: 0, keys: Vec::new() };
     for number in 0.. {
-        if lock(&oracle).is_quiet() {
+        if lock(&oracle).should_stop() {
             return;
         }
         let started = lock(&oracle).now();

@@ -5,7 +5,7 @@
 
 use super::{
     common::{read_back, text},
-    session::{Ending, Session},
+    session::{Response, Session},
 };
 use crate::oracle::{Observed, Oracle};
 use predis_resp::{Reply, parse_integer};
@@ -27,7 +27,7 @@ fn key(number: u64) -> String {
 
 pub(super) async fn run(who: u64, mut session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let mut rng = SplitMix64::new(seed);
-    while !lock(&oracle).is_quiet() {
+    while !lock(&oracle).should_stop() {
         tokio::time::sleep(Duration::from_millis(rng.below(20))).await;
         let key = key(rng.below(DOCUMENTS));
         let number = (rng.below(1 << 40) as i64 - (1 << 39)).to_string();
@@ -46,7 +46,7 @@ pub(super) async fn run(who: u64, mut session: Session, seed: u64, oracle: Arc<M
 /// Reports one search. Returns `None` if that was not possible.
 async fn compare(who: u64, session: &mut Session, oracle: &Mutex<Oracle>) -> Option<()> {
     let before = read_numbers(session).await?;
-    let Ending::Answer(Reply::Array(reply)) = session.request(INDEX, &SEARCH).await else {
+    let Response::Reply(Reply::Array(reply)) = session.request(INDEX, &SEARCH).await else {
         let create = ["FT.CREATE", INDEX, "ON", "JSON", "SCHEMA", "$.n", "AS", "n", "NUMERIC"];
         session.request(INDEX, &create).await;
         return None;
@@ -63,6 +63,6 @@ async fn read_numbers(session: &mut Session) -> Option<Vec<Option<i64>>> {
     let keys: Vec<String> = (0..DOCUMENTS).map(key).collect();
     let read: Vec<&str> =
         ["JSON.MGET"].into_iter().chain(keys.iter().map(String::as_str)).chain([".n"]).collect();
-    let Ending::Answer(Reply::Array(values)) = session.request(INDEX, &read).await else { return None };
+    let Response::Reply(Reply::Array(values)) = session.request(INDEX, &read).await else { return None };
     Some(values.iter().map(|value| parse_integer(text(value)?.as_bytes())).collect())
 }

@@ -15,17 +15,17 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use turmoil::net::TcpStream;
 
 /// The default of [`Session::timeout`].
-const LIMIT: Duration = Duration::from_millis(600);
+const TIMEOUT: Duration = Duration::from_millis(600);
 
 /// How many redirections are followed.
 const REDIRECTIONS: usize = 4;
 
 /// How a request ended.
-pub(super) enum Ending {
+pub(super) enum Response {
     /// It was carried out.
-    Answer(Reply),
+    Reply(Reply),
     /// It was not, and will not be.
-    Refused,
+    Rejected,
     /// It may have been carried out, or may be yet.
     Unknown,
 }
@@ -60,7 +60,7 @@ impl Session {
         let (connections, owners) = (BTreeMap::new(), BTreeMap::new());
         let silent = BTreeSet::new();
         Session {
-            timeout: LIMIT,
+            timeout: TIMEOUT,
             names,
             port,
             login,
@@ -73,13 +73,18 @@ impl Session {
     }
 
     /// Sends a command on one key.
-    pub(super) async fn request(&mut self, key: &str, args: &[&str]) -> Ending {
-        self.together(key, &[args], true).await
+    pub(super) async fn request(&mut self, key: &str, args: &[&str]) -> Response {
+        self.pipeline(key, &[args], true).await
     }
 
     /// Sends commands on keys that lie with this one, all at once; how the last of them ended, or the first that was refused.
-    /// Only one that `follows` is sent again to where it is redirected.
-    pub(super) async fn together(&mut self, key: &str, commands: &[&[&str]], follows: bool) -> Ending {
+    /// Only one that `follows_moved` is sent again to where it is redirected.
+    pub(super) async fn pipeline(
+        &mut self,
+        key: &str,
+        commands: &[&[&str]],
+        follows_moved: bool,
+    ) -> Response {
         for _ in 0..REDIRECTIONS {
             let node = match self.owners.get(key) {
                 Some(node) if self.is_listed(*node) && !self.silent.contains(node) => *node,
@@ -91,30 +96,30 @@ impl Session {
                 self.connections.remove(&node);
                 self.owners.remove(key);
                 self.silent.insert(node);
-                return if self.sent { Ending::Unknown } else { Ending::Refused };
+                return if self.sent { Response::Unknown } else { Response::Rejected };
             };
             self.silent.remove(&node);
-            let ending = match reply {
+            let response = match reply {
                 Reply::Error(text) if text.starts_with("MOVED ") => {
                     let moved = text.rsplit(' ').next().and_then(node_at);
-                    let Some(moved) = moved else { return Ending::Refused };
+                    let Some(moved) = moved else { return Response::Rejected };
                     self.owners.insert(key.to_owned(), moved);
                     self.silent.remove(&moved);
-                    if !follows {
-                        return Ending::Refused;
+                    if !follows_moved {
+                        return Response::Rejected;
                     }
                     continue;
                 }
                 Reply::Error(text) => error(text),
-                reply => Ending::Answer(reply),
+                reply => Response::Reply(reply),
             };
-            match ending {
-                Ending::Answer(_) => self.owners.insert(key.to_owned(), node),
-                Ending::Refused | Ending::Unknown => self.owners.remove(key),
+            match response {
+                Response::Reply(_) => self.owners.insert(key.to_owned(), node),
+                Response::Rejected | Response::Unknown => self.owners.remove(key),
             };
-            return ending;
+            return response;
         }
-        Ending::Refused
+        Response::Rejected
     }
 
     /// Whether a node is there as far as clients know: those whose machines are gone for good are not.
@@ -139,10 +144,10 @@ impl Session {
         };
         self.sent = true;
         let mut replies = exchange_all(stream, commands).await?;
-        let is_refusal = |reply: &Reply| matches!(reply, Reply::Error(text) if matches!(error(text.clone()), Ending::Refused));
-        let refused = replies.iter().position(|reply| is_refusal(reply) || is_moved(reply));
+        let is_rejection = |reply: &Reply| matches!(reply, Reply::Error(text) if matches!(error(text.clone()), Response::Rejected));
+        let rejected = replies.iter().position(|reply| is_rejection(reply) || is_moved(reply));
         // A WATCH that failed in another way watches nothing either.
-        let failed = refused.or_else(|| replies.iter().position(|reply| matches!(reply, Reply::Error(_))));
+        let failed = rejected.or_else(|| replies.iter().position(|reply| matches!(reply, Reply::Error(_))));
         Ok(replies.swap_remove(failed.unwrap_or(replies.len() - 1)))
     }
 }
@@ -160,7 +165,7 @@ pub(super) async fn open(node: u64, port: u16, login: Option<Login>) -> io::Resu
 pub(super) async fn expect_ok(stream: &mut TcpStream, args: &[&str]) -> io::Result<()> {
     match exchange(stream, args).await? {
         Reply::Simple(_) => Ok(()),
-        refused => Err(io::Error::other(format!("{refused:?}"))),
+        rejected => Err(io::Error::other(format!("{rejected:?}"))),
     }
 }
 
@@ -195,16 +200,16 @@ pub(super) fn is_moved(reply: &Reply) -> bool {
 }
 
 /// What an error says about the command.
-fn error(text: Cow<'static, str>) -> Ending {
-    const REFUSALS: [&str; 8] =
+fn error(text: Cow<'static, str>) -> Response {
+    const REJECTIONS: [&str; 8] =
         ["EXECABORT", "CLUSTERDOWN", "TRYAGAIN", "LOADING", "NOREPLICAS", "NOAUTH", "NOPERM", "MISCONF"];
     let code = text.split(' ').next().unwrap_or_default();
     match code {
-        _ if text == UNACKNOWLEDGED => Ending::Unknown,
+        _ if text == UNACKNOWLEDGED => Response::Unknown,
         // A command that was carried out and found a value that it cannot work on.
-        _ if text.starts_with("ERR value is not an integer") => Ending::Answer(Reply::Error(text)),
-        code if REFUSALS.contains(&code) => Ending::Refused,
-        _ => Ending::Unknown,
+        _ if text.starts_with("ERR value is not an integer") => Response::Reply(Reply::Error(text)),
+        code if REJECTIONS.contains(&code) => Response::Rejected,
+        _ => Response::Unknown,
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) async fn count(who: u64, names: Names, oracle: Arc<Mutex<Oracle>>) {
 
 async fn count_at(who: u64, node: u64, port: u16, login: Option<Login>, oracle: &Mutex<Oracle>) {
     let mut connection = None;
-    for round in (0..).take_while(|_| !lock(oracle).is_quiet()) {
+    for round in (0..).take_while(|_| !lock(oracle).should_stop()) {
         sleep(PAUSE).await;
         let Some(stream) = &mut connection else {
             connection = open(node, port, login).await.ok();
@@ -57,7 +57,7 @@ async fn count_at(who: u64, node: u64, port: u16, login: Option<Login>, oracle: 
 /// Writes a burst of large values once the bandwidth is limited.
 pub(super) async fn write_burst(names: Names, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     while !lock(&oracle).faults().contains_key("bandwidth") {
-        if lock(&oracle).is_quiet() {
+        if lock(&oracle).should_stop() {
             return;
         }
         sleep(PAUSE).await;

@@ -16,10 +16,10 @@ pub(crate) const CACHE_NAME: &str = "c";
 /// Who its clients are.
 pub(super) const CACHE: Login = Login { user: CACHE_NAME, token: "cache" };
 
-const LIMIT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Has a tenant made and the user that it is named after, whoever else tries; returns when they are.
-pub(super) async fn make(meta: &MetaRaft, login: Login, memory_bytes: Option<u64>, policy: &str) {
+pub(super) async fn ensure(meta: &MetaRaft, login: Login, memory_bytes: Option<u64>, policy: &str) {
     let mut published = meta.watch();
     loop {
         let state = published.borrow_and_update().state.clone();
@@ -30,12 +30,12 @@ pub(super) async fn make(meta: &MetaRaft, login: Login, memory_bytes: Option<u64
             let action = next_step(&state, login, memory_bytes, policy);
             let command = MetaCommand { at_ms: 1, actor: "operator".to_owned(), action };
             // Others propose the same, and all but one are refused.
-            if meta.propose(&command, LIMIT).await.is_ok() {
+            if meta.propose(&command, TIMEOUT).await.is_ok() {
                 continue;
             }
         }
         // Whatever was refused or lost is tried again with the next state, or in a while.
-        let changed = tokio::time::timeout(LIMIT, published.changed()).await;
+        let changed = tokio::time::timeout(TIMEOUT, published.changed()).await;
         if matches!(changed, Ok(Err(_))) {
             return;
         }

@@ -3,7 +3,7 @@
 //! The accounts of a *book* start absent, so their balances always add up to zero. A new book begins regularly, so that a
 //! transaction which a failure has torn spoils only one book.
 
-use super::session::{Ending, Session};
+use super::session::{Response, Session};
 use crate::oracle::{Observed, Oracle};
 use predis_resp::{Reply, parse_integer};
 use predis_types::{Rng, SplitMix64, lock};
@@ -39,7 +39,7 @@ struct Client {
 /// Transfers and audits until the simulation stops its workload.
 pub(super) async fn transfers(who: u64, session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let mut client = Client { who, session, rng: SplitMix64::new(seed), oracle };
-    while !lock(&client.oracle).is_quiet() {
+    while !lock(&client.oracle).should_stop() {
         tokio::time::sleep(Duration::from_millis(1 + client.rng.below(12))).await;
         let book = (lock(&client.oracle).now().as_millis() / BOOK_PERIOD.as_millis()) as u64;
         match client.rng.below(10) {
@@ -53,7 +53,7 @@ pub(super) async fn transfers(who: u64, session: Session, seed: u64, oracle: Arc
 /// Transfers by script until the simulation stops its workload.
 pub(super) async fn by_script(who: u64, session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let mut client = Client { who, session, rng: SplitMix64::new(seed), oracle };
-    while !lock(&client.oracle).is_quiet() {
+    while !lock(&client.oracle).should_stop() {
         tokio::time::sleep(Duration::from_millis(1 + client.rng.below(20))).await;
         let book = (lock(&client.oracle).now().as_millis() / BOOK_PERIOD.as_millis()) as u64;
         let [from, to] = client.two_accounts(book);
@@ -63,8 +63,8 @@ pub(super) async fn by_script(who: u64, session: Session, seed: u64, oracle: Arc
             3..5 => ["EVAL", TRANSFER_UNDECLARED, "1", &from, &amount, &to],
             _ => ["EVAL", TRANSFER_AFTER_WRITE, "1", &from, &amount, &to],
         };
-        let ending = client.session.request(&from, &args).await;
-        client.record(book, &ending);
+        let response = client.session.request(&from, &args).await;
+        client.record(book, &response);
     }
 }
 
@@ -91,15 +91,15 @@ impl Client {
         let amount = (1 + self.rng.below(1_000)).to_string();
         let commands: [&[&str]; 4] =
             [&["MULTI"], &["DECRBY", &from, &amount], &["INCRBY", &to, &amount], &["EXEC"]];
-        let ending = self.session.together(&from, &commands, true).await;
-        self.record(book, &ending);
+        let response = self.session.pipeline(&from, &commands, true).await;
+        self.record(book, &response);
     }
 
     /// Transfers by overwriting both balances, which loses other clients' transfers unless WATCH works.
     async fn transfer_with_watch(&mut self, book: u64) {
         let [from, to] = self.two_accounts(book);
-        let read = self.session.together(&from, &[&["WATCH", &from, &to], &["MGET", &from, &to]], true).await;
-        let Ending::Answer(reply) = read else { return };
+        let read = self.session.pipeline(&from, &[&["WATCH", &from, &to], &["MGET", &from, &to]], true).await;
+        let Response::Reply(reply) = read else { return };
         let Some(&[from_balance, to_balance]) = balances(&reply).as_deref() else { return };
         let amount = 1 + self.rng.below(1_000) as i64;
         let (from_balance, to_balance) =
@@ -107,12 +107,12 @@ impl Client {
         let commands: [&[&str]; 3] =
             [&["MULTI"], &["MSET", &from, &from_balance, &to, &to_balance], &["EXEC"]];
         // The session sends this on the connection that has just replied, which is the one that watches the keys.
-        let ending = self.session.together(&from, &commands, false).await;
-        self.record(book, &ending);
+        let response = self.session.pipeline(&from, &commands, false).await;
+        self.record(book, &response);
     }
 
-    fn record(&self, book: u64, ending: &Ending) {
-        if matches!(ending, Ending::Unknown) {
+    fn record(&self, book: u64, response: &Response) {
+        if matches!(response, Response::Unknown) {
             lock(&self.oracle).observe(self.who, Observed::TransferInDoubt { book });
         }
     }
@@ -120,8 +120,8 @@ impl Client {
     async fn audit(&mut self, book: u64) {
         let accounts: Vec<String> = (0..ACCOUNTS).map(|number| account(book, number)).collect();
         let mget: Vec<&str> = std::iter::once("MGET").chain(accounts.iter().map(String::as_str)).collect();
-        let ending = self.session.together(&accounts[0], &[&["MULTI"], &mget, &["EXEC"]], true).await;
-        if let Ending::Answer(Reply::Array(replies)) = ending
+        let response = self.session.pipeline(&accounts[0], &[&["MULTI"], &mget, &["EXEC"]], true).await;
+        if let Response::Reply(Reply::Array(replies)) = response
             && let Some(balances) = replies.first().and_then(balances)
         {
             lock(&self.oracle).observe(self.who, Observed::Audited { book, balances });

@@ -1,17 +1,17 @@
 //! One simulated machine: a disk, clocks and a network stack that outlive its process, and the process.
 
 use super::{
+    admin::{AdminQueue, AdminRequest},
     clock::{SimClock, WorldTime},
-    courier::{Odds, SimCourier},
     io::SimNet,
     kernel::{self, Call, Egress},
     log_disk::LogDisk,
-    orders::{Order, Orders},
     process::{Exit, Process, Thread},
     program::{Boot, Slot},
+    rpc_faults::{RpcFaultRates, SimInterceptor},
 };
 use crate::{
-    layout::{HostSpec, Layout, Map},
+    layout::{HostSpec, Layout, ResolvedLayout},
     oracle::Oracle,
 };
 use predis_engine::Engine;
@@ -54,7 +54,7 @@ pub(crate) struct DamagedSave {
 /// One simulated machine.
 pub struct Host {
     spec: HostSpec,
-    map: Map,
+    map: ResolvedLayout,
     seed: u64,
     disk: MemoryDisk,
     disk_latency: Duration,
@@ -62,7 +62,7 @@ pub struct Host {
     profile: Profile,
     clock: Arc<SimClock>,
     egress: Egress,
-    courier: Arc<SimCourier>,
+    interceptor: Arc<SimInterceptor>,
     // Where the next process finds its machine's kernel.
     wire: Arc<Mutex<Option<mpsc::UnboundedSender<Call>>>>,
     process: Option<Process>,
@@ -82,7 +82,7 @@ pub struct Host {
     /// For the process that is there now.
     broken_device: Arc<AtomicBool>,
     slot: Slot,
-    orders: Arc<Orders>,
+    admin_queue: Arc<AdminQueue>,
     oracle: Arc<Mutex<Oracle>>,
 }
 
@@ -96,7 +96,7 @@ impl Host {
     pub(super) fn new(
         spec: HostSpec,
         seed: u64,
-        map: Map,
+        map: ResolvedLayout,
         time: Arc<WorldTime>,
         oracle: Arc<Mutex<Oracle>>,
     ) -> Host {
@@ -105,8 +105,12 @@ impl Host {
         let offset_us = rng.below(1 << 40);
         let wall_offset_ms = rng.below(500) as i64 - 250;
         let disk_latency = Duration::from_millis(rng.below(4));
-        let courier =
-            Arc::new(SimCourier::new(spec.node, rng.next_u64(), map.layout.has_large_value, oracle.clone()));
+        let interceptor = Arc::new(SimInterceptor::new(
+            spec.node,
+            rng.next_u64(),
+            map.layout.has_large_value,
+            oracle.clone(),
+        ));
         let disk = MemoryDisk::new();
         disk.slow(disk_latency);
         Host {
@@ -119,7 +123,7 @@ impl Host {
             profile: profile(&mut rng, &map.layout),
             clock: Arc::new(SimClock::new(time, drift_ppm, offset_us, wall_offset_ms)),
             egress: Egress::default(),
-            courier,
+            interceptor,
             wire: Arc::default(),
             process: None,
             paused: false,
@@ -135,7 +139,7 @@ impl Host {
             faults_at_boot: DiskFaults::default(),
             broken_device: Arc::default(),
             slot: Slot::default(),
-            orders: Arc::default(),
+            admin_queue: Arc::default(),
             oracle,
         }
     }
@@ -198,7 +202,7 @@ impl Host {
 
     /// Returns true if its full syncs begin with one key for each round trip, because it has tiny pages and no streams.
     pub fn syncs_key_by_key(&self) -> bool {
-        self.courier.in_calls && self.profile.stream.page_bytes == 1
+        self.interceptor.is_unary_only && self.profile.stream.page_bytes == 1
     }
 
     /// Whether its process runs and holds a lease.
@@ -239,11 +243,11 @@ impl Host {
     }
 
     /// Looks at the node, if it is there and has booted.
-    pub fn with<T>(&self, look: impl FnOnce(&Node) -> T) -> Option<T> {
+    pub fn with<T>(&self, inspect: impl FnOnce(&Node) -> T) -> Option<T> {
         if !self.is_running() {
             return None;
         }
-        lock(&self.slot).as_ref().map(look)
+        lock(&self.slot).as_ref().map(inspect)
     }
 
     /// The cluster metadata that its node has applied, if it is running.
@@ -303,13 +307,13 @@ impl Host {
     }
 
     /// Has an operator do this through the node.
-    pub(crate) fn order(&self, order: Order) {
-        self.orders.push(order);
+    pub(crate) fn submit(&self, request: AdminRequest) {
+        self.admin_queue.push(request);
     }
 
     /// Sets what becomes of the calls that it makes.
-    pub(crate) fn set_odds(&self, odds: Odds) {
-        self.courier.set(odds);
+    pub(crate) fn set_rpc_faults(&self, rates: RpcFaultRates) {
+        self.interceptor.set(rates);
     }
 
     /// Makes it slow: it sends `late`, its process runs every so many milliseconds only, and a sync takes `sync`
@@ -367,13 +371,13 @@ impl Host {
             number: self.boots,
             seed: self.seed,
             profile: self.profile,
-            net: SimNet::new(kernel.expect("the machine is on"), self.courier.clone()),
+            net: SimNet::new(kernel.expect("the machine is on"), self.interceptor.clone()),
             clock: self.clock.clone(),
             disk: self.disk.clone(),
             log_directory: self.log_disk.directory(),
             broken_device: self.broken_device.clone(),
             slot: self.slot.clone(),
-            orders: self.orders.clone(),
+            admin_queue: self.admin_queue.clone(),
             stop: self.stop.clone(),
             oracle: self.oracle.clone(),
         };

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 #[derive(Clone)]
 pub(super) struct SimNet {
     kernel: mpsc::UnboundedSender<Call>,
-    courier: Arc<dyn RpcInterceptor>,
+    interceptor: Arc<dyn RpcInterceptor>,
 }
 
 struct Accepting {
@@ -24,8 +24,8 @@ fn off() -> io::Error {
 
 impl SimNet {
     /// The sockets of a process whose calls the kernel takes, and whose gRPC calls the courier carries.
-    pub(super) fn new(kernel: mpsc::UnboundedSender<Call>, courier: Arc<dyn RpcInterceptor>) -> SimNet {
-        SimNet { kernel, courier }
+    pub(super) fn new(kernel: mpsc::UnboundedSender<Call>, interceptor: Arc<dyn RpcInterceptor>) -> SimNet {
+        SimNet { kernel, interceptor }
     }
 }
 
@@ -45,9 +45,9 @@ impl Listener for Accepting {
 impl Binder for SimNet {
     fn bind<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
-            let (answer, answered) = oneshot::channel();
-            let _ = self.kernel.send(Call::Bind { addr: addr.to_owned(), answer });
-            let (local, accepted) = answered.await.map_err(|_| off())??;
+            let (reply, replied) = oneshot::channel();
+            let _ = self.kernel.send(Call::Bind { addr: addr.to_owned(), reply });
+            let (local, accepted) = replied.await.map_err(|_| off())??;
             Ok(Box::new(Accepting { local, accepted }) as Box<dyn Listener>)
         })
     }
@@ -57,13 +57,13 @@ impl Connector for SimNet {
     fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>> {
         let (kernel, addr) = (self.kernel.clone(), addr.to_owned());
         Box::pin(async move {
-            let (answer, answered) = oneshot::channel();
-            let _ = kernel.send(Call::Connect { addr, answer });
-            Ok(Box::new(answered.await.map_err(|_| off())??) as BoxedStream)
+            let (reply, replied) = oneshot::channel();
+            let _ = kernel.send(Call::Connect { addr, reply });
+            Ok(Box::new(replied.await.map_err(|_| off())??) as BoxedStream)
         })
     }
 
     fn interceptor(&self) -> Option<Arc<dyn RpcInterceptor>> {
-        Some(self.courier.clone())
+        Some(self.interceptor.clone())
     }
 }

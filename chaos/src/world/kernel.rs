@@ -43,12 +43,9 @@ pub(super) type Accepted = (DuplexStream, SocketAddr);
 /// What a process asks of its machine.
 pub(super) enum Call {
     /// To connect to `host:port`.
-    Connect { addr: String, answer: oneshot::Sender<io::Result<DuplexStream>> },
+    Connect { addr: String, reply: oneshot::Sender<io::Result<DuplexStream>> },
     /// To listen on `host:port`, for as long as the connections are received.
-    Bind {
-        addr: String,
-        answer: oneshot::Sender<io::Result<(SocketAddr, mpsc::UnboundedReceiver<Accepted>)>>,
-    },
+    Bind { addr: String, reply: oneshot::Sender<io::Result<(SocketAddr, mpsc::UnboundedReceiver<Accepted>)>> },
 }
 
 /// How late and how fast a machine sends what its process has written.
@@ -101,26 +98,26 @@ impl Egress {
 pub(super) async fn run(mut calls: mpsc::UnboundedReceiver<Call>, egress: Egress) -> turmoil::Result {
     while let Some(call) = calls.recv().await {
         match call {
-            Call::Connect { addr, answer } => tokio::spawn(connect(addr, answer, egress.clone())),
-            Call::Bind { addr, answer } => tokio::spawn(listen(addr, answer, egress.clone())),
+            Call::Connect { addr, reply } => tokio::spawn(connect(addr, reply, egress.clone())),
+            Call::Bind { addr, reply } => tokio::spawn(listen(addr, reply, egress.clone())),
         };
     }
     std::future::pending().await
 }
 
-async fn connect(addr: String, mut answer: oneshot::Sender<io::Result<DuplexStream>>, egress: Egress) {
+async fn connect(addr: String, mut reply: oneshot::Sender<io::Result<DuplexStream>>, egress: Egress) {
     let egress = Egress { peer: addr.split_once(':').map(|(host, _)| host.to_owned()), ..egress };
     let connected = tokio::select! {
         biased;
-        () = answer.closed() => return,
+        () = reply.closed() => return,
         connected = TcpStream::connect(addr) => connected,
     };
     match connected {
-        Err(error) => drop(answer.send(Err(error))),
+        Err(error) => drop(reply.send(Err(error))),
         Ok(tcp) => {
             let (theirs, ours) = tokio::io::duplex(SOCKET_BYTES);
-            if answer.send(Ok(theirs)).is_ok() {
-                carry(tcp, ours, egress).await;
+            if reply.send(Ok(theirs)).is_ok() {
+                relay(tcp, ours, egress).await;
             }
         }
     }
@@ -128,16 +125,16 @@ async fn connect(addr: String, mut answer: oneshot::Sender<io::Result<DuplexStre
 
 async fn listen(
     addr: String,
-    answer: oneshot::Sender<io::Result<(SocketAddr, mpsc::UnboundedReceiver<Accepted>)>>,
+    reply: oneshot::Sender<io::Result<(SocketAddr, mpsc::UnboundedReceiver<Accepted>)>>,
     egress: Egress,
 ) {
     let bound = TcpListener::bind(addr).await;
     let (listener, local) = match bound.and_then(|bound| bound.local_addr().map(|local| (bound, local))) {
         Ok(bound) => bound,
-        Err(error) => return drop(answer.send(Err(error))),
+        Err(error) => return drop(reply.send(Err(error))),
     };
     let (accepted, wanted) = mpsc::unbounded_channel();
-    if answer.send(Ok((local, wanted))).is_err() {
+    if reply.send(Ok((local, wanted))).is_err() {
         return;
     }
     loop {
@@ -151,12 +148,12 @@ async fn listen(
         if accepted.send((theirs, peer)).is_err() {
             return;
         }
-        tokio::spawn(carry(tcp, ours, egress.clone()));
+        tokio::spawn(relay(tcp, ours, egress.clone()));
     }
 }
 
 /// Carries bytes both ways until the process closes its end or the connection breaks.
-async fn carry(tcp: TcpStream, pipe: DuplexStream, egress: Egress) {
+async fn relay(tcp: TcpStream, pipe: DuplexStream, egress: Egress) {
     let (mut arriving, leaving) = tcp.into_split();
     let (from_process, mut to_process) = tokio::io::split(pipe);
     let inbound = async {

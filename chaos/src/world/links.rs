@@ -35,7 +35,7 @@ impl Links {
     }
 
     /// Notes that a link is whole again.
-    pub(crate) fn mended(&mut self, a: &str, b: &str) {
+    pub(crate) fn healed(&mut self, a: &str, b: &str) {
         self.0.remove(&pair(a, b).0);
     }
 
@@ -66,7 +66,7 @@ mod tests {
         assert_eq!(links.of("a", "b"), Some(Cut::From(false)));
         links.cut("a", "b", Cut::From(true));
         assert_eq!(links.of("b", "a"), Some(Cut::Both), "cut one way, then the other");
-        links.mended("b", "a");
+        links.healed("b", "a");
         assert_eq!(links.of("a", "b"), None);
     }
 }

@@ -7,9 +7,9 @@
 //! ```
 //! What can go wrong with it is in [`crate::fault`], one file each.
 
+mod admin;
 mod bottleneck;
 mod clock;
-mod courier;
 mod device;
 mod host;
 mod io;
@@ -17,26 +17,26 @@ mod kernel;
 mod links;
 mod log_disk;
 mod operator;
-mod orders;
 mod panics;
 mod process;
 mod program;
 mod readiness;
 mod regions;
 mod rolling;
+mod rpc_faults;
 mod state;
 mod step;
 mod task_ids;
 
+pub(crate) use admin::AdminRequest;
 pub(crate) use bottleneck::Bottleneck;
 pub use clock::{SimClock, WorldTime};
-pub use courier::Odds;
 pub(crate) use host::DamagedSave;
 pub use host::{Fate, Host};
 pub(crate) use links::Cut;
 pub(crate) use log_disk::{LogDamage, OnDamage};
-pub(crate) use orders::Order;
 pub(crate) use panics::{Panic, expect_panic};
 pub(crate) use regions::region_of;
+pub use rpc_faults::RpcFaultRates;
 pub use state::World;
-pub use task_ids::alone;
+pub use task_ids::exclusive_run;

@@ -2,48 +2,51 @@
 //! the operator makes it: by accepting the loss once every node is back, or else by recovering in another region.
 //! A wait that should end by itself is left alone, so a run in which it does not fails to come to rest.
 
-use super::{host::Host, orders::Order, state::World};
+use super::{admin::AdminRequest, host::Host, state::World};
 use predis_meta::{ClusterState, Member, PartitionState};
 use predis_types::lock;
 use std::{collections::BTreeSet, time::Duration};
 
 /// How often the operator looks.
-const EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// For how long partitions wait before it is decided.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const DECISION_DELAY: Duration = Duration::from_millis(1_500);
 
 impl World {
     /// Has an operator at each node start a rollout, all at once.
     pub fn roll_out(&mut self) {
-        self.hosts.values().filter(|host| host.is_running()).for_each(|host| host.order(Order::RollOut));
-        self.note("rollout".to_owned());
+        self.hosts
+            .values()
+            .filter(|host| host.is_running())
+            .for_each(|host| host.submit(AdminRequest::RollOut));
+        self.record_fault("rollout".to_owned());
     }
 
     /// Has an operator ask the leader to forget a node.
     pub fn forget(&mut self, node: u64) {
         let leader = self.leader_host();
         if let Some((leader, id)) = leader.zip(self.hosts.get(&node).and_then(Host::id)) {
-            leader.order(Order::Forget(id.0));
+            leader.submit(AdminRequest::Forget(id.0));
         }
     }
 
     /// Looks after the cluster, if it is time to.
-    pub(super) fn attend(&mut self) {
+    pub(super) fn step_operator(&mut self) {
         let now = self.elapsed();
         // With the append-only log, a cluster whose machines all return must recover by itself.
-        if self.layout().log.is_on() || now < self.operator.looked + EVERY {
+        if self.layout().log.is_on() || now < self.operator.polled_at + POLL_INTERVAL {
             return;
         }
-        self.operator.looked = now;
+        self.operator.polled_at = now;
         let leader = self.leader_host();
         let state = leader.and_then(Host::metadata);
         let Some((leader, state)) = leader.map(Host::node).zip(state) else { return };
         if self.is_operator_away(&state) || !state.partitions().iter().any(|partition| waits(&partition)) {
-            self.operator.waiting = None;
+            self.operator.waiting_since = None;
             return;
         }
-        if now < *self.operator.waiting.get_or_insert(now) + PATIENCE {
+        if now < *self.operator.waiting_since.get_or_insert(now) + DECISION_DELAY {
             return;
         }
         if self.is_everyone_back(&state) {
@@ -51,25 +54,25 @@ impl World {
         }
         let given_up = homes(&state);
         let regions = self.elsewhere(&state, &given_up);
-        let Some(&region) = regions.get(self.operator.decided % regions.len().max(1)) else { return };
-        self.operator.waiting = Some(now);
-        self.operator.decided += 1;
-        self.note(format!("recover {region}"));
+        let Some(&region) = regions.get(self.operator.recoveries % regions.len().max(1)) else { return };
+        self.operator.waiting_since = Some(now);
+        self.operator.recoveries += 1;
+        self.record_fault(format!("recover {region}"));
         let is_lost = |member: &&Member| given_up.contains(member.region.as_str()) && !member.is_up();
         let lost = state.nodes().values().filter(is_lost).map(|member| member.id.0).collect();
         if let Some(host) = self.hosts.get(&leader) {
-            host.order(Order::Recover(region, lost));
+            host.submit(AdminRequest::Recover(region, lost));
         }
     }
 
     /// Whether the operator has ever given up the members of a region that were down.
     pub(crate) fn has_recovered(&self) -> bool {
-        self.operator.decided > 0
+        self.operator.recoveries > 0
     }
 
     /// Whether the layout leaves the cluster to itself for now.
     fn is_operator_away(&self, state: &ClusterState) -> bool {
-        let has_healed = lock(&self.oracle).is_quiet();
+        let has_healed = lock(&self.oracle).should_stop();
         self.layout().has_late_operator && !(has_healed && self.is_everyone_back(state))
     }
 
@@ -82,11 +85,11 @@ impl World {
     }
 
     fn accept_loss(&mut self, leader: u64, state: &ClusterState) {
-        self.operator.waiting = Some(self.elapsed());
-        self.note("accept-loss".to_owned());
+        self.operator.waiting_since = Some(self.elapsed());
+        self.record_fault("accept-loss".to_owned());
         if let Some(host) = self.hosts.get(&leader) {
             let gone = state.nodes().values().filter(|member| !member.is_up()).map(|member| member.id.0);
-            host.order(Order::AcceptLoss(gone.collect()));
+            host.submit(AdminRequest::AcceptLoss(gone.collect()));
         }
     }
 

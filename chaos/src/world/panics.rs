@@ -16,7 +16,7 @@ thread_local! {
 }
 
 /// Does what a process does, and then panics for it if any of its tasks did: with the words of the first that did.
-pub(super) fn passed_on<T>(run: impl FnOnce() -> T) -> T {
+pub(super) fn propagate<T>(run: impl FnOnce() -> T) -> T {
     let done = watched(run);
     match FIRST.take() {
         None => done.unwrap_or_else(|panic| resume_unwind(panic)),
@@ -67,8 +67,8 @@ mod tests {
     #[test]
     fn a_panic_that_was_swallowed_comes_out_and_only_once() {
         let swallowed = || drop(catch_unwind(|| panic!("first")));
-        let panic = catch_unwind(|| passed_on(swallowed)).unwrap_err();
+        let panic = catch_unwind(|| propagate(swallowed)).unwrap_err();
         assert!(panic.downcast_ref::<String>().unwrap().contains("first"));
-        assert_eq!(passed_on(|| 3), 3);
+        assert_eq!(propagate(|| 3), 3);
     }
 }

@@ -72,7 +72,7 @@ impl Thread {
                 () = tokio::time::sleep(Duration::from_millis(1)) => None,
             }
         };
-        panics::passed_on(|| self.runtime.block_on(tick))
+        panics::propagate(|| self.runtime.block_on(tick))
     }
 }
 

@@ -1,16 +1,16 @@
 //! What the process of a simulated machine runs: a node, booted as in production, and the work that goes on in it.
 
 use super::{
+    admin::AdminQueue,
     clock::SimClock,
     device::SimDevice,
     io::SimNet,
-    orders::Orders,
     process::{Exit, Program},
 };
 use crate::{
     address::{GRPC_PORT, METRICS_PORT, PROXY_PORT, RESP_PORT, grpc_address, host_name},
-    layout::{HostSpec, Map},
-    oracle::{Oracle, Watcher},
+    layout::{HostSpec, ResolvedLayout},
+    oracle::{NodeProbe, Oracle},
     workload,
 };
 use predis_device::{DeviceQueue, Rings};
@@ -33,7 +33,7 @@ pub(super) type Slot = Arc<Mutex<Option<Node>>>;
 /// All that a process starts with.
 pub(super) struct Boot {
     pub(super) spec: HostSpec,
-    pub(super) map: Map,
+    pub(super) map: ResolvedLayout,
     /// Which boot of the machine it is, from 0.
     pub(super) number: u64,
     pub(super) seed: u64,
@@ -46,7 +46,7 @@ pub(super) struct Boot {
     pub(super) log_directory: MemoryDirectory,
     pub(super) broken_device: Arc<AtomicBool>,
     pub(super) slot: Slot,
-    pub(super) orders: Arc<Orders>,
+    pub(super) admin_queue: Arc<AdminQueue>,
     pub(super) stop: Arc<Notify>,
     pub(super) oracle: Arc<Mutex<Oracle>>,
 }
@@ -75,8 +75,8 @@ impl Boot {
     }
 
     async fn run(self, seed: u64) -> Exit {
-        let watcher = Arc::new(Watcher::new(self.spec.node, self.oracle.clone()));
-        watcher.booted(self.number);
+        let probe = Arc::new(NodeProbe::new(self.spec.node, self.oracle.clone()));
+        probe.booted(self.number);
         let net = Arc::new(self.net);
         let device = self.map.layout.device_bytes.get(self.spec.node as usize - 1).map(|bytes| {
             let device = Box::new(SimDevice::new(*bytes, self.broken_device));
@@ -93,14 +93,14 @@ impl Boot {
             rdb_directory: Arc::new(self.disk.clone()),
             scratch_directory: Arc::new(MemoryDirectory::default()),
             log_directory: Arc::new(self.log_directory),
-            worker: Arc::new(SimWorker(self.map.layout.calculates_ms)),
+            worker: Arc::new(SimWorker(self.map.layout.calculation_ms)),
             control: self.control.map(ControlRuntime::borrowed),
             device,
             unixsocket: None,
             rings: Rings::new(0),
-            probe: watcher,
+            probe,
         };
-        let first = self.number == 0 || !knows_itself(&self.disk);
+        let first = self.number == 0 || !has_identity(&self.disk);
         let booted = boot(config(&self.spec, &self.map, self.profile, first), io).await;
         let booted = booted.map_err(|error| match error.source() {
             Some(cause) => format!("{error}: {cause}"),
@@ -113,7 +113,7 @@ impl Boot {
         let ending = tokio::select! {
             biased;
             ending = ended(&self.slot) => ending,
-            never = self.orders.carry_out(self.spec.node, &status) => match never {},
+            never = self.admin_queue.execute(self.spec.node, &status) => match never {},
             () = self.stop.notified() => return stop(&self.slot).await,
         };
         match ending {
@@ -148,11 +148,11 @@ async fn ended(slot: &Slot) -> ExitReason {
 }
 
 /// Whether the disk already holds an identity.
-fn knows_itself(disk: &MemoryDisk) -> bool {
+fn has_identity(disk: &MemoryDisk) -> bool {
     matches!(disk.get_file(predis_node::IDENTITY_FILE), Ok(Some(_)))
 }
 
-fn config(spec: &HostSpec, map: &Map, profile: Profile, first: bool) -> NodeConfig {
+fn config(spec: &HostSpec, map: &ResolvedLayout, profile: Profile, first: bool) -> NodeConfig {
     let start = match spec.join.as_slice() {
         _ if !first => Start::Resume,
         [] => {

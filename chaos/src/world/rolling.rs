@@ -10,7 +10,7 @@ impl World {
     }
 
     /// Takes the next step, if the last one is done.
-    pub(super) fn roll(&mut self) {
+    pub(super) fn step_rolling_restart(&mut self) {
         match self.rolling.step {
             Some(Step::Stopping(node))
                 if !self.hosts[&node].is_stopping() || !self.hosts[&node].is_running() =>

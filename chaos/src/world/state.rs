@@ -1,9 +1,9 @@
 //! The state of the world: adds nodes and clients, starts and stops processes, and answers queries about the cluster.
 
-use super::{clock::WorldTime, host::Host, links::Links, orders::Order};
+use super::{admin::AdminRequest, clock::WorldTime, host::Host, links::Links};
 use crate::{
     address::{Names, host_name},
-    layout::{HostSpec, LATENCY, Layout, Map},
+    layout::{HostSpec, LATENCY, Layout, ResolvedLayout},
     oracle::Oracle,
     workload,
 };
@@ -17,7 +17,7 @@ use std::{
 };
 
 /// How long after its process gave up a service manager starts it again.
-const REVIVE_AFTER: Duration = Duration::from_millis(500);
+const RESTART_DELAY: Duration = Duration::from_millis(500);
 
 /// The host name of the machine that all clients are on.
 const CLIENTS_HOST: &str = "clients";
@@ -28,11 +28,11 @@ pub struct World {
     pub(crate) hosts: BTreeMap<u64, Host>,
     pub(crate) rng: SplitMix64,
     pub(crate) links: Links,
-    pub(crate) map: Map,
+    pub(crate) map: ResolvedLayout,
     pub(super) time: Arc<WorldTime>,
     names: Names,
     has_clients: bool,
-    pub(super) revive_at: BTreeMap<u64, Duration>,
+    pub(super) restart_at: BTreeMap<u64, Duration>,
     pub(super) operator: Operator,
     pub(super) rolling: Rolling,
     pub(super) clients_done: bool,
@@ -42,11 +42,11 @@ pub struct World {
 /// What the operator remembers.
 #[derive(Debug, Default)]
 pub(super) struct Operator {
-    pub(super) looked: Duration,
+    pub(super) polled_at: Duration,
     /// Since when partitions have waited, or when it was last decided about them.
-    pub(super) waiting: Option<Duration>,
+    pub(super) waiting_since: Option<Duration>,
     /// How often it was decided: another region may have what one has not.
-    pub(super) decided: usize,
+    pub(super) recoveries: usize,
 }
 
 /// How far the restart has come.
@@ -79,11 +79,11 @@ impl World {
             hosts: BTreeMap::new(),
             rng: SplitMix64::new(mix64(seed ^ 0x776f_726c_6400)),
             links: Links::default(),
-            map: Map::default(),
+            map: ResolvedLayout::default(),
             time: Arc::new(WorldTime::default()),
             names: Names::default(),
             has_clients: false,
-            revive_at: BTreeMap::new(),
+            restart_at: BTreeMap::new(),
             operator: Operator::default(),
             rolling: Rolling::default(),
             clients_done: false,
@@ -110,18 +110,18 @@ impl World {
         layout.has_short_timeout |= !layout.is_only_stalled && self.rng.below(3) > 0;
         let (least, most) = layout.round_trip_ms;
         let more = if most > least { self.rng.below(most - least + 1) } else { 0 };
-        self.map = Map { layout, round_trip_ms: u32::try_from(least + more).unwrap_or_default() };
+        self.map = ResolvedLayout { layout, round_trip_ms: u32::try_from(least + more).unwrap_or_default() };
     }
 
     /// Adds a node and starts it.
     pub fn add_node(&mut self, spec: HostSpec) {
         let (node, seed) = (spec.node, self.rng.next_u64());
         let mut host = Host::new(spec, seed, self.map, self.time.clone(), self.oracle.clone());
-        self.note(format!("clock-drift {node} {} ppm", host.clock().drift_ppm()));
-        self.note(format!("clock-skew {node} {} ms", host.clock().wall_offset_ms()));
+        self.record_fault(format!("clock-drift {node} {} ppm", host.clock().drift_ppm()));
+        self.record_fault(format!("clock-skew {node} {} ms", host.clock().wall_offset_ms()));
         self.sim.host(host_name(node), host.kernel());
         if self.map.round_trip_ms > 0 {
-            self.hasten_node(node);
+            self.reset_node_latency(node);
         }
         host.start();
         self.hosts.insert(node, host);
@@ -153,14 +153,14 @@ impl World {
     /// Has an operator ask for something, through whoever leads; what comes of it is for the caller to see.
     pub fn operate(&mut self, action: Action) {
         if let Some(host) = self.leader_host() {
-            host.order(Order::Propose(Box::new(action)));
+            host.submit(AdminRequest::Propose(Box::new(action)));
         }
     }
 
     /// Has an operator change a setting of the cluster, through whoever leads.
     pub fn set(&mut self, name: &'static str, value: &str) {
         if let Some(host) = self.leader_host() {
-            host.order(Order::Set(name, value.to_owned()));
+            host.submit(AdminRequest::Set(name, value.to_owned()));
         }
     }
 
@@ -185,16 +185,16 @@ impl World {
     }
 
     /// Makes messages between two nodes as quick as they were.
-    pub fn hasten(&mut self, a: u64, b: u64) {
+    pub fn reset_latency(&mut self, a: u64, b: u64) {
         let (least, most) = self.map.latency(a, b);
         self.sim.set_link_latency(host_name(a), host_name(b), least);
         self.sim.set_link_max_message_latency(host_name(a), host_name(b), most);
     }
 
     /// Makes messages between a node and all others as quick as they were.
-    pub fn hasten_node(&mut self, node: u64) {
+    pub fn reset_node_latency(&mut self, node: u64) {
         for other in self.others(node) {
-            self.hasten(node, other);
+            self.reset_latency(node, other);
         }
     }
 
@@ -202,7 +202,7 @@ impl World {
     pub fn stop(&mut self, node: u64) {
         if let Some(host) = self.hosts.get_mut(&node).filter(|host| host.is_running()) {
             host.tell_to_stop();
-            self.note(format!("stop {node}"));
+            self.record_fault(format!("stop {node}"));
         }
     }
 
@@ -223,13 +223,13 @@ impl World {
                 self.sim.bounce(host_name(node));
             }
             host.start();
-            self.note(format!("restart {node}"));
+            self.record_fault(format!("restart {node}"));
         }
     }
 
     /// Restarts a node whose process has failed, after the delay of a service manager.
     pub(crate) fn restart_soon(&mut self, node: u64) {
-        self.revive_at.insert(node, self.elapsed() + REVIVE_AFTER);
+        self.restart_at.insert(node, self.elapsed() + RESTART_DELAY);
     }
 
     /// The most advanced cluster metadata that a running node has.
@@ -322,7 +322,7 @@ impl World {
     }
 
     /// Counts a fault, into the trace too; its first word is its kind.
-    pub(crate) fn note(&self, fault: String) {
+    pub(crate) fn record_fault(&self, fault: String) {
         lock(&self.oracle).fault(self.sim.elapsed(), fault);
     }
 }

@@ -22,13 +22,13 @@ impl World {
         for node in order {
             self.run(node)?;
         }
-        while let Some((node, _)) = self.revive_at.iter().find(|(_, at)| **at <= now) {
+        while let Some((node, _)) = self.restart_at.iter().find(|(_, at)| **at <= now) {
             let node = *node;
-            self.revive_at.remove(&node);
+            self.restart_at.remove(&node);
             self.restart(node);
         }
-        self.attend();
-        self.roll();
+        self.step_operator();
+        self.step_rolling_restart();
         Ok(())
     }
 
@@ -45,10 +45,10 @@ impl World {
         }
         self.end_process(node);
         match exit {
-            _ if left => self.note(format!("left {node}")),
-            Ok(()) if stopped => self.note(format!("stopped {node}")),
+            _ if left => self.record_fault(format!("left {node}")),
+            Ok(()) if stopped => self.record_fault(format!("stopped {node}")),
             Err(reason) if was_failed => {
-                self.note(format!("fail-stop {node} {reason}"));
+                self.record_fault(format!("fail-stop {node} {reason}"));
                 self.restart_soon(node);
             }
             Err(reason) => return Err(format!("node {node}: {reason}")),

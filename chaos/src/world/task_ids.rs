@@ -14,7 +14,7 @@ const ALIGNMENT: u64 = 64;
 static RUN: Mutex<()> = Mutex::new(());
 
 /// Waits for the run under way to end and aligns the numbers; the next run may begin when this is dropped.
-pub fn alone() -> MutexGuard<'static, ()> {
+pub fn exclusive_run() -> MutexGuard<'static, ()> {
     // A run that panicked is over as well.
     let guard = lock(&RUN);
     let runtime = tokio::runtime::Builder::new_current_thread().build();

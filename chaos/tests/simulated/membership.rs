@@ -5,7 +5,7 @@ use super::run_until;
 use predis_chaos::{
     layout::HostSpec,
     scenario,
-    world::{World, alone},
+    world::{World, exclusive_run},
 };
 use predis_meta::{Action, Mode};
 use predis_types::NodeId;
@@ -30,7 +30,7 @@ fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
 
 #[test]
 fn voters_grow_with_the_cluster_and_the_dead_are_replaced() {
-    let _only = alone();
+    let _only = exclusive_run();
     let mut world = World::new(1);
     scenario::begin(&mut world, 3);
     run_until(&mut world, Duration::from_secs(5), "three voters", |world| voters(world) == nodes(&[1, 2, 3]));
@@ -74,7 +74,7 @@ fn voters_grow_with_the_cluster_and_the_dead_are_replaced() {
 /// A change of the voters that a partition interrupts half-way is finished afterwards.
 #[test]
 fn an_interrupted_change_of_voters_is_finished() {
-    let _only = alone();
+    let _only = exclusive_run();
     for seed in 1..=3 {
         let mut world = World::new(seed);
         scenario::begin(&mut world, 3);
@@ -97,7 +97,7 @@ fn an_interrupted_change_of_voters_is_finished() {
 
 #[test]
 fn a_node_that_is_left_without_a_majority_keeps_what_it_has() {
-    let _only = alone();
+    let _only = exclusive_run();
     for stays in ["the leader", "a follower"] {
         let mut world = World::new(2);
         // Without clients: every node gets its share while all partitions are empty.
@@ -137,7 +137,7 @@ fn a_node_that_is_left_without_a_majority_keeps_what_it_has() {
 
 #[test]
 fn a_leader_that_was_cut_off_for_a_lease_holds_it_against_nobody() {
-    let _only = alone();
+    let _only = exclusive_run();
     for (seed, cut_ms) in [(1, 1_000), (2, 1_020), (3, 1_040)] {
         let mut world = World::new(seed);
         scenario::begin(&mut world, 3);
@@ -165,7 +165,7 @@ fn a_leader_that_was_cut_off_for_a_lease_holds_it_against_nobody() {
 /// else; those that stay serve everything.
 #[test]
 fn nodes_leave_one_after_the_other_until_one_is_left() {
-    let _only = alone();
+    let _only = exclusive_run();
     for seed in 1..=2 {
         let mut world = World::new(seed);
         scenario::begin_without_clients(&mut world, 3);
@@ -216,7 +216,7 @@ fn nodes_leave_one_after_the_other_until_one_is_left() {
 
 #[test]
 fn a_drained_node_has_no_partitions_and_gets_them_back() {
-    let _only = alone();
+    let _only = exclusive_run();
     let mut world = World::new(5);
     scenario::begin_without_clients(&mut world, 3);
     let second = Duration::from_secs(1);
@@ -247,7 +247,7 @@ fn a_drained_node_has_no_partitions_and_gets_them_back() {
 /// Whoever was removed while nobody could tell it hears of it when it is back, and ends.
 #[test]
 fn a_node_that_was_cut_off_while_it_left_is_told_when_it_is_back() {
-    let _only = alone();
+    let _only = exclusive_run();
     let mut world = World::new(4);
     scenario::begin_without_clients(&mut world, 4);
     let second = Duration::from_secs(1);

@@ -41,8 +41,8 @@ impl Application {
         }
     }
 
-    pub(super) fn is_quiet(&self) -> bool {
-        lock(&self.oracle).is_quiet()
+    pub(super) fn should_stop(&self) -> bool {
+        lock(&self.oracle).should_stop()
     }
 
     pub(super) fn observe(&self, what: Observed) {

@@ -22,7 +22,7 @@ pub(super) async fn run(application: Application, writer: Client, mut rng: Split
         NearSettings { under_quorum: true, heartbeat: TRUST / 3, trust: TRUST, ..NearSettings::default() };
     let reader = application.connect(&link, Some(near), &mut rng).await;
     let write = async {
-        while !application.is_quiet() {
+        while !application.should_stop() {
             tokio::time::sleep(Duration::from_millis(100)).await;
             if let Ok(number) = writer.incr(KEY, 1).await {
                 application.observe(Observed::NearWritten { number });
@@ -31,7 +31,7 @@ pub(super) async fn run(application: Application, writer: Client, mut rng: Split
     };
     // Two tasks read, so that one joins the other's request.
     let read = async |interval_ms| {
-        while !application.is_quiet() {
+        while !application.should_stop() {
             tokio::time::sleep(Duration::from_millis(interval_ms)).await;
             let started = now();
             if let Ok(value) = reader.get(KEY).await {
@@ -41,7 +41,7 @@ pub(super) async fn run(application: Application, writer: Client, mut rng: Split
         }
     };
     let stall = async {
-        while !application.is_quiet() {
+        while !application.should_stop() {
             pause(&mut rng, 1_000..3_000).await;
             link.stall(2 * TRUST);
         }

@@ -20,7 +20,7 @@ pub(super) async fn run(application: Application, writer: Client, reader: u64, m
     let key = format!("stream-{reader}");
     let read =
         Command::new("XREAD").arg("BLOCK").number(BLOCK.as_millis() as i64).arguments(["STREAMS", &key, "$"]);
-    while !application.is_quiet() {
+    while !application.should_stop() {
         pause(&mut rng, 1..20).await;
         let started = now();
         // An entry is new to the reader only if it is added after the client has resolved `$`.

@@ -38,7 +38,7 @@ pub(super) async fn run(application: Application, publisher: Client, mut rng: Sp
         }
     };
     let publish = async {
-        for number in (0..).take_while(|_| !application.is_quiet()) {
+        for number in (0..).take_while(|_| !application.should_stop()) {
             if number % 50 == 49 {
                 link.interrupt(Duration::from_millis(200));
             }
@@ -48,7 +48,7 @@ pub(super) async fn run(application: Application, publisher: Client, mut rng: Sp
                 application.observe(Observed::MessagePublished { started, number });
             }
         }
-        while !lock(&application.oracle).is_at_rest() {
+        while !lock(&application.oracle).is_settled() {
             pause(&mut rng, 10..20).await;
         }
         tokio::time::sleep(LINGER).await;

@@ -10,7 +10,7 @@ use predis_resp::parse_integer;
 use predis_types::{Rng, SplitMix64};
 
 pub(super) async fn run(application: Application, client: Client, mut rng: SplitMix64) {
-    for round in (0u64..).take_while(|_| !application.is_quiet()) {
+    for round in (0u64..).take_while(|_| !application.should_stop()) {
         pause(&mut rng, 1..20).await;
         let name = format!("{{pair-{}}}", rng.below(super::super::pairs::PAIRS));
         let value = format!("{}-{round}", application.who);

@@ -22,10 +22,10 @@ use std::{
 use tokio::sync::Notify;
 
 /// How long an order may take.
-const LIMIT: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Something that an operator wants.
-pub(crate) enum Order {
+pub(crate) enum AdminRequest {
     /// This, agreed on.
     Propose(Box<Action>),
     /// A setting to have this value, unless the node refuses.
@@ -46,45 +46,45 @@ pub(crate) enum Order {
 
 /// What operators want done through a node, in order.
 #[derive(Default)]
-pub(super) struct Orders {
-    waiting: Mutex<VecDeque<Order>>,
+pub(super) struct AdminQueue {
+    waiting: Mutex<VecDeque<AdminRequest>>,
     more: Notify,
 }
 
-impl Orders {
+impl AdminQueue {
     /// Has this done.
-    pub(super) fn push(&self, order: Order) {
-        lock(&self.waiting).push_back(order);
+    pub(super) fn push(&self, request: AdminRequest) {
+        lock(&self.waiting).push_back(request);
         self.more.notify_one();
     }
 
     /// Carries out one order after the other, for as long as there is a process to do it. Whoever gave it looks at what
     /// came of it.
-    pub(super) async fn carry_out(&self, node: u64, status: &Status) -> Infallible {
+    pub(super) async fn execute(&self, node: u64, status: &Status) -> Infallible {
         let meta = status.meta();
         loop {
             let next = lock(&self.waiting).pop_front();
             match next {
                 None => self.more.notified().await,
-                Some(Order::Propose(action)) => {
+                Some(AdminRequest::Propose(action)) => {
                     let command = MetaCommand { at_ms: 1, actor: "operator".to_owned(), action: *action };
-                    let _ = meta.propose(&command, LIMIT).await;
+                    let _ = meta.propose(&command, TIMEOUT).await;
                 }
-                Some(Order::Set(name, value)) => {
+                Some(AdminRequest::Set(name, value)) => {
                     let _ = set(node, meta, name, value).await;
                 }
-                Some(Order::RollOut) => {
+                Some(AdminRequest::RollOut) => {
                     let _ = roll_out(node, meta).await;
                 }
-                Some(Order::Forget(node_id)) => {
+                Some(AdminRequest::Forget(node_id)) => {
                     let request = ForgetRequest { node_id };
-                    let forget = |line| async move { ClusterClient::new(line).forget(request).await };
-                    let _ = meta.channels().call(&grpc_address(node), LIMIT, forget).await;
+                    let forget = |channel| async move { ClusterClient::new(channel).forget(request).await };
+                    let _ = meta.channels().call(&grpc_address(node), TIMEOUT, forget).await;
                 }
-                Some(Order::Recover(region, lost)) => {
+                Some(AdminRequest::Recover(region, lost)) => {
                     let _ = recover(node, meta, region, lost).await;
                 }
-                Some(Order::AcceptLoss(gone)) => {
+                Some(AdminRequest::AcceptLoss(gone)) => {
                     let needs_decision = |wait: &Wait| {
                         let is_hopeless =
                             wait.remaining_ms.is_none() && wait.nodes.iter().any(|node| gone.contains(node));
@@ -94,7 +94,7 @@ impl Orders {
                         let _ = accept_loss(node, meta).await;
                     }
                 }
-                Some(Order::LongCommand(choice, takes)) => {
+                Some(AdminRequest::LongCommand(choice, takes)) => {
                     if let Some(running) = status.running() {
                         tokio::spawn(long_command(running.serving.engine.clone(), choice, takes));
                     }
@@ -107,8 +107,8 @@ impl Orders {
 /// What `predis ctl config set NAME VALUE` does, at a shell on the machine of the node.
 async fn set(node: u64, meta: &MetaRaft, name: &str, value: String) -> Result<SetConfigReply, CallError> {
     let request = SetConfigRequest { name: name.to_owned(), value: Some(value) };
-    let set = |line| async move { ConfigClient::new(line).set(request).await };
-    meta.channels().call(&grpc_address(node), LIMIT, set).await
+    let set = |channel| async move { ConfigClient::new(channel).set(request).await };
+    meta.channels().call(&grpc_address(node), TIMEOUT, set).await
 }
 
 /// What `predis ctl cluster recover REGION --lost ... --yes` does there.
@@ -119,21 +119,21 @@ async fn recover(
     lost: Vec<u64>,
 ) -> Result<RecoverReply, CallError> {
     let request = RecoverRequest { region: region.to_owned(), lost, dry_run: false, confirm: true };
-    let recover = |line| async move { ClusterClient::new(line).recover(request).await };
-    meta.channels().call(&grpc_address(node), 10 * LIMIT, recover).await
+    let recover = |channel| async move { ClusterClient::new(channel).recover(request).await };
+    meta.channels().call(&grpc_address(node), 10 * TIMEOUT, recover).await
 }
 
 /// The waits that `predis ctl cluster status` shows there.
 async fn waits(node: u64, meta: &MetaRaft) -> Result<Vec<Wait>, CallError> {
-    let status = |line| async move { ClusterClient::new(line).status(StatusRequest::default()).await };
-    Ok(meta.channels().call(&grpc_address(node), LIMIT, status).await?.waits)
+    let status = |channel| async move { ClusterClient::new(channel).status(StatusRequest::default()).await };
+    Ok(meta.channels().call(&grpc_address(node), TIMEOUT, status).await?.waits)
 }
 
 /// What `predis ctl cluster accept-loss --yes` does there.
 async fn accept_loss(node: u64, meta: &MetaRaft) -> Result<AcceptLossReply, CallError> {
     let request = AcceptLossRequest { dry_run: false, confirm: true };
-    let accept = |line| async move { ClusterClient::new(line).accept_loss(request).await };
-    meta.channels().call(&grpc_address(node), LIMIT, accept).await
+    let accept = |channel| async move { ClusterClient::new(channel).accept_loss(request).await };
+    meta.channels().call(&grpc_address(node), TIMEOUT, accept).await
 }
 
 /// Occupies a partition the way a command such as `SORT` of a large list does, while simulated time passes.
@@ -158,6 +158,7 @@ async fn roll_out(node: u64, meta: &MetaRaft) -> Result<StartRolloutReply, CallE
         patience_ms: 3_000,
         health: 0.99,
     });
-    let start = |line| async move { RolloutsClient::new(line).start(StartRolloutRequest { terms }).await };
-    meta.channels().call(&grpc_address(node), LIMIT, start).await
+    let start =
+        |channel| async move { RolloutsClient::new(channel).start(StartRolloutRequest { terms }).await };
+    meta.channels().call(&grpc_address(node), TIMEOUT, start).await
 }

@@ -8,7 +8,7 @@
 
 use super::{
     common::{now, read_back},
-    session::{Ending, Session, exchange_all, expect_ok, open},
+    session::{Response, Session, exchange_all, expect_ok, open},
     tenant,
 };
 use crate::{
@@ -32,13 +32,19 @@ const WRITTEN: usize = 6;
 const READ: usize = 16;
 
 /// How long a node may take to answer.
-const LIMIT: Duration = Duration::from_millis(600);
+const TIMEOUT: Duration = Duration::from_millis(600);
 
 /// A key, and its last version.
 type Key = (String, u64);
 
 /// Runs until told to be quiet, then reads the latest of every key once more.
-pub(super) async fn copies(who: u64, session: Session, names: Names, seed: u64, oracle: Arc<Mutex<Oracle>>) {
+pub(super) async fn replica_reads(
+    who: u64,
+    session: Session,
+    names: Names,
+    seed: u64,
+    oracle: Arc<Mutex<Oracle>>,
+) {
     let known = Mutex::new(Vec::new());
     let writer = Writer { who, session, oracle: oracle.clone(), known: &known, count: 0 };
     let reader = Reader { who, names, connections: BTreeMap::new(), oracle, known: &known };
@@ -57,7 +63,7 @@ struct Writer<'a> {
 impl Writer<'_> {
     async fn run(mut self, mut rng: SplitMix64) {
         let mut keys: Vec<Key> = (0..WRITTEN).map(|_| self.fresh()).collect();
-        while !lock(&self.oracle).is_quiet() {
+        while !lock(&self.oracle).should_stop() {
             tokio::time::sleep(Duration::from_millis(2 + rng.below(15))).await;
             let at = rng.below(WRITTEN as u64) as usize;
             if rng.below(3) > 0 {
@@ -91,19 +97,19 @@ impl Writer<'_> {
         let started = now();
         lock(&self.oracle).observe(self.who, Observed::CopiedTried { key: key.clone(), version });
         match self.session.request(&key, &["SET", &key, &version.to_string()]).await {
-            Ending::Answer(Reply::Simple(_)) => {
+            Response::Reply(Reply::Simple(_)) => {
                 lock(&self.oracle).observe(self.who, Observed::CopiedWritten { started, key, version });
                 true
             }
-            Ending::Refused => true,
-            Ending::Answer(_) | Ending::Unknown => false,
+            Response::Rejected => true,
+            Response::Reply(_) | Response::Unknown => false,
         }
     }
 
     /// Reads the latest; false when there was no answer.
     async fn read(&mut self, key: &str) -> bool {
         let started = now();
-        let Ending::Answer(reply) = self.session.request(key, &["GET", key]).await else { return false };
+        let Response::Reply(reply) = self.session.request(key, &["GET", key]).await else { return false };
         let Some(version) = version(&reply) else { return false };
         let key = key.to_owned();
         lock(&self.oracle).observe(self.who, Observed::LatestRead { started, key, version });
@@ -121,12 +127,12 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     async fn run(mut self, mut rng: SplitMix64) {
-        while !lock(&self.oracle).is_quiet() {
+        while !lock(&self.oracle).should_stop() {
             tokio::time::sleep(Duration::from_millis(1 + rng.below(8))).await;
             let Some(node) = any(&self.names, &mut rng) else { continue };
             let Some(key) = any(self.known, &mut rng) else { continue };
             let started = now();
-            let Ok(Ok(replies)) = tokio::time::timeout(LIMIT, self.ask(node, &key)).await else {
+            let Ok(Ok(replies)) = tokio::time::timeout(TIMEOUT, self.ask(node, &key)).await else {
                 self.connections.remove(&node);
                 continue;
             };

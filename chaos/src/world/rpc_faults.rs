@@ -11,80 +11,90 @@ use std::{
 
 /// How likely a call is to meet with each, in a thousand.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Odds {
+pub struct RpcFaultRates {
     /// It is sent twice, the second time up to 400 ms after the first.
-    pub twice: u64,
+    pub duplicated: u64,
     /// It is held back by up to 80 ms, so that later ones overtake it.
-    pub late: u64,
+    pub delayed: u64,
     /// Its answer is lost.
     pub unanswered: u64,
 }
 
 /// Calls that are commands, not messages of a protocol that expects them twice, and streams: nothing between two members
 /// that talk over TCP repeats those.
-const ONCE: &[&str] = &["Propose", "Join", CONVERSE];
+const NEVER_DUPLICATED: &[&str] = &["Propose", "Join", CONVERSE];
 
 /// The stream in place of calls for each message to a replica.
 const CONVERSE: &str = "Converse";
 
 /// The courier of one node.
-pub(super) struct SimCourier {
+pub(super) struct SimInterceptor {
     node: u64,
     /// Whether nobody knows the stream that it asks for: it makes calls then, and those may come twice and late.
-    pub(super) in_calls: bool,
+    pub(super) is_unary_only: bool,
     oracle: Arc<Mutex<Oracle>>,
     state: Mutex<State>,
 }
 
 struct State {
     rng: SplitMix64,
-    odds: Odds,
+    rates: RpcFaultRates,
     // Until when the calls held back last are, by address.
     held_until: BTreeMap<String, Duration>,
 }
 
-impl SimCourier {
+impl SimInterceptor {
     /// The courier of a node; all is well at first.
-    pub(super) fn new(node: u64, seed: u64, needs_streams: bool, oracle: Arc<Mutex<Oracle>>) -> SimCourier {
-        let state = State { rng: SplitMix64::new(seed), odds: Odds::default(), held_until: BTreeMap::new() };
-        SimCourier {
+    pub(super) fn new(
+        node: u64,
+        seed: u64,
+        needs_streams: bool,
+        oracle: Arc<Mutex<Oracle>>,
+    ) -> SimInterceptor {
+        let state = State {
+            rng: SplitMix64::new(seed),
+            rates: RpcFaultRates::default(),
+            held_until: BTreeMap::new(),
+        };
+        SimInterceptor {
             node,
-            in_calls: !needs_streams && seed.is_multiple_of(2),
+            is_unary_only: !needs_streams && seed.is_multiple_of(2),
             oracle,
             state: Mutex::new(state),
         }
     }
 
     /// Sets the odds for calls from now on.
-    pub(super) fn set(&self, odds: Odds) {
-        lock(&self.state).odds = odds;
+    pub(super) fn set(&self, rates: RpcFaultRates) {
+        lock(&self.state).rates = rates;
     }
 }
 
-impl RpcInterceptor for SimCourier {
+impl RpcInterceptor for SimInterceptor {
     fn faults(&self, addr: &str, method: &str) -> CallFaults {
         let name = method.rsplit('/').next().unwrap_or(method);
-        if self.in_calls && name == CONVERSE {
+        if self.is_unary_only && name == CONVERSE {
             return CallFaults { unimplemented: true, ..CallFaults::default() };
         }
         let mut state = lock(&self.state);
-        if state.odds == Odds::default() {
+        if state.rates == RpcFaultRates::default() {
             return CallFaults::default();
         }
         let mut oracle = lock(&self.oracle);
         let now = oracle.now();
-        let odds = state.odds;
-        let mut met = |odds| state.rng.below(1000) < odds;
-        let (twice, late, unanswered) = (met(odds.twice), met(odds.late), met(odds.unanswered));
-        let mut fate = CallFaults::default();
+        let rates = state.rates;
+        let mut draw = |rates| state.rng.below(1000) < rates;
+        let (duplicated, delayed, unanswered) =
+            (draw(rates.duplicated), draw(rates.delayed), draw(rates.unanswered));
+        let mut faults = CallFaults::default();
         let mut note = |kind| oracle.fault(now, format!("{kind} {name} from {} to {addr}", self.node));
-        if twice && !ONCE.contains(&name) {
-            fate.duplicate_after = Some(Duration::from_millis(state.rng.below(400)));
+        if duplicated && !NEVER_DUPLICATED.contains(&name) {
+            faults.duplicate_after = Some(Duration::from_millis(state.rng.below(400)));
             note("duplicate");
         }
-        if late {
-            fate.delay = Duration::from_millis(1 + state.rng.below(80));
-            let until = now + fate.delay;
+        if delayed {
+            faults.delay = Duration::from_millis(1 + state.rng.below(80));
+            let until = now + faults.delay;
             state
                 .held_until
                 .entry(addr.to_owned())
@@ -94,9 +104,9 @@ impl RpcInterceptor for SimCourier {
             note("reorder");
         }
         if unanswered {
-            fate.drop_reply = true;
+            faults.drop_reply = true;
             note("lost-answer");
         }
-        fate
+        faults
     }
 }

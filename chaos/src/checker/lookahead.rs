@@ -15,13 +15,13 @@ const LONGEST_INTEGER: usize = 19;
 
 /// What is there to help, of the kinds that depend on what the key holds: what others make of it is known at once.
 #[derive(Default)]
-pub(super) struct Help<'a> {
+pub(super) struct Lookahead<'a> {
     incrs: usize,
     tails: Vec<&'a Bytes>,
     firsts: Vec<&'a Bytes>,
 }
 
-impl<'a> Help<'a> {
+impl<'a> Lookahead<'a> {
     pub(super) fn add(&mut self, input: &'a Input) {
         match input {
             Input::Incr => self.incrs += 1,

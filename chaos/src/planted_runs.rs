@@ -9,7 +9,7 @@ use serde::Serialize;
 
 /// What came of one planted case.
 #[derive(Clone, Debug, Serialize)]
-pub struct Hunted {
+pub struct CaseResult {
     /// The bug.
     pub bug: String,
     /// The scenario that shows it.
@@ -28,17 +28,17 @@ pub struct Hunted {
 
 /// Plants every case in turn, under its stored seed and then, until it is caught, under the others; under all of
 /// them if `every`. `jobs` runs are made at once. Only cases whose scenario begins with `prefix` are planted.
-pub fn hunt(
+pub fn run_cases(
     prefix: &str,
     seeds: &[u64],
     every: bool,
     trace: bool,
     jobs: usize,
     mut seen: impl FnMut(&Outcome),
-) -> Vec<Hunted> {
-    let mut hunted: Vec<Hunted> = CASES
+) -> Vec<CaseResult> {
+    let mut results: Vec<CaseResult> = CASES
         .iter()
-        .map(|case| Hunted {
+        .map(|case| CaseResult {
             bug: format!("{:?}", case.bug),
             scenario: case.scenario.to_owned(),
             invariants: case.invariants.iter().map(|&name| name.to_owned()).collect(),
@@ -55,33 +55,33 @@ pub fn hunt(
         trace,
         planted: Some(case),
     };
-    let mut round = |hunted: &mut Vec<Hunted>, jobs_of: Vec<Job>| {
+    let mut round = |results: &mut Vec<CaseResult>, jobs_of: Vec<Job>| {
         // A complaint is what is hoped for here, and waits for its turn.
         let ended = |_: &Job, _: &Outcome| {};
         run_all(&jobs_of, jobs, ended, |job, outcome| {
-            if let Some(hunted) = job.planted.and_then(|case| hunted.get_mut(case)) {
-                hunted.add(&outcome);
+            if let Some(results) = job.planted.and_then(|case| results.get_mut(case)) {
+                results.add(&outcome);
             }
             seen(&outcome);
         });
     };
     let chosen = || (0..CASES.len()).filter(move |case| CASES[*case].scenario.starts_with(prefix));
-    round(&mut hunted, chosen().map(|case| job(case, CASES[case].seed)).collect());
+    round(&mut results, chosen().map(|case| job(case, CASES[case].seed)).collect());
     if every {
         let all = chosen().flat_map(|case| seeds.iter().map(move |seed| job(case, *seed))).collect();
-        round(&mut hunted, all);
+        round(&mut results, all);
     } else {
         for seed in seeds {
-            let open = chosen().filter(|case| hunted[*case].caught == 0);
+            let open = chosen().filter(|case| results[*case].caught == 0);
             let open: Vec<Job> = open.map(|case| job(case, *seed)).collect();
-            round(&mut hunted, open);
+            round(&mut results, open);
         }
     }
-    hunted.retain(|case| case.runs > 0);
-    hunted
+    results.retain(|case| case.runs > 0);
+    results
 }
 
-impl Hunted {
+impl CaseResult {
     fn add(&mut self, outcome: &Outcome) {
         self.runs += 1;
         let Some(violation) = &outcome.violation else { return };

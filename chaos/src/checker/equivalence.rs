@@ -10,22 +10,22 @@ use super::{
 use bytes::Bytes;
 
 /// See the module.
-pub(super) struct Twins<'a> {
+pub(super) struct Equivalence<'a> {
     /// The values that were read.
     seen: Vec<&'a Bytes>,
 }
 
-impl<'a> Twins<'a> {
-    pub(super) fn of(history: &'a [Operation]) -> Twins<'a> {
+impl<'a> Equivalence<'a> {
+    pub(super) fn of(history: &'a [Operation]) -> Equivalence<'a> {
         let value = |operation: &'a Operation| match &operation.output {
             Some(Output::Value(Some(value))) => Some(value),
             _ => None,
         };
-        Twins { seen: history.iter().filter_map(value).collect() }
+        Equivalence { seen: history.iter().filter_map(value).collect() }
     }
 
     /// Whether two operations would do the same.
-    pub(super) fn are(&self, one: &Operation, other: &Operation) -> bool {
+    pub(super) fn holds(&self, one: &Operation, other: &Operation) -> bool {
         use Input::{Del, GetSet, Set, Vanish};
         if one.output.is_some() || other.output.is_some() {
             return false;
