@@ -11,7 +11,7 @@ pub const GRPC_PORT: u16 = 7379;
 /// The port that nodes serve metrics on.
 pub const METRICS_PORT: u16 = 9090;
 
-/// The nodes that there are or were, as a name service lists them to clients.
+/// The nodes that clients can discover, as from a name service.
 pub(crate) type Names = Arc<Mutex<Vec<u64>>>;
 
 /// The host name of a node.

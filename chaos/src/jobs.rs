@@ -1,5 +1,4 @@
-//! Many runs, several at once: each in one of several processes, since a run may not share one with another that is
-//! under way.
+//! Executes runs in parallel worker processes, because concurrent runs in one process are not deterministic.
 //!
 //! ```text
 //! run_all --job a line--> process that was started with --worker --outcome a line--> in the order of the jobs
@@ -26,7 +25,7 @@ use std::{
 /// The flag that makes a process a worker.
 pub const WORKER: &str = "--worker";
 
-/// How long one run may take, in real time: one that takes longer will never end.
+/// A run that takes longer than this in real time is considered hung.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// One run to be made.
@@ -45,7 +44,7 @@ pub struct Job {
 }
 
 impl Job {
-    /// Makes the run, here.
+    /// Executes the run in this process.
     pub fn run(&self) -> Outcome {
         let Some(scenario) = scenario::named(&self.scenario) else {
             return self.failed("there is no such scenario".to_owned());
@@ -56,7 +55,7 @@ impl Job {
         }
     }
 
-    /// The outcome of a run of which nobody knows what came of it.
+    /// The outcome of a run that could not start or did not finish.
     fn failed(&self, text: String) -> Outcome {
         Outcome {
             scenario: self.scenario.clone(),
@@ -71,10 +70,10 @@ impl Job {
     }
 }
 
-/// Makes the runs that are asked for on standard input, until that ends.
+/// Executes the jobs on standard input until it closes.
 ///
 /// # Errors
-/// When a line is no job or nobody listens.
+/// Fails if a line cannot be read as a job.
 pub fn work() -> io::Result<()> {
     for line in io::stdin().lock().lines() {
         let job: Job = serde_json::from_str(&line?)?;
@@ -83,8 +82,8 @@ pub fn work() -> io::Result<()> {
     Ok(())
 }
 
-/// Makes all runs, `count` at once. `ended` hears of each when it ends; `show` gets the outcomes in the order of the
-/// jobs, which a run that takes long may hold up.
+/// Executes the jobs, `count` at a time. `ended` is called as soon as each finishes. `show` is called in the order of
+/// the jobs, so a slow run delays it.
 pub fn run_all(
     jobs: &[Job],
     count: usize,
@@ -119,7 +118,7 @@ pub fn run_all(
     });
 }
 
-/// Has a worker make one run after the other, and another one when it does not answer.
+/// Sends jobs to one worker, and replaces the worker if it dies or times out.
 fn serve(jobs: &[Job], next: &AtomicUsize, done: &Sender<(usize, Outcome)>) {
     let mut worker = None;
     loop {
@@ -169,7 +168,7 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        // Without input it ends; one that hangs has to be told.
+        // A hung worker would not notice that its input has closed.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

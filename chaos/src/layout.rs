@@ -1,44 +1,43 @@
-//! Where machines are and how far they are from each other, and what the cluster on them is told when it is new.
+//! The configuration of a simulated cluster: its regions, latencies, settings and workloads.
 //!
-//! Without regions machines say nothing of where they are, and all are equally near.
+//! Without regions, all links have the same latency.
 
 use std::time::Duration;
 
-/// How long messages take, unless a fault has it that they take longer.
+/// The minimum and maximum latency of a healthy link within a region.
 pub(crate) const LATENCY: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
 
 /// How many partitions a simulated cluster has: enough to be spread, few enough to be quick.
 pub const PARTITIONS: u16 = 16;
 
-/// What a host is to be.
+/// The configuration of one machine.
 #[derive(Clone, Debug)]
 pub struct HostSpec {
     /// Its number, from 1.
     pub node: u64,
-    /// The members it joins; none for the founder.
+    /// The members that it joins through. Without any, it bootstraps the cluster.
     pub join: Vec<u64>,
-    /// How many partitions the founder cuts the slots into.
+    /// The number of partitions, if it bootstraps the cluster.
     pub partitions: u16,
 }
 
-/// See the module.
+/// The cluster and workloads that a scenario asks for.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Layout {
-    /// The regions: the first node is in the first of them, the one after the last in the first again.
+    /// The regions, which are assigned to the nodes round-robin.
     pub regions: &'static [&'static str],
     /// If this is not empty, the seed chooses one entry to replace `regions`, and the cluster gets one node for each of its
     /// elements. Faults then begin only after the cluster has settled.
     pub region_choices: &'static [&'static [&'static str]],
     /// Whether the operator makes no decision until all faults have healed and all nodes are back.
     pub has_late_operator: bool,
-    /// How long a message and its answer take between regions, in milliseconds: something from the one to the other.
-    /// The cluster is founded for it.
+    /// The range from which the round trip between regions is drawn. The cluster is bootstrapped with that value.
     pub round_trip_ms: (u64, u64),
-    /// How many partitions the cluster is founded with; `None`: as many as most.
+    /// The number of partitions; `None` means [`PARTITIONS`].
     pub partitions: Option<u16>,
-    /// How many copies of a partition the cluster is founded for; `None`: as many as where nothing is said.
+    /// The replication factor; `None` means the default.
     pub copies: Option<u8>,
-    /// What a tenant has on every node that writes more than that; `None`: there is no such tenant.
+    /// The memory budget per node of a tenant whose clients exceed it; `None` if there is no such tenant.
     pub cache_bytes: Option<u64>,
     /// What clients do with that tenant.
     pub cache_use: CacheUse,
@@ -48,7 +47,7 @@ pub struct Layout {
     pub device_bytes: &'static [u64],
     /// The nodes of the group green; the others are blue.
     pub green: &'static [u64],
-    /// How long calculations take that are done apart, in milliseconds, such as who is to have which partition.
+    /// The duration of background calculations, such as placement.
     pub calculation_ms: u64,
     /// Whether the control plane has a thread of its own. Waking a task of the other plane then takes up to a millisecond.
     pub has_control_thread: bool,
@@ -78,7 +77,7 @@ pub struct Layout {
     pub transfers: Transfers,
     /// Whether the append-only log is on, and when it syncs.
     pub log: LogMode,
-    /// The settings that an operator makes once the cluster is there.
+    /// The cluster settings that are applied after the bootstrap.
     pub settings: &'static [(&'static str, &'static str)],
 }
 
@@ -144,7 +143,7 @@ impl LogMode {
     }
 }
 
-/// A layout with all that it left open decided.
+/// A layout whose random choices have been made.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ResolvedLayout {
     pub(crate) layout: Layout,
@@ -152,14 +151,14 @@ pub(crate) struct ResolvedLayout {
 }
 
 impl ResolvedLayout {
-    /// The region of a node; empty: it says none.
+    /// The region of a node, which is empty if the layout has none.
     pub(crate) fn region(&self, node: u64) -> &'static str {
         let regions = self.layout.regions;
         let at = (node.saturating_sub(1) as usize).checked_rem(regions.len());
         at.map_or("", |at| regions[at])
     }
 
-    /// For what round trip the cluster is founded.
+    /// The round trip between regions.
     pub(crate) fn round_trip(&self) -> Duration {
         Duration::from_millis(self.round_trip_ms.into())
     }
@@ -167,7 +166,7 @@ impl ResolvedLayout {
     /// How long messages between two nodes take, at the least and at the most.
     pub(crate) fn latency(&self, a: u64, b: u64) -> (Duration, Duration) {
         let far = if self.region(a) == self.region(b) { Duration::ZERO } else { self.round_trip() / 2 };
-        // What is near takes its time too, and is within the round trip.
+        // The local jitter is part of the round trip, not added to it.
         if far.is_zero() { LATENCY } else { (far - LATENCY.1, far) }
     }
 }

@@ -1,12 +1,24 @@
-//! Faults, oracle, invariants and checker over the real boot path.
+//! A deterministic simulator that injects faults into real nodes, started by `predis_node::boot`, and checks invariants.
+//! The same seed always gives the same trace.
+//!
+//! Each module imports only those below it in this list, which `cargo xtask tidy` checks:
 //!
 //! ```text
-//! scenario --faults--> World (turmoil: links; machines, processes, disks, clocks) --probe, histories--> Oracle
-//!                        |  predis_node::boot, unchanged                                    |
-//!                        +-- workloads: RESP clients, metadata writers                invariants judge
+//! report        sums up a session
+//! planted_runs  checks that each planted bug is caught
+//! jobs          executes runs in worker processes
+//! planted       the scenario, invariants and seed of each planted bug
+//! run           runs one scenario with one seed
+//! scenario      clusters and their scripts of faults
+//! invariant     the guarantees that are checked
+//! fault         injects and heals faults
+//! world         machines, processes, disks, clocks and links, on turmoil
+//! workload      the clients, and the tasks inside nodes, that the world runs
+//! oracle        records observations and the trace
+//! checker       checks a history for linearizability
+//! layout        the configuration of a cluster
+//! address       host names and ports
 //! ```
-//! One seed decides everything: the same seed gives the same trace, and a trace has a hash to say so. Knows
-//! nothing of how a node works beyond what `predis_node` and the probe show.
 
 #[cfg(not(tokio_unstable))]
 compile_error!(

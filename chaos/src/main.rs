@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often a long session says how far it has come.
+/// The interval between progress lines.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 /// As in the server.
@@ -113,7 +113,7 @@ fn scenarios(args: &Args) -> ExitCode {
         .collect();
     let mut progress = Progress::new(args, jobs.len());
     let mut report = Report::new();
-    // At once: whoever ends a long session early has them all the same.
+    // Failures are printed immediately, so that an interrupted session still shows them.
     let ended = |job: &Job, outcome: &Outcome| {
         if let Some(failure) = failure(job, outcome) {
             eprintln!("{failure}");
@@ -166,7 +166,7 @@ fn planted(args: &Args) -> ExitCode {
     if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Tells whoever waits what has come of the runs so far.
+/// Prints the progress of a session.
 struct Progress {
     began: Instant,
     printed_at: Instant,

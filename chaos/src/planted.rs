@@ -9,7 +9,7 @@ pub struct Case {
     pub bug: Bug,
     /// The scenario's name.
     pub scenario: &'static str,
-    /// The invariants that judge: one of them must complain.
+    /// The invariants to check. One of them must catch the bug.
     pub invariants: &'static [&'static str],
     /// A seed under which it does.
     pub seed: u64,
@@ -120,9 +120,9 @@ mod tests {
     use super::*;
     use crate::invariant;
 
-    /// What would show with messages in an order that the calls of one node to another hardly ever have: replication's
-    /// state machines are explored with it (`node/replica/tests/integration/stream`). The health gate needs far more
-    /// traffic than a simulation has, so its bug is caught with modelled nodes (`node/rollout/tests/gate`).
+    /// The replication bugs need message orders that the simulated network hardly ever produces, so they are caught by
+    /// exploring the state machines (`node/replica/tests/integration/stream`). The health gate needs far more traffic
+    /// than a simulation has, so its bug is caught with modelled nodes (`node/rollout/tests/gate`).
     const EXPLORED: [Bug; 3] = [Bug::EpochIgnored, Bug::LogGapIgnored, Bug::GateIgnoresOwnPast];
 
     #[test]

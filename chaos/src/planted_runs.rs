@@ -1,4 +1,4 @@
-//! The hunt for planted bugs: is each noticed, by an invariant that is meant to, and under how many seeds?
+//! Runs each planted bug, and counts the seeds under which an expected invariant catches it.
 
 use crate::{
     jobs::{Job, run_all},
@@ -7,27 +7,27 @@ use crate::{
 };
 use serde::Serialize;
 
-/// What came of one planted case.
+/// The result of one planted case.
 #[derive(Clone, Debug, Serialize)]
 pub struct CaseResult {
     /// The bug.
     pub bug: String,
     /// The scenario that shows it.
     pub scenario: String,
-    /// The invariants that judge.
+    /// The invariants that are expected to catch it.
     pub invariants: Vec<String>,
     /// Runs made.
     pub runs: u64,
-    /// Runs in which one of them complained.
+    /// The runs in which one of them was violated.
     pub caught: u64,
-    /// The first seed under which one did.
+    /// The first seed that caught the bug.
     pub seed: Option<u64>,
-    /// What it said, or what else went wrong first.
+    /// The violation under that seed, or else the latest unexpected failure.
     pub text: String,
 }
 
-/// Plants every case in turn, under its stored seed and then, until it is caught, under the others; under all of
-/// them if `every`. `jobs` runs are made at once. Only cases whose scenario begins with `prefix` are planted.
+/// Runs each case whose scenario begins with `prefix`, `jobs` at a time. It tries the stored seed, and then `seeds`
+/// until the bug is caught, or all of them if `every` is set.
 pub fn run_cases(
     prefix: &str,
     seeds: &[u64],
@@ -56,7 +56,7 @@ pub fn run_cases(
         planted: Some(case),
     };
     let mut round = |results: &mut Vec<CaseResult>, jobs_of: Vec<Job>| {
-        // A complaint is what is hoped for here, and waits for its turn.
+        // Violations are expected here, so they are not reported early.
         let ended = |_: &Job, _: &Outcome| {};
         run_all(&jobs_of, jobs, ended, |job, outcome| {
             if let Some(results) = job.planted.and_then(|case| results.get_mut(case)) {

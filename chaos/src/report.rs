@@ -1,4 +1,4 @@
-//! What many runs amount to.
+//! The summary of a session of runs.
 
 use crate::{
     fault::KINDS,
@@ -21,13 +21,13 @@ pub struct Report {
     pub faults: u64,
     /// Faults fired, by kind; every kind is there.
     pub faults_by_kind: BTreeMap<String, u64>,
-    /// Runs that did not hold: scenario, seed, invariant and complaint.
+    /// The failed runs, as [`failure`] describes them.
     pub failures: Vec<String>,
     /// Runs a minute of real time.
     pub seeds_per_min: f64,
 }
 
-/// What to say of a run that did not hold: the flags that bring it back, the invariant and its complaint.
+/// Describes a failed run: the flags that reproduce it, and the violation.
 pub fn failure(job: &Job, outcome: &Outcome) -> Option<String> {
     let violation = outcome.violation.as_ref()?;
     let length = if job.seconds == SECONDS { String::new() } else { format!(" --seconds {}", job.seconds) };
@@ -38,7 +38,7 @@ pub fn failure(job: &Job, outcome: &Outcome) -> Option<String> {
 }
 
 impl Report {
-    /// Nothing yet.
+    /// Creates an empty report.
     pub fn new() -> Report {
         let faults_by_kind = KINDS.iter().map(|kind| ((*kind).to_owned(), 0)).collect();
         Report { faults_by_kind, ..Report::default() }

@@ -1,7 +1,7 @@
-//! One run: a scenario under a seed, judged after every tick, to its end or to the first complaint.
+//! Runs one scenario with one seed, and checks the invariants after every tick until the first violation.
 //!
 //! ```text
-//! scripts of faults --> heal everything --> calm --> writes end --> settled --> all is read back, within a limit
+//! inject faults --> heal --> keep the load on --> stop writing --> converge --> read everything back
 //! ```
 
 use crate::{
@@ -22,31 +22,31 @@ use std::{
     time::Duration,
 };
 
-/// How long a run is unless told, in simulated seconds.
+/// The default length of a run, in simulated seconds.
 pub const SECONDS: u64 = 6;
-/// How much of it is not under faults: the calm after them, and coming to rest.
+/// The part of that length which is reserved for recovery.
 const FAULT_FREE_PERIOD: Duration = Duration::from_secs(2);
-/// What is too little time for another script.
+/// Another script starts only if this much time is left for faults.
 const SHORTEST_SCRIPT: Duration = Duration::from_secs(2);
 /// How long the workloads go on after everything has healed.
 const LOAD_AFTER_HEAL: Duration = Duration::from_millis(1_000);
-/// How long the cluster may take to come to rest after that, and clients to read everything back then.
+/// The timeout for the cluster to converge, and then again for clients to read everything back.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How many round trips between regions it may take on top of that: copies may have been drawn to go by one key a message.
+/// Extends that timeout by round trips between regions, because some seeds make a full sync send one key per message.
 const SETTLE_ROUND_TRIPS: u32 = 75;
-/// How many operations a run must have answered.
+/// A run fails if fewer operations complete.
 const MIN_OPERATIONS: u64 = 100;
-/// How often it is asked whether it has.
+/// The interval between checks for convergence.
 const POLL_TICKS: u64 = 50;
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcome {
     /// The scenario's name.
     pub scenario: String,
     /// The seed.
     pub seed: u64,
-    /// The invariant that complained, when in simulated time, and how.
+    /// The first violation, if there was one.
     pub violation: Option<Violation>,
     /// The trace's hash and length.
     pub trace: (u64, u64),
@@ -60,7 +60,7 @@ pub struct Outcome {
     pub text: Vec<String>,
 }
 
-/// A complaint.
+/// A violation of an invariant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
     /// The invariant's name.
@@ -71,19 +71,18 @@ pub struct Violation {
     pub text: String,
 }
 
-/// Runs a scenario under a seed, judged by every invariant.
+/// Runs a scenario for the default length.
 pub fn run(scenario: Scenario, seed: u64, keep_trace: bool) -> Outcome {
     run_for(scenario, seed, SECONDS, keep_trace)
 }
 
-/// Runs a scenario under a seed for about so many simulated seconds, judged by every invariant. It takes longer if
-/// the last of its scripts does.
+/// Runs a scenario for about `seconds` of simulated time, or until its last script ends.
 pub fn run_for(scenario: Scenario, seed: u64, seconds: u64, keep_trace: bool) -> Outcome {
     run_checked(scenario, seed, seconds, keep_trace, None, |name| !scenario.excuses.contains(&name))
 }
 
-/// Runs a scenario with a bug planted, judged by the named invariants alone: one that complains earlier would
-/// hide whether they notice at all.
+/// Runs a scenario with a planted bug. Only the `enabled` invariants are checked, because an earlier violation of
+/// another would hide whether they catch it.
 pub fn run_planted(scenario: Scenario, seed: u64, keep_trace: bool, bug: Bug, enabled: &[&str]) -> Outcome {
     run_checked(scenario, seed, SECONDS, keep_trace, Some(bug), |name| enabled.contains(&name))
 }

@@ -1,6 +1,6 @@
 //! A set of small numbers.
 
-/// See the module.
+/// A bit set with a fixed capacity.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Bits(Box<[u64]>);
 

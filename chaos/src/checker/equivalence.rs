@@ -1,7 +1,7 @@
-//! Which operations of unknown outcome would do the same, as far as any answer in the history can tell.
+//! Finds operations with unknown outcomes that no reply in the history can distinguish.
 //!
-//! Two that ask the same do. So do two removals, and two writes of values that nobody ever saw, if they are of one
-//! length: of such a value an answer tells that it is there, how long it is, and that it is no integer.
+//! These are identical commands, two deletions, or two writes of equally long values that were never read. Replies
+//! reveal only that such a value exists, its length, and that it is not an integer.
 
 use super::{
     operation::Operation,
@@ -9,7 +9,7 @@ use super::{
 };
 use bytes::Bytes;
 
-/// See the module.
+/// The equivalence of open operations within one history.
 pub(super) struct Equivalence<'a> {
     /// The values that were read.
     seen: Vec<&'a Bytes>,
@@ -40,7 +40,7 @@ impl<'a> Equivalence<'a> {
         }
     }
 
-    /// Whether no answer shows the value, nor anything that became of it: it only ever grew at its end.
+    /// Whether no read returned the value, or the result of appending to it.
     fn is_unseen(&self, value: &Bytes) -> bool {
         let is_integer = std::str::from_utf8(value).is_ok_and(|text| text.parse::<i64>().is_ok());
         !is_integer && !value.is_empty() && !self.seen.iter().any(|seen| seen.starts_with(value))

@@ -1,8 +1,7 @@
-//! Whether operations of unknown outcome could turn what a key holds into what an answer demands: an estimate that
-//! errs on the side of yes, to spare the search what leads nowhere.
+//! Prunes the search by estimating whether operations with unknown outcomes could produce the value that a reply
+//! requires. It may give false positives, but no false negatives.
 //!
-//! Each of them is thought to be there as often as it is useful, up to how many there are of its kind; in truth each
-//! is there once.
+//! The estimate may reuse an operation, up to the number of operations of its kind.
 
 use super::{
     operation::Operation,
@@ -10,10 +9,10 @@ use super::{
 };
 use bytes::Bytes;
 
-/// From so many bytes on, an integer may be too large for 64 bits.
+/// An integer of this length may overflow 64 bits.
 const LONGEST_INTEGER: usize = 19;
 
-/// What is there to help, of the kinds that depend on what the key holds: what others make of it is known at once.
+/// The available open operations whose effect depends on the key's value.
 #[derive(Default)]
 pub(super) struct Lookahead<'a> {
     incrs: usize,
@@ -31,8 +30,8 @@ impl<'a> Lookahead<'a> {
         }
     }
 
-    /// Whether an operation that ended could tell a key that an open one has made of `before` what is in `state` from
-    /// one that is as before: it fits, at once or after some of these.
+    /// Whether a completed operation could observe the change from `before` to `state`, directly or after some of these
+    /// operations.
     pub(super) fn may_notice(&self, before: &State, state: &State, operation: &Operation) -> bool {
         let Operation { input, output, .. } = operation;
         if input.is_blind(output.is_some()) {
@@ -49,7 +48,7 @@ impl<'a> Lookahead<'a> {
                 let wanted = usize::try_from(*length).unwrap_or_default().checked_sub(tail.len());
                 wanted.is_some_and(|wanted| self.may_be_as_long(state, wanted))
             }
-            // It leaves nothing, so it tells nothing but that there was something.
+            // DEL reveals only that the key existed.
             (Input::Del, Some(Output::Number(1))) => before.is_none() && state.is_some(),
             (Input::SetNx(_), Some(Output::Number(0))) => state.is_some(),
             (Input::Del | Input::SetNx(_), Some(_)) => state.is_none(),
@@ -67,7 +66,7 @@ impl<'a> Lookahead<'a> {
         !is_number || most >= LONGEST_INTEGER || self.tails.iter().any(|tail| !is_digits(tail))
     }
 
-    /// Strings grow, but for a negative number that comes nearer to zero.
+    /// Values only get longer, except for a negative number that is incremented.
     fn may_be_as_long(&self, state: &State, wanted: usize) -> bool {
         let length = state.as_ref().map_or(0, Bytes::len);
         let is_negative = state.as_ref().is_some_and(|value| value.starts_with(b"-"));
@@ -75,8 +74,8 @@ impl<'a> Lookahead<'a> {
         length == wanted || (may_grow && (length < wanted || is_negative))
     }
 
-    /// Whether up to so many increments and tails lead from one value to the other: looked for backwards, where
-    /// there is less choice.
+    /// Whether at most `incrs` increments and `tails` appends turn `from` into `to`. It searches backwards, where there
+    /// are fewer choices.
     fn leads(&self, from: &State, to: &State, incrs: usize, tails: usize) -> bool {
         if from == to {
             return true;

@@ -1,15 +1,13 @@
-//! Whether the history of one key could have come from a single copy of it that answers one operation at a time.
+//! Checks whether the history of one key is linearizable.
 //!
 //! ```text
 //! operations with call, return, input, output --> Search --> Linearizable | Violation, explained | Undecided
 //! ```
-//! An operation takes effect at one moment between its call and its return; one whose outcome nobody learned, at
-//! any moment after its call, or never. Two operations may change places only if they overlap; the end of one and
-//! the beginning of another in the same microsecond count as an overlap. The work is bounded: a history that is not
-//! decided within it is [`Verdict::Undecided`], which nobody may take for a success.
+//! An operation takes effect at one instant between its call and its return. With an unknown outcome, it may do so at
+//! any time after its call, or never. Only overlapping operations may be reordered, and those that share a microsecond
+//! overlap. A search that exceeds its budget returns [`Verdict::Undecided`], which is a failure.
 //!
-//! Pure, and knows nothing of clusters, clients and clocks. Keys are independent of each other, so a history of
-//! many keys is linearizable exactly if each key's is: this is for one.
+//! A history of many keys is linearizable exactly if each key's history is.
 
 mod bits;
 mod equivalence;
@@ -32,12 +30,12 @@ use search::Search;
 /// How many steps [`check`] takes at most: some seconds and a few hundred megabytes at the worst.
 pub const BUDGET: u64 = 2_000_000;
 
-/// Judges the history of one key, which is absent to begin with. The order of the operations does not matter.
+/// Checks the history of one key, which starts absent. The operations may be in any order.
 pub fn check(history: &[Operation]) -> Verdict {
     check_within(history, BUDGET)
 }
 
-/// As [`check`], within so many attempts to have one operation follow.
+/// Like [`check`], with a limit of `budget` steps.
 pub fn check_within(history: &[Operation], budget: u64) -> Verdict {
     Search::new(history, budget).run()
 }

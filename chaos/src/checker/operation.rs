@@ -6,12 +6,12 @@ use std::fmt;
 /// Microseconds since some moment that all operations of a history share.
 pub type Time = u64;
 
-/// What was asked of a key, when, and what came of it.
+/// A command on a key, with its times and result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
     /// When it was asked for.
     pub call: Time,
-    /// When the answer was there. None when there was none: it may take effect at any time after its call, or never.
+    /// When the reply arrived. Without a reply, the operation may take effect at any time after its call, or never.
     pub ret: Option<Time>,
     /// What was asked.
     pub input: Input,
@@ -25,7 +25,7 @@ impl Operation {
         Operation { call, ret: Some(ret), input, output: Some(output) }
     }
 
-    /// One that may have been carried out or not, or is so later.
+    /// An operation with an unknown outcome.
     pub fn open(call: Time, input: Input) -> Operation {
         Operation { call, ret: None, input, output: None }
     }

@@ -42,7 +42,7 @@ pub struct Record {
     result: Value,
 }
 
-/// Why a line is none.
+/// The reason why a line is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadRecord(String);
 
@@ -63,7 +63,7 @@ impl Record {
         serde_json::from_str(line).map_err(|error| BadRecord(error.to_string()))
     }
 
-    /// The operation that it tells of.
+    /// Converts the record to an operation.
     ///
     /// # Errors
     /// What is wrong with it.

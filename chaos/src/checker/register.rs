@@ -1,5 +1,4 @@
-//! One key as a register: what each operation makes of it and answers. The specification that histories are held
-//! against, written apart from the product's own commands.
+//! The sequential specification of one key. It is independent of the product's implementation of the commands.
 
 use bytes::Bytes;
 use std::fmt;
@@ -28,7 +27,7 @@ pub enum Input {
     Vanish,
 }
 
-/// What came of it.
+/// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output {
     /// It is done.
@@ -42,7 +41,7 @@ pub enum Output {
 }
 
 impl Input {
-    /// What becomes of a key that is as in `state`, and the answer.
+    /// Returns the key's next state and the reply.
     pub fn apply(&self, state: &State) -> (State, Output) {
         match self {
             Input::Get => (state.clone(), Output::Value(state.clone())),
@@ -76,8 +75,8 @@ impl Input {
         }
     }
 
-    /// Whether neither what it leaves nor what it answers depends on what the key held, the answer being `known` or
-    /// nobody's business.
+    /// Whether both its effect and its reply are independent of the key's value. The reply counts only if it is
+    /// `known`.
     pub(super) fn is_blind(&self, known: bool) -> bool {
         match self {
             Input::Set(_) | Input::Vanish => true,

@@ -1,4 +1,4 @@
-//! The search for an order of effects: Wing and Gong's, with Lowe's memory of where it has been.
+//! Searches for a linearization with Wing and Gong's algorithm and Lowe's memoization.
 //!
 //! ```text
 //! calls and returns in order of time, as a linked list
@@ -7,17 +7,15 @@
 //! an operation is taken: it leaves the list, with its return; none fits: the last one taken is put back
 //! ```
 //! "Testing and verifying concurrent objects", J. M. Wing and C. Gong, 1993; "Testing for linearizability", G. Lowe,
-//! 2017. Where the search stands is the set of operations taken and what the key holds; whatever led there, the same
-//! follows, so it goes there once.
+//! 2017. A configuration is the set of operations taken and the key's value. It determines the rest of the search, so
+//! each is visited once.
 //!
-//! Operations whose outcome is unknown are not in the list: nothing waits for them, and they stay possible from their
-//! call to the end, so that each of them would double the work. Some rules keep it small, and cut nothing off:
-//! - What only reads, and fits, may as well come at once: nothing else is tried in its place.
-//! - Having taken fewer of the unknown is never worse: a place is not visited if one with the same operations taken,
-//!   the same value and fewer of those was.
-//! - One of them is taken to make a difference and to be noticed: it changes what the key holds, and what comes next
-//!   is not blind to it.
-//! - Of two that would do the same, the one called earlier comes first.
+//! Operations with unknown outcomes are *open*. They are not in the list, and may take effect at any time after their
+//! call, so each would double the work. These rules prune the search without losing a solution:
+//! - A read that matches the value is taken at once, without trying alternatives.
+//! - A configuration is skipped if it was already visited with a subset of its open operations.
+//! - An open operation is taken only if it changes the value, and the next operation depends on that value.
+//! - Of two equivalent open operations, the earlier one is taken first.
 
 use super::{
     bits::Bits,
@@ -56,7 +54,7 @@ struct Open {
     at: usize,
     /// The event after its call.
     call: usize,
-    /// The last one before it that would do as well.
+    /// The latest earlier open operation that is equivalent to it.
     equivalent: Option<usize>,
 }
 
@@ -78,11 +76,11 @@ struct Taken {
     free: bool,
 }
 
-/// Where a search can stand, but for the open operations that it has taken: the first operation not taken, those
-/// taken from there on, and what the key holds.
+/// A configuration without its open operations: the first operation not taken, those taken after it, and the key's
+/// value.
 type Place = (usize, Bits, State);
 
-/// See the module.
+/// The state of a depth-first search.
 pub(super) struct Search<'a> {
     history: &'a [Operation],
     budget: u64,
@@ -92,16 +90,16 @@ pub(super) struct Search<'a> {
     prev: Vec<usize>,
     ended: Vec<Ended>,
     open: Vec<Open>,
-    // Where it stands.
+    // The current configuration.
     taken: Bits,
     taken_open: Bits,
     state: State,
     path: Vec<Taken>,
-    // How many of the path had ended.
+    // The number of completed operations in the path.
     depth: usize,
-    // Where it was: with which open operations taken.
+    // The sets of open operations with which each configuration was visited.
     visited: HashMap<Place, Vec<Bits>>,
-    // The most that fitted, and how many of the operations that ended are in it.
+    // The longest linearizable prefix so far, with its number of completed operations.
     furthest: Option<(usize, Explanation)>,
 }
 
@@ -272,8 +270,7 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// Whether anything that ended and may come next could notice what an open operation makes of the key, with the
-    /// help of others.
+    /// Whether a completed operation that may come next could observe this open operation, possibly through others.
     fn may_be_noticed(&self, number: usize, before: usize, state: &State) -> bool {
         let mut lookahead = Lookahead::default();
         for (other, open) in self.open.iter().enumerate().take_while(|(_, open)| open.call <= before) {
@@ -284,7 +281,7 @@ impl<'a> Search<'a> {
         self.ended_next().any(|(_, at)| lookahead.may_notice(&self.state, state, &self.history[at]))
     }
 
-    /// Takes whatever only reads and fits.
+    /// Takes all reads that match the current value.
     fn take_free(&mut self) {
         loop {
             let is_free = |at: usize| {
@@ -302,7 +299,7 @@ impl<'a> Search<'a> {
         self.mark(cursor);
     }
 
-    /// Puts back what was taken last, up to an operation that something else may be tried in place of: what that is.
+    /// Undoes operations up to the last choice, and returns the next alternative.
     fn backtrack(&mut self) -> Option<Cursor> {
         loop {
             let Taken { cursor, state, free } = self.path.pop()?;
@@ -360,7 +357,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether the search stands where it was not yet; remembers that it was.
+    /// Marks the current configuration as visited. Returns false if it already was.
     fn is_new(&mut self) -> bool {
         let (first, taken) = match self.events.get(self.next[HEAD]) {
             // What is left begins with a call: a return leaves together with its call.

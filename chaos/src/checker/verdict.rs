@@ -1,4 +1,4 @@
-//! What the search came to, in terms that a person can follow.
+//! The result of a check, and the explanation of a violation.
 
 use super::{operation::Operation, register::State};
 
@@ -13,22 +13,22 @@ pub enum Verdict {
     Undecided,
 }
 
-/// How far a history makes sense.
+/// The point at which a history stops being linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// A longest beginning that a single copy could have answered: positions in the history, in the order of effect.
+    /// A longest linearizable prefix, as positions in the history in the order of effect.
     pub prefix: Vec<usize>,
     /// What the key holds after it.
     pub state: State,
-    /// The operation that ended first of those that are left, and that nothing allows to follow: its position.
+    /// The position of the first remaining operation to return, which cannot follow the prefix.
     pub stuck: usize,
 }
 
-/// How many operations of a prefix are told: the state says what matters of those before.
+/// The number of operations that are shown from the end of the prefix. The state summarizes the earlier ones.
 const SHOWN: usize = 4;
 
 impl Explanation {
-    /// Tells it in one line; `history` is the one that was judged.
+    /// Describes the violation in one line. `history` must be the one that was checked.
     pub fn describe(&self, history: &[Operation]) -> String {
         let show = |at: &usize| history.get(*at).map(Operation::to_string).unwrap_or_default();
         let (count, total) = (self.prefix.len(), history.len());

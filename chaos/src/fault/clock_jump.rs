@@ -1,7 +1,7 @@
 //! A wall clock jumps, forwards or back. The monotonic clock knows nothing of it.
 //!
-//! The fault that scenarios draw is within what clocks may differ by: a node whose clock is wrong by more gets no lease.
-//! Jumps beyond are counted apart.
+//! The drawn fault stays within the allowed skew, because a node with a larger skew gets no lease. Larger jumps are
+//! counted as a separate kind.
 
 use super::definition::{Fault, Victim};
 use crate::world::World;
@@ -27,7 +27,7 @@ pub(super) const FAULT: Fault = Fault {
 };
 
 impl World {
-    /// Sets a node's wall clock to be off by so many milliseconds.
+    /// Sets the offset of a node's wall clock from the true time.
     pub fn set_wall_clock(&mut self, node: u64, offset_ms: i64) {
         let Some(host) = self.hosts.get(&node) else { return };
         let before_ms = host.clock().wall_offset_ms();
@@ -43,7 +43,7 @@ impl World {
         nodes.into_iter().for_each(|node| self.set_wall_clock(node, offset_ms));
     }
 
-    /// Has a time service set a node's wall clock right, as far as such do.
+    /// Corrects a node's wall clock if it exceeds the allowed skew, as NTP would.
     pub fn set_wall_clock_right(&mut self, node: u64) {
         let off = self.hosts.get(&node).map_or(0, |host| host.clock().wall_offset_ms());
         if off.unsigned_abs() > ALLOWED_MS {

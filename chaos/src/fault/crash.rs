@@ -1,4 +1,4 @@
-//! A process dies at once. Its memory is gone; what it wrote, the operating system still writes.
+//! A process is killed. It loses its memory, but its unsynced writes still reach the disk.
 
 use super::definition::{Fault, Victim};
 use crate::world::World;

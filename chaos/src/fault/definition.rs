@@ -7,27 +7,27 @@ use std::{cell::Cell, ops::RangeInclusive, rc::Rc, time::Duration};
 /// Something that is done to the world.
 pub type Action = Box<dyn FnOnce(&mut World)>;
 
-/// One time that something goes wrong: how it begins, and how it is over.
+/// One occurrence of a fault.
 pub struct Episode {
-    /// Breaks it.
+    /// Injects the fault.
     pub begin: Action,
-    /// Mends it.
+    /// Heals the fault.
     pub end: Action,
 }
 
-/// A kind of trouble that a scenario can draw.
+/// A kind of fault that a scenario can draw.
 #[derive(Clone, Copy)]
 pub struct Fault {
     /// Its name.
     pub name: &'static str,
     /// How long one lasts, in milliseconds.
     pub lasts_ms: (u64, u64),
-    /// Draws one for a cluster of so many nodes.
+    /// Draws an episode, given the number of nodes.
     pub draw: fn(&mut SplitMix64, u64) -> Episode,
 }
 
 impl Fault {
-    /// Draws one, with how long it lasts.
+    /// Draws an episode and its duration.
     pub fn episode(&self, rng: &mut SplitMix64, nodes: u64) -> (Duration, Episode) {
         let (least, most) = self.lasts_ms;
         let lasts = Duration::from_millis(within(rng, least..=most));
@@ -35,7 +35,7 @@ impl Fault {
     }
 }
 
-/// Whom a fault hits: some are drawn, some known only when it strikes.
+/// The target of a fault: a fixed node, or a role that is resolved when the fault fires.
 #[derive(Clone)]
 pub struct Victim {
     choice: Choice,
@@ -50,7 +50,7 @@ enum Choice {
 }
 
 impl Victim {
-    /// Any node as often as whoever leads or is primary then.
+    /// Draws a random node half of the time, and otherwise the leader or a primary.
     pub fn draw(rng: &mut SplitMix64, nodes: u64) -> Victim {
         match rng.below(4) {
             0 => Victim::leader(),
@@ -59,7 +59,7 @@ impl Victim {
         }
     }
 
-    /// Whoever leads.
+    /// The Raft leader.
     pub fn leader() -> Victim {
         Victim::of(Choice::Leader)
     }
@@ -73,7 +73,7 @@ impl Victim {
         Victim { choice, hit: Rc::default() }
     }
 
-    /// Begins with whoever it is then, and ends with the same; nothing happens while there is nobody.
+    /// Creates an episode that calls `begin` and `end` on the same node. It does nothing if no node has the role.
     pub fn episode(
         self,
         begin: impl FnOnce(&mut World, u64) + 'static,
@@ -101,7 +101,7 @@ impl Victim {
     }
 }
 
-/// What becomes of the calls of all nodes, for a while.
+/// Creates an episode of gRPC faults on all nodes.
 pub(super) fn calls(rates: RpcFaultRates) -> Episode {
     Episode {
         begin: Box::new(move |world| world.set_rpc_faults(rates)),
@@ -122,7 +122,7 @@ pub(crate) fn pair(rng: &mut SplitMix64, nodes: u64) -> (u64, u64) {
 }
 
 impl World {
-    /// Sets what becomes of the calls of all nodes.
+    /// Sets the gRPC fault rates of all nodes.
     pub fn set_rpc_faults(&mut self, rates: RpcFaultRates) {
         self.hosts.values().for_each(|host| host.set_rpc_faults(rates));
     }

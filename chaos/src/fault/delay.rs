@@ -1,4 +1,4 @@
-//! Messages of a node's links take long, all alike or each its own time.
+//! A node's links have a high latency, which is constant or varies by message.
 
 use super::definition::{Fault, Victim, within};
 use crate::{address::host_name, world::World};

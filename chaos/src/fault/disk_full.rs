@@ -18,7 +18,7 @@ impl World {
         }
     }
 
-    /// Gives it back.
+    /// Frees the space again.
     pub fn clear_disk(&mut self, node: u64) {
         if let Some(host) = self.hosts.get(&node) {
             host.disk().fill(false);

@@ -17,7 +17,7 @@ impl World {
         self.set_mode(node, Mode::Draining);
     }
 
-    /// Calls that off.
+    /// Cancels a drain.
     pub fn undrain(&mut self, node: u64) {
         self.set_mode(node, Mode::Active);
     }

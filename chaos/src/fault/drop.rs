@@ -1,4 +1,4 @@
-//! Messages get lost at random. TCP here never sends anything twice, so a connection that lost one stands still.
+//! Messages are dropped at random. The simulated TCP does not retransmit, so a connection that loses one stalls.
 
 use super::definition::{Episode, Fault, within};
 use crate::{address::host_name, world::World};
@@ -16,7 +16,7 @@ pub(super) const FAULT: Fault = Fault {
 };
 
 impl World {
-    /// Loses this share of the messages between nodes, with all that is on the link just then.
+    /// Drops this fraction of the messages between nodes. Each drop also loses what is in flight on the link.
     pub fn drop_messages(&mut self, loss: f64) {
         if loss > 0.0 {
             self.record_fault(format!("drop {loss}"));
@@ -29,7 +29,7 @@ impl World {
         }
     }
 
-    /// Every two nodes.
+    /// All pairs of nodes.
     pub(crate) fn pairs(&self) -> Vec<(u64, u64)> {
         let nodes: Vec<u64> = self.hosts.keys().copied().collect();
         nodes.iter().flat_map(|a| nodes.iter().filter(move |b| a < *b).map(move |b| (*a, *b))).collect()

@@ -21,7 +21,7 @@ impl World {
         }
     }
 
-    /// Lets the next sync be, if it has not come yet.
+    /// Cancels an injected sync failure that has not fired yet.
     pub(crate) fn cancel_sync_failure(&mut self, node: u64) {
         if let Some(host) = self.hosts.get(&node) {
             host.disk().fail_sync(None);

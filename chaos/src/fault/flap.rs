@@ -1,4 +1,4 @@
-//! A link is cut and mended again and again, too quickly for anybody to settle on either.
+//! A link is cut and healed repeatedly, faster than the cluster can adapt.
 
 use super::definition::{Episode, Fault, pair};
 use crate::world::World;
@@ -9,7 +9,7 @@ pub(super) const FAULT: Fault = Fault {
     lasts_ms: (60, 400),
     draw: |rng, nodes| {
         let (a, b) = pair(rng, nodes);
-        // One flap: whoever wants more of them draws more.
+        // An episode is a single flap, so scenarios draw several.
         let whole = rng.below(2) == 0;
         let cut = move |world: &mut World| if whole { world.flap_off(a) } else { world.flap_cut(a, b) };
         let heal = move |world: &mut World| if whole { world.rejoin(a) } else { world.heal_link(a, b) };

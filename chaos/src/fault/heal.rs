@@ -1,10 +1,10 @@
-//! The end of all faults: everything is mended at once.
+//! Heals all faults at once.
 
 use crate::world::{RpcFaultRates, World};
 
 impl World {
-    /// Mends what can be mended: every link, clock, disk and machine is well, and what stood still or was down runs.
-    /// What was asked of the cluster stands.
+    /// Heals every link, clock and disk, and resumes or restarts every node. Admin requests, such as drains, stay in
+    /// effect.
     pub fn heal(&mut self) {
         for (a, b) in self.pairs() {
             self.heal_link(a, b);

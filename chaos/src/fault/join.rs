@@ -12,8 +12,7 @@ pub(super) const FAULT: Fault = Fault {
     draw: |_, _| Episode { begin: Box::new(World::join), end: Box::new(|_| {}) },
 };
 
-/// How many nodes a cluster may grow to: everybody talks to everybody, so a long run in which nodes only join would take
-/// hours.
+/// The maximum cluster size. Traffic grows quadratically, so a long run with unlimited joins would take hours.
 const MOST_NODES: usize = 8;
 
 impl World {

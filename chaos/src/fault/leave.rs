@@ -4,7 +4,7 @@ use super::definition::{Fault, Victim};
 use crate::world::World;
 use predis_meta::{Action, Mode};
 
-/// So many nodes stay whatever happens.
+/// The minimum cluster size.
 const FEWEST: usize = 3;
 
 pub(super) const FAULT: Fault = Fault {

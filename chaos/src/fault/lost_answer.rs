@@ -1,4 +1,4 @@
-//! Calls between nodes are carried out and never answered.
+//! Calls between nodes are executed, but their replies are lost.
 
 use super::definition::{Fault, calls, within};
 use crate::world::RpcFaultRates;

@@ -1,7 +1,6 @@
-//! What can go wrong, one file each: what a fault does to the world and what mends it, and how one is drawn.
+//! The faults. Each file has the methods of `World` that inject and heal one, and draws its random parameters.
 //!
-//! Every fault is counted by kind when it fires, and [`KINDS`] says which kinds there are: a long run in which one
-//! never fired has not shown what it claims. Knows nothing of what must hold meanwhile.
+//! Faults are counted by the kinds in [`KINDS`], so that a report shows if one never fired.
 
 mod bandwidth;
 mod blocked_thread;
@@ -46,17 +45,17 @@ pub use slow_node::Slowness;
 
 /// A command blocks the data plane for seconds.
 pub const BLOCKED_THREAD: Fault = blocked_thread::FAULT;
-/// See its module.
+/// A wall clock jumps within the allowed skew.
 pub const CLOCK_JUMP: Fault = clock_jump::FAULT;
-/// See its module.
+/// A node is drained for a while.
 pub const DRAIN: Fault = drain::FAULT;
-/// See its module.
+/// A new node joins.
 pub const JOIN: Fault = join::FAULT;
-/// See its module.
+/// A node leaves the cluster.
 pub const LEAVE: Fault = leave::FAULT;
 /// A command occupies a partition for seconds.
 pub const LONG_COMMAND: Fault = long_command::FAULT;
-/// See its module.
+/// A node's weight changes.
 pub const WEIGHT: Fault = weight::FAULT;
 /// Nodes are cut off from the others.
 pub const PARTITION: Fault = partition::FAULT;
@@ -93,14 +92,14 @@ pub const ALL: &[Fault] = &[
     weight::FAULT,
 ];
 
-/// Those that pass and leave the cluster what it was asked to be, and its clocks as they were.
+/// The faults that leave membership, weights, drains and clocks unchanged.
 pub fn transient() -> Vec<Fault> {
     let stays = [CLOCK_JUMP, DRAIN, JOIN, LEAVE, WEIGHT].map(|fault| fault.name);
     ALL.iter().copied().filter(|fault| !stays.contains(&fault.name)).collect()
 }
 
-/// The kinds that are counted. What a fault leads to has kinds of its own: a write that a power loss tears, a node
-/// that stops because its disk failed it.
+/// The kinds that are counted. They include consequences of faults, such as a torn write or a node's exit after a disk
+/// error.
 pub const KINDS: &[&str] = &[
     "accept-loss",
     "bandwidth",

@@ -1,4 +1,4 @@
-//! Messages get through in one direction only: a node is heard and does not hear, or the reverse.
+//! A node can send but not receive, or the reverse.
 
 use super::definition::{Fault, Victim};
 use crate::{
@@ -26,7 +26,7 @@ impl World {
         self.sim.partition_oneway(from, to);
     }
 
-    /// Makes a node deaf to all others, or else dumb.
+    /// Cuts all inbound or all outbound links of a node.
     pub fn isolate_one_way(&mut self, node: u64, is_inbound: bool) {
         for other in self.others(node) {
             let (from, to) = if is_inbound { (other, node) } else { (node, other) };

@@ -21,7 +21,7 @@ impl World {
         self.sim.partition(a, b);
     }
 
-    /// Mends the links between two nodes, both ways; what was held on them arrives.
+    /// Heals the link between two nodes in both directions, and delivers held messages.
     pub fn heal_link(&mut self, a: u64, b: u64) {
         let (a, b) = (host_name(a), host_name(b));
         self.links.healed(&a, &b);
@@ -35,7 +35,7 @@ impl World {
         }
     }
 
-    /// Mends all links of a node.
+    /// Heals all links of a node.
     pub fn rejoin(&mut self, node: u64) {
         for other in self.others(node) {
             self.heal_link(node, other);

@@ -1,5 +1,4 @@
-//! A process stands still, as after SIGSTOP, while its clock and the world run on; then it goes on where it was, and
-//! all its timers are late at once.
+//! A process is paused, as by SIGSTOP, while its clock keeps running.
 
 use super::definition::{Fault, Victim};
 use crate::world::World;
@@ -11,7 +10,7 @@ pub(super) const FAULT: Fault = Fault {
 };
 
 impl World {
-    /// Stops a node's process where it is.
+    /// Pauses a node's process.
     pub fn pause(&mut self, node: u64) {
         if let Some(host) = self.hosts.get_mut(&node).filter(|host| host.is_running() && !host.is_paused()) {
             host.set_paused(true);
@@ -19,7 +18,7 @@ impl World {
         }
     }
 
-    /// Lets it go on.
+    /// Resumes a paused process.
     pub fn resume(&mut self, node: u64) {
         if let Some(host) = self.hosts.get_mut(&node) {
             host.set_paused(false);

@@ -1,5 +1,5 @@
-//! A machine loses its power: its process, and of what its disk had not synced all but a random beginning. Nobody is
-//! told; its connections are just silent.
+//! A machine loses power. Its disk keeps a random prefix of the unsynced writes, and its connections go silent without
+//! closing.
 
 use super::definition::{Fault, Victim};
 use crate::{
@@ -56,7 +56,7 @@ impl World {
         }
     }
 
-    /// Ends what turmoil runs on a machine without a word to the others, and leaves their links as they were.
+    /// Stops a machine's kernel while its links are cut, so that peers see no reset, and then restores the links.
     fn unplug(&mut self, node: u64) {
         let (name, others) = (host_name(node), self.other_names(node));
         for other in &others {

@@ -54,14 +54,14 @@ impl World {
         2 * nodes.iter().filter(|node| voters.contains(node)).count() < voters.len()
     }
 
-    /// Mends all links of a region.
+    /// Heals all links of a region.
     pub fn rejoin_region(&mut self, region: &str) {
         for (a, b) in self.links_of(region) {
             self.heal_link(a, b);
         }
     }
 
-    /// Has all machines of a region lose their power for good, once, if the others are a majority of those who vote.
+    /// Powers a region off permanently, if the other regions have a majority of the voters.
     pub fn lose_region(&mut self, region: &str) {
         let is_there = |node: &u64| self.hosts.get(node).is_some_and(|host| !host.is_given_up());
         let lost: Vec<u64> = self.nodes_in(region).into_iter().filter(is_there).collect();
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// Has an operator make a region the home of the data, which is refused while partitions wait to be recovered.
+    /// Changes the home region. The cluster rejects this while partitions wait to be recovered.
     pub fn move_home(&mut self, region: &str) {
         self.record_fault(format!("move-home {region}"));
         self.set("home-region", region);

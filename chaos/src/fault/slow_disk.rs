@@ -17,7 +17,7 @@ pub(super) const FAULT: Fault = Fault {
 };
 
 impl World {
-    /// Makes syncs of a node's disk take so much longer.
+    /// Adds latency to the syncs of a node's disk.
     pub fn slow_disk(&mut self, node: u64, more: Duration) {
         if let Some(host) = self.hosts.get(&node) {
             host.slow_disk(more);
@@ -25,7 +25,7 @@ impl World {
         }
     }
 
-    /// Makes them as quick as they were.
+    /// Restores the normal latency of a node's disk.
     pub fn reset_disk_latency(&mut self, node: u64) {
         if let Some(host) = self.hosts.get(&node) {
             host.slow_disk(Duration::ZERO);

@@ -1,5 +1,4 @@
-//! A node is slow in all it does: it sends late, its process runs rarely, its disk syncs slowly. What it is sent
-//! arrives as ever.
+//! A node sends late, is rarely scheduled and syncs slowly. Its incoming traffic is not delayed.
 
 use super::definition::{Fault, Victim, within};
 use crate::world::World;
@@ -21,7 +20,7 @@ pub(super) const FAULT: Fault = Fault {
 pub struct Slowness {
     /// How late it sends.
     pub late: Duration,
-    /// Its process runs every so many milliseconds only.
+    /// The interval at which its process is scheduled.
     pub runs_every_ms: u64,
     /// How much longer a sync takes.
     pub sync: Duration,
@@ -47,7 +46,7 @@ impl World {
         }
     }
 
-    /// Makes it as quick as it was.
+    /// Restores a node's normal speed.
     pub fn speed_up(&mut self, node: u64) {
         if let Some(host) = self.hosts.get_mut(&node) {
             host.set_slowness(Duration::ZERO, 1, Duration::ZERO);

@@ -1,4 +1,4 @@
-//! A node is told to stop, as by its service manager: others go on with what it has, and its process ends.
+//! A node gets SIGTERM, switches its partitions over and exits.
 
 use super::definition::{Fault, Victim};
 use crate::world::World;

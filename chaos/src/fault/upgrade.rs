@@ -3,7 +3,7 @@
 use crate::world::World;
 
 impl World {
-    /// Ends a node's process at once, for another program to go on with what it wrote.
+    /// Kills a node's process, so that the next one starts from its files.
     pub fn upgrade(&mut self, node: u64) {
         self.record_fault(format!("upgrade {node}"));
         self.crash(node);

@@ -4,7 +4,6 @@
 use super::definition::Invariant;
 use crate::world::{Host, World};
 
-/// See the module.
 pub struct BusyStaysUp;
 
 impl Invariant for BusyStaysUp {

@@ -1,5 +1,4 @@
-//! Copies show only what is committed: whatever a read from one showed is there for whoever asks the primary later, unless
-//! its loss was declared.
+//! Replicas serve only committed writes: a later read from the primary finds them too, unless a loss was declared.
 
 use super::{definition::Invariant, losses::Losses};
 use crate::{
@@ -8,13 +7,12 @@ use crate::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// See the module.
 #[derive(Default)]
 pub struct CommittedCopies {
     losses: Losses,
     // When each version's write began.
     tried: BTreeMap<(String, u64), Duration>,
-    // What copies showed of each key: when the read had ended, and the latest version by then, both ascending.
+    // For each key, the replica reads that returned a new highest version: the time, the version and the node.
     shown: BTreeMap<String, Vec<(Duration, u64, u64)>>,
 }
 

@@ -16,7 +16,6 @@ use std::{
 /// How long the metadata must be unchanged before pending moves count as blocked.
 const BLOCKED_AFTER: Duration = Duration::from_secs(3);
 
-/// See the module.
 #[derive(Default)]
 pub struct Converged {
     // Log index -> the digest after it, and whose it was.

@@ -8,7 +8,7 @@ pub trait Invariant {
     /// Its name, for reports.
     fn name(&self) -> &'static str;
 
-    /// Looks at the world after a tick, before the tick's observations.
+    /// Inspects the world after a tick, before the tick's observations.
     ///
     /// # Errors
     /// What does not hold.
@@ -29,7 +29,7 @@ pub trait Invariant {
         Duration::ZERO
     }
 
-    /// Whether the world has come to rest as this invariant wants it: asked after all faults have healed.
+    /// Checks that the cluster has converged. It is called repeatedly after all faults have healed.
     ///
     /// # Errors
     /// What is still missing.
@@ -37,7 +37,7 @@ pub trait Invariant {
         Ok(())
     }
 
-    /// Judges the run as a whole: asked once, after the world has come to rest and the last client has finished.
+    /// Checks the whole run, once the cluster has converged and the last client has finished.
     ///
     /// # Errors
     /// What does not hold.

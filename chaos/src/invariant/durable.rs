@@ -12,7 +12,6 @@ use std::{
     time::Duration,
 };
 
-/// See the module.
 #[derive(Default)]
 pub struct Durable {
     losses: Losses,

@@ -1,4 +1,4 @@
-//! A key with a time to live is there until then and gone afterwards, give or take what clocks may differ by.
+//! A key exists until it expires and no longer, within the allowed clock skew.
 
 use super::{definition::Invariant, losses::Losses};
 use crate::{
@@ -17,7 +17,6 @@ struct Deadline {
     ttl: Duration,
 }
 
-/// See the module.
 #[derive(Default)]
 pub struct Expiry {
     losses: Losses,

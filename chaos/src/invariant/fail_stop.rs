@@ -1,5 +1,5 @@
-//! A node that was told that a sync failed does not go on: it cannot know what of its log is on disk. Nor does one whose
-//! device has failed.
+//! A node exits after a failed sync, because it cannot know which part of its log is on disk. It also exits if its
+//! device fails.
 
 use super::definition::Invariant;
 use crate::world::World;
@@ -8,10 +8,9 @@ use std::{collections::BTreeMap, time::Duration};
 /// How long a node may take to stop, while it runs.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// See the module.
 #[derive(Default)]
 pub struct FailStop {
-    // Since when nodes have known and run.
+    // For each node, since when it has been running unpaused after such a failure.
     knows: BTreeMap<u64, Duration>,
 }
 

@@ -1,23 +1,23 @@
-//! When partitions were taken from their primaries, and what may be missing afterwards under `async`.
+//! Tracks failovers, and the `async` writes that each may lose.
 //!
 //! ```text
 //!   acknowledged ... | replication stops        last answer | verdict, epoch + 1, another primary
 //!   all of it stays  |<---- UNREPLICATED at most ---------->|
 //!                        of this, a beginning stays and the rest is gone for good
 //! ```
-//! Replicas have a beginning of what their primary did: so if anything of a partition is gone, everything that was
-//! acknowledged before it was begun is there, whatever its key.
+//! A replica has a prefix of its primary's writes. So if a write survives, so does every write to the partition that
+//! was acknowledged before it began.
 
 use crate::world::World;
 use predis_meta::PartitionState;
 use predis_types::{Epoch, PartitionId, Replica};
 use std::{collections::BTreeMap, time::Duration};
 
-/// For how long a primary may go on to acknowledge what no replica gets: until its lease has run out, or the replica
-/// that does not get it is out of the in-sync set; and the time that answers are on their way.
+/// How long a primary may acknowledge unreplicated writes: until its lease expires or the replica leaves the in-sync
+/// set, plus the latency of the replies.
 const UNREPLICATED: Duration = Duration::from_secs(2);
 
-/// How many round trips longer it is where members are far from each other: leases alone are longer by eight.
+/// Extends that time by round trips between regions. Leases alone are longer by eight.
 const ROUND_TRIPS: u32 = 12;
 
 /// An acknowledged write.
@@ -31,22 +31,22 @@ pub(super) struct Written {
     pub(super) acknowledged: Duration,
 }
 
-/// One time that a partition was taken from its primary.
+/// One failover of a partition.
 struct Failover {
     /// When the first node knew.
     at: Duration,
-    /// When somebody last had an answer of the partition's before.
+    /// When a client last got a reply from the partition before the failover.
     last_answer: Duration,
-    /// When the latest write that survived was begun, and the version and key for whoever reads a complaint.
+    /// When the latest surviving write began, and its description.
     survived: Option<(Duration, String)>,
     /// When the earliest write that did not was acknowledged.
     lost: Option<(Duration, String)>,
 }
 
-/// See the module.
+/// The failovers of all partitions.
 #[derive(Default)]
 pub(super) struct Failovers {
-    // The round trip that the cluster was founded for.
+    // The round trip between regions.
     round_trip: Duration,
     // The most advanced state that any node has: epoch and primary.
     known: BTreeMap<PartitionId, (Epoch, Option<Replica>)>,
@@ -55,7 +55,7 @@ pub(super) struct Failovers {
 }
 
 impl Failovers {
-    /// Looks at what every node has applied.
+    /// Polls the metadata of every node.
     pub(super) fn poll(&mut self, world: &World) {
         for (change, id) in self.follow(world) {
             world.record_fault(format!("{change} {id}"));
@@ -77,8 +77,8 @@ impl Failovers {
         changes
     }
 
-    /// A primary that gives its partition away stays in sync; one that does not was judged, or has booted anew. Which of
-    /// both it was, if either.
+    /// Classifies a new epoch. After a switchover, the old primary is still in sync. Otherwise it was declared dead or
+    /// has restarted, which is a failover.
     fn saw(&mut self, id: PartitionId, partition: &PartitionState, now: Duration) -> Option<&'static str> {
         let (epoch, before) = self.known.get(&id).copied().unwrap_or_default();
         if partition.epoch <= epoch {
@@ -92,14 +92,14 @@ impl Failovers {
         (partition.primary != before).then_some("move")
     }
 
-    /// A partition was taken from its primary.
+    /// Records a failover.
     pub(super) fn failed_over(&mut self, id: PartitionId, now: Duration) {
         let last_answer = self.last_answers.get(&id).copied().unwrap_or_default();
         let failover = Failover { at: now, last_answer, survived: None, lost: None };
         self.of.entry(id).or_default().push(failover);
     }
 
-    /// Somebody had an answer of the partition's.
+    /// Records that a client got a reply from the partition.
     pub(super) fn answered(&mut self, id: PartitionId, now: Duration) {
         self.last_answers.insert(id, now);
     }
@@ -131,7 +131,7 @@ impl Failovers {
                         written.acknowledged
                     ));
                 }
-                // Which of several it was is not known, and so not what else they may have lost.
+                // With several candidates, the loss cannot be attributed, so it constrains none of them.
                 [failover] => failover.lost(written.acknowledged, description)?,
                 _ => {}
             }
@@ -139,10 +139,10 @@ impl Failovers {
         Ok(())
     }
 
-    /// A write turns out to be there.
+    /// Records that a write has survived.
     ///
     /// # Errors
-    /// When one that was acknowledged before it was begun is not.
+    /// Fails if a write that was acknowledged before this one began is missing.
     pub(super) fn keep(&mut self, (id, key): (PartitionId, &str), written: &Written) -> Result<(), String> {
         let survived = |failover: &&mut Failover| written.acknowledged < failover.at;
         let mut of = self.of.get_mut(&id).into_iter().flatten().filter(survived);
@@ -151,7 +151,7 @@ impl Failovers {
 }
 
 impl Failover {
-    /// The rule for one failover and one write: it had begun, and is not older than what may be lost.
+    /// Whether the write began before this failover, and is recent enough to be unreplicated.
     fn may_lose(&self, written: &Written, unreplicated: Duration, now: Duration) -> bool {
         let is_new = written.acknowledged + unreplicated >= self.last_answer;
         written.started <= self.at && self.at <= now && is_new

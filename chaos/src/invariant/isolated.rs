@@ -9,10 +9,9 @@ use predis_node::Profile;
 use predis_types::probe::Event;
 use std::{collections::BTreeMap, time::Duration};
 
-/// By one in so many a node's clock may be slow.
+/// A node's clock may be slow by one part in this number.
 const DRIFT: u32 = 100;
 
-/// See the module.
 #[derive(Default)]
 pub struct IsolatedIsSilent {
     // Since when each node's region has been cut off.

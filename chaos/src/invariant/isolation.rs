@@ -15,7 +15,6 @@ use std::{collections::BTreeSet, time::Duration};
 /// The fewest audits that a run must judge. Fewer would mean that transactions are stuck, or that too much is excused.
 const MIN_AUDITS: usize = 10;
 
-/// See the module.
 #[derive(Default)]
 pub struct Isolation {
     transfers: Transfers,

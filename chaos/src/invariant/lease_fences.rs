@@ -1,11 +1,10 @@
-//! Whoever the cluster has agreed to be dead holds no lease any more.
+//! An incarnation that has been declared dead holds no lease.
 //!
-//! What makes it safe to give a dead node's partitions away; seen before two nodes ever serve at once.
+//! This makes failovers safe, and a violation shows before two nodes serve at once.
 
 use super::definition::Invariant;
 use crate::world::World;
 
-/// See the module.
 pub struct NoLeaseAfterVerdict;
 
 impl Invariant for NoLeaseAfterVerdict {

@@ -1,9 +1,8 @@
 //! Keys of a tenant under `quorum` are linearizable, each by itself; a declared loss makes its partition's keys absent
 //! at one moment. What the checker cannot decide counts as a failure.
 //!
-//! A partition that went on from an asynchronous copy may have lost the end of a key's history: such a history is judged up
-//! to then. Clients go on to fresh keys soon, which are judged from their beginning. The same applies to a partition that
-//! restarted from its append-only log.
+//! A partition that resumed from an asynchronous replica or from its append-only log may have lost the end of a key's
+//! history, so that history is checked only up to then. Clients soon switch to new keys, which are checked in full.
 
 use super::{definition::Invariant, losses::Losses};
 use crate::{
@@ -13,7 +12,6 @@ use crate::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// See the module.
 #[derive(Default)]
 pub struct Linearizable {
     losses: Losses,
@@ -24,7 +22,7 @@ fn time(duration: Duration) -> Time {
     duration.as_micros() as Time
 }
 
-/// Leaves of a history what was asked by then; what was not answered by then may have happened or not.
+/// Truncates a history at `by`. Operations that were in flight get an unknown outcome.
 fn end(history: &mut Vec<Operation>, by: Time) {
     history.retain(|operation| operation.call < by);
     for operation in history.iter_mut().filter(|operation| operation.ret.is_some_and(|ret| ret >= by)) {

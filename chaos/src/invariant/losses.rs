@@ -1,18 +1,18 @@
-//! How often each partition was declared lost, and when: what explains that a key is absent.
+//! Tracks the declared data losses of each partition, which excuse missing keys.
 
 use crate::world::World;
 use predis_meta::{ClusterState, PartitionState};
 use predis_types::{PartitionCount, PartitionId, key_slot};
 use std::{collections::BTreeMap, time::Duration};
 
-/// A loss that was declared between two looks.
+/// A loss that was declared between two polls.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Loss {
-    /// The look that did not see it.
+    /// The time of the last poll before it.
     pub(super) after: Duration,
-    /// The look that did.
+    /// The time of the poll that found it.
     pub(super) by: Duration,
-    /// The region from a copy in which the partition went on; `None`: it began empty.
+    /// The region in which an operator recovered the partition, if one did.
     pub(super) recovered_in: Option<String>,
     /// Whether the partition restarted from an append-only log, with the keys of all tenants. `log-durable` limits what
     /// such a loss may take.
@@ -28,7 +28,7 @@ impl Loss {
     }
 }
 
-/// The entry that says which losses were recoveries: their times.
+/// The metadata entry that lists the times of recoveries.
 const RECOVERIES: &str = "recoveries";
 
 /// The region of a partition's primary, if what was lost last was recovered.
@@ -38,20 +38,20 @@ fn recovered_in(state: &ClusterState, partition: &PartitionState) -> Option<Stri
     Some(state.node(partition.primary?.node)?.region.clone())
 }
 
-/// See the module.
+/// The declared losses of all partitions.
 #[derive(Default)]
 pub(super) struct Losses {
     partitions: Option<PartitionCount>,
-    // By the most advanced state that any node has; as many of them as the partition has been lost.
+    // One entry for each loss, according to the newest metadata on any node.
     of: BTreeMap<PartitionId, Vec<Loss>>,
     polled_at: Duration,
     has_log: bool,
-    // The index of the state that was looked at last at each node: there is nothing new in the same one.
+    // The last polled log index of each node, to skip unchanged metadata.
     seen: BTreeMap<u64, u64>,
 }
 
 impl Losses {
-    /// Looks at what every node has applied.
+    /// Polls the metadata of every node.
     pub(super) fn poll(&mut self, world: &World) {
         let now = world.elapsed();
         self.has_log = world.layout().log.is_on();
@@ -74,7 +74,7 @@ impl Losses {
         self.polled_at = now;
     }
 
-    /// A partition turns out to have been lost so often.
+    /// Records that a partition has had `count` losses in total.
     pub(super) fn lost(&mut self, id: PartitionId, count: u64, now: Duration) {
         let losses = self.of.entry(id).or_default();
         while (losses.len() as u64) < count {
@@ -112,18 +112,18 @@ impl Losses {
 
     /// Whether a loss explains that a key, a write of which began at `started`, is absent at a time.
     pub(super) fn explain(&self, key: &str, started: Duration, at: Duration) -> bool {
-        // A loss in the very moment of the beginning counts for the write, and one in that of the reading too.
+        // The margins include a loss in the same tick as the write or the read.
         self.count(key, at + TICK) > self.count(key, started.saturating_sub(2 * TICK))
     }
 
-    /// Whether a partition went on from a copy since a write of one of its keys began: that may have had less.
+    /// Whether the key's partition resumed from a possibly stale replica between `started` and `at`.
     pub(super) fn resumed_from_replica(&self, key: &str, started: Duration, at: Duration) -> bool {
         let mut since = self.of(key).iter().filter(|loss| loss.by + 2 * TICK >= started && loss.after <= at);
         since.any(Loss::resumed_from_replica)
     }
 }
 
-/// What a look cannot tell apart.
+/// The interval between polls.
 const TICK: Duration = Duration::from_millis(1);
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ use std::{
     time::Duration,
 };
 
-/// See the module.
 #[derive(Default)]
 pub struct MetadataLinearizable {
     // The highest index returned by an operation that had ended at this time.

@@ -1,7 +1,7 @@
 //! What must hold, one file each.
 //!
-//! An invariant sees every observation in order, and may look at the world between ticks. Its first complaint
-//! ends the run.
+//! An invariant sees every observation in order, and may poll the world between ticks. The first violation ends the
+//! run.
 
 mod availability;
 mod busy_stays_up;
@@ -49,7 +49,7 @@ mod votes;
 
 pub use definition::Invariant;
 
-/// All of them, fresh.
+/// Creates all invariants for a new run.
 pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(metadata_linearizable::MetadataLinearizable::default()),

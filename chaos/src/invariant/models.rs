@@ -1,4 +1,4 @@
-//! What must hold of models: one split everywhere, nothing unchecked decides, none without a lease, and no way back but a rollback.
+//! The invariants of eviction models.
 
 use super::definition::Invariant;
 use crate::world::World;
@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-/// How long a node that runs may take to notice that its lease is over: it looks ten times a second, and may be slow.
+/// How long a running node may take to detect that its lease has expired. It polls ten times a second, and may be slow.
 const DETECTION_TIME: Duration = Duration::from_millis(400);
 
 /// The nodes that serve and know of models, each with the state that it has applied.
@@ -31,7 +31,7 @@ fn in_force(serving: &NodeState) -> impl Iterator<Item = (TenantId, ActiveModels
     memory.tenants().into_iter().filter_map(|tenant| Some((tenant, memory.active_models(tenant)?)))
 }
 
-/// Which models are whole and signed, as found here and not by a node.
+/// Caches which models are intact and signed, verified independently of the nodes.
 #[derive(Default)]
 struct Verified(BTreeMap<String, bool>);
 
@@ -45,7 +45,7 @@ impl Verified {
     }
 }
 
-/// A node that has followed the log up to an entry draws the keys that this entry says, so all there draw the same.
+/// Nodes at the same log entry use the same model, and assign the same keys to an experiment.
 #[derive(Default)]
 pub struct OneSplit(Verified);
 
@@ -80,7 +80,7 @@ impl Invariant for OneSplit {
     }
 }
 
-/// No model decides, in a cache or a shadow, that is not whole and signed.
+/// Only intact, signed models are used, in a cache or a shadow.
 #[derive(Default)]
 pub struct OnlyCheckedModels(Verified);
 
@@ -106,7 +106,7 @@ impl Invariant for OnlyCheckedModels {
     }
 }
 
-/// A node without a lease evicts by a plain policy. Keeps since when each has not.
+/// A node without a lease uses a fallback policy. The map holds since when each node has failed to do so.
 #[derive(Default)]
 pub struct NoModelWithoutLease(BTreeMap<u64, Duration>);
 
@@ -130,7 +130,8 @@ impl Invariant for NoModelWithoutLease {
     }
 }
 
-/// A model's status only moves on; a retired one comes back when another was rolled back. Keeps the newest state.
+/// A model's status only advances, except that a rollback restores a retired model. The field holds the newest
+/// metadata.
 #[derive(Default)]
 pub struct ModelsMoveOn(Option<Arc<ClusterState>>);
 

@@ -11,7 +11,6 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module.
 #[derive(Default)]
 pub struct Moves {
     is_active: bool,

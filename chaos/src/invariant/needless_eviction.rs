@@ -16,7 +16,6 @@ const FULL_PERCENT: u64 = 85;
 /// For how long a node may act on the news that another one is full.
 const STALE: Duration = Duration::from_secs(2);
 
-/// See the module.
 #[derive(Default)]
 pub struct NoNeedlessEviction {
     /// When a node was last full.

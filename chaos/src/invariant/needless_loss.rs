@@ -14,7 +14,6 @@ use predis_meta::{ClusterState, PartitionState};
 use predis_types::{Epoch, Incarnation, PartitionId, Replica, probe::Event};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module.
 #[derive(Default)]
 pub struct NoNeedlessLoss {
     /// The log index of the most advanced state so far.

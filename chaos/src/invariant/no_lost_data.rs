@@ -14,7 +14,6 @@ use crate::{
 use predis_types::probe::Event;
 use std::{collections::BTreeMap, time::Duration};
 
-/// See the module.
 #[derive(Default)]
 pub struct NoLostData {
     losses: Losses,
@@ -53,8 +52,8 @@ impl NoLostData {
         let kept = key.expected.partition_point(|written| Some(written.version) <= version);
         let missing = key.expected.split_off(kept);
         key.gone.extend(missing.iter().map(|written| (written.version, at)));
-        // A loss leaves nothing, so it explains nothing where something is left; unless the partition went on from a copy
-        // that may have lacked something.
+        // A declared loss empties the partition, so it excuses an older version only if the partition resumed from a
+        // stale replica.
         let unexplained = |written: &Written| {
             let is_left = version.is_some() && !self.losses.resumed_from_replica(name, written.started, at);
             is_left || !self.losses.explain(name, written.started, at)

@@ -1,7 +1,6 @@
 //! At any instant at most one node acknowledges writes for a partition.
 //!
-//! Epochs order those who may: once a write was acknowledged under one, none is under an earlier one, and under one
-//! epoch it is one node that acknowledges.
+//! Only one node acknowledges in each epoch, and none does after a write was acknowledged in a later epoch.
 
 use super::definition::Invariant;
 use crate::oracle::{Entry, Observed};
@@ -16,7 +15,6 @@ struct Term {
     sequence: u64,
 }
 
-/// See the module.
 #[derive(Default)]
 pub struct OneAcknowledger {
     partitions: BTreeMap<PartitionId, BTreeMap<Epoch, Term>>,

@@ -6,7 +6,6 @@ use super::definition::Invariant;
 use crate::world::World;
 use std::collections::BTreeMap;
 
-/// See the module.
 pub struct OneLeaseHolder;
 
 impl Invariant for OneLeaseHolder {

@@ -11,7 +11,6 @@ use std::{
     time::Duration,
 };
 
-/// See the module.
 #[derive(Default)]
 pub struct Queue {
     losses: Losses,

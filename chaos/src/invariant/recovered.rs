@@ -1,8 +1,8 @@
-//! What partitions went on from by an operator's decision is there afterwards: whatever copies in that region had shown
-//! before, whoever asks the primary finds, unless there was another loss.
+//! After a recovery in a region, the primary has every write that replicas there had served, unless there was another
+//! loss.
 //!
-//! Of the copies in the region the one that has most goes on, so none of them had shown more. What a node showed in a life
-//! that is over says nothing of what is left.
+//! This holds because the region's most advanced replica is promoted. Reads from an ended incarnation do not count,
+//! because its data may be gone.
 
 use super::{definition::Invariant, losses::Losses};
 use crate::{
@@ -12,13 +12,12 @@ use crate::{
 use predis_types::Incarnation;
 use std::{collections::BTreeMap, time::Duration};
 
-/// See the module.
 #[derive(Default)]
 pub struct Recovered {
     losses: Losses,
-    // Where each node is, and in which life.
+    // The region and incarnation of each node.
     nodes: BTreeMap<u64, (&'static str, Option<Incarnation>)>,
-    // Reads from copies of each key, as they ended: the node and the version.
+    // The replica reads of each key: the time, the node and the version.
     shown: BTreeMap<String, Vec<(Duration, u64, u64)>>,
 }
 
@@ -47,7 +46,8 @@ impl Invariant for Recovered {
                 Ok(())
             }
             Observed::LatestRead { started, key, version } => {
-                // After several losses a node that had not heard of the first may have shown what went with that.
+                // With several losses, a node that had not learned of the first may have served writes that were lost
+                // in it.
                 let [loss] = self.losses.of(key) else { return Ok(()) };
                 let Some(into) = loss.recovered_in.as_deref().filter(|_| loss.by < *started) else {
                     return Ok(());

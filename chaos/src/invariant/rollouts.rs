@@ -11,7 +11,6 @@ fn last(world: &World) -> Option<(Rollout, Arc<ClusterState>)> {
     Some((Rollout::of(&state)?, state))
 }
 
-/// See the module.
 pub struct Rollouts;
 
 impl Invariant for Rollouts {

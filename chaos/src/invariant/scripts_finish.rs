@@ -6,7 +6,6 @@ use crate::{
     world::World,
 };
 
-/// See the module.
 #[derive(Default)]
 pub struct ScriptsFinish {
     /// Whether a node has begun to stop. Scripts that need it then start again after its partitions have moved.

@@ -6,7 +6,6 @@ use crate::{
     world::World,
 };
 
-/// See the module.
 #[derive(Default)]
 pub struct SearchAgrees {
     is_active: bool,

@@ -1,5 +1,5 @@
-//! A read from a copy shows nothing older than the node said at that moment, nor than `max-staleness-ms` allows: what was
-//! acknowledged under `quorum` before is there, give or take what two clocks may drift apart.
+//! A replica read is no staler than its node reports, or than `max-staleness-ms` allows. It includes all earlier
+//! `quorum` writes, with a margin for clock drift.
 
 use super::{definition::Invariant, losses::Losses};
 use crate::{
@@ -8,16 +8,16 @@ use crate::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// The setting that bounds how old a copy may be.
+/// The setting that bounds a replica's staleness.
 const MAX_STALENESS: &str = "max-staleness-ms";
 
-/// Ages are said in whole milliseconds, and read a tick apart.
+/// Staleness is reported in whole milliseconds, and may be read a tick apart from the key.
 const ROUNDING: Duration = Duration::from_millis(2);
 
-/// By one in so many an age may be off: nodes' clocks drift.
+/// Clock drift may distort the staleness by one part in this number.
 const DRIFT: u32 = 100;
 
-/// A node has heard of a setting a moment before it heeds it.
+/// A setting takes effect shortly after the node's metadata has it.
 const APPLIED_WITHIN: Duration = Duration::from_millis(10);
 
 /// An acknowledged write.
@@ -27,7 +27,6 @@ struct Written {
     acknowledged: Duration,
 }
 
-/// See the module.
 #[derive(Default)]
 pub struct Staleness {
     losses: Losses,
@@ -37,7 +36,7 @@ pub struct Staleness {
 }
 
 impl Staleness {
-    /// How much a read that began then may lack: what the node said, or less if it had been told to.
+    /// The staleness allowed for a read: the reported value, capped by the setting that was in effect.
     fn bound(&self, node: u64, reported: Option<Duration>, started: Duration) -> Duration {
         let reported = reported.unwrap_or_default();
         let known = self.bounds.get(&node).map_or(&[][..], Vec::as_slice);

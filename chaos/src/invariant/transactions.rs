@@ -1,5 +1,5 @@
-//! Transactions are carried out whole or not at all: keys that are written together are read alike. And none is whose watched
-//! key has changed: of those who count together no two get the same number, unless what the first one did was declared lost.
+//! Transactions are atomic: keys that are written together are read as equal. WATCH aborts on a conflict: no two
+//! clients get the same number from a counter, unless a loss was declared.
 
 use super::{definition::Invariant, losses::Losses};
 use crate::{
@@ -8,7 +8,6 @@ use crate::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// See the module.
 #[derive(Default)]
 pub struct Transactions {
     losses: Losses,

@@ -1,11 +1,11 @@
-//! A vote, once answered for, is never taken back: not by a later one, not by a crash.
+//! A node never takes back an acknowledged Raft vote, even after a crash.
 
 use super::definition::Invariant;
 use crate::oracle::{Entry, Observed};
 use predis_types::probe::Event;
 use std::collections::BTreeMap;
 
-/// See the module. Votes are ordered by term, then candidate, then whether they are committed.
+/// Votes are ordered by term, then candidate, then whether they are committed.
 #[derive(Default)]
 pub struct VotesNeverRegress {
     last: BTreeMap<u64, (u64, u64, bool)>,

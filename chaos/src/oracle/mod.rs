@@ -1,6 +1,6 @@
-//! What was observed: events of the nodes, operations of the clients, faults; and the trace's hash.
+//! Records node events, client operations and faults, and hashes them into the trace.
 //!
-//! Records and forgets; judging is the invariants'.
+//! Observations are buffered only until the invariants have checked them.
 
 mod trace;
 
@@ -18,7 +18,7 @@ use std::{
 /// One observation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observed {
-    /// A node said so through its probe.
+    /// A node reported an event through its probe.
     Probe(Event),
     /// A node's process began, for the n-th time, counted from 0.
     Booted(u64),
@@ -67,14 +67,14 @@ pub enum Observed {
         /// Its value, if there was one.
         version: Option<u64>,
     },
-    /// A key that clients share was asked for something; recorded when that had ended, or was given up.
+    /// An operation on a shared key has completed or was abandoned.
     Operation {
         /// The key.
         key: String,
-        /// What, when, and what came of it.
+        /// Its command, times and result.
         operation: Operation,
     },
-    /// A key that is written once was, and it was acknowledged.
+    /// The only write of a key was acknowledged.
     LineWritten {
         /// When it was begun.
         started: Duration,
@@ -90,7 +90,7 @@ pub enum Observed {
         /// Its value, if there was one.
         value: Option<String>,
     },
-    /// A version of a key that is read from copies too is about to be written.
+    /// A key that is also read from replicas is about to be written.
     CopiedTried {
         /// The key.
         key: String,
@@ -106,7 +106,7 @@ pub enum Observed {
         /// The value.
         version: u64,
     },
-    /// Such a key was read where all that is acknowledged shows.
+    /// Such a key was read from its primary.
     LatestRead {
         /// When it was asked for.
         started: Duration,
@@ -115,7 +115,7 @@ pub enum Observed {
         /// Its value, if there was one.
         version: Option<u64>,
     },
-    /// Such a key was read where a copy will do.
+    /// Such a key was read on a READONLY connection.
     CopyRead {
         /// When it was asked for.
         started: Duration,
@@ -125,7 +125,7 @@ pub enum Observed {
         key: String,
         /// Its value, if there was one.
         version: Option<u64>,
-        /// How much the node said, at that moment, that its copies may lack; `None`: it has none that are read.
+        /// The staleness that the node reported with the read; `None` if it has no readable replicas.
         stale: Option<Duration>,
     },
     /// Two keys that are written together were read together.
@@ -170,7 +170,7 @@ pub enum Observed {
     Queued {
         /// When it was begun.
         started: Duration,
-        /// Which.
+        /// The number.
         number: i64,
         /// Whether it was taken.
         is_taken: bool,
@@ -227,13 +227,13 @@ pub enum Observed {
         /// The time to live.
         ttl: Duration,
     },
-    /// It was asked whether such a key is there.
+    /// A client checked whether such a key exists.
     DeadlineRead {
         /// When it was asked.
         started: Duration,
         /// The key.
         key: String,
-        /// Whether it is.
+        /// Whether it exists.
         there: bool,
     },
     /// A search has succeeded while its documents did not change.
@@ -303,18 +303,18 @@ impl Observed {
     }
 }
 
-/// An observation, when and of whom: a node's number, or a client's from 1000 on.
+/// An observation with its time and source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// In simulated time.
     pub at: Duration,
-    /// Of whom.
+    /// A node's number, or a client's number plus 1000.
     pub who: u64,
-    /// What.
+    /// The observation.
     pub what: Observed,
 }
 
-/// What was observed and not yet judged.
+/// The unchecked observations, the trace and the phase of the run.
 #[derive(Debug, Default)]
 pub struct Oracle {
     entries: Vec<Entry>,
@@ -327,12 +327,12 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    /// The simulated time: turmoil's where turmoil runs, else that of the tick.
+    /// The simulated time. Outside turmoil's hosts, this is the time of the tick.
     pub fn now(&self) -> Duration {
         turmoil::sim_elapsed().unwrap_or(self.now)
     }
 
-    /// Sets the time of the tick, for those whom turmoil does not run.
+    /// Sets the time of the tick, for code that runs outside turmoil's hosts.
     pub fn set_now(&mut self, now: Duration) {
         self.now = now;
     }
@@ -385,12 +385,12 @@ impl Oracle {
         self.should_stop
     }
 
-    /// Tells the workloads that the cluster has come to rest: what they wrote is read back from now on.
+    /// Notifies the workloads that the cluster has converged, so that they read their writes back.
     pub fn mark_settled(&mut self) {
         self.is_settled = true;
     }
 
-    /// Whether what was written is to be read back.
+    /// Whether the cluster has converged.
     pub fn is_settled(&self) -> bool {
         self.is_settled
     }

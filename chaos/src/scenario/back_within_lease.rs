@@ -1,6 +1,6 @@
-//! A node is killed and is back before its lease would have run out, so that nobody missed it.
+//! A node is killed, and restarts before its lease expires, so no failure is detected.
 //!
-//! Its memory is gone: only its new incarnation says so.
+//! Only its new incarnation shows that it has lost its memory.
 
 use super::{
     definition::{Scenario, THREE},

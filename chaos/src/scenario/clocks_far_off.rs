@@ -1,5 +1,4 @@
-//! Wall clocks jump far beyond what they may differ by, one or all, forwards or back. No
-//! time to live may go wrong for it.
+//! One or all wall clocks jump forwards or back, far beyond the allowed skew. Keys must still expire on time.
 
 use super::{
     definition::{Scenario, THREE},

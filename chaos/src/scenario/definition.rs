@@ -7,16 +7,16 @@ use crate::{
 };
 use predis_types::SplitMix64;
 
-/// A kind of trouble.
+/// A cluster, and the faults to inject into it.
 #[derive(Clone, Copy)]
 pub struct Scenario {
     /// Its name on the command line.
     pub name: &'static str,
     /// The nodes that the cluster begins with.
     pub nodes: Nodes,
-    /// The invariants that need not hold in it, by name: the trouble is beyond what the product bears.
+    /// The names of invariants that are not checked, because the faults exceed what they guarantee.
     pub excuses: &'static [&'static str],
-    /// Draws a script for a cluster of so many nodes.
+    /// Draws a script, given the number of nodes.
     pub script: fn(&mut SplitMix64, u64) -> Script,
 }
 
@@ -25,25 +25,25 @@ pub struct Scenario {
 pub struct Nodes {
     /// How many there are, unless the layout is drawn.
     pub count: u64,
-    /// Where they are.
+    /// Their regions, settings and workloads.
     pub layout: Layout,
 }
 
 impl From<u64> for Nodes {
-    /// So many, all near each other.
+    /// A cluster without regions.
     fn from(count: u64) -> Nodes {
         near(count)
     }
 }
 
-/// How many nodes most scenarios start with.
+/// The cluster of most scenarios.
 pub(super) const THREE: Nodes = near(3);
 
-/// How many nodes those start with that shrink the cluster, or break more than one of it.
+/// The cluster for scenarios that remove nodes, or fail several at once.
 pub(super) const FIVE: Nodes = near(5);
 
-/// Five in three regions: two at home, where both copies are that are waited for, two that have a copy, and a third
-/// region that lets any one be gone.
+/// Two home nodes hold the in-sync replicas, and two remote nodes hold asynchronous ones. A node in a third region
+/// keeps a Raft majority when any region is lost.
 pub(super) const REGIONS: Nodes = Nodes {
     layout: Layout {
         regions: &["eu", "us", "eu", "us", "ap"],
@@ -100,13 +100,13 @@ pub(super) const fn logged(count: u64, copies: u8, log: LogMode) -> Nodes {
     Nodes { count, layout }
 }
 
-/// So many nodes, a cluster of their own, and clients, as every scenario begins.
+/// Starts a new cluster and its clients.
 pub fn begin(world: &mut World, nodes: impl Into<Nodes>) {
     begin_without_clients(world, nodes);
     world.add_clients();
 }
 
-/// So many nodes, a cluster of their own.
+/// Starts a new cluster.
 pub fn begin_without_clients(world: &mut World, nodes: impl Into<Nodes>) {
     let Nodes { count, layout } = nodes.into();
     world.lay_out(layout);

@@ -1,4 +1,4 @@
-//! Strings lie on devices, two of them too small, which fail while keys are evicted and partitions move.
+//! Strings are stored on devices, two of them too small, which fail while keys are evicted and partitions move.
 
 use super::{
     definition::{Nodes, Scenario, THREE},

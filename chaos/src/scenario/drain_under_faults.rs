@@ -1,4 +1,4 @@
-//! A node is drained, and then wanted again, while other things go wrong.
+//! A node is drained and reactivated during other faults.
 
 use super::{
     definition::{FIVE, Scenario},

@@ -22,7 +22,7 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     script.push(at(from, move |world: &mut World| world.set_rpc_faults(rates)));
     script.push(at(to, |world: &mut World| world.set_rpc_faults(RpcFaultRates::default())));
     if rng.below(2) == 0 {
-        // Calls to whoever led before reach somebody who does no more.
+        // Delayed calls then reach a node that is no longer the leader or primary.
         let (time, lasts) = (from + between(rng, 200, 1_000), between(rng, 100, 1_500));
         let victim = Victim::draw(rng, nodes);
         let cut = rng.below(2) == 0;

@@ -1,4 +1,4 @@
-//! Anything at all, one after the other and several at once.
+//! Faults of all kinds, which may overlap.
 
 use super::{
     definition::{FIVE, Nodes, Scenario},

@@ -1,4 +1,4 @@
-//! What nodes send each other is held back for a while and then arrives all at once, long after it was true.
+//! Messages between nodes are held back, and arrive all at once when they are out of date.
 
 use super::{
     definition::{Scenario, THREE},

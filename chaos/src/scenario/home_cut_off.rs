@@ -1,5 +1,5 @@
-//! The region that data is at home in is cut off from the majority. Its nodes are taken to be dead, an operator has its
-//! partitions go on from copies elsewhere, and then it is back, with what it did last.
+//! The home region is cut off from the majority and declared dead. An operator recovers its partitions from remote
+//! replicas, and then it returns with its old state.
 
 use super::{
     definition::{REGIONS, Scenario},
@@ -12,7 +12,7 @@ pub(super) const SCENARIO: Scenario = Scenario { name: "home-cut-off", nodes: RE
 
 fn script(rng: &mut SplitMix64, _: u64) -> Script {
     let cut = between(rng, 2_000, 3_500);
-    // From too short to be noticed to long after it was decided.
+    // The cut may end before it is detected, or long after the recovery.
     let back = cut + between(rng, 500, 6_000);
     vec![
         at(cut, |world: &mut World| world.isolate_region("eu")),

@@ -1,5 +1,4 @@
-//! The members of the data's home do not hear each other, and all others hear both: copies elsewhere have what the one
-//! copy that is waited for lacks.
+//! The two home nodes lose their link to each other, so remote replicas receive writes that the in-sync replica lacks.
 
 use super::{
     definition::{REGIONS, Scenario},

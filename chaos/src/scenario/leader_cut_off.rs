@@ -1,7 +1,7 @@
 //! The leader is cut off for about as long as a lease lasts, which may be too short for another to be elected, and
 //! comes back.
 //!
-//! It has heard nobody in that time; that must not be held against the others.
+//! It must not declare the others dead for their silence in that time.
 
 use super::{
     definition::{Scenario, THREE},

@@ -1,5 +1,4 @@
-//! Regions are 50 to 200 ms apart, there and back, and the cluster was founded for that; now and then a node fails, or a
-//! region is cut off.
+//! The round trip between regions is 50 to 200 ms. Nodes fail, or a region is cut off.
 
 use super::{
     definition::{Nodes, REGIONS, Scenario},

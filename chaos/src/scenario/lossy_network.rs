@@ -1,4 +1,4 @@
-//! Links break and mend at random for a while.
+//! Links drop messages at random for a while.
 
 use super::{
     definition::{Scenario, THREE},

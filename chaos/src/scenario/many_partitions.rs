@@ -1,5 +1,5 @@
-//! Nodes join a cluster with many partitions, whose leader takes seconds to work out who is to have what; one fails
-//! meanwhile. Nobody else is taken to be dead.
+//! A node joins and another crashes while the leader takes seconds to place many partitions. No other node may be
+//! declared dead.
 
 use super::{
     definition::{Nodes, Scenario, THREE},

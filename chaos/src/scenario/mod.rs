@@ -1,7 +1,7 @@
-//! What happens to the cluster, one file each: a script of faults over a few simulated seconds.
+//! The scenarios. Each combines a cluster with a script of faults; `docs/guides/chaos.md` shows how to add one.
 //!
-//! A script is drawn from the seed before it is played; only whom a fault hits may depend on the run (the leader,
-//! say). A long run plays several scripts of its scenario, one after the other.
+//! A script is drawn from the seed before it runs. Only the target of a fault, such as the leader, may depend on the
+//! run. A long run plays several scripts in sequence.
 
 mod definition;
 mod script;

@@ -1,6 +1,6 @@
-//! A node stands still for one to sixty seconds, mostly a primary, and goes on where it was.
+//! A node, usually a primary, is paused for one to sixty seconds.
 //!
-//! Long enough to be judged, to lose its vote, and to be sure of what is no longer so.
+//! That is long enough to be declared dead, to lose its vote, and to resume with stale metadata.
 
 use super::{
     definition::{Scenario, THREE},
@@ -20,7 +20,7 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     script
 }
 
-/// One to sixty seconds; the short ones, about the length of a lease or two, as likely as all of the long ones.
+/// Draws the length of the pause. Half of the pauses last only a lease or two.
 fn pause(rng: &mut SplitMix64) -> Duration {
     match rng.below(4) {
         0 | 1 => between(rng, 1_000, 3_000),

@@ -14,7 +14,7 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut time = between(rng, 1_000, 2_000);
     for _ in 0..2 {
         let (first, count) = (any_node(rng, nodes), 1 + rng.below(nodes));
-        // From one of them on and round again.
+        // The victims are consecutive nodes, wrapping around.
         let victims = move || (first..=nodes).chain(numbers(first - 1)).take(count as usize);
         script.push(at(time, move |world: &mut World| victims().for_each(|node| world.lose_power(node))));
         time += between(rng, 10, 1_200);

@@ -1,5 +1,5 @@
-//! A region that data is not at home in is cut off from all others and comes back. Meanwhile it answers READONLY reads
-//! alone, as old as it says they are, or, with a bound for that, none after a while.
+//! A remote region is cut off and returns. Meanwhile it serves READONLY reads within the staleness that it reports,
+//! until that exceeds `max-staleness-ms`.
 
 use super::{
     definition::{REGIONS, Scenario},

@@ -1,5 +1,4 @@
-//! The machines of the data's home are gone for good. An operator has the partitions go on from the copies elsewhere, and
-//! that region is the home from then on.
+//! The home region is lost permanently. An operator recovers its partitions in another region, which becomes the home.
 
 use super::{
     definition::{Nodes, REGIONS, Scenario},
@@ -22,7 +21,7 @@ fn script(rng: &mut SplitMix64, _: u64) -> Script {
     let mut script = Script::new();
     let lost = between(rng, 2_500, 4_000);
     if rng.below(2) == 0 {
-        // Its links had been getting worse, so that the copies are not all equally far.
+        // Slow links make some remote replicas lag more than others.
         let latency = between(rng, 20, 150);
         script.push(at(lost - between(rng, 100, 1_000), move |world: &mut World| {
             for (home, away) in [(1, 2), (3, 4)] {
@@ -31,7 +30,7 @@ fn script(rng: &mut SplitMix64, _: u64) -> Script {
         }));
     }
     script.push(at(lost, |world: &mut World| world.lose_region("eu")));
-    // Time to judge, to decide, and to work on.
+    // This leaves time to detect the failure, recover and serve clients again.
     run_until(&mut script, lost + between(rng, 4_000, 5_500));
     script
 }

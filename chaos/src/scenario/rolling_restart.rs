@@ -1,7 +1,7 @@
 //! One node after the other is told to stop and is started again, as when their program is replaced.
 //!
-//! Nobody dies, so nothing that was acknowledged may be missing, though nobody waited for replicas; unless the next is
-//! stopped before the last one has its copies again, which is what an operator should wait for and here does not always.
+//! Clean stops must lose no acknowledged write, even with `async`. The exception is a stop before the previous node's
+//! replicas are in sync again, which this script does not wait for.
 
 use super::{
     definition::{Scenario, THREE},
@@ -20,7 +20,7 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     for number in 0..nodes {
         let node = 1 + (first + number) % nodes;
         script.push(at(time, move |world: &mut World| world.stop(node)));
-        // Whoever does not end by itself until then is killed.
+        // A process that has not exited by then is killed.
         time += between(rng, 300, 1_500);
         script.push(at(time, move |world: &mut World| world.crash(node)));
         script.push(at(time, move |world: &mut World| world.restart(node)));

@@ -7,43 +7,44 @@ use crate::{
 use predis_types::{Rng, SplitMix64};
 use std::{ops::RangeInclusive, time::Duration};
 
-/// A script: what happens, and when after it began.
+/// Actions, each with its time from the start of the script.
 pub type Script = Vec<(Duration, Action)>;
 
 /// About how long a cluster takes to serve again once its nodes have started.
 pub(super) const RECOVERY: Duration = Duration::from_millis(2_500);
 
-/// The numbers of so many nodes.
+/// The numbers of a cluster's nodes.
 pub(super) fn numbers(nodes: u64) -> RangeInclusive<u64> {
     1..=nodes
 }
 
-/// A random time between two, in milliseconds.
+/// Draws a duration from an inclusive range.
 pub(super) fn between(rng: &mut SplitMix64, from_ms: u64, to_ms: u64) -> Duration {
     Duration::from_millis(within(rng, from_ms..=to_ms))
 }
 
-/// A random node of so many.
+/// Draws a node's number.
 pub(super) fn any_node(rng: &mut SplitMix64, nodes: u64) -> u64 {
     1 + rng.below(nodes)
 }
 
-/// One of several.
+/// Draws an element.
 pub(super) fn any<T: Copy>(rng: &mut SplitMix64, of: &[T]) -> T {
     of[rng.below(of.len() as u64) as usize]
 }
 
+/// Schedules one action.
 pub(super) fn at(time: Duration, action: impl FnOnce(&mut World) + 'static) -> (Duration, Action) {
     (time, Box::new(action))
 }
 
-/// Something goes wrong at a time, and is over after another.
+/// Adds an episode that begins at `time` and is healed after `lasts`.
 pub(super) fn during(script: &mut Script, time: Duration, lasts: Duration, episode: Episode) {
     script.push((time, episode.begin));
     script.push((time + lasts, episode.end));
 }
 
-/// Some of these faults, so many, begin at random times between two and may overlap.
+/// Adds `count` episodes of random `faults`. They begin at random times, and may overlap.
 pub(super) fn scatter(
     script: &mut Script,
     rng: &mut SplitMix64,

@@ -1,6 +1,6 @@
 //! A node's link to the leader grows slow, so that answers arrive long after they were given; then it is cut.
 //!
-//! Where a lease begins decides here whether two nodes serve at once.
+//! Two nodes would serve at once if a lease counted from the reply instead of the request.
 
 use super::{
     definition::{Scenario, THREE},

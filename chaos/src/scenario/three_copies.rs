@@ -1,5 +1,4 @@
-//! Partitions have three copies, and nodes fail, one after the other and several at once: writes go on with two of the copies,
-//! and one of several survivors takes over.
+//! Nodes fail with a replication factor of 3. Writes continue with two replicas, and a failover has several candidates.
 
 use super::{
     definition::{FIVE, Nodes, Scenario},

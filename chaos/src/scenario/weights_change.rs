@@ -1,4 +1,4 @@
-//! Weights change, so that partitions want to be elsewhere, while other things go wrong.
+//! Changes of weights move partitions during other faults.
 
 use super::{
     definition::{Scenario, THREE},

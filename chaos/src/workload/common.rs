@@ -5,7 +5,7 @@ use predis_resp::Reply;
 use predis_types::lock;
 use std::{sync::Mutex, time::Duration};
 
-/// Waits until what was written is to be read back; then reads every key until there is an answer.
+/// Waits for the cluster to converge, and then retries `read` on each key until it returns true.
 pub(super) async fn read_back<K: AsRef<str>>(
     oracle: &Mutex<Oracle>,
     keys: impl IntoIterator<Item = K>,

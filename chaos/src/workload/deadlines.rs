@@ -16,7 +16,7 @@ use std::{
 /// How many of the latest keys are read. They span several seconds, so that most are still read well after they expire.
 const RECENT_KEYS: usize = 64;
 
-/// Runs until told to be quiet. Times to live are spread over `ttl_range_ms`.
+/// Runs until the workloads stop. Times to live are spread over `ttl_range_ms`.
 pub(super) async fn deadlines(
     who: u64,
     mut session: Session,

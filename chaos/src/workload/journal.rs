@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-/// How many of them are read, each as likely as any other.
+/// The size of the uniform sample of keys that is read back.
 const READ: usize = 300;
 
 /// What is written.
@@ -20,14 +20,14 @@ pub(super) struct Lines {
     name: &'static str,
     /// How long a value is, at the least.
     size_bytes: usize,
-    /// Whether some are read in between as well: what is gone then is to stay so.
+    /// Whether keys are also read during the run, to check that an evicted key does not reappear.
     reread: bool,
 }
 
-/// For a tenant that has room for all of them.
+/// For a tenant with enough memory for all keys.
 pub(super) const KEPT: Lines = Lines { name: "journal", size_bytes: 0, reread: false };
 
-/// For a tenant that has not.
+/// For a tenant that must evict.
 pub(super) const EVICTED: Lines = Lines { name: "cached", size_bytes: 1000, reread: true };
 
 /// The same, with all keys in the queue's partition.
@@ -36,7 +36,7 @@ pub(super) const SKEWED: Lines = Lines { name: "{queue}cached", ..EVICTED };
 /// Enough data in one partition that its snapshot has several pages.
 pub(super) const LARGE: Lines = Lines { name: "{large}", size_bytes: 1500, reread: false };
 
-/// Runs until told to be quiet, then reads.
+/// Runs until the workloads stop, then reads.
 pub(super) async fn journal(
     who: u64,
     mut session: Session,

@@ -29,7 +29,7 @@ struct Key {
     version: u64,
 }
 
-/// Runs until told to be quiet, then reads every key once more.
+/// Runs until the workloads stop, then reads every key once more.
 pub(super) async fn keys(who: u64, session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let mut rng = SplitMix64::new(seed);
     let mut client = Client { who, session, oracle };

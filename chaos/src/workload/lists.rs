@@ -38,7 +38,7 @@ struct Client {
     oracle: Arc<Mutex<Oracle>>,
 }
 
-/// Runs until told to be quiet, and then reads every list from its primary and from its replicas.
+/// Runs until the workloads stop, and then reads every list from its primary and from its replicas.
 pub(super) async fn lists(
     who: u64,
     session: Session,

@@ -19,8 +19,7 @@ const PREFIX: &str = "chaos-";
 const SETTINGS: u64 = 3;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Has the clients' tenants made, and the cluster's settings, then writes and reads settings of its own until told to be
-/// quiet.
+/// Creates the layout's tenants and settings, and then writes and reads its own settings until the workloads stop.
 pub async fn metadata(node: u64, meta: MetaRaft, layout: Layout, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     if !layout.is_async_only {
         tenant::ensure(&meta, tenant::QUORUM, None, "lru").await;

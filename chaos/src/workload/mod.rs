@@ -5,7 +5,7 @@
 //!         3..6   registers: keys that they share       tenant q, quorum    linearizable
 //!         6      journal: keys written once            tenant q, quorum    durable
 //!         7      deadlines: keys that expire           tenant q, quorum    expiry
-//!         8, 9   copies: keys read from replicas too   tenant q, quorum    staleness, committed-copies, recovered
+//!         8, 9   replica_reads: READONLY reads         tenant q, quorum    staleness, committed-copies, recovered
 //!         10     cache: keys written once, evicted     tenant c, quorum    durable
 //!         11, 12 pairs: keys written in transactions   tenant q, quorum    transactions
 //!         13, 14 queue: one adds, one waits and takes  tenant q, quorum    queue
@@ -17,15 +17,11 @@
 //!         24, 25 transfers: by script                  default tenant, async     isolation
 //!         26..32 moves: elements moved and popped      default tenant, async     moves
 //!         32     search: JSON documents and an index   tenant q, quorum    search-agrees
+//!         33, 34 stalls: counters, and a write burst   default tenant, and q     no-error-in-stall
 //!         35..38 counters: scripts on private keys     default tenant, async     scripts-finish
 //! inside nodes   metadata, models, restore; and one of them makes the tenants
 //! ```
-//! Clients 2, 5, 12, 14 to 18 and those from 24 on come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
-//! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
-//! quorum tenants has the first three clients only. Clients 15 to 18 are there only in a layout with transfers,
-//! 19 and 20 only in one with lists, 21 only in one with the append-only log, 22 only in one with a large value,
-//! 23 only in one with the smart client, 32 only in one with search, 33 and 34 only in one with stalls, 35 to 37 only
-//! in one with counters, and the others only in one with interactive transactions.
+//! [`clients`] selects those that a layout needs, and [`client`] chooses the port and tenant of each.
 
 mod common;
 mod counters;
@@ -66,7 +62,7 @@ use predis_types::mix64;
 use session::Session;
 use std::sync::{Arc, Mutex};
 
-/// The clients that there are.
+/// The numbers of the clients that a layout needs.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
     let count = if layout.is_async_only { 3 } else { 38 };
@@ -98,7 +94,7 @@ pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     })
 }
 
-/// What a client does, until told to be quiet and done with its last reads.
+/// Runs one client until the workloads stop and it has read its writes back.
 pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let who = 1000 + client;
     let cache_use = layout.cache_use;

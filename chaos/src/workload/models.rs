@@ -1,4 +1,4 @@
-//! Models are added, tried, promoted, refused and rolled back from inside every node at once, each by what it last heard.
+//! All nodes concurrently add, test, promote, reject and roll back models, each from its own view of the metadata.
 //!
 //! One model in four is damaged, and is proposed past the check of the admin API.
 
@@ -16,12 +16,12 @@ use std::{
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Changes the models of the tenant that has little memory, until told to be quiet.
+/// Changes the models of the tenant that has little memory, until the workloads stop.
 pub(super) async fn models(meta: MetaRaft, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let mut rng = SplitMix64::new(seed);
     while !lock(&oracle).should_stop() {
         if let Some(action) = draw(&meta.published().state, &mut rng) {
-            // Much is refused, as others were first.
+            // Many proposals are rejected, because another node was first.
             let _ =
                 meta.propose(&MetaCommand { at_ms: 1, actor: "trainer".to_owned(), action }, TIMEOUT).await;
         }

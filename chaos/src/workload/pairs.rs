@@ -1,5 +1,5 @@
-//! Clients that write two keys in one transaction under `quorum`: nobody may see one without the other. They count together
-//! as well, each step only if nobody else has counted since it looked: no number comes twice.
+//! Clients that write two keys in one transaction under `quorum`, so that reads must find them equal. They also
+//! increment a shared counter under WATCH, which must never give a number twice.
 
 use super::{
     common::{now, text},
@@ -22,7 +22,7 @@ struct Client {
     oracle: Arc<Mutex<Oracle>>,
 }
 
-/// Runs until told to be quiet.
+/// Runs until the workloads stop.
 pub(super) async fn pairs(who: u64, session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let (mut client, mut rng) = (Client { who, session, oracle }, SplitMix64::new(seed));
     for count in 0_u64.. {
@@ -66,7 +66,7 @@ impl Client {
         let Response::Reply(reply) = looked else { return };
         let number = text(&reply).and_then(|number| number.parse().ok()).unwrap_or(0_u64) + 1;
         let commands: [&[&str]; 3] = [&["MULTI"], &["SET", &key, &number.to_string()], &["EXEC"]];
-        // Elsewhere nothing is watched.
+        // A redirection is not followed, because another connection would not have the WATCH.
         if let Response::Reply(Reply::Array(_)) = self.session.pipeline(name, &commands, false).await {
             lock(&self.oracle).observe(self.who, Observed::Counted { started, key, number });
         }

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-/// The key of what waits; what was taken is in its slot.
+/// The list of pending elements. The list of consumed elements is in the same slot.
 pub const QUEUE: &str = "queue";
 const TAKEN: &str = "{queue}taken";
 
@@ -28,7 +28,7 @@ fn numbers(reply: &Reply) -> Vec<i64> {
     }
 }
 
-/// Runs until told to be quiet.
+/// Runs until the workloads stop.
 pub(super) async fn add(who: u64, mut session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let mut rng = SplitMix64::new(seed);
     for number in (0..).take_while(|_| !lock(&oracle).should_stop()) {
@@ -43,7 +43,7 @@ pub(super) async fn add(who: u64, mut session: Session, seed: u64, oracle: Arc<M
     }
 }
 
-/// Runs until told to be quiet, and reads what is left. If it `rotates`, a script also removes a number and puts it back.
+/// Runs until the workloads stop, and reads what is left. If it `rotates`, a script also removes a number and puts it back.
 pub(super) async fn take(who: u64, mut session: Session, rotates: bool, oracle: Arc<Mutex<Oracle>>) {
     while !lock(&oracle).should_stop() {
         tokio::time::sleep(Duration::from_millis(15)).await;

@@ -1,7 +1,7 @@
 //! A client that shares a few keys with others under `quorum`: their histories must be linearizable.
 //!
-//! What it writes, nothing else writes. Some keys hold strings, others integers. After a while all clients go on to
-//! fresh keys, so that unknown outcomes do not pile up on one.
+//! Every written value is unique. Some keys hold strings, and others integers. All clients regularly switch to new
+//! keys, so that unknown outcomes do not accumulate on one.
 
 use super::{
     common::{now, read_back},
@@ -23,10 +23,10 @@ use std::{
 /// How many keys are in use at a time.
 const KEYS: u64 = 4;
 
-/// How long they are.
+/// How long a set of keys is used.
 const GENERATION: Duration = Duration::from_secs(4);
 
-/// How often a command is sent that may be sent again.
+/// The maximum number of attempts for a command that is safe to retry.
 const ATTEMPTS: u64 = 2;
 
 struct Client {
@@ -37,7 +37,7 @@ struct Client {
     count: u64,
 }
 
-/// Runs until told to be quiet; then the client that is to `reads_back` reads every key that ever was.
+/// Runs until the workloads stop. With `reads_back`, it then reads the keys of all generations.
 pub(super) async fn registers(
     who: u64,
     reads_back: bool,
@@ -74,7 +74,7 @@ fn now_us() -> Time {
 }
 
 impl Client {
-    /// What to do to a key: every other one counts.
+    /// Draws an operation. The keys with odd numbers are counters.
     fn draw(&mut self, at: u64) -> Input {
         self.count += 1;
         let counts = at % 2 == 1;
@@ -137,7 +137,7 @@ fn args<'a>(key: &'a str, input: &'a Input) -> Vec<&'a str> {
     [command, key].into_iter().chain(value).collect()
 }
 
-/// What a reply means; none when it cannot be an answer to this.
+/// Converts a reply for the checker. Returns `None` if it does not fit the command.
 fn output(input: &Input, reply: &Reply) -> Option<Output> {
     match (input, reply) {
         (Input::Set(_), Reply::Simple(_)) => Some(Output::Done),

@@ -1,7 +1,7 @@
-//! A client that writes keys under `quorum` and reads them where they are and from copies, to see how old these are.
+//! A client that writes keys under `quorum`, and reads them from primaries and replicas to check staleness.
 //!
 //! ```text
-//! writes --> key, version --> reads: the latest | from any node, which says how old its copies are
+//! write a version --> read it from the primary, or from any node together with its reported staleness
 //! ```
 //! Every key has one writer and its versions grow. After a write whose outcome is unknown it is not written again: that
 //! write may be on its way still.
@@ -37,7 +37,7 @@ const TIMEOUT: Duration = Duration::from_millis(600);
 /// A key, and its last version.
 type Key = (String, u64);
 
-/// Runs until told to be quiet, then reads the latest of every key once more.
+/// Runs until the workloads stop, then reads the latest of every key once more.
 pub(super) async fn replica_reads(
     who: u64,
     session: Session,
@@ -106,7 +106,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Reads the latest; false when there was no answer.
+    /// Reads from the primary. Returns false if there was no reply.
     async fn read(&mut self, key: &str) -> bool {
         let started = now();
         let Response::Reply(reply) = self.session.request(key, &["GET", key]).await else { return false };
@@ -146,7 +146,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What the node says of its copies and, at the same moment, of the key.
+    /// Reads the node's replication status and the key in one pipeline.
     async fn ask(&mut self, node: u64, key: &str) -> io::Result<Vec<Reply>> {
         let stream = match self.connections.entry(node) {
             Entry::Occupied(open) => open.into_mut(),
@@ -166,7 +166,7 @@ fn any<T: Clone>(of: &Mutex<Vec<T>>, rng: &mut SplitMix64) -> Option<T> {
     of.get(rng.below(of.len().max(1) as u64) as usize).cloned()
 }
 
-/// The version that a reply to GET has; `None` when it is none.
+/// Parses a reply to GET. Returns `Some(None)` for an absent key, and `None` for an unexpected reply.
 fn version(reply: &Reply) -> Option<Option<u64>> {
     match reply {
         Reply::Null => Some(None),
@@ -175,7 +175,7 @@ fn version(reply: &Reply) -> Option<Option<u64>> {
     }
 }
 
-/// How much the copies of a node lack at most, as INFO says it.
+/// Parses the staleness of a node's replicas from INFO.
 fn staleness(info: &str) -> Option<Duration> {
     let value = info.lines().find_map(|line| line.strip_prefix("replica_staleness_ms:"))?;
     value.trim().parse().ok().map(Duration::from_millis)

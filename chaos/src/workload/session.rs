@@ -1,5 +1,4 @@
-//! A client's connections: sends a command to where its key is, follows redirections as Redis Cluster clients do, and
-//! says how it ended. To the nodes' proxy endpoints it can talk as well: they redirect nobody.
+//! A minimal cluster client, which follows MOVED and classifies each result. It also works with proxy endpoints.
 
 use crate::address::{Names, host_name};
 use bytes::BytesMut;
@@ -22,11 +21,11 @@ const REDIRECTIONS: usize = 4;
 
 /// How a request ended.
 pub(super) enum Response {
-    /// It was carried out.
+    /// It was executed.
     Reply(Reply),
-    /// It was not, and will not be.
+    /// It was not executed, and never will be.
     Rejected,
-    /// It may have been carried out, or may be yet.
+    /// It may have been executed, or may be later.
     Unknown,
 }
 
@@ -37,7 +36,7 @@ pub(super) struct Login {
     pub(super) token: &'static str,
 }
 
-/// See the module.
+/// One client's connections and routing state.
 pub(super) struct Session {
     /// How long a reply is waited for.
     pub(super) timeout: Duration,
@@ -46,7 +45,7 @@ pub(super) struct Session {
     login: Option<Login>,
     rng: SplitMix64,
     connections: BTreeMap<u64, TcpStream>,
-    // Those that did not answer when last asked, and that no other one has named since.
+    // The nodes whose last request failed, and that no redirection has named since.
     silent: BTreeSet<u64>,
     // Where a key was last found.
     owners: BTreeMap<String, u64>,
@@ -77,8 +76,8 @@ impl Session {
         self.pipeline(key, &[args], true).await
     }
 
-    /// Sends commands on keys that lie with this one, all at once; how the last of them ended, or the first that was refused.
-    /// Only one that `follows_moved` is sent again to where it is redirected.
+    /// Pipelines commands to the node that owns `key`. Returns the first rejection, or else the first error or the last
+    /// reply. After MOVED, it retries only if `follows_moved` is set.
     pub(super) async fn pipeline(
         &mut self,
         key: &str,
@@ -122,12 +121,12 @@ impl Session {
         Response::Rejected
     }
 
-    /// Whether a node is there as far as clients know: those whose machines are gone for good are not.
+    /// Whether clients can still discover the node.
     fn is_listed(&self, node: u64) -> bool {
         lock(&self.names).contains(&node)
     }
 
-    /// A node to begin at: one that answered last time, if there is any.
+    /// Draws a node, preferring those whose last request did not fail.
     fn any_node(&mut self) -> u64 {
         let nodes = lock(&self.names).clone();
         if nodes.iter().all(|node| self.silent.contains(node)) {
@@ -199,14 +198,14 @@ pub(super) fn is_moved(reply: &Reply) -> bool {
     matches!(reply, Reply::Error(text) if text.starts_with("MOVED "))
 }
 
-/// What an error says about the command.
+/// Classifies an error by whether the command was executed.
 fn error(text: Cow<'static, str>) -> Response {
     const REJECTIONS: [&str; 8] =
         ["EXECABORT", "CLUSTERDOWN", "TRYAGAIN", "LOADING", "NOREPLICAS", "NOAUTH", "NOPERM", "MISCONF"];
     let code = text.split(' ').next().unwrap_or_default();
     match code {
         _ if text == UNACKNOWLEDGED => Response::Unknown,
-        // A command that was carried out and found a value that it cannot work on.
+        // The command was executed, and found a value of the wrong kind.
         _ if text.starts_with("ERR value is not an integer") => Response::Reply(Reply::Error(text)),
         code if REJECTIONS.contains(&code) => Response::Rejected,
         _ => Response::Unknown,

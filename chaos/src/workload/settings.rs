@@ -6,7 +6,7 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Has settings made that nobody has made yet, whoever else tries; returns when all are.
+/// Sets each setting that is still absent, and returns when all exist. Other nodes may do so concurrently.
 pub(super) async fn ensure(meta: &MetaRaft, wanted: &[(&str, &str)]) {
     for (key, value) in wanted {
         while !meta.published().state.config().contains_key(*key) {
@@ -14,7 +14,7 @@ pub(super) async fn ensure(meta: &MetaRaft, wanted: &[(&str, &str)]) {
             let action = Action::SetConfig { key, value, expect: Expect::Absent };
             let command = MetaCommand { at_ms: 1, actor: "operator".to_owned(), action };
             if meta.propose(&command, TIMEOUT).await.is_err() {
-                // Somebody else made it, which is seen here soon, or there is no leader now.
+                // Either another node has set it, which this one will soon see, or there is no leader.
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }

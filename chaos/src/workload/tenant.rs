@@ -1,4 +1,4 @@
-//! Tenants whose writes are acknowledged by a quorum, and the user that clients of each are.
+//! Creates the `quorum` tenants and their users.
 
 use super::session::Login;
 use predis_meta::{Ack, Action, ClusterState, MetaCommand, NewTenant, NewToken, NewUser, TenantPlacement};
@@ -7,18 +7,18 @@ use predis_raft::MetaRaft;
 use predis_types::TokenDigest;
 use std::time::Duration;
 
-/// Who the clients are of the tenant that has all the memory it wants.
+/// The login for the tenant with unlimited memory.
 pub(super) const QUORUM: Login = Login { user: "q", token: "quorum" };
 
-/// The name of the tenant that has little.
+/// The name of the tenant with a small memory budget.
 pub(crate) const CACHE_NAME: &str = "c";
 
-/// Who its clients are.
+/// The login for that tenant.
 pub(super) const CACHE: Login = Login { user: CACHE_NAME, token: "cache" };
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Has a tenant made and the user that it is named after, whoever else tries; returns when they are.
+/// Creates a tenant and a user of the same name, and returns when both exist.
 pub(super) async fn ensure(meta: &MetaRaft, login: Login, memory_bytes: Option<u64>, policy: &str) {
     let mut published = meta.watch();
     loop {

@@ -1,4 +1,4 @@
-//! What operators want, and the node through which they ask.
+//! Executes the simulated operator's admin requests inside a node.
 
 use crate::address::grpc_address;
 use predis_engine::{Caller, Engine};
@@ -21,30 +21,29 @@ use std::{
 };
 use tokio::sync::Notify;
 
-/// How long an order may take.
+/// The timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Something that an operator wants.
+/// A request of the simulated operator.
 pub(crate) enum AdminRequest {
-    /// This, agreed on.
+    /// Proposes a metadata change.
     Propose(Box<Action>),
-    /// A setting to have this value, unless the node refuses.
+    /// Changes a cluster setting.
     Set(&'static str, String),
     /// A rollout to the group that does not hold the partitions.
     RollOut,
-    /// That the member with this id is forgotten.
+    /// Forgets the member with this id.
     Forget(u64),
-    /// That partitions which only have asynchronous copies left go on from those in a region, the members that are named
-    /// being given up.
+    /// Recovers partitions from their asynchronous replicas in a region, and declares these members lost.
     Recover(&'static str, Vec<u64>),
-    /// That vacant partitions go on from the best replicas that are left, if the cluster asks for a decision or waits for one
-    /// of these members, which are gone for good.
+    /// Resumes vacant partitions from the best remaining replicas, if the cluster asks for a decision or waits for one
+    /// of these permanently lost members.
     AcceptLoss(Vec<u64>),
     /// A command that occupies one of the node's partitions, chosen by the number, for this long.
     LongCommand(u64, Duration),
 }
 
-/// What operators want done through a node, in order.
+/// The pending admin requests of one node.
 #[derive(Default)]
 pub(super) struct AdminQueue {
     waiting: Mutex<VecDeque<AdminRequest>>,
@@ -52,14 +51,14 @@ pub(super) struct AdminQueue {
 }
 
 impl AdminQueue {
-    /// Has this done.
+    /// Queues a request.
     pub(super) fn push(&self, request: AdminRequest) {
         lock(&self.waiting).push_back(request);
         self.more.notify_one();
     }
 
-    /// Carries out one order after the other, for as long as there is a process to do it. Whoever gave it looks at what
-    /// came of it.
+    /// Executes requests in order until the process ends. Errors are ignored, because callers watch the cluster for the
+    /// effect.
     pub(super) async fn execute(&self, node: u64, status: &Status) -> Infallible {
         let meta = status.meta();
         loop {

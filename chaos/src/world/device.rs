@@ -1,4 +1,4 @@
-//! A simulated machine's device: the kernels' twins, until it is broken.
+//! A simulated GPU, which runs the CPU reference implementation until a fault breaks it.
 
 use predis_kernels::{About, Batch, Device, Done, Error, Handle, Layout, RingId, Twin};
 use std::sync::{

@@ -68,7 +68,7 @@ pub struct Host {
     process: Option<Process>,
     paused: bool,
     leaving: bool,
-    /// Tells the process that is there now to stop.
+    /// Signals the current process to stop.
     stop: Arc<Notify>,
     stopping: bool,
     given_up: bool,
@@ -79,14 +79,14 @@ pub struct Host {
     clean_stops: Vec<u64>,
     damaged_save: Option<DamagedSave>,
     faults_at_boot: DiskFaults,
-    /// For the process that is there now.
+    /// Whether the device has failed for the current process.
     broken_device: Arc<AtomicBool>,
     slot: Slot,
     admin_queue: Arc<AdminQueue>,
     oracle: Arc<Mutex<Oracle>>,
 }
 
-/// Scripts last for seconds: a node that was left out for longer would have no part in the rest.
+/// Quarantines are short, because a node would otherwise miss the rest of a script that lasts only seconds.
 const DAMPING: Damping = Damping { repeat_window_ms: 10_000, first_ms: 500, max_ms: 2_000 };
 
 type Software = Pin<Box<dyn Future<Output = turmoil::Result>>>;
@@ -154,12 +154,12 @@ impl Host {
         self.identity()?.get("node")?.as_u64().map(NodeId)
     }
 
-    /// Whether it noted that it is a member no more.
+    /// Whether its identity file records that it has left the cluster.
     pub fn has_left(&self) -> bool {
         self.identity().and_then(|identity| identity.get("left")?.as_bool()) == Some(true)
     }
 
-    /// Whether it was told to leave; that the cluster has agreed to it is another matter.
+    /// Whether it was asked to leave. The request may not have been committed.
     pub fn is_leaving(&self) -> bool {
         self.leaving
     }
@@ -232,17 +232,17 @@ impl Host {
         serde_json::from_slice(&file).ok()
     }
 
-    /// Whether its process is there, running or standing still.
+    /// Whether it has a process, even a paused one.
     pub fn is_running(&self) -> bool {
         self.process.is_some()
     }
 
-    /// Whether its process stands still.
+    /// Whether its process is paused.
     pub fn is_paused(&self) -> bool {
         self.paused
     }
 
-    /// Looks at the node, if it is there and has booted.
+    /// Calls `inspect` on the node, if it is running and has booted.
     pub fn with<T>(&self, inspect: impl FnOnce(&Node) -> T) -> Option<T> {
         if !self.is_running() {
             return None;
@@ -286,7 +286,7 @@ impl Host {
         Some(running.serving.engine.clone())
     }
 
-    /// How often its disk has failed the process that is there now.
+    /// The disk errors since the current process started.
     pub fn disk_faults(&self) -> DiskFaults {
         let (now, then) = (self.disk.faults(), self.faults_at_boot);
         DiskFaults {
@@ -301,23 +301,23 @@ impl Host {
         self.broken_device.store(true, Relaxed);
     }
 
-    /// Whether that was done.
+    /// Whether its device has failed.
     pub fn has_broken_device(&self) -> bool {
         self.broken_device.load(Relaxed)
     }
 
-    /// Has an operator do this through the node.
+    /// Queues an admin request on this node.
     pub(crate) fn submit(&self, request: AdminRequest) {
         self.admin_queue.push(request);
     }
 
-    /// Sets what becomes of the calls that it makes.
+    /// Sets the fault rates of its outgoing gRPC calls.
     pub(crate) fn set_rpc_faults(&self, rates: RpcFaultRates) {
         self.interceptor.set(rates);
     }
 
-    /// Makes it slow: it sends `late`, its process runs every so many milliseconds only, and a sync takes `sync`
-    /// more than it would.
+    /// Delays its outgoing traffic by `late` and its disk syncs by `sync`, and schedules its process only every
+    /// `runs_every_ms`.
     pub(crate) fn set_slowness(&mut self, late: Duration, runs_every_ms: u64, sync: Duration) {
         self.egress.set(late);
         self.runs_every_ms = runs_every_ms;
@@ -329,13 +329,13 @@ impl Host {
         &self.egress
     }
 
-    /// Makes a sync take so much longer than it would.
+    /// Adds latency to the syncs of both disks.
     pub(crate) fn slow_disk(&self, more: Duration) {
         self.disk.slow(self.disk_latency + more);
         self.log_disk.slow(more);
     }
 
-    /// Has its process stand still, or go on.
+    /// Pauses or resumes its process.
     pub(crate) fn set_paused(&mut self, paused: bool) {
         self.paused = paused;
     }
@@ -394,7 +394,7 @@ impl Host {
         }
     }
 
-    /// Lets its process run until now, if it is its turn; tells how it ended, if it did by itself.
+    /// Runs its process up to the current time, if it is scheduled. Returns the result if it exited.
     pub(super) fn run(&mut self) -> Option<Exit> {
         let now_ms = self.clock.mono_us() / 1_000;
         let process = self.process.as_mut()?;
@@ -405,9 +405,9 @@ impl Host {
         process.run(now_ms)
     }
 
-    /// Ends its process where it stands; the disk keeps so many of the writes that no sync has covered.
+    /// Kills its process. The disk keeps the first `kept` unsynced writes.
     pub(crate) fn stop(&mut self, kept: u64) {
-        // The process first: the node that is left behind only lets go of memory.
+        // The process is dropped first, so that dropping the node only frees memory.
         self.process = None;
         self.paused = false;
         let node = lock(&self.slot).take();
@@ -416,8 +416,8 @@ impl Host {
     }
 }
 
-/// What a node keeps of its logs and how patient it is: what production has, or so little that what is rare there happens often.
-/// Nothing that is promised depends on it.
+/// Draws a node's buffer sizes and timeouts. Each is either the production value, or so small that rare paths become
+/// common. No guarantee depends on them.
 fn profile(rng: &mut SplitMix64, layout: &Layout) -> Profile {
     let production = Profile::lan();
     if layout.has_large_value || layout.is_only_stalled {

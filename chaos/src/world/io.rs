@@ -1,4 +1,4 @@
-//! The node's seam to the world, simulated: sockets of its machine's kernel behind the traits that production uses.
+//! Implements the node's network traits on the simulated kernel.
 
 use super::kernel::{Accepted, Call};
 use predis_io::{Binder, BoxedStream, Connector, Incoming, Listener, Pending, RpcInterceptor};
@@ -17,13 +17,13 @@ struct Accepting {
     accepted: mpsc::UnboundedReceiver<Accepted>,
 }
 
-/// What a process hears when its machine goes off.
+/// The error that a process gets when its machine loses power.
 fn off() -> io::Error {
     io::Error::new(io::ErrorKind::NetworkDown, "the machine is off")
 }
 
 impl SimNet {
-    /// The sockets of a process whose calls the kernel takes, and whose gRPC calls the courier carries.
+    /// Creates the network of one process.
     pub(super) fn new(kernel: mpsc::UnboundedSender<Call>, interceptor: Arc<dyn RpcInterceptor>) -> SimNet {
         SimNet { kernel, interceptor }
     }

@@ -3,8 +3,7 @@
 //! ```text
 //! process, on a runtime of its own <== pipes ==> kernel, on turmoil's <== TCP ==> other machines
 //! ```
-//! It goes on when the process does not: what arrives for a process that stands still is accepted and waits. Knows
-//! nothing of what is sent.
+//! The kernel keeps running while the process is paused, so it still accepts connections and buffers their data.
 
 use super::bottleneck::Bottleneck;
 use bytes::{Bytes, BytesMut};
@@ -29,9 +28,8 @@ use turmoil::net::{TcpListener, TcpStream, tcp::OwnedWriteHalf};
 /// How many bytes wait in a socket for the process to read them, or for the network to take them.
 const SOCKET_BYTES: usize = 64 << 10;
 
-/// How many bytes of it are sent at once, at most. Whatever a process writes together must go together: were it cut into
-/// small pieces, their number, and with it all that comes after, would depend on what little of it is real, such as
-/// the date that hyper's answers bear.
+/// The maximum size of a segment. A write must not be split into small pieces, because their number would depend on
+/// real inputs, such as the date in hyper's replies, and break determinism.
 const SEGMENT_BYTES: usize = 32 << 10;
 
 /// How many bytes a connection sends over a limited link before others get to send.
@@ -40,7 +38,7 @@ const PACKET_BYTES: usize = 8 << 10;
 /// A connection that was accepted, and where it comes from.
 pub(super) type Accepted = (DuplexStream, SocketAddr);
 
-/// What a process asks of its machine.
+/// A system call.
 pub(super) enum Call {
     /// To connect to `host:port`.
     Connect { addr: String, reply: oneshot::Sender<io::Result<DuplexStream>> },
@@ -158,7 +156,7 @@ async fn relay(tcp: TcpStream, pipe: DuplexStream, egress: Egress) {
     let (from_process, mut to_process) = tokio::io::split(pipe);
     let inbound = async {
         if tokio::io::copy(&mut arriving, &mut to_process).await.is_ok() {
-            // The other side has nothing more to say; it may still listen.
+            // The peer has closed its write side, but may still read.
             let _ = to_process.shutdown().await;
             std::future::pending::<()>().await;
         }
@@ -170,7 +168,7 @@ async fn relay(tcp: TcpStream, pipe: DuplexStream, egress: Egress) {
     }
 }
 
-/// Sends what the process writes, each piece as late as the machine is slow.
+/// Sends what the process writes, after the machine's egress delay.
 async fn send(mut from_process: ReadHalf<DuplexStream>, mut leaving: OwnedWriteHalf, egress: Egress) {
     let mut late: VecDeque<(Instant, Bytes)> = VecDeque::new();
     let mut buffer = BytesMut::new();
@@ -187,7 +185,7 @@ async fn send(mut from_process: ReadHalf<DuplexStream>, mut leaving: OwnedWriteH
                 if delay.is_zero() && late.is_empty() {
                     Some(bytes)
                 } else {
-                    // In order: a machine that has grown fast again does not overtake itself.
+                    // Bytes must stay in order when the delay decreases.
                     let due = (Instant::now() + delay).max(late.back().map_or(due, |(due, _)| *due));
                     late.push_back((due, bytes));
                     None

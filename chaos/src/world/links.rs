@@ -1,5 +1,4 @@
-//! What is known of the links between machines: which are cut or held, so that what hides a link for a moment can
-//! put it back.
+//! Records which links are cut or held, so that a power loss can cut them briefly and restore their state.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +13,12 @@ pub(crate) enum Cut {
     Held,
 }
 
-/// The links that are not whole.
+/// The links that have a fault.
 #[derive(Debug, Default)]
 pub(crate) struct Links(BTreeMap<(String, String), Cut>);
 
 impl Links {
-    /// Notes what was done to the link from one machine to another; of two things the later one counts.
+    /// Records a fault of the link from `a` to `b`. One-way cuts add to earlier cuts; other faults replace them.
     pub(crate) fn cut(&mut self, a: &str, b: &str, cut: Cut) {
         let (pair, swapped) = pair(a, b);
         let cut = match cut {
@@ -34,7 +33,7 @@ impl Links {
         self.0.insert(pair, cut);
     }
 
-    /// Notes that a link is whole again.
+    /// Records that a link has healed.
     pub(crate) fn healed(&mut self, a: &str, b: &str) {
         self.0.remove(&pair(a, b).0);
     }

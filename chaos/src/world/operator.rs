@@ -7,10 +7,10 @@ use predis_meta::{ClusterState, Member, PartitionState};
 use predis_types::lock;
 use std::{collections::BTreeSet, time::Duration};
 
-/// How often the operator looks.
+/// How often the operator polls the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// For how long partitions wait before it is decided.
+/// How long partitions wait before the operator decides.
 const DECISION_DELAY: Duration = Duration::from_millis(1_500);
 
 impl World {
@@ -31,7 +31,7 @@ impl World {
         }
     }
 
-    /// Looks after the cluster, if it is time to.
+    /// Polls the cluster when that is due, and decides about vacant partitions.
     pub(super) fn step_operator(&mut self) {
         let now = self.elapsed();
         // With the append-only log, a cluster whose machines all return must recover by itself.
@@ -93,7 +93,7 @@ impl World {
         }
     }
 
-    /// The regions other than those that are given up in which somebody is up.
+    /// The regions that have a live member and are not in `given_up`.
     fn elsewhere(&self, state: &ClusterState, given_up: &BTreeSet<&str>) -> Vec<&'static str> {
         let mut regions = self.regions();
         let is_up =
@@ -103,13 +103,13 @@ impl World {
     }
 }
 
-/// Whether a partition was served, and is by nobody.
+/// Whether a partition once had a primary and is now vacant.
 fn waits(partition: &&PartitionState) -> bool {
     partition.is_vacant() && partition.epoch.0 > 0
 }
 
-/// Where the partitions that wait were served last: their primary's seat comes first, and stays. The home may have been
-/// moved while their primaries were dying.
+/// The regions of the vacant partitions' last primaries, which stay first among the assigned replicas. The
+/// `home-region` setting may have changed while those primaries were failing.
 fn homes(state: &ClusterState) -> BTreeSet<&str> {
     let last = |partition: &PartitionState| partition.replicas.first().and_then(|node| state.node(*node));
     state.partitions().iter().filter(waits).filter_map(last).map(|member| member.region.as_str()).collect()

@@ -1,7 +1,5 @@
-//! Panics in simulated processes: tokio keeps a task's panic from all who do not wait for the task, and no task of a
-//! node may panic, unless the simulator has injected the panic.
-//!
-//! Does not know what a process runs.
+//! Detects panics in simulated processes. Only injected panics are allowed, but tokio hides a task's panic unless the
+//! task is awaited.
 
 use std::{
     cell::{Cell, RefCell},
@@ -15,7 +13,7 @@ thread_local! {
     static FIRST: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Does what a process does, and then panics for it if any of its tasks did: with the words of the first that did.
+/// Calls `run`, and then raises the first panic of any task that it ran.
 pub(super) fn propagate<T>(run: impl FnOnce() -> T) -> T {
     let done = watched(run);
     match FIRST.take() {
@@ -48,7 +46,7 @@ fn watched<T>(run: impl FnOnce() -> T) -> std::thread::Result<T> {
     done
 }
 
-/// Has panics that are watched for noted, not printed.
+/// Installs a hook that records the panics of simulated processes instead of printing them.
 fn hook() {
     let before = take_hook();
     set_hook(Box::new(move |panic| {

@@ -1,9 +1,8 @@
 //! A process of a simulated machine: runtimes of its own, which run exactly when the world lets them.
 //!
-//! turmoil steps all its hosts at every tick. A process that can stand still while its clock runs on therefore
-//! cannot be one of them: it is stepped by the world between turmoil's ticks, or is not, and reaches the network
-//! through its machine's [`super::kernel`] alone. When it runs again, all its timers that were due meanwhile are
-//! late at once, as after SIGSTOP and SIGCONT.
+//! turmoil steps all of its hosts at every tick, so it cannot pause one. The world therefore steps processes itself,
+//! between turmoil's ticks, and they reach the network only through [`super::kernel`]. When a paused process resumes,
+//! all of its overdue timers fire at once, as after SIGSTOP and SIGCONT.
 //!
 //! A command that blocks a thread stops the data plane in the same way, while the control plane runs on.
 
@@ -48,7 +47,7 @@ impl Thread {
             .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
             .build()
             .expect("a runtime without sockets needs nothing of the system");
-        // Timers are of whole milliseconds; the runtime begins on one.
+        // Timers have a resolution of one millisecond, so this aligns the runtime's clock.
         runtime.block_on(async { tokio::time::sleep(Duration::from_millis(1)).await });
         Thread { runtime, now_ms }
     }

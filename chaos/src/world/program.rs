@@ -51,7 +51,7 @@ pub(super) struct Boot {
     pub(super) oracle: Arc<Mutex<Oracle>>,
 }
 
-/// Does long calculations in no time, or so many milliseconds later.
+/// Runs background calculations after this many milliseconds.
 struct SimWorker(u64);
 
 impl Worker for SimWorker {
@@ -68,7 +68,7 @@ impl Worker for SimWorker {
 }
 
 impl Boot {
-    /// The program, which runs until the node does not go on.
+    /// The program, which runs until the node exits.
     pub(super) fn program(self) -> Program {
         let seed = mix64(self.seed ^ self.number.wrapping_mul(0x9e37_79b9));
         Box::pin(seeded(seed, self.run(seed)))
@@ -136,12 +136,12 @@ async fn stop(slot: &Slot) -> Exit {
     Ok(())
 }
 
-/// Waits until the node does not go on by itself, without keeping it from those who look at it.
+/// Waits for the node to exit. The lock is released between polls, so that invariants can inspect the node.
 async fn ended(slot: &Slot) -> ExitReason {
     poll_fn(|cx| {
         let mut node = lock(slot);
         let node = node.as_mut().expect("the process put it there and ends before it is taken away");
-        // What has ended is remembered by the node, not by this call.
+        // The node stores its exit reason, so each poll can use a new future.
         pin!(node.ended()).poll(cx)
     })
     .await

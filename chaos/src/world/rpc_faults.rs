@@ -1,4 +1,4 @@
-//! What becomes of the gRPC calls that a node makes of others: some come twice, late, or are never answered.
+//! Duplicates and delays the gRPC calls between nodes, and drops their replies.
 
 use crate::oracle::Oracle;
 use predis_io::{CallFaults, RpcInterceptor};
@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-/// How likely a call is to meet with each, in a thousand.
+/// The probability of each fault, per thousand calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RpcFaultRates {
     /// It is sent twice, the second time up to 400 ms after the first.
@@ -20,17 +20,17 @@ pub struct RpcFaultRates {
     pub unanswered: u64,
 }
 
-/// Calls that are commands, not messages of a protocol that expects them twice, and streams: nothing between two members
-/// that talk over TCP repeats those.
+/// These commands and streams are not idempotent, and TCP between two members would never duplicate them.
 const NEVER_DUPLICATED: &[&str] = &["Propose", "Join", CONVERSE];
 
-/// The stream in place of calls for each message to a replica.
+/// The replication stream, which replaces one call for each message.
 const CONVERSE: &str = "Converse";
 
-/// The courier of one node.
+/// The RPC interceptor of one node.
 pub(super) struct SimInterceptor {
     node: u64,
-    /// Whether nobody knows the stream that it asks for: it makes calls then, and those may come twice and late.
+    /// Whether the replication stream appears unimplemented. The node then falls back to unary calls, which can be
+    /// duplicated and reordered.
     pub(super) is_unary_only: bool,
     oracle: Arc<Mutex<Oracle>>,
     state: Mutex<State>,
@@ -39,12 +39,12 @@ pub(super) struct SimInterceptor {
 struct State {
     rng: SplitMix64,
     rates: RpcFaultRates,
-    // Until when the calls held back last are, by address.
+    // For each address, the time at which the last delayed call is released.
     held_until: BTreeMap<String, Duration>,
 }
 
 impl SimInterceptor {
-    /// The courier of a node; all is well at first.
+    /// Creates an interceptor with all fault rates at zero.
     pub(super) fn new(
         node: u64,
         seed: u64,
@@ -64,7 +64,7 @@ impl SimInterceptor {
         }
     }
 
-    /// Sets the odds for calls from now on.
+    /// Sets the fault rates for later calls.
     pub(super) fn set(&self, rates: RpcFaultRates) {
         lock(&self.state).rates = rates;
     }

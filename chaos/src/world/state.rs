@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-/// How long after its process gave up a service manager starts it again.
+/// The delay before the service manager restarts a failed process.
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 
 /// The host name of the machine that all clients are on.
@@ -43,9 +43,9 @@ pub struct World {
 #[derive(Debug, Default)]
 pub(super) struct Operator {
     pub(super) polled_at: Duration,
-    /// Since when partitions have waited, or when it was last decided about them.
+    /// When partitions began to wait, or when the operator last decided about them.
     pub(super) waiting_since: Option<Duration>,
-    /// How often it was decided: another region may have what one has not.
+    /// The number of recoveries. Each tries the next region, which may have replicas that the last one lacked.
     pub(super) recoveries: usize,
 }
 
@@ -101,7 +101,7 @@ impl World {
         self.sim.elapsed()
     }
 
-    /// Says where nodes that are added from now on are.
+    /// Sets the layout for nodes that are added later, and makes its random choices.
     pub fn lay_out(&mut self, mut layout: Layout) {
         if layout.is_drawn() {
             layout.regions =
@@ -128,7 +128,7 @@ impl World {
         lock(&self.names).push(node);
     }
 
-    /// Adds the clients, which work through RESP, all on one machine: each machine more slows every tick.
+    /// Starts the clients. They share one machine, because each additional machine slows every tick.
     pub fn add_clients(&mut self) {
         let client = |client| {
             workload::client(
@@ -150,14 +150,14 @@ impl World {
         self.has_clients = true;
     }
 
-    /// Has an operator ask for something, through whoever leads; what comes of it is for the caller to see.
+    /// Proposes a metadata change on the Raft leader, without waiting for the result.
     pub fn operate(&mut self, action: Action) {
         if let Some(host) = self.leader_host() {
             host.submit(AdminRequest::Propose(Box::new(action)));
         }
     }
 
-    /// Has an operator change a setting of the cluster, through whoever leads.
+    /// Changes a cluster setting through the Raft leader.
     pub fn set(&mut self, name: &'static str, value: &str) {
         if let Some(host) = self.leader_host() {
             host.submit(AdminRequest::Set(name, value.to_owned()));
@@ -169,12 +169,12 @@ impl World {
         &self.map.layout
     }
 
-    /// The region of a node; empty: there are none.
+    /// The region of a node, which is empty if the layout has none.
     pub fn region(&self, node: u64) -> &'static str {
         self.map.region(node)
     }
 
-    /// How long a message and its answer take between regions: what the cluster is founded for.
+    /// The round trip between regions.
     pub fn round_trip(&self) -> Duration {
         self.map.round_trip()
     }
@@ -184,14 +184,14 @@ impl World {
         &self.hosts
     }
 
-    /// Makes messages between two nodes as quick as they were.
+    /// Restores the normal latency between two nodes.
     pub fn reset_latency(&mut self, a: u64, b: u64) {
         let (least, most) = self.map.latency(a, b);
         self.sim.set_link_latency(host_name(a), host_name(b), least);
         self.sim.set_link_max_message_latency(host_name(a), host_name(b), most);
     }
 
-    /// Makes messages between a node and all others as quick as they were.
+    /// Restores the normal latency of all links of a node.
     pub fn reset_node_latency(&mut self, node: u64) {
         for other in self.others(node) {
             self.reset_latency(node, other);
@@ -243,7 +243,7 @@ impl World {
         self.clients_done
     }
 
-    /// The node that leads, by the highest term that a running node knows.
+    /// The running Raft leader with the highest term.
     pub fn leader(&self) -> Option<u64> {
         let leads = |host: &Host| {
             let leadership = host.with(|node| node.meta().leadership())?;
@@ -257,7 +257,7 @@ impl World {
         self.hosts.get(&self.leader()?)
     }
 
-    /// The node that is primary of some partition, as the leader knows it; which one `choice` decides.
+    /// The primary of the partition that `choice` selects, according to the leader.
     pub fn primary(&self, choice: u64) -> Option<u64> {
         let leader = self.leader_host()?;
         let state = leader.metadata()?;
@@ -278,7 +278,7 @@ impl World {
         voters.into_iter().filter_map(|id| self.host_of(id)).collect()
     }
 
-    /// The regions that there are, each once.
+    /// The distinct regions, sorted.
     pub(crate) fn regions(&self) -> Vec<&'static str> {
         let mut regions = self.map.layout.regions.to_vec();
         regions.sort_unstable();
@@ -302,7 +302,7 @@ impl World {
         self.others(node).into_iter().map(host_name).chain(clients).collect()
     }
 
-    /// Has a machine gone for good: it is not started again, and clients hear of it no more.
+    /// Removes a machine permanently: it is never restarted, and clients no longer discover it.
     pub(crate) fn give_up(&mut self, node: u64) {
         lock(&self.names).retain(|name| *name != node);
         if let Some(host) = self.hosts.get_mut(&node) {
@@ -321,7 +321,7 @@ impl World {
         kinds.iter().any(|kind| oracle.faults().contains_key(*kind))
     }
 
-    /// Counts a fault, into the trace too; its first word is its kind.
+    /// Counts a fault and adds it to the trace. Its first word is its kind.
     pub(crate) fn record_fault(&self, fault: String) {
         lock(&self.oracle).fault(self.sim.elapsed(), fault);
     }

@@ -8,7 +8,7 @@ impl World {
     /// One tick of simulated time.
     ///
     /// # Errors
-    /// When a node went down by itself and its disk is not to blame.
+    /// Fails if a node exits although no injected fault explains it.
     pub fn step(&mut self) -> Result<(), String> {
         let stepped = self.sim.step().map_err(|error| error.to_string());
         let now = self.sim.elapsed();
@@ -32,7 +32,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets a process run for a tick, and sees to it if it ended.
+    /// Runs a process for one tick, and handles its exit.
     fn run(&mut self, node: u64) -> Result<(), String> {
         let Some(host) = self.hosts.get_mut(&node) else { return Ok(()) };
         let Some(exit) = host.run() else { return Ok(()) };

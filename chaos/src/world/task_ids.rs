@@ -8,12 +8,12 @@
 use predis_types::lock;
 use std::sync::{Mutex, MutexGuard};
 
-/// A multiple of any number of lists that tokio deals the tasks of a single-threaded runtime out to.
+/// A multiple of the number of shards in the task list of a single-threaded tokio runtime.
 const ALIGNMENT: u64 = 64;
 
 static RUN: Mutex<()> = Mutex::new(());
 
-/// Waits for the run under way to end and aligns the numbers; the next run may begin when this is dropped.
+/// Waits for the current run to end, and aligns the task ids. Hold the guard for the whole run.
 pub fn exclusive_run() -> MutexGuard<'static, ()> {
     // A run that panicked is over as well.
     let guard = lock(&RUN);

@@ -10,7 +10,7 @@ mod planted;
 use predis_chaos::world::World;
 use std::time::Duration;
 
-/// Has simulated time pass until something is so.
+/// Steps the world until `done` returns true.
 fn run_until(world: &mut World, limit: Duration, what: &str, mut done: impl FnMut(&World) -> bool) {
     let limit = world.elapsed() + limit;
     while !done(world) {

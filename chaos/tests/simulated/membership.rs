@@ -1,5 +1,4 @@
-//! Who votes follows who is there: one member votes alone, three vote of four, and a voter that stays away is
-//! replaced by one that is there.
+//! The voters follow the membership: a single member votes alone, three of four vote, and an absent voter is replaced.
 
 use super::run_until;
 use predis_chaos::{
@@ -124,7 +123,7 @@ fn a_node_that_is_left_without_a_majority_keeps_what_it_has() {
         let (incarnation, partitions) = held(&world).expect("it is still the same life");
         assert_eq!(incarnation, before.as_ref().map(|b| b.0).unwrap_or_default(), "{stays}");
         assert_eq!(partitions, [], "{stays}: without a lease it serves nothing");
-        // One of the others makes a majority again: the same life serves the same partitions in the same epochs.
+        // One more node restores the majority, and the same incarnation serves the same partitions in the same epochs.
         world.restart(NODES.into_iter().find(|node| *node != left).unwrap_or(left));
         run_until(&mut world, 5 * second, "its partitions again", |world| {
             let (now, before) = (held(world), before.as_ref());
@@ -161,8 +160,7 @@ fn a_leader_that_was_cut_off_for_a_lease_holds_it_against_nobody() {
     }
 }
 
-/// Whoever is told to leave gives its partitions and its vote away and is a member no more, the leader as anybody
-/// else; those that stay serve everything.
+/// A leaving node, even the leader, gives up its partitions, vote and membership. The remaining nodes serve all slots.
 #[test]
 fn nodes_leave_one_after_the_other_until_one_is_left() {
     let _only = exclusive_run();
@@ -244,7 +242,7 @@ fn a_drained_node_has_no_partitions_and_gets_them_back() {
     });
 }
 
-/// Whoever was removed while nobody could tell it hears of it when it is back, and ends.
+/// A node that was removed while it was unreachable exits when it returns.
 #[test]
 fn a_node_that_was_cut_off_while_it_left_is_told_when_it_is_back() {
     let _only = exclusive_run();

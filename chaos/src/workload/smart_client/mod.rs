@@ -16,7 +16,7 @@ use link::Link;
 use predis_types::{SplitMix64, mix64};
 use std::sync::{Arc, Mutex};
 
-/// Runs until told to be quiet, and until the subscriber has seen the cluster at rest.
+/// Runs until the workloads stop, and until the subscriber has seen the cluster at rest.
 pub(super) async fn run(who: u64, names: Names, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let application = Application { who, names, oracle };
     let rng = |task: u64| SplitMix64::new(mix64(seed ^ task));
