@@ -114,4 +114,10 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn the_guide_shows_a_real_scenario() {
+        let guide = include_str!("../../../docs/guides/chaos.md");
+        assert!(guide.contains(include_str!("leader_crash.rs")), "copy leader_crash.rs into the guide");
+    }
 }
