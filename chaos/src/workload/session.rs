@@ -1,8 +1,8 @@
 //! A minimal cluster client, which follows MOVED and classifies each result. It also works with proxy endpoints.
 
 use crate::address::{Names, host_name};
-use bytes::BytesMut;
-use predis_resp::{Reply, ReplyDecoder, UNACKNOWLEDGED, encode_command};
+use predis_net::RespClient;
+use predis_resp::{Reply, UNACKNOWLEDGED};
 use predis_types::{Rng, SplitMix64, lock};
 use std::{
     borrow::Cow,
@@ -10,7 +10,6 @@ use std::{
     io,
     time::Duration,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use turmoil::net::TcpStream;
 
 /// The default of [`Session::timeout`].
@@ -162,36 +161,22 @@ pub(super) async fn open(node: u64, port: u16, login: Option<Login>) -> io::Resu
 
 /// Sends a command that is answered by OK.
 pub(super) async fn expect_ok(stream: &mut TcpStream, args: &[&str]) -> io::Result<()> {
-    match exchange(stream, args).await? {
+    match &exchange_all(stream, &[args]).await?[0] {
         Reply::Simple(_) => Ok(()),
         rejected => Err(io::Error::other(format!("{rejected:?}"))),
     }
 }
 
-async fn exchange(stream: &mut TcpStream, args: &[&str]) -> io::Result<Reply> {
-    let replies = exchange_all(stream, &[args]).await?;
-    replies.into_iter().next().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
-}
-
 /// Sends commands together, and gives their replies.
 pub(super) async fn exchange_all(stream: &mut TcpStream, commands: &[&[&str]]) -> io::Result<Vec<Reply>> {
-    let mut out = BytesMut::new();
-    commands.iter().for_each(|args| encode_command(args, &mut out));
-    stream.write_all(&out).await?;
-    let mut decoder = ReplyDecoder::default();
-    let mut buffer = BytesMut::new();
+    // Most replies are tiny, so the buffer grows only as needed.
+    let mut client = RespClient { read_bytes: 0, ..RespClient::new(stream) };
+    client.send(commands).await.map_err(io::Error::other)?;
     let mut replies = Vec::with_capacity(commands.len());
-    loop {
-        while let Some(reply) = decoder.decode(&mut buffer).map_err(io::Error::other)? {
-            replies.push(reply);
-            if replies.len() == commands.len() {
-                return Ok(replies);
-            }
-        }
-        if stream.read_buf(&mut buffer).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
+    for _ in commands {
+        replies.push(client.reply().await.map_err(io::Error::other)?);
     }
+    Ok(replies)
 }
 
 pub(super) fn is_moved(reply: &Reply) -> bool {

@@ -593,6 +593,7 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-kernels",
             "predis-device",
             "predis-io",
+            "predis-net",
         ],
     },
     Crate {
