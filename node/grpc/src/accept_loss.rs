@@ -6,7 +6,6 @@ use super::{
     guard::Permit,
     recover,
 };
-use predis_leader::vacancy::{Resumption, resumption};
 use predis_meta::{Mode, PlacementKind};
 use predis_proto::admin::{AcceptLossReply, AcceptLossRequest};
 use predis_types::Replica;
@@ -48,9 +47,9 @@ async fn resume(admin: &Admin, permit: &Permit, found: &BestReplicas) -> Result<
     let mut round_robin =
         active.map(|member| Replica { node: member.id, incarnation: member.incarnation }).cycle();
     let mut primaries = Vec::new();
-    for (id, best) in &found.choices {
-        if let Some(Resumption::At(node, kind)) = best.as_ref().map(resumption) {
-            primaries.push((*id, node, kind));
+    for id in found.choices.keys() {
+        if let Some(primary) = found.new_primary(*id) {
+            primaries.push(primary);
             continue;
         }
         let to = round_robin.next().ok_or_else(|| {

@@ -2,7 +2,8 @@
 
 use super::{change::Admin, guard::Permit};
 use predis_leader::retained::Candidate;
-use predis_meta::Member;
+use predis_leader::vacancy::{Resumption, resumption};
+use predis_meta::{Member, PlacementKind};
 use predis_persistence::ReplicaReports;
 use predis_raft::Published;
 use predis_types::{NodeId, PartitionId};
@@ -22,6 +23,14 @@ pub(super) struct BestReplicas {
     pub(super) is_loading: bool,
     /// The regions that were not searched, each with the number of partitions of which it has a better replica.
     pub(super) better_regions: BTreeMap<String, usize>,
+}
+
+impl BestReplicas {
+    /// Returns where and how a partition resumes, if its best replica is in memory.
+    pub(super) fn new_primary(&self, id: PartitionId) -> Option<(PartitionId, NodeId, PlacementKind)> {
+        let Resumption::At(node, kind) = resumption(self.choices.get(&id)?.as_ref()?) else { return None };
+        Some((id, node, kind))
+    }
 }
 
 /// Searches the members in `region`, or all of them. Unless this is a dry run, waits until the chosen replicas are in memory.

@@ -3,7 +3,7 @@
 use super::{change::Admin, guard::Permit, membership::fetch_leader_report};
 use predis_cluster::links;
 use predis_leader::regions;
-use predis_meta::{Action, ClusterState, Expect};
+use predis_meta::ClusterState;
 use predis_persistence::append_log;
 use predis_proto::{
     admin::{self, GetConfigReply, GetConfigRequest, SetConfigReply, SetConfigRequest, config_server},
@@ -75,8 +75,7 @@ impl config_server::Config for Config {
             HeardReply::default()
         };
         let changed = self.0.change(&permit, |state, _| {
-            let current = state.config().get(&name);
-            if current == value.as_ref() {
+            if state.config().get(&name) == value.as_ref() {
                 return Ok(None);
             }
             ensure_no_pending_recovery(state, &name)?;
@@ -92,8 +91,7 @@ impl config_server::Config for Config {
             if name == MIN_IN_SYNC.name {
                 check_min_in_sync(state, value.as_deref())?;
             }
-            let expect = current.cloned().map_or(Expect::Absent, Expect::Value);
-            Ok(Some(Action::SetConfig { key: name.clone(), value: value.clone(), expect }))
+            Ok(Some(state.plan_config_change(&name, value.clone())))
         });
         changed.await?;
         Ok(Response::new(SetConfigReply {}))

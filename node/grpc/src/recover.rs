@@ -16,12 +16,9 @@ use super::{
     guard::Permit,
 };
 use predis_cluster::{agent::min_in_sync, supervisor::query_positions};
-use predis_leader::{
-    regions::{self, DECISIONS, RECOVERIES, async_holders},
-    vacancy::{Resumption, resumption},
-};
+use predis_leader::regions::{self, DECISIONS, RECOVERIES, async_holders};
 use predis_meta::{
-    Ack, Action, ClusterState, Expect, Member, MetaCommand, Mode, PlacementChange, PlacementKind,
+    Ack, Action, ClusterState, Member, MetaCommand, Mode, PlacementChange, PlacementKind,
     limits::{CHANGES_PER_COMMAND, MAX_ASSIGNED_REPLICAS},
 };
 use predis_proto::admin::{RecoverReply, RecoverRequest};
@@ -44,12 +41,7 @@ pub(super) async fn recover(
     let found = best_replicas::find(admin, permit, Some(&request.region), request.dry_run).await?;
     // Loading takes time, in which a member that the operator has named may have returned.
     let lost_members = validate_request(&found.read.state, request)?;
-    let mut primaries = Vec::new();
-    for (id, best) in &found.choices {
-        if let Some(Resumption::At(node, kind)) = best.as_ref().map(resumption) {
-            primaries.push((*id, node, kind));
-        }
-    }
+    let primaries: Vec<_> = found.choices.keys().filter_map(|id| found.new_primary(*id)).collect();
     let recovered = found.choices.values().flatten().count();
     let without_copy = found.choices.len() - recovered;
     let lost_entries = count_lost_changes(admin, &found).await;
@@ -181,9 +173,7 @@ async fn count_lost_changes(admin: &Admin, found: &BestReplicas) -> u64 {
 /// Stores the operator's decision in the cluster metadata, so that the audit log can show it.
 pub(super) async fn record_decision(admin: &Admin, permit: &Permit, decision: &str) -> Result<(), Status> {
     let changed = admin.change(permit, |state, at_ms| {
-        let expect = state.config().get(DECISIONS).cloned().map_or(Expect::Absent, Expect::Value);
-        let value = Some(regions::with_decision(state, at_ms, decision));
-        Ok(Some(Action::SetConfig { key: DECISIONS.into(), value, expect }))
+        Ok(Some(state.plan_config_change(DECISIONS, Some(regions::with_decision(state, at_ms, decision)))))
     });
     changed.await.map(|_| ())
 }
@@ -191,9 +181,7 @@ pub(super) async fn record_decision(admin: &Admin, permit: &Permit, decision: &s
 /// Records `at_ms` as the time of a recovery. A `Restart` command with that timestamp keeps the new primary's data.
 async fn commit_recovery_timestamp(admin: &Admin, permit: &Permit, at_ms: u64) -> Result<(), Status> {
     let changed = admin.change(permit, |state, _| {
-        let expect = state.config().get(RECOVERIES).cloned().map_or(Expect::Absent, Expect::Value);
-        let value = Some(regions::with_recovery(state, at_ms));
-        Ok(Some(Action::SetConfig { key: RECOVERIES.into(), value, expect }))
+        Ok(Some(state.plan_config_change(RECOVERIES, Some(regions::with_recovery(state, at_ms)))))
     });
     changed.await.map(|_| ())
 }
@@ -235,9 +223,7 @@ async fn update_home_region(admin: &Admin, permit: &Permit, region: &str) -> Res
         if regions::home(state) == Some(next_home(state, region)) {
             return Ok(None);
         }
-        let expect = state.config().get(HOME_REGION.name).cloned().map_or(Expect::Absent, Expect::Value);
-        let value = Some(region.to_owned());
-        Ok(Some(Action::SetConfig { key: HOME_REGION.name.into(), value, expect }))
+        Ok(Some(state.plan_config_change(HOME_REGION.name, Some(region.to_owned()))))
     });
     changed.await.map(|_| ())
 }

@@ -193,12 +193,10 @@ impl FailureDetector {
         };
         suspects.retain(|node| !self.clocks.was_recently_denied(*node, now) && !is_starting(node));
         // A leader at home stays as long as the home region reaches it. A remote successor could not serve that region.
-        let home = regions::home(state);
-        let is_remote =
-            |node: &NodeId| state.node(*node).is_some_and(|member| regions::is_remote(home, member));
+        let is_remote = |node: &NodeId| regions::is_remote_node(state, *node);
         let mut up = members_up(state);
         up.extend(voters.iter().copied().filter(is_starting));
-        if home.is_some() && !is_remote(&leader) {
+        if regions::home(state).is_some() && !is_remote(&leader) {
             if suspects.iter().all(is_remote) {
                 return false;
             }

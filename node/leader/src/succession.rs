@@ -32,8 +32,7 @@ pub enum Successor {
 
 /// Returns the links that `leader` must test. There are none unless it is outside the home region.
 pub fn links_to_test(state: &ClusterState, leader: NodeId, voters: &BTreeSet<NodeId>) -> Vec<Link> {
-    let region = regions::home(state);
-    let is_remote = |node: NodeId| state.node(node).is_some_and(|member| regions::is_remote(region, member));
+    let is_remote = |node: NodeId| regions::is_remote_node(state, node);
     if !is_remote(leader) || planted::active(Bug::LeaderStaysRemote) {
         return Vec::new();
     }

@@ -83,8 +83,8 @@ impl<'a> Electorate<'a> {
         let at_home = home.map_or(0, |home| count_in(pool, home));
         let names: BTreeSet<&str> = pool.iter().map(|member| member.region.as_str()).collect();
         if names.len() >= 3 {
-            let seats_of_five: usize = names.iter().map(|region| count_in(pool, region).min(2)).sum();
-            let total = if seats_of_five >= 5 { (self.voters_for)(self.members().count()) } else { 3 };
+            let eligible: usize = names.iter().map(|region| count_in(pool, region).min(2)).sum();
+            let total = if eligible >= 5 { (self.voters_for)(self.members().count()) } else { 3 };
             return Some(Shares { total, min_at_home: at_home.min(total / 2), max_per_region: total / 2 });
         }
         if at_home == 0 || !self.state.nodes().values().any(|member| regions::is_remote(home, member)) {

@@ -63,7 +63,8 @@ impl Labels {
     /// What makes these a node's; `None` if they are.
     pub fn announce(&self, state: &ClusterState, node: NodeId) -> Option<Action> {
         let value = serde_json::to_string(self).ok().filter(|_| *self != Labels::default());
-        (*self != Labels::of(state, node)).then(|| crate::replace(state, format!("{PREFIX}{node}"), value))
+        (*self != Labels::of(state, node))
+            .then(|| state.plan_config_change(&format!("{PREFIX}{node}"), value))
     }
 
     /// What removes those of one node that is no member any more.

@@ -18,11 +18,3 @@ pub use labels::{ClientAddress, DEFAULT_GROUP, Labels, members_of, serving_group
 pub use rollout::{Order, Phase, ROLLOUT, Rollout, Terms};
 pub use steering::{Decision, Now, Steering};
 pub use vitals::{PartitionTraffic, SLOW_BUCKETS, Traffic, Vitals, slow_bucket};
-
-use predis_meta::{Action, ClusterState, Expect};
-
-/// Sets an entry, unless it has changed since this state.
-fn replace(state: &ClusterState, key: String, value: Option<String>) -> Action {
-    let expect = state.config().get(&key).cloned().map_or(Expect::Absent, Expect::Value);
-    Action::SetConfig { key, value, expect }
-}

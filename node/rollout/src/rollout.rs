@@ -317,7 +317,7 @@ impl Rollout {
         loop {
             let text = serde_json::to_string(&self).unwrap_or_default();
             if text.len() <= limits::MAX_CONFIG_VALUE_BYTES || self.history.pop_front().is_none() {
-                return crate::replace(state, ROLLOUT.to_owned(), Some(text));
+                return state.plan_config_change(ROLLOUT, Some(text));
             }
         }
     }

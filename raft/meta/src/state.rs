@@ -3,8 +3,8 @@
 //! Only [`ClusterState::apply`] changes the metadata. This module does not depend on the Raft log that replicates it.
 
 use crate::{
-    Action, AuditEntry, ClusterInfo, HOLDERS_VERSION, Libraries, Member, Model, ModelStatus, OLDEST_WRITTEN,
-    PartitionState, RoleLease, Tenant, User, partition::History,
+    Action, AuditEntry, ClusterInfo, Expect, HOLDERS_VERSION, Libraries, Member, Model, ModelStatus,
+    OLDEST_WRITTEN, PartitionState, RoleLease, Tenant, User, partition::History,
 };
 use predis_types::{Incarnation, NodeId, PartitionId, Replica, TenantId};
 use serde::{Deserialize, Serialize};
@@ -166,6 +166,12 @@ impl ClusterState {
     /// Returns all cluster settings.
     pub fn config(&self) -> &BTreeMap<String, String> {
         &self.config
+    }
+
+    /// Returns the action that sets or removes a cluster setting, and is rejected if the setting has changed since this state.
+    pub fn plan_config_change(&self, key: &str, value: Option<String>) -> Action {
+        let expect = self.config.get(key).cloned().map_or(Expect::Absent, Expect::Value);
+        Action::SetConfig { key: key.to_owned(), value, expect }
     }
 
     /// Returns the leases on jobs that only one node may run at a time, including expired leases that were never released.

@@ -4,7 +4,7 @@ use crate::append_log::ReadOnlyReason;
 use crate::partitions::{LockScope, LockTarget};
 use bytes::Bytes;
 use predis_replica::Decision;
-use predis_resp::{CommandSpec, Flag};
+use predis_resp::{CommandSpec, Flag, lookup};
 use predis_shard::Request;
 use predis_types::{Epoch, NodeId, PartitionId};
 use std::{fmt, str::FromStr};
@@ -49,6 +49,15 @@ pub struct OwnedCommand {
 }
 
 impl OwnedCommand {
+    /// Creates a command from its name and its arguments. The name may have a subcommand, as `MEMORY USAGE` does.
+    ///
+    /// # Panics
+    /// If there is no such command.
+    pub fn new(name: &'static str, args: impl IntoIterator<Item = Bytes>) -> OwnedCommand {
+        let args: Vec<Bytes> = name.split(' ').map(Bytes::from).chain(args).collect();
+        OwnedCommand { spec: lookup(&args).expect("the command is in the table"), args }
+    }
+
     /// Iterates over what the command has to lock. A target without a slot applies to every partition.
     pub fn lock_targets(&self) -> impl Iterator<Item = LockTarget> {
         let on_all_keys = super::KeyspaceCommand::parse(self.spec.id, &self.args);

@@ -3,7 +3,7 @@
 //! Function libraries are stored in the cluster metadata, so LOAD, DELETE, FLUSH and RESTORE take effect on every node.
 //! DUMP, LIST and STATS read this node's state.
 
-use super::{Request, is_keyword};
+use super::{Request, are_flush_options, is_keyword};
 use crate::clients::session::ListenerKind;
 use crate::commands::glob;
 use crate::error::{Error, quoted};
@@ -39,7 +39,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
                 _ => Ok(Reply::ok()),
             }
         }
-        (CommandId::FunctionFlush, [mode]) if !is_keyword(mode, "SYNC") && !is_keyword(mode, "ASYNC") => {
+        (CommandId::FunctionFlush, mode @ [_]) if !are_flush_options(mode) => {
             Err(Error::Message("FUNCTION FLUSH only supports SYNC|ASYNC option"))
         }
         (CommandId::FunctionFlush, [] | [_]) => {

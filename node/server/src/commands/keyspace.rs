@@ -3,7 +3,7 @@
 //! As in Redis Cluster, these commands cover only the partitions that this node is the primary of. They visit one
 //! partition at a time.
 
-use super::{Request, is_keyword, search};
+use super::{Request, are_flush_options, search};
 use crate::error::Error;
 use predis_engine::{KeyspaceCommand, KeyspaceReply};
 use predis_resp::{CommandId, Reply};
@@ -39,10 +39,8 @@ async fn key_counts(request: &Request<'_>) -> Result<Vec<(PartitionId, u64)>, Er
 /// Executes `FLUSHALL [ASYNC|SYNC]` or `FLUSHDB [ASYNC|SYNC]`. The two modes behave alike: the keys are gone before the
 /// reply is sent, and no partition stays locked while their memory is freed.
 async fn flush(request: &Request<'_>) -> Result<Reply, Error> {
-    match &request.args[1..] {
-        [] => {}
-        [mode] if is_keyword(mode, "ASYNC") || is_keyword(mode, "SYNC") => {}
-        _ => return Err(Error::Syntax),
+    if !are_flush_options(&request.args[1..]) {
+        return Err(Error::Syntax);
     }
     for partition in request.primary_partitions() {
         let command = if request.spec.id == CommandId::Flushall {

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use predis_engine::{OwnedCommand, Rejection, Transaction, TransactionCommand, WatchVersion};
 use predis_psync::{Link, printable};
 use predis_rdb::Dialect;
-use predis_resp::{Reply, command_named, encode_command, parse_integer};
+use predis_resp::{Reply, encode_command, parse_integer};
 use predis_settings::RedisPrimary;
 use predis_types::{PartitionId, Slot, key_slot};
 use std::{collections::BTreeMap, time::Duration};
@@ -74,10 +74,6 @@ struct Dumped {
     version: WatchVersion,
     /// The DUMP payload and the remaining time to live in milliseconds, or `None` if the key does not exist.
     value: Option<(Bytes, i64)>,
-}
-
-fn command(args: Vec<Bytes>) -> OwnedCommand {
-    OwnedCommand { spec: command_named(&args[0]).expect("the command is in the table"), args }
 }
 
 fn io_error(action: &str) -> Error {
@@ -171,7 +167,7 @@ async fn read(
     let mut dumped = Vec::new();
     for key in keys {
         let version = executor.watch(caller, partition, &[&caller.database.stored(key)]).await?;
-        let reads = ["DUMP", "PTTL"].map(|name| command(vec![name.into(), key.clone()]));
+        let reads = ["DUMP", "PTTL"].map(|name| OwnedCommand::new(name, [key.clone()]));
         let mut replies = Vec::new();
         for buffer in executor.execute_all(caller, partition, &reads).await {
             replies.extend(buffer?.into_replies().unwrap_or_default());
@@ -234,7 +230,7 @@ async fn delete_if_unchanged(
     dumped: &Dumped,
 ) -> Result<bool, Rejection> {
     let caller = request.session.caller();
-    let delete = command(vec!["DEL".into(), dumped.key.clone()]);
+    let delete = OwnedCommand::new("DEL", [dumped.key.clone()]);
     let transaction = Transaction {
         partition,
         watched: &[(caller.database.stored(&dumped.key).into_owned().into(), dumped.version)],

@@ -204,6 +204,11 @@ fn verbatim(text: impl Into<Bytes>) -> Reply {
     Reply::Verbatim { format: *b"txt", text: text.into() }
 }
 
+/// Returns true if the options of a flush are valid: none, SYNC or ASYNC.
+pub(crate) fn are_flush_options(options: &[Bytes]) -> bool {
+    options.len() <= 1 && options.iter().all(|mode| is_keyword(mode, "SYNC") || is_keyword(mode, "ASYNC"))
+}
+
 /// Returns true if `arg` equals `word`, ignoring ASCII case.
 pub(crate) fn is_keyword(arg: &Bytes, word: &str) -> bool {
     arg.eq_ignore_ascii_case(word.as_bytes())

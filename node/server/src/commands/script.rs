@@ -1,6 +1,6 @@
 //! SCRIPT LOAD, EXISTS, FLUSH and KILL, and FUNCTION KILL. Each applies to all nodes, by way of the cluster bus.
 
-use super::{Request, is_keyword};
+use super::{Request, are_flush_options};
 use crate::cluster::cluster_bus::{Scope, bus_message};
 use crate::{cluster::bus_handler::sum_counts, error::Error};
 use predis_proto::replica::Topic;
@@ -22,10 +22,7 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
             }
             Ok(Reply::Array(exists))
         }
-        CommandId::ScriptFlush
-            if args.len() > 1
-                || args.iter().any(|mode| !is_keyword(mode, "SYNC") && !is_keyword(mode, "ASYNC")) =>
-        {
+        CommandId::ScriptFlush if !are_flush_options(args) => {
             Err(Error::Message("SCRIPT FLUSH only support SYNC|ASYNC option"))
         }
         CommandId::ScriptFlush => {

@@ -27,6 +27,17 @@ enum Source<'a> {
     All,
 }
 
+/// Splits a command into one for each slot.
+pub(super) fn pieces_of(command: &OwnedCommand) -> Vec<(Slot, OwnedCommand)> {
+    let args: Vec<&[u8]> = command.args.iter().map(AsRef::as_ref).collect();
+    let pieces = split(command.spec, &args);
+    let owned = |args: Vec<&[u8]>| args.into_iter().map(Bytes::copy_from_slice).collect();
+    pieces
+        .iter()
+        .map(|piece| (piece.slot, OwnedCommand { spec: command.spec, args: owned(piece.args()) }))
+        .collect()
+}
+
 impl<'a> Parts<'a> {
     /// Divides a transaction that names at least one key. `locate` returns the location of a slot.
     pub(super) fn divide(
@@ -52,8 +63,7 @@ impl<'a> Parts<'a> {
     }
 
     fn add(&mut self, command: &'a OwnedCommand, locate: impl Fn(Slot) -> Location) -> Source<'a> {
-        let spec = command.spec;
-        if spec.id == CommandId::Select {
+        if command.spec.id == CommandId::Select {
             self.units.values_mut().for_each(|unit| unit.commands.push(command.clone()));
             return Source::All;
         }
@@ -66,12 +76,11 @@ impl<'a> Parts<'a> {
             self.push(partition, command.clone());
             return Source::One(partition);
         }
-        let args: Vec<&[u8]> = command.args.iter().map(AsRef::as_ref).collect();
-        let pieces = split(spec, &args);
-        let partitions: Vec<PartitionId> = pieces.iter().map(|piece| locate(piece.slot).partition).collect();
-        for (piece, partition) in pieces.iter().zip(&partitions) {
-            let args = piece.args().into_iter().map(Bytes::copy_from_slice).collect();
-            self.push(*partition, OwnedCommand { spec, args });
+        let mut partitions = Vec::new();
+        for (slot, piece) in pieces_of(command) {
+            let partition = locate(slot).partition;
+            partitions.push(partition);
+            self.push(partition, piece);
         }
         Source::Split { command, partitions }
     }

@@ -16,20 +16,17 @@ mod queues;
 pub(super) use queues::reads_of_each_stream;
 
 use super::Interactive;
-use crate::{error::Error, transaction::locking::Failure};
+use crate::{
+    error::Error,
+    transaction::{locking::Failure, parts::pieces_of},
+};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use predis_client::split::{merge, split};
 use predis_engine::{KeyspaceCommand, OwnedCommand, WatchVersion};
-use predis_resp::{CommandId, Flag, Reply, lookup};
+use predis_resp::{CommandId, Flag, Reply};
 use predis_shard::{Shard, ensure_patterns_in_slot};
 use predis_types::key_slot;
-
-/// Creates a command from its name and its arguments. The name may have a subcommand, as `MEMORY USAGE` does.
-pub(super) fn command(name: &'static str, args: impl IntoIterator<Item = Bytes>) -> OwnedCommand {
-    let args: Vec<Bytes> = name.split(' ').map(Bytes::from).chain(args).collect();
-    OwnedCommand { spec: lookup(&args).expect("the command is in the table"), args }
-}
 
 fn borrowed(command: &OwnedCommand) -> Vec<&[u8]> {
     command.args.iter().map(AsRef::as_ref).collect()
@@ -49,13 +46,6 @@ fn has_pieces(command: &OwnedCommand) -> bool {
         || matches!(command.spec.id, CommandId::Msetnx | CommandId::Msetex | CommandId::JsonMset)
 }
 
-fn pieces_of(command: &OwnedCommand) -> Vec<OwnedCommand> {
-    let args = borrowed(command);
-    let pieces = split(command.spec, &args);
-    let owned = |args: Vec<&[u8]>| args.into_iter().map(Bytes::copy_from_slice).collect();
-    pieces.iter().map(|piece| OwnedCommand { spec: command.spec, args: owned(piece.args()) }).collect()
-}
-
 /// Turns an error reply into a failure, which ends the command with that reply.
 fn ensure_success(reply: Reply) -> Result<Reply, Failure> {
     if let Reply::Error(line) = reply { Err(Failure::Rejected(line.into_owned())) } else { Ok(reply) }
@@ -73,7 +63,7 @@ impl Interactive<'_> {
             if is_in_one_slot(command) {
                 writes.push(command.clone());
             } else if has_pieces(command) {
-                writes.extend(pieces_of(command));
+                writes.extend(pieces_of(command).into_iter().map(|(_, piece)| piece));
             }
         }
         self.check(writes, watched).await?;
@@ -154,7 +144,7 @@ impl Interactive<'_> {
 
     /// Returns the memory that each key takes, or `None` for one that does not exist. That counts neither as a hit nor as a miss.
     pub(super) async fn sizes(&mut self, keys: &[Bytes]) -> Result<Vec<Option<u64>>, Failure> {
-        let probes = keys.iter().map(|key| command("MEMORY USAGE", [key.clone()])).collect();
+        let probes = keys.iter().map(|key| OwnedCommand::new("MEMORY USAGE", [key.clone()])).collect();
         let replies = self.call(probes, self.options()).await?;
         let size = |reply| if let Reply::Integer(bytes) = reply { Some(bytes.unsigned_abs()) } else { None };
         Ok(replies.into_iter().map(size).collect())
@@ -167,7 +157,8 @@ impl Interactive<'_> {
     }
 
     async fn call_pieces(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
-        let replies = self.call(pieces_of(command), self.options()).await?;
+        let pieces = pieces_of(command).into_iter().map(|(_, piece)| piece).collect();
+        let replies = self.call(pieces, self.options()).await?;
         merge(command.spec, &split(command.spec, &borrowed(command)), replies).ok_or(Failure::Ambiguous)
     }
 

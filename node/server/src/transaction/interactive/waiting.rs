@@ -8,7 +8,7 @@
 //! So no element is popped for a client that another node has served. The next request on its connection ends an AWAIT early,
 //! which lets the coordinator keep the connection.
 
-use super::commands::{command, reads_of_each_stream};
+use super::commands::reads_of_each_stream;
 use crate::{
     Server,
     connection::Connection,
@@ -50,7 +50,7 @@ pub(crate) async fn probes_of(
         }
         (CommandId::Xreadgroup, _) => {
             let ids = vec![Bytes::from("$"); keys.len()];
-            let mut read = command("XREAD", [vec!["STREAMS".into()], keys, ids].concat());
+            let mut read = OwnedCommand::new("XREAD", [vec!["STREAMS".into()], keys, ids].concat());
             upstream.pin_stream_ids(&mut read.args).await?;
             return Ok(reads_of_each_stream(&read).into_iter().map(limit_to_one_entry).collect());
         }
@@ -61,12 +61,12 @@ pub(crate) async fn probes_of(
         (_, Group::List) => "BLPOP",
         _ => "BZPOPMIN",
     };
-    Ok(keys.into_iter().map(|key| command(name, [key, "0".into()])).collect())
+    Ok(keys.into_iter().map(|key| OwnedCommand::new(name, [key, "0".into()])).collect())
 }
 
 fn limit_to_one_entry(read: OwnedCommand) -> OwnedCommand {
     let key_and_id = read.args[read.args.len() - 2..].iter().cloned();
-    command("XREAD", ["COUNT", "1", "STREAMS"].map(Bytes::from).into_iter().chain(key_and_id))
+    OwnedCommand::new("XREAD", ["COUNT", "1", "STREAMS"].map(Bytes::from).into_iter().chain(key_and_id))
 }
 
 /// Waits until the command of these probes should be tried again. It may be cancelled at any time.

@@ -1,7 +1,7 @@
 //! Executes a command on copies of its keys: fetches them with DUMP, runs the ordinary implementation on a scratch shard, and
 //! stores the result with RESTORE.
 
-use super::{borrowed, command, ensure_success};
+use super::{borrowed, ensure_success};
 use crate::transaction::{
     interactive::Interactive,
     locking::{Failure, number_arg},
@@ -34,7 +34,7 @@ pub(super) fn ensure_small(command: &OwnedCommand, size_bytes: u64) -> Result<()
 /// Returns the RESTORE that gives a key a value. `expire_at` is the reply to PEXPIRETIME.
 pub(super) fn restore(key: Bytes, payload: Bytes, expire_at: &Reply) -> OwnedCommand {
     let expire_at_ms = if let Reply::Integer(ms) = expire_at { (*ms).max(0) } else { 0 };
-    command("RESTORE", [key, number_arg(expire_at_ms), payload, "ABSTTL".into(), "REPLACE".into()])
+    OwnedCommand::new("RESTORE", [key, number_arg(expire_at_ms), payload, "ABSTTL".into(), "REPLACE".into()])
 }
 
 /// Returns the index among a command's keys of the one that it stores its result in.
@@ -66,18 +66,19 @@ impl Interactive<'_> {
         }
 
         steps.push(original.clone());
-        steps.extend(destination.iter().map(|key| command("DUMP", [key.clone()])));
+        steps.extend(destination.iter().map(|key| OwnedCommand::new("DUMP", [key.clone()])));
         let mut replies = self.run_in_scratch(steps).await?;
         let Some(destination) = destination else { return replies.pop().ok_or(Failure::Ambiguous) };
         let (result, reply) = replies.pop().zip(replies.pop()).ok_or(Failure::Ambiguous)?;
         let store = match result {
             Reply::Bulk(payload) if is_merge => {
-                let expire_at =
-                    self.call_one(command("PEXPIRETIME", [destination.clone()]), self.options()).await?;
+                let expire_at = self
+                    .call_one(OwnedCommand::new("PEXPIRETIME", [destination.clone()]), self.options())
+                    .await?;
                 restore(destination, payload, &expire_at)
             }
             Reply::Bulk(payload) => restore(destination, payload, &Reply::Null),
-            _ => command("DEL", [destination]),
+            _ => OwnedCommand::new("DEL", [destination]),
         };
         let options = CallOptions { on_behalf_of: Some(original.spec.id), ..self.options() };
         ensure_success(self.call_one(store, options).await?).map(|_| reply)
@@ -103,7 +104,7 @@ impl Interactive<'_> {
         ensure_small(original, *size_bytes)?;
         let existing: Vec<Bytes> =
             keys.into_iter().zip(sizes).filter_map(|(key, size)| size.map(|_| key)).collect();
-        let dumps = existing.iter().map(|key| command("DUMP", [key.clone()])).collect();
+        let dumps = existing.iter().map(|key| OwnedCommand::new("DUMP", [key.clone()])).collect();
         let payloads = self.call(dumps, self.options()).await?;
         let mut copies = Vec::with_capacity(existing.len());
         for (key, payload) in existing.into_iter().zip(payloads) {
@@ -125,7 +126,7 @@ impl Interactive<'_> {
         if affixes.is_empty() {
             return Ok(BTreeSet::new());
         }
-        let list = command("SORT_RO", [sort.args[1].clone(), "BY".into(), "nosort".into()]);
+        let list = OwnedCommand::new("SORT_RO", [sort.args[1].clone(), "BY".into(), "nosort".into()]);
         let replies = self.run_in_scratch([copies, &[list]].concat()).await?;
         let Some(Reply::Array(elements)) = replies.into_iter().next_back() else {
             return Ok(BTreeSet::new());

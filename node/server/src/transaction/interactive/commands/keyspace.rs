@@ -1,8 +1,9 @@
 //! DBSIZE, FLUSHALL, FLUSHDB, KEYS, RANDOMKEY and SCAN in a script or a transaction. All but SCAN keep a lock on every
 //! key that they may see.
 
-use super::{command, ensure_success};
+use super::ensure_success;
 use crate::{
+    commands::are_flush_options,
     error::Error,
     transaction::{interactive::Interactive, locking::Failure},
 };
@@ -37,13 +38,10 @@ impl Interactive<'_> {
                 let lists = self.on_every_partition(original).await?;
                 Ok(Reply::Array(lists.into_iter().flat_map(elements_of).collect()))
             }
-            _ => match &original.args[1..] {
-                [] => self.on_every_partition(original).await.map(|_| Reply::ok()),
-                [mode] if mode.eq_ignore_ascii_case(b"SYNC") || mode.eq_ignore_ascii_case(b"ASYNC") => {
-                    self.on_every_partition(original).await.map(|_| Reply::ok())
-                }
-                _ => Err(Error::Syntax.into()),
-            },
+            _ if are_flush_options(&original.args[1..]) => {
+                self.on_every_partition(original).await.map(|_| Reply::ok())
+            }
+            _ => Err(Error::Syntax.into()),
         }
     }
 
@@ -62,7 +60,7 @@ impl Interactive<'_> {
     /// Draws a partition by its number of keys, and then one of its keys.
     async fn random_key(&mut self, original: &OwnedCommand) -> Result<Reply, Failure> {
         let mut counts: Vec<u64> =
-            self.on_every_partition(&command("DBSIZE", [])).await?.iter().map(count_of).collect();
+            self.on_every_partition(&OwnedCommand::new("DBSIZE", [])).await?.iter().map(count_of).collect();
         while let total @ 1.. = counts.iter().sum::<u64>() {
             let drawn = self.server().context.random() % total;
             let mut sum = 0;

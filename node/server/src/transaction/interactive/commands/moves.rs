@@ -6,7 +6,7 @@
 //! A failure in between leaves the data in both keys, and never in neither.
 
 use super::{
-    command, ensure_success,
+    ensure_success,
     gather::{ensure_small, restore},
 };
 use crate::{
@@ -58,14 +58,14 @@ impl Interactive<'_> {
         let options = CallOptions { on_behalf_of: Some(id), ..self.options() };
         let at_destination = CallOptions { database, ..options };
         if !replaces
-            && self.call_one(command("MEMORY USAGE", [destination.clone()]), at_destination).await?
+            && self.call_one(OwnedCommand::new("MEMORY USAGE", [destination.clone()]), at_destination).await?
                 != Reply::Null
         {
             return Ok(Reply::Integer(0));
         }
         ensure_small(original, size_bytes)?;
 
-        let reads = ["PEXPIRETIME", "DUMP"].map(|name| command(name, [source.clone()]));
+        let reads = ["PEXPIRETIME", "DUMP"].map(|name| OwnedCommand::new(name, [source.clone()]));
         let [expire_at, payload] = <[Reply; 2]>::try_from(self.call(reads.into(), options).await?)
             .map_err(|_| Failure::Ambiguous)?;
         let Reply::Bulk(payload) = ensure_success(payload)? else { return Ok(missing()) };
@@ -73,7 +73,7 @@ impl Interactive<'_> {
         if id == CommandId::Copy {
             ensure_success(self.call_one(write, at_destination).await?)?;
         } else {
-            self.write_then_remove(write, command("DEL", [source]), options).await?;
+            self.write_then_remove(write, OwnedCommand::new("DEL", [source]), options).await?;
         }
         Ok(if id == CommandId::Rename { Reply::ok() } else { Reply::Integer(1) })
     }
@@ -112,17 +112,17 @@ impl Interactive<'_> {
         if self.sizes(&args[1..2]).await?[0].is_none() {
             return Ok(Reply::Null);
         }
-        let peeked = self.call_on_queue(command("LINDEX", [args[1].clone(), index.into()])).await?;
+        let peeked = self.call_on_queue(OwnedCommand::new("LINDEX", [args[1].clone(), index.into()])).await?;
         let Reply::Bulk(element) = &peeked else { return Ok(peeked) };
-        let push = command(push, [args[2].clone(), element.clone()]);
-        self.write_then_remove(push, command(pop, [args[1].clone()]), self.options()).await?;
+        let push = OwnedCommand::new(push, [args[2].clone(), element.clone()]);
+        self.write_then_remove(push, OwnedCommand::new(pop, [args[1].clone()]), self.options()).await?;
         Ok(peeked)
     }
 
     /// Executes SMOVE.
     pub(super) async fn move_member(&mut self, original: &OwnedCommand) -> Result<Reply, Failure> {
         let keys = &original.args[1..3];
-        let on_key = |name, key: &Bytes| command(name, [key.clone(), original.args[3].clone()]);
+        let on_key = |name, key: &Bytes| OwnedCommand::new(name, [key.clone(), original.args[3].clone()]);
         let sizes = self.sizes(keys).await?;
         if sizes[0].is_none() {
             return Ok(Reply::Integer(0));

@@ -90,7 +90,7 @@ impl Interactive<'_> {
         let probe = |read: &OwnedCommand| {
             let [.., key, id] = &read.args[..] else { unreachable!("a read has a key and an id") };
             let start = if id == ">" { "-".into() } else { id.clone() };
-            super::command("XPENDING", [key.clone(), group_of(read), start, "+".into(), "0".into()])
+            OwnedCommand::new("XPENDING", [key.clone(), group_of(read), start, "+".into(), "0".into()])
         };
         let replies = self.call(reads.iter().map(probe).collect(), self.options()).await?;
         let failing: Vec<&OwnedCommand> =
