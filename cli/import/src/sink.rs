@@ -291,12 +291,25 @@ impl Sink {
         args: &[Bytes],
         what: impl Fn() -> String,
     ) -> Result<bool> {
-        let reply = insist(self.writer(database).await?, args).await;
-        let reply = reply.with_context(|| format!("cannot write {} to the cluster", what()))?;
-        if let Reply::Error(line) = &reply {
-            self.skip(format!("{}: {line}", what()));
+        self.write_or_excuse(database, args, what, |_| false).await
+    }
+
+    /// Like [`Sink::write`], but a rejected write counts as accepted if `is_excused` returns true after the reply.
+    async fn write_or_excuse(
+        &self,
+        database: Database,
+        args: &[Bytes],
+        what: impl Fn() -> String,
+        is_excused: impl Fn(&Client) -> bool,
+    ) -> Result<bool> {
+        let client = self.writer(database).await?;
+        match insist(client, args).await.with_context(|| format!("cannot write {} to the cluster", what()))? {
+            Reply::Error(line) if !is_excused(client) => {
+                self.skip(format!("{}: {line}", what()));
+                Ok(false)
+            }
+            _ => Ok(true),
         }
-        Ok(!reply.is_error())
     }
 
     /// Restores a key or a piece of it, or deletes the key if `value` is `None`. Returns true if the cluster accepted the
@@ -312,33 +325,18 @@ impl Sink {
         let delete = vec![Bytes::from("DEL"), key.clone()];
         let args = value.map_or_else(|| delete.clone(), |value| value.into_command(key.clone()));
         self.begin_write(database, &key).await?;
-        let written = if is_continuation {
-            self.write_piece(database, &key, &args).await
-        } else {
-            self.write(database, &args, || named(database.number(), &key)).await
+        // A further piece is rejected if a failover has lost an earlier one. All of them will then be written again.
+        let is_excused = |client: &Client| {
+            let (partition, epoch) = locate(client, &key);
+            is_continuation && self.unconfirmed.borrow().has_failed_over(partition, epoch)
         };
+        let written =
+            self.write_or_excuse(database, &args, || named(database.number(), &key), is_excused).await;
         if is_continuation && !matches!(written, Ok(true)) {
             // The failure of the piece is what gets reported, whether or not this succeeds.
             let _ = self.once(database, &delete).await;
         }
         written
-    }
-
-    /// Like [`Sink::write`], for a further piece. One that is rejected after a failover counts as accepted, because the failover
-    /// has lost an earlier piece, and all of them will be written again.
-    async fn write_piece(&self, database: Database, key: &[u8], args: &[Bytes]) -> Result<bool> {
-        let client = self.writer(database).await?;
-        let name = || named(database.number(), key);
-        let reply =
-            insist(client, args).await.with_context(|| format!("cannot write {} to the cluster", name()))?;
-        let (partition, epoch) = locate(client, key);
-        match reply {
-            Reply::Error(line) if !self.unconfirmed.borrow().has_failed_over(partition, epoch) => {
-                self.skip(format!("{}: {line}", name()));
-                Ok(false)
-            }
-            _ => Ok(true),
-        }
     }
 
     /// Restores a key from its pieces in order, or deletes it if there are none.
