@@ -12,6 +12,7 @@
 //! client. This crate prints nothing and handles no signals: it reports progress as [`Event`]s, and the caller cancels an
 //! import by dropping its future.
 
+pub mod budget;
 mod deadlines;
 mod dump;
 mod info;

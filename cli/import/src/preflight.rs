@@ -2,7 +2,11 @@
 //!
 //! The memory that keys need is estimated from below, so an import that would fit is never rejected.
 
-use crate::{info::Info, sink::Sink};
+use crate::{
+    budget::{Budget, Verdict},
+    info::Info,
+    sink::Sink,
+};
 use anyhow::{Result, bail};
 use predis_client::{Client, Command, NodeId};
 use predis_rdb::{Entry, Object};
@@ -68,33 +72,19 @@ pub(crate) fn memory_cost(key: &[u8], object: &Object, expires: bool) -> u64 {
     Cost::Memory.of(key.len(), 0, expires) + element_bytes as u64
 }
 
-/// The tenant's memory on one node.
-pub(crate) struct Budget {
-    node: NodeId,
-    total_bytes: u64,
-    used_bytes: u64,
-    can_evict: bool,
-    /// Whether only keys with an expiry time may be evicted.
-    is_volatile: bool,
-}
-
 fn mebibytes(bytes: u64) -> String {
     format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }
 
-/// Returns the tenant's budget on each node that reports one.
-async fn budgets(client: &Client) -> Vec<Budget> {
-    let budget = |(node, info): (NodeId, Info)| {
-        let policy = info.field("maxmemory_policy")?;
-        Some(Budget {
-            node,
-            total_bytes: info.number("maxmemory").filter(|bytes| *bytes > 0)?,
-            used_bytes: info.number("used_memory")?,
-            can_evict: policy != "noeviction",
-            is_volatile: policy.starts_with("volatile-"),
-        })
-    };
-    Info::of_nodes(client, "memory").await.into_iter().filter_map(budget).collect()
+/// Returns the tenant's budget on a node, if the node reports one.
+fn budget_of(info: &Info) -> Option<Budget<'_>> {
+    let policy = info.field("maxmemory_policy")?;
+    Some(Budget {
+        total_bytes: info.number("maxmemory").filter(|bytes| *bytes > 0)?,
+        used_bytes: info.number("used_memory")?,
+        policy,
+        can_evict: policy != "noeviction",
+    })
 }
 
 /// Checks that the cluster can store `demand`. `new_keys` returns the demand of the keys that the cluster does not have yet,
@@ -110,39 +100,30 @@ pub(crate) async fn check(
     let client = sink.client().await?;
     check_quorum(client).await?;
     let mut tight = Vec::new();
-    for budget in budgets(client).await {
-        let needed = bytes_on(client, budget.node, &demand.all);
-        let lasting = bytes_on(client, budget.node, &demand.lasting);
-        if budget.is_volatile && lasting > budget.total_bytes {
-            let (lasting, total) = (mebibytes(lasting), mebibytes(budget.total_bytes));
-            bail!(
-                "keys without an expiry time need at least {lasting} of memory on node {}, where the tenant's maxmemory is \
-                 {total}: its policy cannot evict them, so add memory or nodes",
-                budget.node
-            );
-        }
-        if needed > budget.total_bytes && !(budget.can_evict && sink.allows_partial) {
-            let remedy = if budget.can_evict {
-                "add memory or nodes, or pass --allow-partial to let it evict keys"
-            } else {
-                "its policy is noeviction, so add memory or nodes"
-            };
-            let (needed, total) = (mebibytes(needed), mebibytes(budget.total_bytes));
-            bail!(
-                "the keys need at least {needed} of memory on node {}, where the tenant's maxmemory is {total}: {remedy}",
-                budget.node
-            );
-        }
-        if !budget.can_evict && !sink.replaces && budget.used_bytes + needed > budget.total_bytes {
-            tight.push(budget);
+    for (node, info) in Info::of_nodes(client, "memory").await {
+        let Some(budget) = budget_of(&info) else { continue };
+        let needed = bytes_on(client, node, &demand.all);
+        let lasting = bytes_on(client, node, &demand.lasting);
+        let place = format!("node {node}, where the tenant's maxmemory is {}", mebibytes(budget.total_bytes));
+        match budget.check(needed, lasting, sink.allows_partial) {
+            Verdict::Unevictable => bail!(
+                "keys without an expiry time need at least {} of memory on {place}: its policy cannot evict them, so add memory \
+                 or nodes",
+                mebibytes(lasting)
+            ),
+            Verdict::TooLarge(remedy) => {
+                bail!("the keys need at least {} of memory on {place}: {remedy}", mebibytes(needed))
+            }
+            Verdict::Tight(free) if !sink.replaces => tight.push((node, free)),
+            Verdict::Tight(_) | Verdict::Fits => {}
         }
     }
     if tight.is_empty() {
         return Ok(());
     }
     let new_keys = new_keys().await?;
-    for Budget { node, total_bytes, used_bytes, .. } in tight {
-        let (growth, free) = (bytes_on(client, node, &new_keys.all), total_bytes.saturating_sub(used_bytes));
+    for (node, free) in tight {
+        let growth = bytes_on(client, node, &new_keys.all);
         if growth >= free {
             let (growth, free) = (mebibytes(growth), mebibytes(free));
             bail!(

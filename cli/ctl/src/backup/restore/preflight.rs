@@ -12,6 +12,7 @@ use anyhow::anyhow;
 use indicatif::HumanBytes;
 use predis_backup::Index;
 use predis_cli_common::failure::Failure;
+use predis_import::budget::{Budget, Verdict, is_volatile};
 use predis_proto::admin::{CapacityReply, Node, NodeStatus, StatusReply, TenantCapacity};
 use predis_shard::Tuning;
 use std::{collections::BTreeMap, sync::Arc};
@@ -103,17 +104,13 @@ impl Preflight<'_> {
                     bytes_on(node, &status, &bytes_by_partition(&demand.partition_bytes, Some(target)));
                 let lasting =
                     bytes_on(node, &status, &bytes_by_partition(&demand.lasting_bytes, Some(target)));
-                check_volatile(node, target, budget, lasting)?;
-                self.check_budget(node, target, budget, demand, needed)?;
-                if !budget.can_evict
-                    && budget.budget_bytes.is_some_and(|total| budget.used_bytes + needed > total)
-                {
+                if let Some(free) = self.check_budget(node, target, budget, demand, needed, lasting)? {
                     if replaced.is_none() {
                         replaced =
                             Some(lookup::find_keys(self.members, self.source, layout, self.token).await?);
                     }
                     if let Some(Some(found)) = &replaced {
-                        check_free_memory(node, &status, target, budget, needed, &found.size_bytes)?;
+                        check_free_memory(node, &status, target, free, needed, &found.size_bytes)?;
                     }
                 }
             }
@@ -144,7 +141,8 @@ impl Preflight<'_> {
             })
             .sum();
         // The advice below is wrong for a tenant that cannot evict every key, which the check of its own budget covers.
-        let can_evict = capacity.tenants.iter().all(|tenant| tenant.can_evict && !is_volatile(tenant));
+        let can_evict =
+            capacity.tenants.iter().all(|tenant| tenant.can_evict && !is_volatile(&tenant.policy));
         match capacity.node_bytes {
             Some(total) if needed > total && !self.args.allow_partial && can_evict => {
                 Err(rejection(format!(
@@ -158,7 +156,8 @@ impl Preflight<'_> {
         }
     }
 
-    /// Checks that a tenant's budget on a node can hold the `needed` bytes of its keys.
+    /// Checks that a tenant's budget on a node can hold the `needed` bytes of its keys, of which `lasting` have no expiry time.
+    /// Returns its free memory if the result depends on how many of them replace existing keys.
     fn check_budget(
         &self,
         node: &Node,
@@ -166,35 +165,35 @@ impl Preflight<'_> {
         budget: &TenantCapacity,
         demand: &Demand,
         needed: u64,
-    ) -> Result<(), Failure> {
-        let Some(total) = budget.budget_bytes.filter(|_| needed > 0) else { return Ok(()) };
+        lasting: u64,
+    ) -> Result<Option<u64>, Failure> {
+        let Some(total_bytes) = budget.budget_bytes.filter(|_| needed > 0) else { return Ok(None) };
         let place = format!("tenant {} on node {}", target.name, node.name);
-        let remedy = if budget.can_evict {
-            "add memory or nodes, or pass --allow-partial to let it evict keys"
-        } else {
-            "its policy is noeviction, so add memory or nodes"
+        let total = HumanBytes(total_bytes);
+        let policy = &budget.policy;
+        let memory =
+            Budget { total_bytes, used_bytes: budget.used_bytes, policy, can_evict: budget.can_evict };
+        let reason = match memory.check(needed, lasting, self.args.allow_partial) {
+            Verdict::Unevictable => format!(
+                "keys without an expiry time need {} of memory for {place}, whose budget is {total}: its policy {policy} cannot \
+                 evict them, so add memory or nodes",
+                HumanBytes(lasting)
+            ),
+            _ if budget.is_full => format!(
+                "{place} has used up its memory budget of {total}, and its policy {policy} evicts nothing: free or add memory"
+            ),
+            _ if demand.largest_bytes > total_bytes && demand.largest_bytes <= needed => format!(
+                "a key of {} is larger than the memory budget of {place}, which is {total}",
+                HumanBytes(demand.largest_bytes)
+            ),
+            Verdict::TooLarge(remedy) => format!(
+                "the backup needs {} of memory for {place}, whose budget is {total}: {remedy}",
+                HumanBytes(needed)
+            ),
+            Verdict::Tight(free) => return Ok(Some(free)),
+            Verdict::Fits => return Ok(None),
         };
-        if budget.is_full {
-            Err(rejection(format!(
-                "{place} has used up its memory budget of {}, and its policy {} evicts nothing: free or add memory",
-                HumanBytes(total),
-                budget.policy
-            )))
-        } else if demand.largest_bytes > total && demand.largest_bytes <= needed {
-            Err(rejection(format!(
-                "a key of {} is larger than the memory budget of {place}, which is {}",
-                HumanBytes(demand.largest_bytes),
-                HumanBytes(total)
-            )))
-        } else if needed > total && !(budget.can_evict && self.args.allow_partial) {
-            Err(rejection(format!(
-                "the backup needs {} of memory for {place}, whose budget is {}: {remedy}",
-                HumanBytes(needed),
-                HumanBytes(total)
-            )))
-        } else {
-            Ok(())
-        }
+        Err(rejection(reason))
     }
 
     /// Waits until the partitions of quorum tenants have enough replicas in sync. A cluster with too few members for that accepts
@@ -235,37 +234,12 @@ impl Preflight<'_> {
     }
 }
 
-/// Checks that a tenant which evicts only keys with an expiry time can hold the `lasting` bytes of the others.
-fn check_volatile(
-    node: &Node,
-    target: &Target,
-    budget: &TenantCapacity,
-    lasting: u64,
-) -> Result<(), Failure> {
-    match budget.budget_bytes.filter(|total| is_volatile(budget) && lasting > *total) {
-        Some(total) => Err(rejection(format!(
-            "keys without an expiry time need {} of memory for tenant {} on node {}, whose budget is {}: its policy {} cannot \
-             evict them, so add memory or nodes",
-            HumanBytes(lasting),
-            target.name,
-            node.name,
-            HumanBytes(total),
-            budget.policy
-        ))),
-        None => Ok(()),
-    }
-}
-
-fn is_volatile(budget: &TenantCapacity) -> bool {
-    budget.policy.starts_with("volatile-")
-}
-
 /// Checks that a tenant which never evicts has free memory for `needed` bytes, of which `replaced` take the place of existing keys.
 fn check_free_memory(
     node: &Node,
     status: &StatusReply,
     target: &Target,
-    budget: &TenantCapacity,
+    free: u64,
     needed: u64,
     replaced: &BTreeMap<Place, u64>,
 ) -> Result<(), Failure> {
@@ -275,7 +249,6 @@ fn check_free_memory(
         status,
         &own.map(|(place, bytes)| (place.partition, *bytes)).collect(),
     ));
-    let free = budget.budget_bytes.unwrap_or(u64::MAX).saturating_sub(budget.used_bytes);
     if growth <= free {
         return Ok(());
     }
