@@ -7,7 +7,7 @@ use crate::{
     arguments::Arguments,
     client::Client,
     redis_benchmark::RedisBenchmark,
-    report::{Cell, Table, median},
+    report::{Cell, Table, median, median_and_range},
     requests::{CONNECTIONS, KEYS, VALUE_BYTES},
     servers::{Kind, Server, Setup},
     stop,
@@ -145,13 +145,9 @@ impl Ratios {
         let peers = samples.iter().filter(|(kind, _)| kind.is_peer()).map(|(_, samples)| samples);
         let peer = peers.min_by(|one, other| median_cpu_us(one).total_cmp(&median_cpu_us(other)))?;
         let rounds = samples.get(&Kind::Predis)?.iter().zip(peer);
-        let cpu = rounds.clone().map(|(own, peer)| own.cpu_us / peer.cpu_us);
-        Some(Ratios {
-            cpu: median(cpu.clone()),
-            min_cpu: cpu.clone().reduce(f64::min)?,
-            max_cpu: cpu.reduce(f64::max)?,
-            rate: median(rounds.map(|(own, peer)| own.rate / peer.rate)),
-        })
+        let [cpu, min_cpu, max_cpu] =
+            median_and_range(rounds.clone().map(|(own, peer)| own.cpu_us / peer.cpu_us));
+        Some(Ratios { cpu, min_cpu, max_cpu, rate: median(rounds.map(|(own, peer)| own.rate / peer.rate)) })
     }
 }
 

@@ -4,20 +4,13 @@ use crate::{
     client::Client,
     programs::{self, Program},
     servers::{Kind, Server, Settings, Setup},
-    stop,
 };
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use predis_resp::Reply;
 use predis_types::SLOTS;
-use std::{
-    fs,
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{fs, path::PathBuf};
 
 const SHARDS: usize = 3;
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The servers of a deployment, and how clients reach them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -215,15 +208,6 @@ fn wait_until_synced(replica: &Server) -> anyhow::Result<()> {
 
 /// Repeats a command until it succeeds with a reply that contains `expected`.
 fn wait_for(server: &Server, command: &[&str], expected: &str) -> anyhow::Result<()> {
-    let started = Instant::now();
-    while !call(server, command).is_ok_and(|reply| reply.contains(expected)) {
-        ensure!(
-            started.elapsed() < READY_TIMEOUT,
-            "timed out waiting for `{}`:\n{}",
-            command.join(" "),
-            server.log()
-        );
-        stop::pause(POLL_INTERVAL)?;
-    }
-    Ok(())
+    let ready = server.wait_until(|| call(server, command).is_ok_and(|reply| reply.contains(expected)));
+    ready.with_context(|| format!("waiting for `{}`", command.join(" ")))
 }

@@ -1,6 +1,6 @@
 //! Tables: as Markdown for people, as JSON for programs.
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use serde_json::{Map, Value};
 use std::{fmt, fs, path::Path};
 
@@ -13,6 +13,16 @@ pub(crate) struct Table {
     pub(crate) about: String,
     pub(crate) columns: Vec<&'static str>,
     pub(crate) rows: Vec<Vec<Cell>>,
+}
+
+impl Table {
+    /// Appends the rows of a measurement. If it failed or was interrupted, the error shows the earlier rows, which took minutes.
+    pub(crate) fn append(&mut self, measured: anyhow::Result<Vec<Vec<Cell>>>) -> anyhow::Result<()> {
+        match measured {
+            Err(error) if !self.rows.is_empty() => bail!("{error:#}\n\nThe table so far:\n\n{self}"),
+            measured => measured.map(|rows| self.rows.extend(rows)),
+        }
+    }
 }
 
 /// What stands in a table.
@@ -85,8 +95,26 @@ pub(crate) fn median(numbers: impl Iterator<Item = f64>) -> f64 {
     numbers[(numbers.len() - 1) / 2].midpoint(numbers[numbers.len() / 2])
 }
 
+/// Returns the median, the minimum and the maximum of at least one number.
+pub(crate) fn median_and_range(numbers: impl Iterator<Item = f64> + Clone) -> [f64; 3] {
+    [median(numbers.clone()), numbers.clone().fold(f64::MAX, f64::min), numbers.fold(f64::MIN, f64::max)]
+}
+
 /// Returns the sample that each of the `shares` of at least one sample do not exceed. A share of 1 gives the maximum.
 pub(crate) fn quantiles<const N: usize>(samples: &mut [u64], shares: [f64; N]) -> [f64; N] {
     samples.sort_unstable();
     shares.map(|share| samples[((samples.len() as f64 * share) as usize).min(samples.len() - 1)] as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interrupted_table_shows_its_finished_rows() {
+        let mut table = Table { about: String::new(), columns: vec!["setup"], rows: Vec::new() };
+        table.append(Ok(vec![vec!["standalone".into()]])).unwrap();
+        let error = table.append(Err(anyhow::anyhow!("stopped"))).unwrap_err().to_string();
+        assert!(error.starts_with("stopped") && error.contains("| standalone |"), "{error}");
+    }
 }

@@ -1,7 +1,7 @@
 //! Starts the servers as processes, reads what they use from `/proc`, and kills them when they are dropped.
 
 use crate::{arguments::Arguments, cores::Cores, programs::Program, stop};
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use predis_types::lock;
 use std::{
     collections::BTreeMap,
@@ -120,11 +120,15 @@ impl Setup {
     /// Starts a server, and waits until it is ready.
     pub(crate) fn start_with(&self, program: &Program, settings: Settings) -> anyhow::Result<Server> {
         let threads = settings.threads.unwrap_or(1);
-        let mut server = self.spawn(program.kind, &program.path, threads, |command, ports| {
+        let server = self.spawn(program.kind, &program.path, threads, |command, ports| {
             self.configure(command, program, settings, ports);
             Ok(())
         })?;
-        server.wait_until_ready()?;
+        let ready = server.wait_until(|| match server.kind {
+            Kind::Predis => reports_ready(server.metrics_port).unwrap_or(false),
+            _ => TcpStream::connect(("127.0.0.1", server.port)).is_ok(),
+        });
+        ready.with_context(|| format!("{} did not start", server.kind.name()))?;
         Ok(server)
     }
 
@@ -164,7 +168,7 @@ impl Setup {
             grpc_port,
             proxy_port,
             metrics_port,
-            child,
+            child: Mutex::new(child),
             folder,
             schedstats: Mutex::default(),
         })
@@ -224,7 +228,7 @@ pub(crate) struct Server {
     /// Only Predis listens on these two.
     pub(crate) proxy_port: u16,
     metrics_port: u16,
-    child: Child,
+    child: Mutex<Child>,
     /// Holds the server's data and log.
     folder: TempDir,
     /// The last contents of each thread's `schedstat`.
@@ -232,21 +236,15 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    fn wait_until_ready(&mut self) -> anyhow::Result<()> {
+    /// Polls until `is_ready` returns true. Fails with the server's log if the process exits, or after the time limit.
+    pub(crate) fn wait_until(&self, is_ready: impl Fn() -> bool) -> anyhow::Result<()> {
         let started = Instant::now();
-        loop {
-            let is_ready = match self.kind {
-                Kind::Predis => reports_ready(self.metrics_port).unwrap_or(false),
-                _ => TcpStream::connect(("127.0.0.1", self.port)).is_ok(),
-            };
-            if is_ready {
-                return Ok(());
-            }
-            if self.child.try_wait()?.is_some() || started.elapsed() > READY_LIMIT {
-                bail!("{} did not start:\n{}", self.kind.name(), self.log());
-            }
+        while !is_ready() {
+            ensure!(lock(&self.child).try_wait()?.is_none(), "the process exited:\n{}", self.log());
+            ensure!(started.elapsed() < READY_LIMIT, "timed out:\n{}", self.log());
             stop::pause(POLL_INTERVAL)?;
         }
+        Ok(())
     }
 
     pub(crate) fn log(&self) -> String {
@@ -274,7 +272,8 @@ impl Server {
     /// Sums a column of `schedstat` over all threads. A thread that has ended counts with its last reading.
     fn scheduled_us(&self, column: usize) -> anyhow::Result<f64> {
         let mut readings = lock(&self.schedstats);
-        for task in fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
+        let pid = lock(&self.child).id();
+        for task in fs::read_dir(format!("/proc/{pid}/task"))? {
             let path = task?.path().join("schedstat");
             if let Ok(text) = fs::read_to_string(&path) {
                 readings.insert(path, text);
@@ -288,7 +287,7 @@ impl Server {
 
     /// Returns the resident set size, which includes the pages of the executable.
     pub(crate) fn resident_bytes(&self) -> anyhow::Result<usize> {
-        let text = fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
+        let text = fs::read_to_string(format!("/proc/{}/status", lock(&self.child).id()))?;
         let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kib = line.and_then(|rest| rest.trim().strip_suffix(" kB")).and_then(|kib| kib.parse().ok());
         kib.map(|kib: usize| kib << 10)
@@ -299,8 +298,8 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         // The process may have exited already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let _ = lock(&self.child).kill();
+        let _ = lock(&self.child).wait();
     }
 }
 
@@ -323,4 +322,25 @@ fn free_ports() -> anyhow::Result<[u16; 4]> {
         *port = listener.local_addr()?.port();
     }
     Ok(ports)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_ends_when_the_process_exits() {
+        let server = Server {
+            kind: Kind::Redis,
+            port: 0,
+            grpc_port: 0,
+            proxy_port: 0,
+            metrics_port: 0,
+            child: Mutex::new(Command::new("true").spawn().unwrap()),
+            folder: tempfile::tempdir().unwrap(),
+            schedstats: Mutex::default(),
+        };
+        let error = server.wait_until(|| false).unwrap_err().to_string();
+        assert!(error.starts_with("the process exited"), "{error}");
+    }
 }

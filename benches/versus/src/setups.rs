@@ -5,7 +5,7 @@ use crate::{
     deployments::{Deployment, Layout, find_twemproxy},
     programs::Program,
     redis_benchmark::RedisBenchmark,
-    report::{Cell, Table, median},
+    report::{Cell, Table, median, median_and_range},
     requests::{CONNECTIONS, VALUE_BYTES},
     servers::{Kind, Setup},
     stop,
@@ -87,15 +87,6 @@ pub(crate) fn measure(
         eprintln!("warning: skipping the setup `proxy`: {error}");
         layouts.retain(|layout| *layout != Layout::Proxy);
     }
-    let mut rows = Vec::new();
-    for layout in layouts {
-        eprint!("  {} ", layout.name());
-        let deployments =
-            [Deployment::start(setup, peer, layout)?, Deployment::start(setup, predis, layout)?];
-        let measured = Comparison { layout, deployments, arguments, benchmark }.rows();
-        eprintln!();
-        rows.extend(measured.with_context(|| format!("setup `{}`", layout.name()))?);
-    }
     let about = format!(
         "CPU time of all server processes, in microseconds per command or, when idle, in percent of a core. The peer is {}. The \
          load is {} with {CONNECTIONS} connections, on about {} keys with {VALUE_BYTES} B values. Each figure is the median of {} \
@@ -105,7 +96,19 @@ pub(crate) fn measure(
         KEYS / arguments.part,
         arguments.rounds,
     );
-    Ok(Table { about, columns: COLUMNS.to_vec(), rows })
+    let compare = |layout| {
+        let deployments =
+            [Deployment::start(setup, peer, layout)?, Deployment::start(setup, predis, layout)?];
+        Comparison { layout, deployments, arguments, benchmark }.rows()
+    };
+    let mut table = Table { about, columns: COLUMNS.to_vec(), rows: Vec::new() };
+    for layout in layouts {
+        eprint!("  {} ", layout.name());
+        let measured = compare(layout);
+        eprintln!();
+        table.append(measured.with_context(|| format!("setup `{}`", layout.name())))?;
+    }
+    Ok(table)
 }
 
 struct Comparison<'a> {
@@ -175,11 +178,9 @@ impl Comparison<'_> {
             samples.each_ref().map(|samples| Cell::Number(median(samples.iter().map(figure)), decimals))
         };
         let ratios = samples[0].iter().zip(&samples[1]).map(|(peer, predis)| predis.cpu_us / peer.cpu_us);
-        let min = ratios.clone().fold(f64::INFINITY, f64::min);
-        let max = ratios.clone().fold(0.0, f64::max);
         let mut row = vec![self.layout.name().into(), load.test.into(), load.depth.into()];
         row.extend(medians(|sample| sample.cpu_us, 2));
-        row.extend([median(ratios), min, max].map(|ratio| Cell::Number(ratio, 2)));
+        row.extend(median_and_range(ratios).map(|ratio| Cell::Number(ratio, 2)));
         row.extend(medians(|sample| sample.rate, 0));
         row.extend(medians(|sample| sample.p99_ms, 2));
         Ok(row)
