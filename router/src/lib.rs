@@ -8,12 +8,14 @@
 //! result.
 
 mod placement;
+mod retries;
 mod ring;
 mod route;
 mod topology;
 mod write_epochs;
 
 pub use placement::{Balance, Moves, PlacementNode, place};
+pub use retries::{Attempt, retriable};
 pub use ring::{Ring, VIRTUAL_NODES};
 pub use route::{CrossSlot, colocated_partition, route_keys};
 pub use topology::{Endpoint, NodeInfo, Owner, Route, ShardRanges, SlotRange, Topology};

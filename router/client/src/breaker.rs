@@ -41,7 +41,7 @@ impl Breaker {
     }
 
     /// Returns true if the node has failed since its last reply.
-    pub(crate) fn has_failures(&self) -> bool {
+    fn has_failures(&self) -> bool {
         self.failures.load(Relaxed) > 0
     }
 

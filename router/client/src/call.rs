@@ -1,16 +1,13 @@
 //! A command on its way: what it is, where it goes, and what its attempts have come to so far.
 
 use crate::{
-    connection::{Answer, Connection, PendingReply},
     error::{CallError, Setback},
-    relayed::Relayed,
-    upstream::Upstream,
     view::View,
 };
 use bytes::Bytes;
-use predis_resp::{CommandId, CommandSpec, FOR_EVER, Flag, Reply, lookup};
+use predis_resp::{CommandId, CommandSpec, FOR_EVER, Flag, lookup};
 use predis_types::PartitionId;
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// A blocking command that is sent within this time keeps the timeout that it was given.
@@ -29,6 +26,8 @@ pub(crate) struct Call<'a> {
     pub(crate) runs_script: bool,
     /// Whether a read must not go to a replica.
     pub(crate) needs_primary: bool,
+    /// Whether an earlier attempt, as part of a pipeline, was asked to use a dedicated connection.
+    pub(crate) runs_long: bool,
     /// Why an earlier attempt, as part of a pipeline, has an unknown outcome.
     pub(crate) unknown_outcome: Option<Box<Setback>>,
 }
@@ -41,6 +40,7 @@ impl<'a> Call<'a> {
             owned: &[],
             runs_script: spec.runs_script(),
             needs_primary: false,
+            runs_long: false,
             unknown_outcome: None,
         }
     }
@@ -97,49 +97,6 @@ pub(crate) enum Place {
     Any,
 }
 
-/// An attempt on a primary's shared connection that was made before its call began.
-pub(crate) struct FirstAttempt {
-    pub(crate) upstream: Arc<Upstream>,
-    pub(crate) connection: Arc<Connection>,
-    pub(crate) sent_at: Instant,
-    receiver: PendingReply,
-    /// The failure or error reply, if it has already been taken from `receiver`.
-    failure: Option<Box<Answer>>,
-}
-
-impl FirstAttempt {
-    pub(crate) fn new(
-        upstream: Arc<Upstream>,
-        connection: Arc<Connection>,
-        receiver: PendingReply,
-        sent_at: Instant,
-    ) -> FirstAttempt {
-        FirstAttempt { upstream, connection, sent_at, receiver, failure: None }
-    }
-
-    /// Waits for the reply. If there is none or it is an error, returns `None` and keeps that for [`FirstAttempt::outcome`].
-    pub(crate) async fn successful_reply(&mut self) -> Option<Relayed> {
-        match self.receiver.relayed().await {
-            failure @ (Ok(Relayed::Decoded(Reply::Error(_))) | Err(_)) => {
-                self.failure = Some(Box::new(failure.map(Relayed::into_reply)));
-                None
-            }
-            Ok(reply) => {
-                self.upstream.succeeded();
-                Some(reply)
-            }
-        }
-    }
-
-    /// Waits for the outcome, and takes it. It is safe to cancel.
-    pub(crate) async fn outcome(&mut self) -> Answer {
-        match self.failure.take() {
-            Some(failure) => *failure,
-            None => self.receiver.relayed().await.map(Relayed::into_reply),
-        }
-    }
-}
-
 /// What one call has come to.
 pub(crate) struct Trail {
     /// When the call was made.
@@ -169,7 +126,7 @@ impl Trail {
             attempts: 0,
             redirections: 0,
             unknown: false,
-            runs_long: false,
+            runs_long: call.runs_long,
             avoids_replica: false,
             unknown_outcome: call.unknown_outcome.clone(),
             blocks_until: None,

@@ -14,10 +14,8 @@ use crate::{
     near::{self, Near},
     net::{Connector, Tcp},
     pieces,
-    pipeline::Pipeline,
     plan::{Plan, plan},
     redirect::{Told, told},
-    relayed::Relayed,
     settings::{Config, Settings},
     silence::SilenceLimit,
     streams::needs_pinning,
@@ -305,55 +303,6 @@ impl Client {
     /// The node cannot be reached.
     pub async fn exclusive(&self, node: NodeId) -> Result<ExclusiveConnection, CallError> {
         ExclusiveConnection::open(self.inner.core.clone(), node).await
-    }
-
-    /// Executes commands in order, and returns the result of each as [`Client::call_raw`] does. `limit` applies to each
-    /// command.
-    ///
-    /// A client [for a proxy](Client::for_proxy) sends them in one round trip if they are all for one partition and none is a
-    /// blocking command. That requires nodes that know [`crate::ORDERED_CONNECTION`]. Otherwise they are sent one at a time.
-    /// An application should use [`Client::pipeline`].
-    pub async fn call_in_order(
-        &self,
-        commands: &[&[Bytes]],
-        limit: Duration,
-    ) -> Vec<Result<Reply, CallError>> {
-        let borrowed: Vec<Vec<&[u8]>> =
-            commands.iter().map(|args| args.iter().map(AsRef::as_ref).collect()).collect();
-        let results = self.execute_in_order(&borrowed, commands, limit).await;
-        results.into_iter().map(|result| result.map(Relayed::into_reply)).collect()
-    }
-
-    /// Like [`Client::call_in_order`], but borrows the arguments, and leaves a proxy's plain replies encoded.
-    pub async fn relay_in_order(
-        &self,
-        commands: &[Vec<&[u8]>],
-        limit: Duration,
-    ) -> Vec<Result<Relayed, CallError>> {
-        self.execute_in_order(commands, &[], limit).await
-    }
-
-    /// `owned` is empty, or has the same commands. Their long arguments are then shared instead of copied.
-    async fn execute_in_order(
-        &self,
-        commands: &[Vec<&[u8]>],
-        owned: &[&[Bytes]],
-        limit: Duration,
-    ) -> Vec<Result<Relayed, CallError>> {
-        let core = self.core();
-        let limit = limit.min(FOR_EVER);
-        if core.reach.is_proxy
-            && core.reach.near.is_none()
-            && let Some(pipeline) = Pipeline::plan(core, commands, limit)
-        {
-            return pipeline.execute().await;
-        }
-        let mut results = Vec::with_capacity(commands.len());
-        for (index, args) in commands.iter().enumerate() {
-            let owned = owned.get(index).copied().unwrap_or_default();
-            results.push(Box::pin(self.execute_within(args, owned, limit)).await.map(Relayed::Decoded));
-        }
-        results
     }
 
     /// As if a node had known better than the view.

@@ -10,7 +10,7 @@
 //! What was never sent may always be tried again. Knows nothing of what commands mean beyond their row in the table.
 
 use crate::{
-    call::{Call, FirstAttempt, Place, Trail},
+    call::{Call, Place, Trail},
     connection::{Answer, Broken, Connection, End},
     deadline::Deadline,
     error::{CallError, Setback},
@@ -23,7 +23,7 @@ use crate::{
     wait::Written,
 };
 use arc_swap::ArcSwap;
-use predis_resp::{CommandId, CommandSpec, FOR_EVER, Reply, Travel};
+use predis_resp::{CommandId, CommandSpec, FOR_EVER, Reply, Retry, Travel};
 use predis_types::PartitionId;
 use std::{
     pin::pin,
@@ -124,31 +124,18 @@ impl Core {
             .then_some(near)
     }
 
-    /// Carries a call out within `limit`, beyond the time that it may wait.
-    pub(crate) fn call<'a>(
-        &'a self,
-        place: Place,
-        call: &'a Call<'a>,
-        limit: Duration,
-    ) -> impl Future<Output = Result<Reply, CallError>> + Send + 'a {
-        self.continue_call(place, call, limit, None)
-    }
-
-    /// Like [`Core::call`], for a call whose first attempt may have been sent already.
-    pub(crate) async fn continue_call(
+    /// Executes a call within `limit`, in addition to the time for which it may block.
+    pub(crate) async fn call(
         &self,
         place: Place,
         call: &Call<'_>,
         limit: Duration,
-        first: Option<Box<FirstAttempt>>,
     ) -> Result<Reply, CallError> {
         self.budget.deposit();
-        let began = first.as_ref().map_or_else(Instant::now, |first| first.sent_at);
+        let began = Instant::now();
         let mut trail = Trail::begin(call, began);
         let deadline = Deadline::new(began, limit + call.timeout().unwrap_or_default(), self.reach.is_proxy);
-        if let Some(result) =
-            deadline.bound(pin!(self.attempts(place, call, &deadline, &mut trail, first))).await
-        {
+        if let Some(result) = deadline.bound(pin!(self.attempts(place, call, &deadline, &mut trail))).await {
             return result;
         }
         if trail.sent && !trail.may_repeat(call, &self.routing.load().view) {
@@ -163,14 +150,13 @@ impl Core {
         call: &Call<'_>,
         deadline: &Deadline,
         trail: &mut Trail,
-        mut first: Option<Box<FirstAttempt>>,
     ) -> Result<Reply, CallError> {
         let turn = match place {
             Place::Any if call.spec.travel() == Travel::SameNode => self.fixed_turn,
             Place::Any => self.next_turn(),
             Place::Partition { .. } => 0,
         };
-        let mut redirected = first.as_ref().map(|first| first.upstream.clone());
+        let mut redirected = None;
         loop {
             // An application gets nil only from a node, which has then checked that there is nothing to return.
             if self.reach.is_proxy && trail.has_timed_out() {
@@ -189,10 +175,7 @@ impl Core {
                 wait(news, Instant::now() + LOOK_AGAIN).await;
                 continue;
             };
-            let outcome = match first.take() {
-                Some(first) => finish_attempt(first, trail).await.map(told),
-                None => self.attempt(&upstream, mode, place, call, deadline, trail).await.map(told),
-            };
+            let outcome = self.attempt(&upstream, mode, place, call, deadline, trail).await.map(told);
             // A read alternates between the replica and the primary until one of them serves it.
             trail.avoids_replica = mode == Mode::Replica;
             match outcome {
@@ -297,6 +280,10 @@ impl Core {
         deadline: &Deadline,
         trail: &mut Trail,
     ) -> Result<Reply, Failed> {
+        debug_assert!(
+            trail.unknown_outcome.is_none() || call.spec.retry_of(call.args) != Retry::Ambiguous,
+            "only an idempotent command is sent again after it may have been executed"
+        );
         let Reach { silence_limit, is_proxy, .. } = &*self.reach;
         let soon = Instant::now() + silence_limit.get();
         let blocks = call.timeout().is_some() || trail.runs_long;
@@ -347,7 +334,7 @@ impl Core {
             }
         });
         let answer = if is_unbounded { deadline.suspend(answer).await } else { answer.await };
-        let answer = answer.unwrap_or(Err(Broken { sent: true, end: End::GaveUp }));
+        let answer = answer.unwrap_or(Err(Broken::ABANDONED));
         trail.sent = false;
         let reply = classify(upstream, &connection, answer)?;
         if is_dedicated {
@@ -378,17 +365,17 @@ impl Core {
         }
     }
 
-    /// Follows a redirection; `None` to look the place up again after a pause.
-    async fn redirect(
+    /// Corrects the routing table after the node `asked` has redirected a call to `addr`. Returns the node at that address.
+    pub(crate) fn record_redirect(
         &self,
         routing: &Routing,
         place: Place,
-        (asked, mode): (&Arc<Upstream>, Mode),
+        asked: &Arc<Upstream>,
+        mode: Mode,
         addr: &str,
-        trail: &mut Trail,
-    ) -> Result<Option<Arc<Upstream>>, CallError> {
+    ) -> Arc<Upstream> {
         let right = match addr.strip_prefix(':') {
-            // No host: that of whoever says so.
+            // An empty host stands for that of the node which replied.
             Some(port) => {
                 let host = asked.addr.rsplit_once(':').map_or("", |(host, _)| host);
                 self.upstreams.at(&format!("{host}:{port}"))
@@ -401,6 +388,19 @@ impl Core {
         if mode == Mode::Primary {
             self.outdated.notify_one();
         }
+        right
+    }
+
+    /// Follows a redirection; `None` to look the place up again after a pause.
+    async fn redirect(
+        &self,
+        routing: &Routing,
+        place: Place,
+        (asked, mode): (&Arc<Upstream>, Mode),
+        addr: &str,
+        trail: &mut Trail,
+    ) -> Result<Option<Arc<Upstream>>, CallError> {
+        let right = self.record_redirect(routing, place, asked, mode, addr);
         trail.redirections += 1;
         if trail.redirections.is_multiple_of(REDIRECTIONS) {
             // Nodes that disagree need a moment to agree.
@@ -449,13 +449,6 @@ impl From<NoConnection> for Failed {
             NoConnection::Auth(line) => Failed::Auth(line),
         }
     }
-}
-
-async fn finish_attempt(mut attempt: Box<FirstAttempt>, trail: &mut Trail) -> Result<Reply, Failed> {
-    trail.sent = true;
-    let outcome = attempt.outcome().await;
-    trail.sent = false;
-    classify(&attempt.upstream, &attempt.connection, outcome)
 }
 
 /// Returns the reply of an attempt or the kind of its failure, and records what a reply says about the node.

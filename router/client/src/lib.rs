@@ -62,7 +62,6 @@ mod subscriber;
 mod tls;
 mod trace;
 mod transaction;
-mod unordered;
 mod upstream;
 mod view;
 pub mod wait;
@@ -80,6 +79,7 @@ pub use exclusive::ExclusiveConnection;
 pub use mark::{EXCLUSIVE_CONNECTION, ORDERED_CONNECTION};
 pub use metrics::{Metrics, Sample};
 pub use net::{BoxedStream, Connecting, Connector, Stream, Tcp};
+pub use pipeline::RoutedCommand;
 pub use predis_resp::{CommandSpec, Protocol, Reply};
 pub use predis_router::{CrossSlot, Endpoint, NodeInfo, Owner, Route, Topology, WriteEpochs};
 pub use predis_types::{
@@ -94,7 +94,6 @@ pub use subscriber::{Event, Message, Subscriber, Topic};
 pub use tls::{Tls, TlsError};
 pub use trace::traced;
 pub use transaction::Transaction;
-pub use unordered::RoutedCommand;
 pub use view::{BadView, View};
 
 /// The crates whose types appear in this crate's API, in the versions that it uses.

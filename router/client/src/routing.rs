@@ -73,6 +73,11 @@ impl Routing {
         self.homes.get(usize::from(partition.0))?.primary.load_full()
     }
 
+    /// Returns true if `node` is the primary of a partition.
+    pub(crate) fn is_primary(&self, partition: PartitionId, node: &Arc<Upstream>) -> bool {
+        self.primary(partition).is_some_and(|primary| Arc::ptr_eq(&primary, node))
+    }
+
     /// Returns the replica that serves reads of a partition, if one is nearer than the primary and usable.
     pub(crate) fn replica(&self, partition: PartitionId) -> Option<&Arc<Upstream>> {
         let home = self.homes.get(usize::from(partition.0))?;

@@ -198,11 +198,6 @@ impl Upstream {
         self.opening(mode, number).finished().await
     }
 
-    /// Returns the first shared connection to the primary, if it has been opened and the node is not failing.
-    pub(crate) fn healthy_connection(&self) -> Option<Arc<Connection>> {
-        self.lane(Mode::Primary, 0).open.load_full().filter(|_| !self.breaker.has_failures())
-    }
-
     /// A connection for one call alone. Dropping it closes it, which ends the call's waiting at the node.
     pub(crate) async fn lend(self: &Arc<Self>) -> Result<Arc<Connection>, NoConnection> {
         self.breaker.admit(Instant::now()).map_err(NoConnection::LeftAlone)?;

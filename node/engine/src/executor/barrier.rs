@@ -71,6 +71,18 @@ pub enum Suppressed {
     Partitions(BTreeSet<PartitionId>),
 }
 
+impl Suppressed {
+    /// Returns true if the replies of commands on a partition must not be sent.
+    #[inline]
+    pub fn covers(&self, partition: PartitionId) -> bool {
+        match self {
+            Suppressed::Nothing => false,
+            Suppressed::All => true,
+            Suppressed::Partitions(partitions) => partitions.contains(&partition),
+        }
+    }
+}
+
 /// The result of waiting at a reply barrier.
 pub struct Release {
     /// The replies that must be replaced by errors.

@@ -124,6 +124,11 @@ impl Executor {
         self.partitions.tuning.set_metadata_version(version);
     }
 
+    /// Returns the metadata version of the oldest cluster member.
+    pub fn metadata_version(&self) -> u32 {
+        self.metadata_version.load(Relaxed)
+    }
+
     /// Parses the database number that SELECT or SWAPDB was given.
     ///
     /// # Errors

@@ -44,6 +44,14 @@ impl Executor {
         batch.replica_reply(partition, &request)?.ok()
     }
 
+    /// Returns true if this node has a readable replica of a partition, even one that is not assigned to it.
+    pub fn has_readable_replica(&self, id: PartitionId) -> bool {
+        self.partitions.get(id).is_some_and(|partition| {
+            let locked = partition.lock();
+            self.retained_stale_us(id, &locked).or_else(|| self.stale_us(&locked)).is_some()
+        })
+    }
+
     /// Returns how many replicas this node has, how many of them are readable, and how stale those may be.
     pub fn replica_readiness(&self) -> ReplicaReadiness {
         let mut readiness = ReplicaReadiness::default();

@@ -41,7 +41,7 @@ use predis_resp::{
     CommandId, CommandSpec, Flag, Limits, Protocol, ProtocolError, Read, Reply, RequestDecoder, lookup,
 };
 use predis_shard::LargeString;
-use predis_types::TraceParent;
+use predis_types::{PartitionId, TraceParent};
 use socket::Socket;
 use std::{
     future::poll_fn,
@@ -546,6 +546,18 @@ impl Connection {
         reply.encode(self.session.protocol(), &mut self.output.bytes);
     }
 
+    /// Like [`Connection::buffer_rejection`], and counts the error for `partition`.
+    pub(crate) fn buffer_rejection_on(
+        &mut self,
+        partition: PartitionId,
+        spec: Option<&CommandSpec>,
+        error: Error,
+    ) {
+        self.route.push(partition);
+        self.buffer_rejection(spec, error);
+        self.route.clear();
+    }
+
     /// Buffers the error for malformed input. As in Redis, the connection is closed after it.
     fn reply_protocol_error(&mut self, error: ProtocolError) {
         let reply = Reply::from(error);
@@ -757,6 +769,16 @@ impl Connection {
         if let Some((b'-', rest)) = self.output.bytes[start..].split_first() {
             let message = rest.split(|byte| *byte == b'\r').next().unwrap_or_default();
             self.record_failure(spec, &String::from_utf8_lossy(message));
+        }
+    }
+
+    /// Like [`Connection::record_if_error`], and counts the error for `partition`.
+    #[inline(always)]
+    pub(crate) fn record_if_error_on(&mut self, partition: PartitionId, spec: &CommandSpec, start: usize) {
+        if self.output.bytes.get(start) == Some(&b'-') {
+            self.route.push(partition);
+            self.record_if_error(spec, start);
+            self.route.clear();
         }
     }
 

@@ -47,11 +47,6 @@ pub(crate) enum Plan {
 }
 
 impl Plan {
-    /// Returns the plan of a request that [`plan_on_keys`] has accepted.
-    pub(crate) fn on_keys(spec: &'static CommandSpec, slot: Slot) -> Plan {
-        if spec.runs_script() { Plan::Unbatched(spec, Some(slot)) } else { Plan::Keys(spec, slot) }
-    }
-
     /// Returns true if a preceding CLIENT CACHING still applies after this command. As in Redis, it outlasts CLIENT subcommands,
     /// and after MULTI it applies to the whole transaction.
     pub(crate) fn keeps_caching_override(&self) -> bool {

@@ -7,12 +7,14 @@
 //! ```
 //! A batch runs without waiting for anything, and ends at the first request that may have to wait. Its replies are then checked
 //! once, at the engine's reply barrier. The clock is also read once for each batch, and its commands share the time evenly in
-//! the statistics.
+//! the statistics. At the proxy endpoint, the batch sets aside the commands that other nodes serve; see [`forwarding`].
 
 pub(crate) mod blocking;
 pub(crate) mod dispatch;
+mod forwarding;
 pub(crate) mod ordered;
 mod renamed;
+mod replies;
 mod requests;
 pub(crate) mod routing;
 mod script;
@@ -24,21 +26,32 @@ pub(crate) use single::ReplyMode;
 use crate::{
     clients::session::ListenerKind,
     connection::{Connection, buffers},
+    context::NodeContext,
     error::Error,
     pipeline::{dispatch::Plan, routing::Location},
-    proxy,
-    stats::insight::{self, Executed},
+    proxy::{self, NodeRun},
     transaction,
 };
+use futures_util::future::join;
+use predis_access::Identity;
+use predis_client::RoutedCommand;
 use predis_engine::{
     Batch, FIRST_SCRIPT_KEY, KeptLock, KeyCommand, PREFETCH_GROUP, Rejection, Release, ReplyBarrier,
-    Suppressed,
+    ReplyBuffer, Suppressed,
 };
 use predis_resp::{CommandSpec, Flag, lookup};
+use predis_router::Topology;
 use predis_shard::{Request, Shard};
 use predis_types::{PartitionId, Slot};
 use smallvec::SmallVec;
-use std::{io, ops::Range};
+use std::{
+    io,
+    ops::{
+        ControlFlow::{self, Break, Continue},
+        Range,
+    },
+    pin::pin,
+};
 use tokio::task::yield_now;
 
 /// A reply of this size takes about 80 ms at 100 Mbit/s, which is much more than the round trip that diverting it costs.
@@ -84,6 +97,13 @@ struct Pipeline<'p> {
     end: usize,
     /// The replies of the current batch, which belong to the requests just before `next`.
     buffered: SmallVec<[BufferedReply; 2]>,
+    /// The commands of the current batch that other nodes serve.
+    forwarded: Vec<NodeRun<'p>>,
+    /// The partitions for which the engine has rejected a command. The rest of the pipeline forwards their commands, so that none
+    /// overtakes that one.
+    unserved: Vec<PartitionId>,
+    /// The last request that had to be retried. It has been charged to the rate limit already.
+    retried: Option<Retried>,
 }
 
 /// A reply that is in the connection's output buffer, but has not passed the reply barrier yet.
@@ -92,8 +112,24 @@ struct BufferedReply {
     partition: PartitionId,
     /// The offset in the output buffer at which the reply begins.
     start: usize,
-    /// False if the command was rejected, so that the reply is an error which does not depend on any data.
-    executed: bool,
+    source: ReplySource,
+}
+
+/// Where a reply comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReplySource {
+    /// This node has executed the command.
+    Executed,
+    /// The command was rejected, so the reply is an error that does not depend on any data.
+    Rejected,
+    /// The reply is not in the output buffer, but comes from the run at this index of [`Pipeline::forwarded`].
+    Forwarded(u16),
+}
+
+impl BufferedReply {
+    fn is_executed(&self) -> bool {
+        matches!(self.source, ReplySource::Executed)
+    }
 }
 
 /// A command on keys that has been checked and routed.
@@ -103,7 +139,9 @@ struct PlannedCommand<'r> {
     spec: &'static CommandSpec,
     slot: Slot,
     partition: PartitionId,
-    /// The hash of the first key.
+    /// Whether the command goes to this node's engine.
+    is_local: bool,
+    /// The hash of the first key, for a local command.
     hash: u64,
 }
 
@@ -117,31 +155,22 @@ struct FinishedBatch {
 enum BatchEnd {
     /// All requests have been executed.
     Done,
-    /// The batch has buffered many replies, made eviction necessary, kept its thread for long, or halted its connection.
+    /// The batch has buffered many replies, made eviction necessary, kept its thread for long, or halted its connection. Or the
+    /// next request must not overtake it.
     Full,
     /// The next request exceeds the tenant's rate limit.
     OverQuota(&'static CommandSpec, PartitionId, Error),
-    /// The next request has to wait for this partition. At the proxy, it may have been rejected for any other reason too.
+    /// The next request has to wait for this partition.
     Wait(PartitionId),
-    /// The next request is not a plain command on keys. At the proxy, it may also be one that another node serves.
+    /// The next request is not a plain command on keys.
     Other(Plan),
     /// The next request is a script that has started and paused.
     Paused(Box<script::PausedScript>),
 }
 
-/// What became of one command of a batch.
-enum CommandOutcome {
-    /// Its reply or its error is buffered.
-    Replied,
-    /// Its error is buffered, and has [halted](ordered) the connection.
-    Halted,
-    /// It has no reply yet, and has to be retried or forwarded.
-    Deferred,
-}
-
-/// A request that is waiting for its partition. The wait's timeout keeps running when the request is retried.
+/// A request that is tried again. The timeout of its wait for a partition keeps running.
 #[derive(Clone, Copy)]
-struct Waiting {
+struct Retried {
     request: usize,
     since_us: u64,
 }
@@ -155,21 +184,22 @@ impl<'p> Pipeline<'p> {
             next: range.start,
             end: range.end,
             buffered: if range.len() > 1 { SmallVec::with_capacity(range.len()) } else { SmallVec::new() },
+            forwarded: Vec::new(),
+            unserved: Vec::new(),
+            retried: None,
         }
     }
 
     /// Executes the requests batch by batch, and returns the index of the first one that was not executed. That is before the
-    /// end if the connection is closing, has deferred a request or has become restricted, and may be at the proxy.
+    /// end if the connection is closing, has deferred a request or has become restricted.
     ///
     /// Every connection's task has room for this future, so the rarer waits in it are boxed.
     async fn run(&mut self) -> io::Result<usize> {
         if self.connection.output.bytes.capacity() == 0 {
             self.connection.output.bytes = buffers::acquire();
         }
-        let is_proxy = self.connection.session.listener == ListenerKind::Proxy;
         self.connection.start_timer();
         let mut now_us = self.connection.started_us;
-        let mut waiting = None;
         loop {
             // Between MULTI and EXEC, requests are queued instead of executed.
             while self.connection.transaction.is_open()
@@ -193,24 +223,10 @@ impl<'p> Pipeline<'p> {
                 Box::pin(self.finish_script(script, &mut barrier)).await;
                 reason = BatchEnd::Full;
             }
-            let ran_long = barrier.ran_long;
             let release = match self.try_release(&barrier) {
                 Some(release) => release,
                 None => Box::pin(self.wait_for(barrier)).await,
             };
-
-            // The proxy hides a failover by retrying at the new primary. A long command is not retried, because it may be why
-            // this node lost its lease.
-            if is_proxy
-                && !ran_long
-                && release.suppressed != Suppressed::Nothing
-                && let Some(first) = self.buffered.first()
-            {
-                self.connection.output.truncate(first.start);
-                let batch = self.next - self.buffered.len()..self.next;
-                Box::pin(proxy::retry_elsewhere(self.connection, self.requests, batch)).await?;
-                return Ok(self.next);
-            }
             self.release_replies(&release);
 
             match reason {
@@ -223,12 +239,8 @@ impl<'p> Pipeline<'p> {
                 BatchEnd::OverQuota(spec, partition, error) => {
                     Box::pin(self.reject_next(Some(spec), partition, error)).await?
                 }
-                BatchEnd::Wait(_) if is_proxy => return self.forward_remaining().await,
-                BatchEnd::Other(plan) if is_proxy && self.connection.segment_partition(&plan).is_some() => {
-                    return self.forward_remaining().await;
-                }
                 BatchEnd::Wait(partition) => {
-                    Box::pin(self.wait_for_partition(partition, &mut waiting)).await?;
+                    Box::pin(self.wait_for_partition(partition)).await?;
                     if ordered::is_halted(self.connection) {
                         return Ok(self.next);
                     }
@@ -261,25 +273,19 @@ impl<'p> Pipeline<'p> {
         let is_readonly = self.connection.reads_from_replicas();
         let mut batch = context.engine.executor.batch(session.caller_as(identity), now_us);
 
-        // At the cluster port every command goes to the engine, which rejects it with MOVED if need be. The proxy batches only
-        // commands on its own partitions. Under quorum or `appendfsync always`, a sharded tenant's commands go to
-        // `proxy::execute_pipeline` instead, which waits for the commits of all partitions concurrently. Reads from this node's
-        // replicas wait for nothing, so they are always batched.
         let partitions = context.engine.partitions.count();
         let colocated = identity.and_then(|identity| identity.tenant_state.colocated);
         let listener = session.listener;
+        // At the cluster port every command goes to the engine, which rejects it with MOVED if need be.
         let proxy_topology = (listener == ListenerKind::Proxy).then(|| context.topology.load());
-        let local_partition = |batch: &Batch<'_>, spec: &CommandSpec, slot| {
-            let partition = colocated.unwrap_or_else(|| partitions.partition_of(slot));
-            let Some(topology) = &proxy_topology else { return Some(partition) };
-            if is_readonly
-                && proxy::is_replica_read(spec)
-                && proxy::holds_replica(topology, partition, context.node())
-            {
-                return Some(partition);
-            }
-            let may_batch = colocated.is_some() || !batch.waits_for_commits();
-            (may_batch && topology.primary(partition) == Some(context.node())).then_some(partition)
+        let proxy_topology = proxy_topology.as_ref().map(|topology| &***topology);
+        let is_local = |spec: &CommandSpec, partition| {
+            proxy_topology.is_none_or(|topology| {
+                topology.primary(partition) == Some(context.node())
+                    || is_readonly
+                        && proxy::is_replica_read(spec)
+                        && proxy::reads_own_replica(context, topology, partition)
+            })
         };
 
         let requests = self.requests;
@@ -292,42 +298,44 @@ impl<'p> Pipeline<'p> {
             let planned =
                 requests.range(self.next..self.end.min(self.next + PREFETCH_GROUP)).try_for_each(|args| {
                     let (spec, slot) = dispatch::plan_on_keys(listener, identity, args)?;
-                    let partition = local_partition(&batch, spec, slot)
-                        .ok_or_else(|| Box::new(Plan::on_keys(spec, slot)))?;
-                    let hash = if spec.runs_script() {
+                    let partition = colocated.unwrap_or_else(|| partitions.partition_of(slot));
+                    let is_local = is_local(spec, partition);
+                    let hash = if !is_local {
+                        0
+                    } else if spec.runs_script() {
                         batch.hash(args[FIRST_SCRIPT_KEY])
                     } else {
                         batch.hash_of(spec, args)
                     };
-                    group.push(PlannedCommand { args, spec, slot, partition, hash });
+                    group.push(PlannedCommand { args, spec, slot, partition, is_local, hash });
                     Ok::<(), Box<Plan>>(())
                 });
             // A single command has no other work with which a prefetch could overlap.
             if group.len() > 1 {
-                batch.prefetch(group.iter().map(|command| (command.partition, command.hash)));
+                let local = group.iter().filter(|command| command.is_local);
+                batch.prefetch(local.map(|command| (command.partition, command.hash)));
             }
 
             // A lock is kept for one group at most, so that other threads get it in between.
             let mut kept = KeptLock::default();
             for command in &group[..] {
-                let outcome = if command.spec.runs_script() {
+                let flow = if let Some(topology) = proxy_topology
+                    && (!command.is_local || self.is_unserved(command, topology))
+                {
+                    self.set_aside(command, topology)
+                } else if command.spec.runs_script() {
                     kept.release();
-                    match self.execute_script(&mut batch, command, identity, now_us) {
-                        Ok(outcome) => outcome,
-                        Err(reason) => break 'batch reason,
-                    }
-                } else if let Some(error) = dispatch::over_quota(command.spec, identity, now_us) {
-                    break 'batch BatchEnd::OverQuota(command.spec, command.partition, error);
+                    self.execute_script(&mut batch, command, identity, now_us)
+                } else if let Some(error) = self.over_quota(command.spec, identity, now_us) {
+                    Break(BatchEnd::OverQuota(command.spec, command.partition, error))
                 } else {
-                    self.execute_command(&mut batch, &mut kept, command, is_readonly)
-                };
-                match outcome {
-                    CommandOutcome::Replied => self.next += 1,
-                    CommandOutcome::Halted => {
-                        self.next += 1;
-                        break 'batch BatchEnd::Full;
+                    match self.execute_command(&mut batch, &mut kept, command, is_readonly) {
+                        Ok(()) => Continue(()),
+                        Err(rejection) => self.handle_rejection(command, rejection, proxy_topology),
                     }
-                    CommandOutcome::Deferred => break 'batch BatchEnd::Wait(command.partition),
+                };
+                if let Break(reason) = flow {
+                    break 'batch reason;
                 }
                 if self.connection.is_output_full() {
                     self.divert_large_reply();
@@ -335,18 +343,45 @@ impl<'p> Pipeline<'p> {
                         break 'batch BatchEnd::Full;
                     }
                 }
-                if batch.must_end() || Shard::takes_long(command.spec.id) {
+                if batch.must_end() || Shard::takes_long(command.spec.id) && command.is_local {
                     break 'batch BatchEnd::Full;
                 }
             }
             if let Err(plan) = planned {
-                break BatchEnd::Other(*plan);
+                match (*plan, proxy_topology.zip(colocated)) {
+                    // Even a script without keys runs on a colocated tenant's partition, and queue libraries pipeline them.
+                    (Plan::Unbatched(spec, None), Some((topology, partition)))
+                        if spec.runs_script() && !is_local(spec, partition) =>
+                    {
+                        let command = RoutedCommand { spec, args: requests.get(self.next), partition };
+                        if let Break(reason) = self.set_routed_aside(command, topology) {
+                            break reason;
+                        }
+                    }
+                    (plan, _) => break BatchEnd::Other(plan),
+                }
             }
         };
         FinishedBatch { reason, barrier: batch.finish() }
     }
 
-    /// Executes one command of a batch, and buffers its reply or its error.
+    /// Charges the next request to the tenant's rate limit, and returns the error if the limit is exceeded.
+    #[inline(always)]
+    fn over_quota(
+        &self,
+        spec: &'static CommandSpec,
+        identity: Option<&Identity>,
+        now_us: u64,
+    ) -> Option<Error> {
+        if self.is_retry() { None } else { dispatch::over_quota(spec, identity, now_us) }
+    }
+
+    #[inline(always)]
+    fn is_retry(&self) -> bool {
+        self.retried.is_some_and(|retried| retried.request == self.next)
+    }
+
+    /// Executes the next request, buffers its reply and moves past it, unless the engine rejects it.
     #[inline(always)]
     fn execute_command<'e>(
         &mut self,
@@ -354,8 +389,8 @@ impl<'p> Pipeline<'p> {
         kept: &mut KeptLock<'e>,
         command: &PlannedCommand<'_>,
         is_readonly: bool,
-    ) -> CommandOutcome {
-        let &PlannedCommand { args, spec, slot, partition, hash } = command;
+    ) -> Result<(), Rejection> {
+        let &PlannedCommand { args, spec, partition, hash, .. } = command;
         let connection = &mut *self.connection;
         let session = &connection.session;
         let command = KeyCommand {
@@ -365,44 +400,50 @@ impl<'p> Pipeline<'p> {
             may_use_replica: is_readonly && spec.flags.contains(Flag::Readonly),
         };
         let start = connection.output.bytes.len();
-        let result = batch.execute_keeping(kept, &command, &mut connection.output);
-        if result.is_err_and(|rejection| self.must_retry(rejection)) {
-            return CommandOutcome::Deferred;
-        }
-        self.complete_command(spec, Location { slot, partition }, start, result)
+        batch.execute_keeping(kept, &command, &mut connection.output)?;
+        self.complete_command(BufferedReply { spec, partition, start, source: ReplySource::Executed });
+        Ok(())
     }
 
-    /// Returns true if a command with this rejection gets no error, but is retried or forwarded.
-    fn must_retry(&self, rejection: Rejection) -> bool {
-        rejection == Rejection::Wait
-            || self.connection.session.listener == ListenerKind::Proxy && !rejection.was_executed()
-    }
-
-    /// Adds a command to the batch's replies. Its reply begins at byte `start` of the output, where a rejection is written.
+    /// Adds the reply of the next request to the batch, and moves past that request.
     #[inline(always)]
-    fn complete_command(
+    fn complete_command(&mut self, reply: BufferedReply) {
+        self.connection.session.clear_caching_override();
+        self.buffered.push(reply);
+        self.next += 1;
+    }
+
+    /// Decides whether a command that the engine has rejected waits, is forwarded or gets an error.
+    #[cold]
+    fn handle_rejection(
         &mut self,
-        spec: &'static CommandSpec,
-        location: Location,
-        start: usize,
-        result: Result<(), Rejection>,
-    ) -> CommandOutcome {
-        let Location { slot, partition } = location;
-        let connection = &mut *self.connection;
-        connection.session.clear_caching_override();
-        if let Err(rejection) = result {
-            let error =
-                Error::from_rejection(rejection, slot, partition, &connection.server.context.topology.load());
-            connection.route.push(partition);
-            connection.buffer_rejection(Some(spec), error);
-            connection.route.clear();
+        command: &PlannedCommand<'p>,
+        rejection: Rejection,
+        proxy_topology: Option<&Topology>,
+    ) -> ControlFlow<BatchEnd> {
+        let &PlannedCommand { spec, slot, partition, .. } = command;
+        if let Some(topology) = proxy_topology
+            && self.forwards_after(command, rejection, topology)
+        {
+            return self.forward_rejected(command, topology);
         }
-        self.buffered.push(BufferedReply { spec, partition, start, executed: result.is_ok() });
-        if result.is_err() && ordered::is_halted(connection) {
-            CommandOutcome::Halted
-        } else {
-            CommandOutcome::Replied
+        if rejection == Rejection::Wait {
+            return Break(BatchEnd::Wait(partition));
         }
+        self.complete_rejected(spec, Location { slot, partition }, rejection);
+        if ordered::is_halted(self.connection) { Break(BatchEnd::Full) } else { Continue(()) }
+    }
+
+    /// Buffers the error for the next request, which the engine has rejected, and moves past it.
+    fn complete_rejected(&mut self, spec: &'static CommandSpec, location: Location, rejection: Rejection) {
+        let partition = location.partition;
+        let start = self.connection.output.bytes.len();
+        self.connection.buffer_rejection_on(
+            partition,
+            Some(spec),
+            location.error(self.connection, rejection),
+        );
+        self.complete_command(BufferedReply { spec, partition, start, source: ReplySource::Rejected });
     }
 
     /// Replaces the batch's last reply by WOULDBLOCK if its transfer would hold up the other callers of a shared connection. Only
@@ -411,12 +452,12 @@ impl<'p> Pipeline<'p> {
     fn divert_large_reply(&mut self) {
         let connection = &mut *self.connection;
         let Some(last) = self.buffered.last_mut() else { return };
-        if last.executed
+        if last.is_executed()
             && proxy::is_replica_read(last.spec)
             && connection.session.diverts_large_replies()
             && connection.output.size_from(last.start) >= LARGE_REPLY_BYTES
         {
-            last.executed = false;
+            last.source = ReplySource::Rejected;
             connection.output.truncate(last.start);
             connection.buffer_rejection(Some(last.spec), Error::WouldBlock);
         }
@@ -425,121 +466,46 @@ impl<'p> Pipeline<'p> {
     /// Passes the reply barrier, if nothing has to be waited for.
     #[inline]
     fn try_release(&self, barrier: &ReplyBarrier) -> Option<Release> {
-        if self.connection.output.has_device_reads() {
+        if self.connection.output.has_device_reads() || !self.forwarded.is_empty() {
             return None;
         }
         self.connection.server.context.engine.executor.try_release(barrier)
     }
 
-    /// Waits until the batch's replies are complete and have passed the reply barrier.
+    /// Waits until the batch's own replies have passed the reply barrier, and the forwarded ones have arrived.
     async fn wait_for(&mut self, barrier: ReplyBarrier) -> Release {
-        let connection = &mut *self.connection;
-        let executor = &connection.server.context.engine.executor;
-        if connection.output.has_device_reads()
-            && !executor.complete_device_reads(&mut connection.output).await
-        {
-            return Release { suppressed: Suppressed::All, at_us: connection.now_us() };
-        }
-        executor.wait_for(barrier).await
-    }
-
-    /// Records the batch's commands in the statistics, and replaces the replies that the barrier suppressed by errors.
-    fn release_replies(&mut self, release: &Release) {
-        if self.buffered.is_empty() {
-            return;
-        }
-        self.record_batch(release.at_us);
-        if release.suppressed != Suppressed::Nothing {
-            self.suppress_replies(&release.suppressed);
-        }
-        self.buffered.clear();
-    }
-
-    /// Records the batch's executed commands for INFO, SLOWLOG, MONITOR, WAIT and the access log.
-    fn record_batch(&mut self, now_us: u64) {
-        let connection = &mut *self.connection;
-        let buffered = &self.buffered[..];
-        let executed = || buffered.iter().filter(|reply| reply.executed);
-        let Some(last) = executed().next_back() else { return };
-        let count = executed().count() as u64;
-        let nanos_each = connection.lap_ns(now_us) / count;
-
-        let (requests, first_request) = (self.requests, self.next - buffered.len());
-        let output = &connection.output.bytes;
-        let command = |index: usize| {
-            let reply = buffered.get(index).filter(|reply| reply.executed)?;
-            Some(Executed {
-                spec: reply.spec,
-                args: requests.get(first_request + index),
-                reply: &output[reply.start..],
-            })
-        };
-        insight::observe(connection, buffered.len(), nanos_each * count / 1000, command);
-        connection.trace = None;
-        connection.countdown.advance(buffered.len(), &connection.server.collector, |index| {
-            if let Some(executed) = command(index).filter(|executed| !executed.spec.runs_script()) {
-                connection.server.record_access_event(connection.session.tenant(), executed, nanos_each);
-            }
-        });
-
-        connection.session.record_commands(last.spec.id, count);
-        let writes = executed().filter(|reply| reply.spec.may_write());
-        connection.session.record_writes(writes.map(|reply| reply.partition));
-        // A run of the same command is counted with one update of the shared counters.
-        let is_alike =
-            |a: &BufferedReply, b: &BufferedReply| a.spec.id == b.spec.id && a.executed == b.executed;
-        for run in buffered.chunk_by(is_alike).filter(|run| run[0].executed) {
-            connection.record_calls(run[0].spec.id, run.len() as u64, nanos_each);
-        }
-        for reply in executed() {
-            if connection.output.bytes.get(reply.start) == Some(&b'-') {
-                connection.route.push(reply.partition);
-                connection.record_if_error(reply.spec, reply.start);
-                connection.route.clear();
-            }
-        }
-        if connection.counts_traffic() {
-            executed().for_each(|reply| connection.count_call(&[reply.partition], nanos_each));
-        }
-    }
-
-    /// Rewrites the batch's part of the output buffer, with an error in place of each suppressed reply.
-    #[cold]
-    fn suppress_replies(&mut self, suppressed: &Suppressed) {
-        let starts: Vec<usize> = self.buffered.iter().map(|reply| reply.start).collect();
-        let encoded = self.connection.output.split_replies(&starts);
-        for (reply, encoded) in self.buffered.iter().zip(encoded) {
-            let is_suppressed = match suppressed {
-                Suppressed::Nothing => false,
-                Suppressed::All => true,
-                Suppressed::Partitions(partitions) => partitions.contains(&reply.partition),
-            };
-            if reply.executed && is_suppressed {
-                // A write's outcome is unknown. A read is safe to repeat, and clients retry after CLUSTERDOWN by themselves.
-                let error = if reply.spec.may_write() { Error::Unacknowledged } else { Error::ClusterDown };
-                self.connection.route.push(reply.partition);
-                self.connection.buffer_rejection(Some(reply.spec), error);
-                self.connection.route.clear();
+        // A long command is not retried, because it may be why this node lost its lease.
+        let may_retry = self.connection.session.listener == ListenerKind::Proxy && !barrier.ran_long;
+        let (forwarder, runs, output) = self.forwarding_parts();
+        let context = &forwarder.server.context;
+        let release = {
+            let released = pin!(pass_barrier(context, barrier, output));
+            if runs.is_empty() {
+                released.await
             } else {
-                self.connection.output.append(encoded);
+                join(released, pin!(forwarder.forward(runs))).await.0
             }
+        };
+        if may_retry && release.suppressed != Suppressed::Nothing {
+            Box::pin(self.retry_suppressed(&release.suppressed)).await;
         }
+        release
     }
 
-    /// Waits until the next request can be retried on its partition, or rejects the request if the wait times out.
-    async fn wait_for_partition(
-        &mut self,
-        partition: PartitionId,
-        waiting: &mut Option<Waiting>,
-    ) -> io::Result<()> {
-        let earlier = waiting.filter(|waiting| waiting.request == self.next);
-        let since_us = earlier.map_or(self.connection.started_us, |waiting| waiting.since_us);
-        *waiting = Some(Waiting { request: self.next, since_us });
+    /// Waits until the next request can be retried on its partition. If the wait times out, the request is forwarded or rejected.
+    async fn wait_for_partition(&mut self, partition: PartitionId) -> io::Result<()> {
+        let earlier = self.retried.filter(|_| self.is_retry());
+        let since_us = earlier.map_or(self.connection.started_us, |retried| retried.since_us);
+        self.retried = Some(Retried { request: self.next, since_us });
         let executor = &self.connection.server.context.engine.executor;
         let may_block = self.connection.session.may_block();
         let Err(rejection) = executor.wait_for_partition(partition, since_us, may_block).await else {
             return Ok(());
         };
+        if routing::should_forward(self.connection, rejection) {
+            self.unserved.push(partition);
+            return Ok(());
+        }
         let error = if rejection == Rejection::Busy { Error::Busy } else { Error::TryAgain };
         self.reject_next(lookup(self.requests.get(self.next)).ok(), partition, error).await
     }
@@ -553,14 +519,16 @@ impl<'p> Pipeline<'p> {
     ) -> io::Result<()> {
         self.connection.session.clear_caching_override();
         self.next += 1;
-        self.connection.route.push(partition);
-        self.connection.reject(spec, error).await?;
-        self.connection.route.clear();
-        Ok(())
+        self.connection.buffer_rejection_on(partition, spec, error);
+        self.connection.flush_if_full().await
     }
+}
 
-    /// Hands the remaining requests to the proxy, which sends each to the node that serves it.
-    async fn forward_remaining(&mut self) -> io::Result<usize> {
-        Box::pin(proxy::execute_pipeline(self.connection, self.requests, self.next..self.end)).await
+/// Waits until the replies in `output` are complete, and have passed their barrier.
+async fn pass_barrier(context: &NodeContext, barrier: ReplyBarrier, output: &mut ReplyBuffer) -> Release {
+    let executor = &context.engine.executor;
+    if output.has_device_reads() && !executor.complete_device_reads(output).await {
+        return Release { suppressed: Suppressed::All, at_us: context.clock.mono_us() };
     }
+    executor.wait_for(barrier).await
 }

@@ -70,11 +70,6 @@ impl<'b> Requests<'b> {
         self.bounds.len() - 1
     }
 
-    /// Returns true if this is a single request whose arguments have memory of their own, as large ones do.
-    pub(crate) fn has_owned_args(&self) -> bool {
-        !self.owned.is_empty()
-    }
-
     /// Returns the arguments of one request.
     pub(crate) fn get(&self, index: usize) -> &[&'b [u8]] {
         &self.args[self.bounds[index]..self.bounds[index + 1]]

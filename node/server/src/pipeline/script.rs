@@ -1,21 +1,22 @@
 //! Scripts in a batch. A script that has keys and is already cached is executed like any other command on keys. If it pauses,
 //! it ends the batch, and is finished before the batch waits at its reply barrier.
 
-use super::{BatchEnd, CommandOutcome, Pipeline, PlannedCommand};
+use super::{BatchEnd, BufferedReply, Pipeline, PlannedCommand, ReplySource};
 use crate::{
     Server,
+    clients::session::ListenerKind,
     connection::Connection,
-    pipeline::{
-        dispatch::{self, Plan},
-        routing::Location,
-    },
+    pipeline::{dispatch::Plan, routing::Location},
     scripts::{ClientHost, ScriptIdentity},
 };
 use predis_access::Identity;
 use predis_engine::{Batch, KeyCommand, ReplyBarrier, SuspendedScript};
 use predis_resp::CommandSpec;
 use predis_shard::Request;
-use std::sync::Arc;
+use std::{
+    ops::ControlFlow::{self, Break, Continue},
+    sync::Arc,
+};
 
 /// A script that has paused in a batch. Dropping it releases its partition.
 pub(super) struct PausedScript {
@@ -35,29 +36,34 @@ impl Drop for PausedScript {
     }
 }
 
-impl Pipeline<'_> {
-    /// Executes a command of the EVAL or FCALL family, and buffers its reply or its error. Returns `Err` if the batch has to end
-    /// before the command has a reply.
+impl<'p> Pipeline<'p> {
+    /// Executes a command of the EVAL or FCALL family, and buffers its reply or its error.
     #[inline(never)]
     pub(super) fn execute_script(
         &mut self,
         batch: &mut Batch<'_>,
-        command: &PlannedCommand<'_>,
+        command: &PlannedCommand<'p>,
         identity: Option<&Identity>,
         now_us: u64,
-    ) -> Result<CommandOutcome, BatchEnd> {
-        let &PlannedCommand { args, spec, slot, partition, hash } = command;
-        let Connection { server, session, output, .. } = &mut *self.connection;
+    ) -> ControlFlow<BatchEnd> {
+        let &PlannedCommand { args, spec, slot, partition, hash, .. } = command;
+        // The script may use the keys of the commands that have been set aside.
+        if !self.forwarded.is_empty() {
+            return Break(BatchEnd::Full);
+        }
+        let unbatched = || Break(BatchEnd::Other(Plan::Unbatched(spec, Some(slot))));
+        let server = &self.connection.server;
         // Monitors see a batch's commands at its end, which would be after the commands that the script has called.
         let program = identity
             .filter(|_| !server.insight.is_monitored())
-            .and_then(|identity| server.cached_program(identity.tenant, spec, args))
-            .ok_or_else(|| BatchEnd::Other(Plan::Unbatched(spec, Some(slot))))?;
-        if let Some(error) = dispatch::over_quota(spec, identity, now_us) {
-            return Err(BatchEnd::OverQuota(spec, command.partition, error));
+            .and_then(|identity| server.cached_program(identity.tenant, spec, args));
+        let Some(program) = program else { return unbatched() };
+        if let Some(error) = self.over_quota(spec, identity, now_us) {
+            return Break(BatchEnd::OverQuota(spec, partition, error));
         }
 
-        let command = KeyCommand {
+        let Connection { server, session, output, .. } = &mut *self.connection;
+        let call = KeyCommand {
             partition,
             request: Request { command: spec, args, owned: self.requests.owned, hash },
             tracked_reader: session.tracked_reader(),
@@ -66,16 +72,27 @@ impl Pipeline<'_> {
         let location = Location { slot, partition };
         let start = output.bytes.len();
         let host = ClientHost::new(server, session);
-        match batch.execute_script(&command, program, &host, output) {
-            Ok(script @ Some(_)) => Err(BatchEnd::Paused(Box::new(PausedScript {
+        match batch.execute_script(&call, program, &host, output) {
+            Ok(script @ Some(_)) => Break(BatchEnd::Paused(Box::new(PausedScript {
                 server: server.clone(),
                 spec,
                 location,
                 identity: host.identity,
                 script,
             }))),
-            Err(rejection) if self.must_retry(rejection) => Ok(CommandOutcome::Deferred),
-            result => Ok(self.complete_command(spec, location, start, result.map(drop))),
+            Ok(None) => {
+                self.complete_command(BufferedReply {
+                    spec,
+                    partition,
+                    start,
+                    source: ReplySource::Executed,
+                });
+                Continue(())
+            }
+            Err(rejection) if session.listener == ListenerKind::Proxy && !rejection.was_executed() => {
+                unbatched()
+            }
+            Err(rejection) => self.handle_rejection(command, rejection, None),
         }
     }
 
@@ -85,8 +102,13 @@ impl Pipeline<'_> {
         let Connection { server, session, output, .. } = &mut *self.connection;
         let start = output.bytes.len();
         let host = ClientHost { server, session, identity: std::mem::take(&mut paused.identity) };
-        let result = server.context.engine.executor.finish_script(script, &host, barrier, output).await;
-        self.complete_command(paused.spec, paused.location, start, result);
-        self.next += 1;
+        let PausedScript { spec, location, .. } = *paused;
+        let partition = location.partition;
+        match server.context.engine.executor.finish_script(script, &host, barrier, output).await {
+            Ok(()) => {
+                self.complete_command(BufferedReply { spec, partition, start, source: ReplySource::Executed })
+            }
+            Err(rejection) => self.complete_rejected(spec, location, rejection),
+        }
     }
 }

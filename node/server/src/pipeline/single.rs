@@ -31,7 +31,7 @@ pub(crate) enum ReplyMode {
 }
 
 /// Returns true if each of the connection's requests needs its own checks, so that they cannot be batched.
-pub(crate) fn is_restricted(connection: &Connection) -> bool {
+pub(super) fn is_restricted(connection: &Connection) -> bool {
     connection.reply_mode != ReplyMode::On
         || connection.session.is_in_subscriber_mode()
         || connection.server.pauses.is_any()
@@ -117,7 +117,7 @@ pub(crate) async fn execute_plan(
         },
         Plan::Transaction(spec) => Box::pin(transaction::execute_control(connection, spec, args)).await?,
         Plan::FanOut(spec) | Plan::Keys(spec, _) => {
-            Box::pin(proxy::forward(connection, OwnedCommand { spec, args })).await?
+            Box::pin(proxy::fan_out(connection, OwnedCommand { spec, args })).await?
         }
         Plan::Rejected { spec, error } => {
             if let Some(spec) = spec.filter(|spec| spec.check_arity(args.len()).is_ok()) {

@@ -1,156 +1,104 @@
-//! Executes a pipeline at the proxy endpoint, sending each command to the node that serves its keys.
-//!
-//! ```text
-//! GET a  SET b  GET a | DBSIZE | GET c      a and b run concurrently if they are in different partitions; then DBSIZE; then c
-//! ```
-//! Consecutive commands on keys form a segment. Within a segment, the commands of one partition run in order, and different
-//! partitions run concurrently. The whole segment takes one round trip to the other nodes. Any other request ends the segment.
-//! Replies always come in the order of the requests. [Local reads](super::local_reads) run before the segment's other commands.
+//! Forwards the commands of a batch that this node does not serve. Each node gets its commands in one round trip, and all nodes work
+//! concurrently.
 
-use super::{
-    local_reads::{LocalReader, is_replica_read},
-    replies::{Finished, Outcome, reply_all, suppressed_error},
-    router::with_trace,
-    segment::{self, Entry},
-};
-use crate::{
-    commands::{Request, search::drop_indexes_after_flush},
-    connection::Connection,
-    pipeline::{
-        Requests,
-        dispatch::{Plan, apply_quota, plan_on_keys},
-        routing::Location,
-        single,
-    },
-    transaction,
-};
+use super::{Upstream, local_reads::LocalReader, upstream::with_trace};
+use crate::{Server, Session};
+use bytes::Bytes;
+use futures_util::future::join_all;
 use predis_client::{Relayed, RoutedCommand};
-use predis_engine::{OwnedCommand, ReplyBuffer};
-use predis_resp::lookup;
-use predis_types::{PartitionId, key_slot};
-use std::{collections::BTreeMap, io, ops::Range};
+use predis_resp::Reply;
+use predis_types::{NodeId, TraceParent};
+use std::{pin::pin, sync::Arc, vec};
 
-/// Executes a range of requests and buffers their replies. Returns the index of the first request that was not executed, which
-/// is before the end if the connection is closing, has deferred a request or has become restricted.
-pub(crate) async fn execute_pipeline(
-    connection: &mut Connection,
-    requests: &Requests<'_>,
-    range: Range<usize>,
-) -> io::Result<usize> {
-    connection.started_us = connection.now_us();
-    let mut segment = Vec::with_capacity(range.len());
-    for index in range.clone() {
-        if connection.transaction.is_open()
-            && Box::pin(transaction::enqueue(connection, requests.get(index))).await?
-        {
-            continue;
+/// The commands of a batch whose partitions have the same primary, in order.
+pub(crate) struct NodeRun<'r> {
+    /// `None` for partitions without a primary.
+    pub(crate) primary: Option<NodeId>,
+    pub(crate) commands: Vec<RoutedCommand<'r>>,
+    /// One reply for each command, once the run has been forwarded.
+    pub(crate) replies: vec::IntoIter<Relayed>,
+    /// How long the node took. A rollout's health gate must not blame it for the delay of another.
+    pub(crate) took_us: u64,
+}
+
+impl NodeRun<'_> {
+    pub(crate) fn new(primary: Option<NodeId>, capacity: usize) -> Self {
+        NodeRun { primary, commands: Vec::with_capacity(capacity), replies: Default::default(), took_us: 0 }
+    }
+
+    /// Returns true until the run has its replies.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.replies.as_slice().is_empty()
+    }
+}
+
+/// Forwards commands for one client.
+pub(crate) struct Forwarder<'a> {
+    pub(crate) server: &'a Server,
+    pub(crate) session: &'a Session,
+    pub(crate) trace: Option<TraceParent>,
+    pub(crate) reads_from_replicas: bool,
+    /// The arguments of the only command, if they have memory of their own.
+    pub(crate) owned: &'a [Bytes],
+}
+
+impl Forwarder<'_> {
+    /// Gives every pending run its replies.
+    pub(crate) async fn forward(&self, runs: &mut [NodeRun<'_>]) {
+        let upstream = self.server.proxy.upstream(self.session).map_err(Reply::from);
+        let started_us = self.server.context.clock.mono_us();
+        let mut calls = Vec::with_capacity(runs.len());
+        for run in runs.iter_mut().filter(|run| run.is_pending()) {
+            calls.push(self.forward_run(&upstream, run, started_us));
         }
-        let args = requests.get(index);
-        let plan = plan_on_keys(connection.session.listener, connection.session.identity().as_deref(), args)
-            .map_or_else(|other| *other, |(spec, slot)| Plan::on_keys(spec, slot));
-        if let Plan::Keys(spec, _) | Plan::Unbatched(spec, _) = plan
-            && let Some(partition) = connection.segment_partition(&plan)
-        {
-            segment.push(Entry::new(index, RoutedCommand { spec, args, partition }));
-            // PREDIS.TRACE and CLIENT CACHING apply to the next command only, so that command gets a segment of its own.
-            if connection.trace.is_some() || connection.session.tracking_id().is_some() {
-                segment::execute(connection, requests, std::mem::take(&mut segment)).await?;
+        with_trace(self.trace, pin!(join_all(calls))).await;
+    }
+
+    async fn forward_run(
+        &self,
+        upstream: &Result<Arc<Upstream>, Reply>,
+        run: &mut NodeRun<'_>,
+        started_us: u64,
+    ) {
+        let Forwarder { server, session, .. } = self;
+        for RoutedCommand { spec, args, partition } in &run.commands {
+            if spec.may_write() {
+                server.record_forwarded_write(session, *partition);
             }
-            continue;
-        }
-        segment::execute(connection, requests, std::mem::take(&mut segment)).await?;
-        let plan = apply_quota(plan, &connection.session, connection.started_us);
-        Box::pin(single::execute_plan(connection, plan, requests.to_owned(index))).await?;
-        if connection.session.is_closing()
-            || connection.deferred.is_some()
-            || single::is_restricted(connection)
-        {
-            return Ok(index + 1);
-        }
-    }
-    segment::execute(connection, requests, segment).await?;
-    Ok(range.end)
-}
-
-impl Connection {
-    /// Returns the partition of a request that can be part of a segment, and `None` for a request that ends one.
-    pub(crate) fn segment_partition(&self, plan: &Plan) -> Option<PartitionId> {
-        match *plan {
-            Plan::Keys(_, slot) => Some(Location::of_slot(self, slot).partition),
-            // Queue libraries send pipelines of scripts. A local script gains nothing from a segment.
-            Plan::Unbatched(spec, _) if spec.runs_script() => {
-                let context = &self.server.context;
-                let partition = self.session.colocated_partition()?;
-                (context.topology.load().primary(partition) != Some(context.node())).then_some(partition)
+            if spec.runs_script() {
+                server.cache_forwarded_script(session.tenant(), spec, args);
             }
-            _ => None,
         }
+        let replies = match upstream {
+            Ok(upstream) if self.reads_from_replicas => {
+                Box::pin(self.read_nearby(upstream, &run.commands)).await
+            }
+            Ok(upstream) => upstream.relay(&run.commands, self.owned).await,
+            // The client lost its identity after these commands were planned.
+            Err(error) => run.commands.iter().map(|_| Relayed::Decoded(error.clone())).collect(),
+        };
+        run.replies = replies.into_iter();
+        run.took_us = server.context.clock.mono_us().saturating_sub(started_us);
     }
-}
 
-/// Replies to requests that this node executed but may no longer acknowledge. Those that are safe to repeat are forwarded to the
-/// new primary, and the others get an error that says that their outcome is unknown.
-pub(crate) async fn retry_elsewhere(
-    connection: &mut Connection,
-    requests: &Requests<'_>,
-    range: Range<usize>,
-) -> io::Result<()> {
-    // The requests were planned for a batch, so each is a known command with keys.
-    let mut commands = Vec::with_capacity(range.len());
-    let mut last_writes = BTreeMap::new();
-    for args in range.map(|index| requests.to_owned(index)) {
-        let spec = lookup(&args).expect("the request was executed");
-        let slot = spec.keys_of(&args).next().map(|index| key_slot(&args[index]));
-        let partition = slot.map(|slot| Location::of_slot(connection, slot).partition);
-        if spec.may_write() {
-            last_writes.insert(partition, commands.len());
-        }
-        commands.push((partition, OwnedCommand { spec, args }));
+    /// Executes the reads that this region's other replicas can serve, and then relays the remaining commands.
+    async fn read_nearby(&self, upstream: &Upstream, commands: &[RoutedCommand<'_>]) -> Vec<Relayed> {
+        let reader = LocalReader { context: &self.server.context, upstream };
+        let reads: Vec<_> = commands
+            .chunk_by(|one, next| one.partition == next.partition)
+            .map(|commands| reader.read_from_peers(commands))
+            .collect();
+        let served: Vec<Option<Reply>> = join_all(reads).await.into_iter().flatten().collect();
+        let remaining: Vec<RoutedCommand<'_>> = commands
+            .iter()
+            .zip(&served)
+            .filter(|(_, reply)| reply.is_none())
+            .map(|(command, _)| *command)
+            .collect();
+        let mut relayed = upstream.relay(&remaining, self.owned).await.into_iter();
+        served
+            .into_iter()
+            .filter_map(|reply| reply.map(Relayed::Decoded).or_else(|| relayed.next()))
+            .collect()
     }
-    for (position, (partition, command)) in commands.into_iter().enumerate() {
-        // A later write may survive, and then a repeated command would run after it.
-        let is_overtaken = last_writes.get(&partition).is_some_and(|last| *last > position);
-        let upstream = connection.server.proxy.upstream(&connection.session);
-        if !is_overtaken && upstream.is_ok_and(|upstream| upstream.may_repeat(command.spec, &command.args)) {
-            connection.started_us = connection.now_us();
-            forward(connection, command).await?;
-        } else {
-            connection.reject(Some(command.spec), suppressed_error(command.spec)).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Executes one command through the cluster client, which splits it across nodes if it has to, and buffers the reply.
-pub(crate) async fn forward(connection: &mut Connection, command: OwnedCommand) -> io::Result<()> {
-    connection.record_forwarded_writes(std::slice::from_ref(&command));
-    let is_local_read = connection.reads_from_replicas()
-        && is_replica_read(command.spec)
-        && command.spec.is_splittable(&command.args)
-        && connection.session.colocated_partition().is_none();
-    let mut outcome = match connection.server.proxy.upstream(&connection.session) {
-        Ok(upstream) if is_local_read => {
-            let caller = connection.session.caller();
-            let reader = LocalReader { context: &connection.server.context, upstream: &upstream, caller };
-            Outcome::forwarded(
-                with_trace(connection.trace, Box::pin(reader.read_across_slots(&command))).await,
-            )
-        }
-        Ok(upstream) => Outcome::forwarded(with_trace(connection.trace, upstream.call(&command.args)).await),
-        Err(error) => Outcome::Rejected(error),
-    };
-    if let Outcome::Forwarded(Relayed::Decoded(reply)) = &mut outcome {
-        let Connection { server, session, .. } = &*connection;
-        server.report_shared_misses(session.tenant(), &command, reply);
-        let request = Request { server, session, spec: command.spec, args: &command.args };
-        if !reply.is_error()
-            && let Err(error) = drop_indexes_after_flush(&request).await
-        {
-            *reply = error.into();
-        }
-    }
-    connection.route = connection.route_of(None, std::slice::from_ref(&command));
-    let args: Vec<&[u8]> = command.args.iter().map(AsRef::as_ref).collect();
-    let finished = Finished { spec: command.spec, args: &args, outcome, partition: None, nanos: None };
-    reply_all(connection, vec![finished], &ReplyBuffer::default()).await
 }

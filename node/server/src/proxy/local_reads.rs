@@ -13,7 +13,10 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
-use predis_client::split::{Piece, merge, split};
+use predis_client::{
+    RoutedCommand,
+    split::{Piece, merge, split},
+};
 use predis_engine::{Caller, OwnedCommand};
 use predis_leader::regions;
 use predis_resp::{CommandSpec, Flag, Reply};
@@ -50,8 +53,24 @@ pub(crate) fn is_replica_read(spec: &CommandSpec) -> bool {
     spec.flags.contains(Flag::Readonly) && !spec.runs_script()
 }
 
+/// Returns true if a partition's primary is in this region, and so as near as a replica. Without a lease, the region may be cut off,
+/// and then its primaries cannot serve.
+pub(crate) fn is_primary_near(context: &NodeContext, topology: &Topology, partition: PartitionId) -> bool {
+    context.lease.is_valid()
+        && topology
+            .primary(partition)
+            .is_some_and(|primary| is_same_region(topology, context.node(), primary))
+}
+
+/// Returns true if a read should try this node's replica first. While a region rejoins, that replica may not be assigned.
+pub(crate) fn reads_own_replica(context: &NodeContext, topology: &Topology, partition: PartitionId) -> bool {
+    holds_replica(topology, partition, context.node())
+        || !is_primary_near(context, topology, partition)
+            && context.engine.executor.has_readable_replica(partition)
+}
+
 /// Returns true if `node` is an assigned replica of a partition, other than its primary.
-pub(crate) fn holds_replica(topology: &Topology, partition: PartitionId, node: NodeId) -> bool {
+fn holds_replica(topology: &Topology, partition: PartitionId, node: NodeId) -> bool {
     topology
         .owner(partition)
         .is_some_and(|owner| owner.replicas.contains(&node) || owner.others.contains(&node))
@@ -74,57 +93,34 @@ fn candidates(topology: &Topology, partition: PartitionId, me: NodeId) -> Vec<No
     nodes
 }
 
-/// The reply of a replica.
-pub(super) enum ReplicaRead {
-    /// From this node's own replica.
-    Own(Reply),
-    /// From another node in this region.
-    Peer(Reply),
-}
-
 /// Reads from this region's replicas for one client.
 pub(super) struct LocalReader<'a> {
     pub(super) context: &'a NodeContext,
     pub(super) upstream: &'a Upstream,
-    pub(super) caller: Caller,
 }
 
 impl LocalReader<'_> {
-    /// Executes the reads among some commands on one partition. Returns `None` for each command that is left to the primary.
-    pub(super) async fn read(
-        &self,
-        partition: PartitionId,
-        commands: &[OwnedCommand],
-    ) -> Vec<Option<ReplicaRead>> {
+    /// Sends the reads among some commands on one partition to the other replicas in this region. Returns `None` for each command
+    /// that is left to the primary.
+    pub(super) async fn read_from_peers(&self, commands: &[RoutedCommand<'_>]) -> Vec<Option<Reply>> {
         let context = self.context;
         let topology = context.topology.load_full();
-        let mut replies: Vec<Option<ReplicaRead>> = commands.iter().map(|_| None).collect();
-        // A primary in this region is as near as a replica. Without a lease, the region may be cut off, and then it cannot serve.
-        if context.lease.is_valid()
-            && topology
-                .primary(partition)
-                .is_some_and(|primary| is_same_region(&topology, context.node(), primary))
-        {
+        let partition = commands[0].partition;
+        let mut replies = vec![None; commands.len()];
+        if is_primary_near(context, &topology, partition) {
             return replies;
         }
-
-        let mut unserved = Vec::new();
-        for (index, command) in commands.iter().enumerate() {
-            if is_replica_read(command.spec) {
-                match context.engine.executor.read_from_replica(self.caller, partition, command) {
-                    Some(reply) => replies[index] = Some(ReplicaRead::Own(reply)),
-                    None => unserved.push(index),
-                }
-            }
-        }
+        let mut unserved: Vec<usize> =
+            (0..commands.len()).filter(|index| is_replica_read(commands[*index].spec)).collect();
         for node in candidates(&topology, partition, context.node()) {
             if unserved.is_empty() {
                 break;
             }
-            let reads: Vec<Vec<Bytes>> = unserved.iter().map(|index| commands[*index].args.clone()).collect();
+            let reads: Vec<Vec<Bytes>> =
+                unserved.iter().map(|index| to_owned(commands[*index].args)).collect();
             let served = self.upstream.read_from_replica(node, &reads).await;
             for (index, reply) in unserved.iter().zip(served) {
-                replies[*index] = reply.map(ReplicaRead::Peer);
+                replies[*index] = reply;
             }
             unserved.retain(|index| replies[*index].is_none());
         }
@@ -132,26 +128,35 @@ impl LocalReader<'_> {
     }
 
     /// Executes a read whose keys are in several slots, such as MGET. Each slot falls back to its primary separately.
-    pub(super) async fn read_across_slots(&self, command: &OwnedCommand) -> Reply {
+    pub(super) async fn read_across_slots(&self, caller: Caller, command: &OwnedCommand) -> Reply {
         let spec = command.spec;
         let args: Vec<&[u8]> = command.args.iter().map(|arg| &arg[..]).collect();
         let pieces = split(spec, &args);
-        let reads: Vec<_> = pieces.iter().map(|piece| self.read_piece(spec, piece)).collect();
+        let reads: Vec<_> = pieces.iter().map(|piece| self.read_piece(caller, spec, piece)).collect();
         let replies = join_all(reads).await;
         merge(spec, &pieces, replies)
             .unwrap_or_else(|| Reply::error("ERR proxy: a node sent an unexpected reply"))
     }
 
-    async fn read_piece(&self, spec: &'static CommandSpec, piece: &Piece<'_>) -> Reply {
-        let partition = self.context.engine.partitions.count().partition_of(piece.slot);
-        let command =
-            OwnedCommand { spec, args: piece.args().into_iter().map(Bytes::copy_from_slice).collect() };
-        let served = self.read(partition, std::slice::from_ref(&command)).await.pop().flatten();
-        match served {
-            Some(ReplicaRead::Own(reply) | ReplicaRead::Peer(reply)) => reply,
+    async fn read_piece(&self, caller: Caller, spec: &'static CommandSpec, piece: &Piece<'_>) -> Reply {
+        let context = self.context;
+        let partition = context.engine.partitions.count().partition_of(piece.slot);
+        let args = piece.args();
+        let command = OwnedCommand { spec, args: to_owned(&args) };
+        if !is_primary_near(context, &context.topology.load(), partition)
+            && let Some(reply) = context.engine.executor.read_from_replica(caller, partition, &command)
+        {
+            return reply;
+        }
+        match self.read_from_peers(&[RoutedCommand { spec, args: &args, partition }]).await.pop().flatten() {
+            Some(reply) => reply,
             None => self.upstream.call(&command.args).await,
         }
     }
+}
+
+fn to_owned(args: &[&[u8]]) -> Vec<Bytes> {
+    args.iter().copied().map(Bytes::copy_from_slice).collect()
 }
 
 #[cfg(test)]

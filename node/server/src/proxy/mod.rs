@@ -1,7 +1,7 @@
 //! The proxy endpoint, which serves clients that know nothing about Redis Cluster.
 //!
 //! ```text
-//! client -> Connection -> keys in this node's partitions ----> the engine
+//! client -> Connection -> keys in this node's partitions ----> the pipeline's batch
 //!                '------> all other keys -> Upstream (predis-client) -> the cluster port of their primary
 //! ```
 //! Upstream connections authenticate with the client's own token, or with the node's internal token and the user's name, as
@@ -10,20 +10,19 @@
 
 mod disconnect;
 mod failover;
+mod fan_out;
 mod forward;
-mod local_batch;
 mod local_reads;
 mod replies;
-mod router;
-mod segment;
 mod shared_misses;
 mod upstream;
 
 pub(crate) use disconnect::disconnect_on_failover_error;
 pub use failover::Failovers;
-pub(crate) use forward::{execute_pipeline, forward, retry_elsewhere};
-pub(crate) use local_reads::{holds_replica, is_replica_read};
-pub(crate) use replies::record_forwarded;
+pub(crate) use fan_out::fan_out;
+pub(crate) use forward::{Forwarder, NodeRun};
+pub(crate) use local_reads::{is_primary_near, is_replica_read, reads_own_replica};
+pub(crate) use replies::{invalidate_reads, record_forwarded};
 pub(crate) use upstream::{FAILURE_PREFIX, Upstream};
 
 use crate::access::auth;

@@ -14,7 +14,7 @@ use predis_engine::{OwnedCommand, SCRIPT_LIMIT_US};
 use predis_meta::Ack;
 use predis_raft::Published;
 use predis_resp::{CommandId, CommandSpec, FOR_EVER, Reply};
-use predis_types::{Database, NodeId, SplitMix64};
+use predis_types::{Database, NodeId, SplitMix64, TraceParent};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::{sync::watch, time::Instant};
@@ -75,7 +75,7 @@ impl Upstream {
     }
 
     /// Returns true if a command is safe to send again although it may already have been executed.
-    pub(super) fn may_repeat(&self, spec: &CommandSpec, args: &[impl AsRef<[u8]>]) -> bool {
+    pub(crate) fn may_repeat(&self, spec: &CommandSpec, args: &[impl AsRef<[u8]>]) -> bool {
         self.0.view().may_repeat(spec, args)
     }
 
@@ -89,22 +89,11 @@ impl Upstream {
         to_reply(self.0.call_raw(args, self.script_timeout()).await)
     }
 
-    /// Executes commands on one partition in order, in a single round trip unless some of them have to be retried. Every member
-    /// must know [`predis_client::ORDERED_CONNECTION`].
-    pub(super) async fn call_pipelined(&self, commands: &[Vec<&[u8]>], has_script: bool) -> Vec<Relayed> {
-        let results = self
-            .0
-            .relay_in_order(commands, if has_script { self.script_timeout() } else { self.timeout() })
-            .await;
-        results.into_iter().map(to_relayed).collect()
-    }
-
-    /// Executes commands that may take effect in any order.
-    pub(super) async fn call_unordered(&self, commands: &[RoutedCommand<'_>]) -> Vec<Relayed> {
-        if commands.is_empty() {
-            return Vec::new();
-        }
-        self.0.call_unordered(commands, self.timeout()).await.into_iter().map(to_relayed).collect()
+    /// Executes one node's commands in a single round trip, unless some of them have to be retried.
+    pub(super) async fn relay(&self, commands: &[RoutedCommand<'_>], owned: &[Bytes]) -> Vec<Relayed> {
+        let has_script = commands.iter().any(|command| command.spec.runs_script());
+        let timeout = if has_script { self.script_timeout() } else { self.timeout() };
+        self.0.relay(commands, owned, timeout).await.into_iter().map(to_relayed).collect()
     }
 
     /// Sends a command to one node, without retrying. Returns `None` if there is no reply within `timeout`.
@@ -153,6 +142,14 @@ impl Upstream {
                 return Reply::NullArray;
             }
         }
+    }
+}
+
+/// Runs upstream calls as part of the client's trace, if it has one.
+pub(super) async fn with_trace<F: Future>(trace: Option<TraceParent>, calls: F) -> F::Output {
+    match trace {
+        Some(parent) => predis_client::traced(parent, calls).await,
+        None => calls.await,
     }
 }
 

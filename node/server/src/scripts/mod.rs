@@ -202,10 +202,18 @@ impl Server {
     /// Caches the scripts of EVAL commands that the proxy forwards. After EVAL, a client expects EVALSHA to work for as long as
     /// its connection lasts, even if the executing node dies. Any error in a script is reported by the node that runs it.
     pub(crate) fn cache_forwarded_scripts(&self, tenant: TenantId, commands: &[OwnedCommand]) {
-        for command in commands {
-            if matches!(command.spec.id, CommandId::Eval | CommandId::EvalRo) {
-                let _ = self.load_script(tenant, &command.args[1]);
-            }
+        commands.iter().for_each(|command| self.cache_forwarded_script(tenant, command.spec, &command.args));
+    }
+
+    /// Like [`Server::cache_forwarded_scripts`], for one command.
+    pub(crate) fn cache_forwarded_script(
+        &self,
+        tenant: TenantId,
+        spec: &CommandSpec,
+        args: &[impl AsRef<[u8]>],
+    ) {
+        if matches!(spec.id, CommandId::Eval | CommandId::EvalRo) {
+            let _ = self.load_script(tenant, args[1].as_ref());
         }
     }
 

@@ -81,15 +81,10 @@ impl Connection {
         }
     }
 
-    /// Like [`Connection::send`], but returns `None` if the connection is full or closed.
-    pub(crate) fn try_send(&self, command: Args<'_>, due: Instant) -> Option<PendingReply> {
-        self.queue.push(command, due).ok().flatten()
-    }
-
     /// Sends commands next to each other; their answers come in the same order.
-    pub(crate) async fn send_run(
+    pub(crate) async fn send_run<'a>(
         &self,
-        commands: &[Vec<&[u8]>],
+        commands: &[impl AsRef<[&'a [u8]]>],
         due: Instant,
     ) -> Result<Vec<PendingReply>, Closed> {
         loop {

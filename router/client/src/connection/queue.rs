@@ -47,13 +47,26 @@ pub(crate) struct Broken {
     pub(crate) end: End,
 }
 
+impl Broken {
+    /// This side has stopped waiting for a command that the node may still execute.
+    pub(crate) const ABANDONED: Broken = Broken { sent: true, end: End::GaveUp };
+}
+
 /// The future of a queued command's decoded reply.
 pub(crate) struct PendingReply(oneshot::Receiver<Result<Relayed, Broken>>);
 
 impl PendingReply {
+    /// Returns the reply without decoding it, if it has arrived.
+    pub(crate) fn try_relayed(&mut self) -> Option<Result<Relayed, Broken>> {
+        match self.0.try_recv() {
+            Err(oneshot::error::TryRecvError::Empty) => None,
+            received => Some(received.unwrap_or(Err(Broken::ABANDONED))),
+        }
+    }
+
     /// Waits for the reply without decoding it. It is safe to cancel.
     pub(crate) async fn relayed(&mut self) -> Result<Relayed, Broken> {
-        (&mut self.0).await.unwrap_or(Err(Broken { sent: true, end: End::GaveUp }))
+        (&mut self.0).await.unwrap_or(Err(Broken::ABANDONED))
     }
 }
 
@@ -165,13 +178,13 @@ impl Queue {
 
     /// Puts commands in, next to each other; `None` when there is no room yet. Capacity for one command is enough,
     /// because a run that waited for more could be overtaken by single calls for ever.
-    pub(super) fn push_run(
+    pub(super) fn push_run<'a>(
         &self,
-        commands: &[Vec<&[u8]>],
+        commands: &[impl AsRef<[&'a [u8]]>],
         due: Instant,
     ) -> Result<Option<Vec<PendingReply>>, Closed> {
         let Some(mut inner) = self.enter()? else { return Ok(None) };
-        let answers = commands.iter().map(|command| inner.put((command, &[]), due)).collect();
+        let answers = commands.iter().map(|command| inner.put((command.as_ref(), &[]), due)).collect();
         self.leave(inner);
         Ok(Some(answers))
     }
@@ -235,6 +248,7 @@ impl Queue {
             inner.progress_at = Instant::now();
         }
         inner.written += bytes as u64;
+        debug_assert!(inner.written <= inner.pushed, "no byte is sent twice");
     }
 
     /// The node was heard: it answered this. An error when it answers what nobody asked.

@@ -6,25 +6,23 @@
 //!      partition, all at once       '--- a barrier: alone, after everything before it
 //! ```
 
-mod partition;
+mod relay;
+mod run;
 
-pub(crate) use partition::Pipeline;
+pub use relay::RoutedCommand;
 
 use crate::{
     call::{Call, Place},
     client::Client,
     command::Command,
     error::CallError,
+    near::Forgets,
     plan::{Plan, plan},
     relayed::Relayed,
 };
-use futures_util::future::join_all;
 use predis_resp::Reply;
-use predis_types::PartitionId;
-use std::collections::BTreeMap;
-
-/// Consecutive commands that each concern one partition, grouped by it. Each has its position in the pipeline.
-type Run<'a> = BTreeMap<PartitionId, Vec<(usize, Place, Call<'a>)>>;
+use run::{Pending, Run};
+use std::time::Duration;
 
 impl Client {
     /// Sends commands without waiting for each other's replies, and returns their results in order.
@@ -62,7 +60,8 @@ impl Client {
             if run.is_empty() {
                 results.push(client.execute(next).await);
             } else {
-                results.extend(self.execute_run(run).await);
+                let relayed = self.execute_run(run, self.limit()).await;
+                results.extend(relayed.into_iter().map(|result| result.map(Relayed::into_reply)));
             }
             let mut errors = results[start..].iter().filter_map(|result| result.as_ref().err());
             if let Some(skipped) =
@@ -75,39 +74,30 @@ impl Client {
     }
 
     /// Returns the longest run at the start of `commands`.
-    fn plan_run<'a>(&self, commands: &'a [Vec<&'a [u8]>]) -> Run<'a> {
+    fn plan_run<'a>(&self, commands: &'a [Vec<&'a [u8]>]) -> Vec<Pending<'a>> {
         let view = self.view();
-        let mut run = Run::new();
+        let mut run = Vec::new();
         for (position, args) in commands.iter().enumerate() {
-            let Ok(Plan::Whole(spec, place @ Place::Partition { partition, .. })) = plan(args, &view) else {
+            let Ok(Plan::Whole(spec, Place::Partition { partition, lane })) = plan(args, &view) else {
                 break;
             };
             let call = Call { needs_primary: true, ..Call::new(spec, args) };
             if call.timeout().is_some() || call.is_bulky() {
                 break;
             }
-            run.entry(partition).or_default().push((position, place, call));
+            run.push(Pending { position, partition, lane, call });
         }
         run
     }
 
-    async fn execute_run(&self, run: Run<'_>) -> Vec<Result<Reply, CallError>> {
-        let core = self.core();
-        let mut forgets = Vec::new();
-        if let Some(near) = &core.reach.near {
-            forgets
-                .extend(run.values().flatten().map(|(_, _, call)| near.forget_after(call.spec, call.args)));
-        }
-        let mut positions = Vec::new();
-        let mut pipelines = Vec::new();
-        for (partition, calls) in run {
-            positions.extend(calls.iter().map(|(position, ..)| *position));
-            let calls = calls.into_iter().map(|(_, place, call)| (place, call));
-            pipelines.push(Pipeline::new(core, partition, calls, self.limit()).execute());
-        }
-        let mut results: Vec<_> =
-            positions.into_iter().zip(join_all(pipelines).await.into_iter().flatten()).collect();
-        results.sort_unstable_by_key(|(position, _)| *position);
-        results.into_iter().map(|(_, result)| result.map(Relayed::into_reply)).collect()
+    async fn execute_run(&self, run: Vec<Pending<'_>>, limit: Duration) -> Vec<Result<Relayed, CallError>> {
+        let _forgets = self.forget_after(&run);
+        Run::new(self.core(), run, limit).execute_by_partition(None).await
+    }
+
+    /// Returns guards that remove what a run writes from the near cache when they are dropped.
+    fn forget_after<'a>(&'a self, run: &[Pending<'a>]) -> Option<Vec<Forgets<'a>>> {
+        let near = self.core().reach.near.as_ref()?;
+        Some(run.iter().map(|Pending { call, .. }| near.forget_after(call.spec, call.args)).collect())
     }
 }

@@ -10,6 +10,7 @@ mod follow;
 mod near;
 mod pipeline;
 mod redis_rs;
+mod relay;
 mod rig;
 mod tls;
 mod unordered;

@@ -21,7 +21,7 @@ fn start(rig: &Rig, lines: &[&str]) -> JoinHandle<Vec<Result<Reply, CallError>>>
 }
 
 /// Accepts a connection that the proxy marks with this library name.
-async fn accept(rig: &mut Rig, node: usize, mark: &str) -> Conversation {
+pub(super) async fn accept(rig: &mut Rig, node: usize, mark: &str) -> Conversation {
     let mut connection = rig.nodes[node].accept().await;
     connection.answer(&format!("CLIENT SETINFO LIB-NAME {mark}"), "+OK\r\n").await;
     connection
@@ -36,7 +36,7 @@ async fn receive(rig: &mut Rig, node: usize, lines: &[&str]) -> Conversation {
     connection
 }
 
-fn integers(numbers: &[i64]) -> Vec<Result<Reply, CallError>> {
+pub(super) fn integers(numbers: &[i64]) -> Vec<Result<Reply, CallError>> {
     numbers.iter().map(|number| Ok(Reply::Integer(*number))).collect()
 }
 
@@ -69,13 +69,9 @@ async fn a_rejected_command_finishes_before_the_later_ones_are_sent_again() {
         let mut halted = receive(&mut rig, 1, &lines).await;
         halted.say(&format!(":1\r\n-{rejection}\r\n{SKIPPED}{SKIPPED}")).await;
 
-        let mut ordinary = accept(&mut rig, 1, SHARED_CONNECTION).await;
-        ordinary.answer(lines[1], &format!("-{rejection}\r\n")).await;
-        let mut retry = match (rejection, next_node) {
-            (WOULD_BLOCK, _) => accept(&mut rig, 1, crate::EXCLUSIVE_CONNECTION).await,
-            (_, 0) => accept(&mut rig, 0, SHARED_CONNECTION).await,
-            _ => ordinary,
-        };
+        let mark = if rejection == WOULD_BLOCK { crate::EXCLUSIVE_CONNECTION } else { SHARED_CONNECTION };
+        let mut retry = accept(&mut rig, next_node, mark).await;
+        retry.answer(lines[1], "-TRYAGAIN later\r\n").await;
         retry.expect(lines[1]).await;
         halted.expect_silence(Duration::from_secs(1)).await;
         assert!(rig.nodes.iter().all(|node| node.is_idle()), "{rejection}: nothing overtakes the retry");

@@ -1,6 +1,9 @@
 //! Unordered commands of a proxy: they share a round trip, and each is retried like a single call.
 
-use super::rig::{Conversation, Rig, addr};
+use super::{
+    pipeline::accept,
+    rig::{Conversation, Rig, addr},
+};
 use crate::{CallError, Relayed, RoutedCommand, Setback};
 use predis_resp::{Reply, SHARED_CONNECTION, lookup};
 use predis_types::key_slot;
@@ -25,18 +28,12 @@ fn start(rig: &Rig, lines: &[&'static str], limit: Duration) -> JoinHandle<Vec<R
     })
 }
 
-async fn accept(rig: &mut Rig, node: usize) -> Conversation {
-    let mut connection = rig.nodes[node].accept().await;
-    connection.answer(&format!("CLIENT SETINFO LIB-NAME {SHARED_CONNECTION}"), "+OK\r\n").await;
-    connection
-}
-
 /// Returns a proxy that has an open connection to each of its two nodes.
 async fn connected() -> (Rig, Conversation, Conversation) {
     let mut rig = Rig::proxy();
     let results = start(&rig, &["GET bar", "GET foo"], LIMIT);
-    let mut first = accept(&mut rig, 0).await;
-    let mut second = accept(&mut rig, 1).await;
+    let mut first = accept(&mut rig, 0, SHARED_CONNECTION).await;
+    let mut second = accept(&mut rig, 1, SHARED_CONNECTION).await;
     first.answer("GET bar", "_\r\n").await;
     second.answer("GET foo", "_\r\n").await;
     assert_eq!(results.await.unwrap(), [Ok(Reply::Null), Ok(Reply::Null)]);
@@ -63,7 +60,7 @@ async fn after_a_lost_connection_only_idempotent_commands_are_repeated() {
     second.expect("INCR foo").await;
     second.expect("GET {foo}2").await;
     drop(second);
-    accept(&mut rig, 1).await.answer("GET {foo}2", ":2\r\n").await;
+    accept(&mut rig, 1, SHARED_CONNECTION).await.answer("GET {foo}2", ":2\r\n").await;
     let cause = Setback::Lost { addr: addr(2).as_str().into() };
     assert_eq!(results.await.unwrap(), [Err(CallError::Ambiguous { cause }), Ok(Reply::Integer(2))]);
 }
