@@ -31,6 +31,8 @@ enum Traffic {
     Set,
     /// Reads keys at the proxy endpoint. Half of them are on a second node, which is not counted.
     ProxyGet,
+    /// Overwrites those keys.
+    ProxySet,
     /// Reads keys of a partition that has a replica on a second node.
     PrimaryGet,
     /// Overwrites those keys.
@@ -62,6 +64,7 @@ impl Traffic {
             Traffic::Get,
             Traffic::Set,
             Traffic::ProxyGet,
+            Traffic::ProxySet,
             Traffic::PrimaryGet,
             Traffic::PrimarySet,
             Traffic::ReplicaSet,
@@ -75,6 +78,7 @@ impl Traffic {
             Traffic::Get => "get",
             Traffic::Set => "set",
             Traffic::ProxyGet => "proxy_get",
+            Traffic::ProxySet => "proxy_set",
             Traffic::PrimaryGet => "primary_get",
             Traffic::PrimarySet => "primary_set",
             Traffic::ReplicaSet => "replica_set",
@@ -92,9 +96,10 @@ impl Traffic {
             }
             // A message crosses threads, whose wake-ups depend on the load. A deeper pipeline keeps their share small.
             Traffic::PrimarySet | Traffic::ReplicaSet => &[Case { depth: 64, commands: 2 * KEYS }],
-            Traffic::ProxyGet | Traffic::PrimaryGet | Traffic::Other(_) => {
-                &[Case { depth: 16, commands: 32_000 }]
+            Traffic::ProxyGet | Traffic::ProxySet => {
+                &[Case { depth: 1, commands: 8_000 }, Case { depth: 16, commands: 32_000 }]
             }
+            Traffic::PrimaryGet | Traffic::Other(_) => &[Case { depth: 16, commands: 32_000 }],
         }
     }
 
@@ -106,7 +111,7 @@ impl Traffic {
     /// Starts the nodes that this traffic needs.
     fn start(self, predis: &Path) -> anyhow::Result<Target> {
         match self {
-            Traffic::ProxyGet => {
+            Traffic::ProxyGet | Traffic::ProxySet => {
                 let mut server = Server::start(predis, Cluster { replication_factor: 1, ..Cluster::BASE })?;
                 server.add_peer(predis)?;
                 Ok(Target { addr: server.proxy, server, tag: String::new() })
@@ -143,7 +148,7 @@ impl Traffic {
         let key = |index: usize| format!("{tag}key:{:08}", index % KEYS);
         let commands = (0..count).map(|index| match self {
             Traffic::Get | Traffic::ProxyGet | Traffic::PrimaryGet => command(&["GET", &key(index)]),
-            Traffic::Set | Traffic::PrimarySet | Traffic::ReplicaSet => {
+            Traffic::Set | Traffic::ProxySet | Traffic::PrimarySet | Traffic::ReplicaSet => {
                 command(&["SET", &key(index), &value])
             }
             Traffic::Other(workload) => workload.draw(rng),
@@ -156,7 +161,9 @@ impl Traffic {
             Traffic::Get | Traffic::ProxyGet | Traffic::PrimaryGet => {
                 matches!(reply, Reply::Bulk(value) if value[..] == [b'v'; VALUE_BYTES])
             }
-            Traffic::Set | Traffic::PrimarySet | Traffic::ReplicaSet => *reply == Reply::ok(),
+            Traffic::Set | Traffic::ProxySet | Traffic::PrimarySet | Traffic::ReplicaSet => {
+                *reply == Reply::ok()
+            }
             Traffic::Other(workload) => workload.expects(reply),
         }
     }
