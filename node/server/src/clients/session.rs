@@ -590,6 +590,11 @@ impl Session {
         }
     }
 
+    /// Returns true if the client may have received only a part of a push message so far.
+    pub(crate) fn is_within_push(&self) -> bool {
+        lock(&self.pushes).is_delivering()
+    }
+
     /// Records CLIENT CACHING: the next command is an exception to the default of OPTIN or OPTOUT mode.
     pub(crate) fn set_caching_override(&self) {
         self.caching_override.store(true, Relaxed);

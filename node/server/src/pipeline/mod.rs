@@ -216,6 +216,10 @@ impl<'p> Pipeline<'p> {
                 }
             }
 
+            debug_assert!(
+                !self.connection.session.is_within_push(),
+                "a reply must not interrupt a push message"
+            );
             // The batch buffers its replies at once. They may leave only if the lease still holds and, under quorum, every
             // write that they observed is committed.
             let FinishedBatch { mut reason, mut barrier } = self.execute_batch(now_us);
