@@ -46,6 +46,10 @@ const MOVED_TARGETS: &[(&str, &str)] = &[
     ("predis_node::supervisor::desk", "predis_cluster::supervisor::lease_manager"),
     ("predis_node::supervisor::steer", "predis_cluster::supervisor::rollout"),
     ("predis_node::tls", "predis_tls"),
+    ("predis_server::client_limits", "predis_server::clients::client_limits"),
+    ("predis_server::cross_slot_stats", "predis_server::stats::cross_slot_stats"),
+    ("predis_server::insight", "predis_server::stats::insight"),
+    ("predis_server::redis_replicas", "predis_server::standalone::redis_replicas"),
 ];
 
 /// The format of log lines.
