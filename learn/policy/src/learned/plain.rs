@@ -1,4 +1,4 @@
-//! LRU and LFU as frozen tables, so that a conventional policy can pass through the same experiment as any other model.
+//! LRU and LFU as frozen tables. Tests use them as models whose behaviour is known.
 //!
 //! `learned` divides an entry's worth by its size. These tables therefore behave like the policies that they are named after
 //! if all entries have the same size, and otherwise also prefer to evict large entries.
