@@ -122,16 +122,17 @@ impl<'p> Pipeline<'p> {
                     may_repeat: upstream.may_repeat(reply.spec, requests.get(first_request + index)),
                 },
                 ReplySource::Executed | ReplySource::Forwarded(_) => Attempt::Replied,
-                ReplySource::Rejected => Attempt::NotExecuted,
+                // A script that was interrupted has an error too, and may have written.
+                ReplySource::Rejected => {
+                    Attempt::Unknown { may_write: reply.spec.may_write(), may_repeat: false }
+                }
             };
             (reply.partition, attempt)
         }));
-        for (index, is_retried) in retries.into_iter().enumerate() {
-            let BufferedReply { spec, partition, source, .. } = self.buffered[index];
-            if is_retried && source == ReplySource::Executed {
-                let command = RoutedCommand { spec, args: requests.get(first_request + index), partition };
-                self.buffered[index].source = self.add_to_run(command, &topology);
-            }
+        for index in (0..retries.len()).filter(|index| retries[*index]) {
+            let BufferedReply { spec, partition, .. } = self.buffered[index];
+            let command = RoutedCommand { spec, args: requests.get(first_request + index), partition };
+            self.buffered[index].source = self.add_to_run(command, &topology);
         }
         let (forwarder, runs, _) = self.forwarding_parts();
         forwarder.forward(runs).await;
