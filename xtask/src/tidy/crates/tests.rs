@@ -29,8 +29,10 @@ fn arrows_go_down_only() {
 
 #[test]
 fn the_top_folders_are_layers() {
-    let layers =
-        ["proto", "router", "raft", "kernels", "learn", "node", "deploy", "ops", "cli", "chaos", "benches"];
+    let layers = [
+        "proto", "router", "raft", "kernels", "learn", "node", "deploy", "ops", "cli", "chaos", "benches",
+        "xtask",
+    ];
     let layer =
         |row: &Crate| layers.iter().position(|top| row.folder.split('/').next() == Some(top)).unwrap();
     for row in CRATES {
