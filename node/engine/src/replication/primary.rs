@@ -360,7 +360,7 @@ impl Replication {
     pub fn ack_count(&self, id: PartitionId, epoch: Epoch, sequence: Sequence) -> Option<AckCount> {
         let mut locked = self.partitions.get(id)?.lock();
         let stream = &locked.primary_in_epoch(epoch)?.stream;
-        let count = stream.acknowledged_by(sequence);
+        let count = stream.confirmed_by(sequence);
         Some(AckCount { count, all_acknowledged: count > 0 && count == stream.replicas().count() })
     }
 

@@ -124,6 +124,11 @@ impl Peer {
         }
     }
 
+    /// Returns true if the replica is streaming, and has acknowledged every entry up to `at`.
+    pub(super) fn has_acknowledged(&self, at: Sequence) -> bool {
+        self.stage == Stage::Streaming && self.matched >= at
+    }
+
     /// Records an acknowledgement. Returns true if the replica needs a new full sync. The primary's log begins after `base`.
     pub(super) fn handle_ack(&mut self, ack: Ack, base: Sequence) -> bool {
         self.awaits_disk = false;

@@ -19,7 +19,16 @@ pub struct ResponsiveLag {
 impl<R: EntryStore> PrimaryStream<R> {
     /// Returns the number of streaming replicas that have acknowledged every entry up to `at`.
     pub fn acknowledged_by(&self, at: Sequence) -> usize {
-        self.peers.values().filter(|peer| peer.stage == Stage::Streaming && peer.matched >= at).count()
+        self.peers.values().filter(|peer| peer.has_acknowledged(at)).count()
+    }
+
+    /// Like [`PrimaryStream::acknowledged_by`], but a replica outside the in-sync set counts only once that whole set has the
+    /// entries. It cannot replace a member of the set, because a failover promotes only those.
+    pub fn confirmed_by(&self, at: Sequence) -> usize {
+        let in_sync = || self.members.in_sync.iter().filter(|replica| **replica != self.me);
+        let peers = in_sync().filter_map(|replica| self.peers.get(replica));
+        let confirmed = peers.filter(|peer| peer.has_acknowledged(at)).count();
+        if confirmed == in_sync().count() { self.acknowledged_by(at) } else { confirmed }
     }
 
     /// Returns the number of streaming replicas that have not left an entry unacknowledged for longer than `max_lag_us`.

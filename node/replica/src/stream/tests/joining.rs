@@ -55,7 +55,9 @@ fn a_replica_joins_only_once_the_writes_in_its_full_sync_are_committed() {
     primary.update_members(members(3, &[ME, C], &[ME, B, C]), 0);
     replicate(&mut primary, B, &mut b);
     assert_eq!((primary.acknowledged_by(Sequence(3)), primary.poll_set_change(0)), (1, None));
+    assert_eq!(primary.confirmed_by(Sequence(3)), 0, "a failover would promote C, and lose the entry");
     replicate(&mut primary, C, &mut c);
+    assert_eq!(primary.confirmed_by(Sequence(3)), 2);
     assert_eq!((primary.committed(), primary.poll_set_change(0)), (Sequence(3), change(1, 3, &[ME, B, C])));
 }
 
