@@ -119,7 +119,7 @@ def begin(args, folder):
             place.mkdir()
             port = args.base_port + args.stride * len(clusters)
             nodes = lab.servers(path, port, place, args.nodes)
-            nodes[0].more += [*KINDS[kind], "--policy", "s3fifo", "--partitions", str(args.partitions)]
+            nodes[0].more += [*KINDS[kind], "--partitions", str(args.partitions)]
             if args.apart:
                 for node in nodes:
                     node.more += ["--weight", "1" if node.number > 1 else "10000"]

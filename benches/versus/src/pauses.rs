@@ -22,7 +22,7 @@ const PAGE_KEYS: usize = 128;
 pub(crate) fn in_one_shard(arguments: &Arguments) -> Table {
     let keys = KEYS / arguments.part;
     let key = |number| Keys::Spread.key(number).into_bytes();
-    let mut store = Store::new(PolicyKind::S3fifo, u64::MAX);
+    let mut store = Store::new(PolicyKind::Learned, u64::MAX);
     let mut rows =
         vec![row("SET of a new key", (0..keys).map(|number| store.set(&key(number), &[b'v'; 64])))];
 
@@ -33,7 +33,7 @@ pub(crate) fn in_one_shard(arguments: &Arguments) -> Table {
     rows.push(row("Reading one page of a full sync", store.pages(PAGE_KEYS)));
     rows.push(row("DEL", (0..keys).map(|number| assert!(store.delete(&key(number))))));
 
-    let mut cache = Store::new(PolicyKind::S3fifo, keys as u64 / 4);
+    let mut cache = Store::new(PolicyKind::Learned, keys as u64 / 4);
     (0..keys / 4).for_each(|number| cache.ask(&key(number)));
     let evict_or_set = |number| {
         if !cache.evict() {
