@@ -138,8 +138,9 @@ impl Server {
             http_warned_us: AtomicU64::new(0),
             pops_held_until_us: AtomicU64::new(0),
         });
+        server.context.tunables.remembered().iter().for_each(|change| server.apply_locally(change));
         if let Some(standalone) = &server.context.standalone {
-            standalone.restore_parameters(&server);
+            standalone.apply_databases(&server);
             server.enforce_min_replicas();
             server.context.failovers.disconnect(server.clients.clone());
         }

@@ -6,10 +6,12 @@
 pub use crate::clients::client_limits::ClientMemoryLimit;
 
 use crate::clients::client_limits::OutputLimits;
+use crate::commands::parameters::Change;
 use predis_settings::{
     ALL, LATENCY_THRESHOLD_MS, MAX_CLIENTS, QUERY_BUFFER, SLOWLOG_THRESHOLD_US, Setting, TIMEOUT,
 };
 use predis_types::lock;
+use std::mem::discriminant;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use tokio::sync::watch;
@@ -26,6 +28,8 @@ pub struct Tunables {
     /// `client-output-buffer-limit`.
     pub(crate) output_limits: Mutex<OutputLimits>,
     client_memory_limit: Mutex<ClientMemoryLimit>,
+    /// The latest value of each parameter that is stored in an incarnation, so that the next incarnation gets it too.
+    incarnation_parameters: Mutex<Vec<Change>>,
 }
 
 impl Tunables {
@@ -38,6 +42,7 @@ impl Tunables {
             numbers: std::array::from_fn(default),
             output_limits: Mutex::default(),
             client_memory_limit: Mutex::default(),
+            incarnation_parameters: Mutex::default(),
         };
         tunables.set_max_clients(max_clients);
         tunables.set_timeout_s(timeout_s);
@@ -54,6 +59,18 @@ impl Tunables {
     /// Sets the value that [`Tunables::number`] returns.
     pub fn set_number(&self, setting: &Setting, number: i64) {
         self.numbers[setting.id as usize].store(number, Relaxed);
+    }
+
+    /// Records the value of a parameter for the node's next incarnation.
+    pub(crate) fn remember(&self, change: Change) {
+        let mut parameters = lock(&self.incarnation_parameters);
+        parameters.retain(|earlier| discriminant(earlier) != discriminant(&change));
+        parameters.push(change);
+    }
+
+    /// Returns the values that [`Tunables::remember`] has recorded.
+    pub(crate) fn remembered(&self) -> Vec<Change> {
+        lock(&self.incarnation_parameters).clone()
     }
 
     /// Returns a duration in microseconds below which a command reaches neither the slow log nor the latency monitor.

@@ -7,6 +7,7 @@ mod counters;
 mod endpoints;
 mod lifecycle;
 mod metrics;
+mod parameters;
 mod proxy;
 mod regions;
 mod resp;

@@ -264,12 +264,14 @@ impl Server {
         }
         for assignment in assignments {
             let Some(change) = assignment.change() else { continue };
-            match (&self.context.standalone, change) {
-                (Some(_), Change::MaxMemory(bytes)) => self.context.tunables.set_memory_bytes(*bytes),
-                (None, _) | (_, Change::Tunable(_)) => self.apply_locally(change),
-                (Some(standalone), _) => {
+            match change {
+                Change::MaxMemory(bytes) if self.context.is_standalone() => {
+                    self.context.tunables.set_memory_bytes(*bytes)
+                }
+                Change::Tunable(_) => self.apply_locally(change),
+                _ => {
                     self.apply_locally(change);
-                    standalone.remember(assignment.name, change.clone());
+                    self.context.tunables.remember(change.clone());
                 }
             }
         }

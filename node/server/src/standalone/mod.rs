@@ -26,7 +26,7 @@ use predis_meta::{Action, ClusterState, Expect, TenantSettings};
 use predis_persistence::{append_log, saving::StandaloneSaving};
 use predis_policy::PolicyKind;
 use predis_settings::{APPENDFSYNC, APPENDONLY, NODE_TIMEOUT, cluster_parameters, find_directive};
-use predis_types::{TenantId, lock};
+use predis_types::TenantId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
@@ -63,8 +63,6 @@ pub struct Standalone {
     /// The parameters whose values come from a flag or from CONFIG SET, and so may differ from that file.
     pub(crate) overridden: Mutex<BTreeSet<&'static str>>,
     pub(crate) sentinel: sentinel::Sentinel,
-    /// The latest value of each parameter that is stored in an incarnation, so that the next incarnation gets it too.
-    incarnation_parameters: Mutex<BTreeMap<&'static str, Change>>,
     /// The eviction policy that the node was started with, if it was given one.
     policy: Option<PolicyKind>,
     /// The `notify-keyspace-events` that the node was started with, if it was given.
@@ -102,7 +100,6 @@ impl Standalone {
             ),
             config_file: config.config_file,
             sentinel: sentinel::Sentinel::default(),
-            incarnation_parameters: Mutex::default(),
             policy: None,
             notifications: None,
             cluster_settings: BTreeMap::new(),
@@ -122,7 +119,7 @@ impl Standalone {
                 }
                 Change::Tunable(change) => change.apply(tunables),
                 Change::MaxMemory(bytes) => tunables.set_memory_bytes(bytes),
-                change => standalone.remember(name, change),
+                change => tunables.remember(change),
             }
         }
         standalone
@@ -245,15 +242,9 @@ impl Standalone {
         Ok(())
     }
 
-    /// Records the value of a parameter for the node's next incarnation.
-    pub(crate) fn remember(&self, name: &'static str, change: Change) {
-        lock(&self.incarnation_parameters).insert(name, change);
-    }
-
-    /// Applies the remembered parameters to the server of a new incarnation.
-    pub(crate) fn restore_parameters(&self, server: &Server) {
+    /// Applies `databases` to the server of a new incarnation.
+    pub(crate) fn apply_databases(&self, server: &Server) {
         let databases = self.settings().databases;
         server.context.engine.partitions.tuning.databases.store(databases.into(), Relaxed);
-        lock(&self.incarnation_parameters).values().for_each(|change| server.apply_locally(change));
     }
 }
