@@ -8,7 +8,7 @@ use predis_io::TextFile;
 use predis_node::config::{AccessConfig, StandaloneConfig, TenantPlacement};
 use predis_redis_conf::{Arguments, Directive, Error, Parameter, RedisConf};
 use predis_server::standalone::ConfigFile;
-use predis_settings::{Setting, find_directive, parse_memory_size};
+use predis_settings::{MAX_CLIENTS_LIMIT, Setting, find_directive, parse_memory_size};
 use predis_types::Database;
 use std::path::{Path, PathBuf};
 
@@ -175,9 +175,16 @@ impl Settings {
             }
             "maxclients" => {
                 let text = directive.text()?;
-                file.max_clients = (text.parse().ok().filter(|count| *count > 0)).ok_or_else(|| {
+                let count: u32 = (text.parse().ok().filter(|count| *count > 0)).ok_or_else(|| {
                     directive.error(format_args!("must be a positive number, got {text:?}"))
                 })?;
+                // Redis accepts a larger number, so it must not keep the server from starting.
+                if count > MAX_CLIENTS_LIMIT {
+                    let warning =
+                        directive.error(format_args!("lowered to the maximum of {MAX_CLIENTS_LIMIT}"));
+                    self.conf.warnings.push(warning.to_string());
+                }
+                file.max_clients = count.min(MAX_CLIENTS_LIMIT);
             }
             // Many files ask for more databases than their applications use.
             "databases" if directive.text()?.parse().is_ok_and(|count: usize| count > Database::COUNT) => {
@@ -417,6 +424,18 @@ mod tests {
             read("--advertise cache_1.example.org --insecure --metrics 127.0.0.1:9").unwrap().node.file;
         assert_eq!([file.listen, file.grpc, file.metrics], ["0.0.0.0:0", "0.0.0.0:0", "127.0.0.1:9"]);
         assert_eq!(file.name.unwrap(), "cache-1.example.org-6379");
+    }
+
+    #[test]
+    fn maxclients_is_lowered_to_its_maximum_with_a_warning() {
+        for (line, is_lowered) in [("--maxclients 1000000", false), ("--maxclients 1000001", true)] {
+            let settings = read(line).unwrap();
+            assert_eq!(settings.node.file.max_clients, MAX_CLIENTS_LIMIT);
+            assert_eq!(
+                settings.conf.warnings.iter().any(|warning| warning.contains("maxclients")),
+                is_lowered
+            );
+        }
     }
 
     #[test]

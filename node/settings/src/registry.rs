@@ -22,6 +22,9 @@ use std::path::PathBuf;
 /// The minimum of [`QUERY_BUFFER`].
 pub const MIN_QUERY_BUFFER_BYTES: usize = 1 << 20;
 
+/// The maximum of [`MAX_CLIENTS`].
+pub const MAX_CLIENTS_LIMIT: u32 = 1_000_000;
+
 /// The maximum of [`ROUND_TRIP`].
 pub const MAX_ROUND_TRIP_MS: u32 = 500;
 
@@ -98,7 +101,7 @@ crate::declare::settings! {
     RING_MEMORY, File.ring_memory: String = node(Size(1, u64::MAX)).default("1gb");
     /// Maximum number of client connections. Lowered automatically if the open-file limit is too small.
     MAX_CLIENTS, File.max_clients: u32 =
-        node(Integer(1, 1_000_000)).named("maxclients").default("10000").change(Reload).config(Writable);
+        node(Integer(1, MAX_CLIENTS_LIMIT as i64)).named("maxclients").default("10000").change(Reload).config(Writable);
     /// Disconnect a client after it has been idle for this many seconds. 0 disables the timeout.
     TIMEOUT, File.timeout: u32 =
         node(Integer(0, INT_MAX)).named("timeout").default("0").placeholder("SECONDS").change(Reload).config(Writable);
