@@ -1,10 +1,15 @@
 //! The errors of starting Raft, of proposals and reads, and of majority recovery.
 
-use crate::transport::CallError;
+use crate::transport::{CallError, internal};
 use openraft::error::Fatal;
 use predis_meta::{Rejected, VersionTooOld};
 use predis_types::NodeId;
 use std::collections::BTreeSet;
+use tonic::{Code, Status, metadata::MetadataValue};
+
+/// The status metadata that marks [`ProposeError::VersionTooOld`]. It cannot have a code of its own, because older members take
+/// every code but INVALID_ARGUMENT for an unknown outcome.
+const VERSION_TOO_OLD_KEY: &str = "predis-version-too-old";
 
 /// Formats node ids as a comma-separated list.
 fn list(nodes: &BTreeSet<NodeId>) -> String {
@@ -42,13 +47,19 @@ pub enum ProposeError {
     Invalid(String),
     /// The command cannot be encoded in the metadata version that all members read. Nothing was committed.
     #[error("the metadata command is not supported yet: {0}")]
-    VersionTooOld(#[from] VersionTooOld),
+    VersionTooOld(String),
     /// Nothing was committed: no leader is known, or it could not be reached.
     #[error("no leader can be reached: {0}")]
     Unavailable(String),
     /// The command may or may not be committed, now or later.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
+}
+
+impl From<VersionTooOld> for ProposeError {
+    fn from(error: VersionTooOld) -> ProposeError {
+        ProposeError::VersionTooOld(error.to_string())
+    }
 }
 
 impl ProposeError {
@@ -61,11 +72,27 @@ impl ProposeError {
         ProposeError::Unavailable(error.to_string())
     }
 
+    /// Converts the leader's error for the member that has forwarded the proposal.
+    pub(crate) fn into_status(self) -> Status {
+        match self {
+            ProposeError::Invalid(reason) => Status::invalid_argument(reason),
+            ProposeError::VersionTooOld(reason) => {
+                let mut status = Status::invalid_argument(reason);
+                status.metadata_mut().insert(VERSION_TOO_OLD_KEY, MetadataValue::from_static("1"));
+                status
+            }
+            error => internal(error),
+        }
+    }
+
     /// Converts the error of a forwarded proposal. The outcome is unknown unless it was never sent or was rejected as invalid.
     pub(crate) fn from_call(error: &CallError) -> ProposeError {
         match error {
             CallError::BadAddress { .. } => ProposeError::Unavailable(error.to_string()),
-            CallError::Failed { status, .. } if status.code() == tonic::Code::InvalidArgument => {
+            CallError::Failed { status, .. } if status.metadata().contains_key(VERSION_TOO_OLD_KEY) => {
+                ProposeError::VersionTooOld(status.message().to_owned())
+            }
+            CallError::Failed { status, .. } if status.code() == Code::InvalidArgument => {
                 ProposeError::Invalid(status.message().to_owned())
             }
             CallError::TimedOut { .. } | CallError::Failed { .. } => ProposeError::Unknown(error.to_string()),
@@ -133,4 +160,23 @@ pub enum RecoverError {
         /// The cause of the failure.
         reason: String,
     },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn forwarded(error: ProposeError) -> ProposeError {
+        let status = Box::new(error.into_status());
+        assert_eq!(status.code(), Code::InvalidArgument, "older members need this code");
+        ProposeError::from_call(&CallError::Failed { addr: "leader:1".to_owned(), status })
+    }
+
+    #[test]
+    fn a_forwarded_proposal_keeps_the_kind_of_its_rejection() {
+        let too_old = VersionTooOld { what: "a feature", level: 4 };
+        let error = forwarded(too_old.clone().into());
+        assert!(matches!(error, ProposeError::VersionTooOld(reason) if reason == too_old.to_string()));
+        assert!(matches!(forwarded(ProposeError::Invalid("too large".to_owned())), ProposeError::Invalid(_)));
+    }
 }

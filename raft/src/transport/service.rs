@@ -2,7 +2,6 @@
 
 use super::{SnapshotMessage, decode, encode, internal, is_contiguous};
 use crate::{
-    error::ProposeError,
     metadata::{LeaderResult, MetaRaft, Order},
     types::{Proposal, Raft, Snapshot, TypeConfig},
 };
@@ -101,11 +100,7 @@ impl raft_server::Raft for Service {
                 propose_reply::Result::Committed(Committed { index, response })
             }
             Ok(LeaderResult::NotLeader(leader)) => not_leader(leader, propose_reply::Result::NotLeader),
-            Err(ProposeError::Invalid(reason)) => return Err(Status::invalid_argument(reason)),
-            Err(ProposeError::VersionTooOld(reason)) => {
-                return Err(Status::invalid_argument(reason.to_string()));
-            }
-            Err(error) => return Err(internal(error)),
+            Err(error) => return Err(error.into_status()),
         };
         Ok(Response::new(ProposeReply { result: Some(result) }))
     }
