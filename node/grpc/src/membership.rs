@@ -144,7 +144,8 @@ impl Membership {
         let shared = &self.0;
         let mut last_error = Status::unavailable("the cluster metadata keeps changing: try again");
         for _ in 0..MAX_ATTEMPTS {
-            let read = shared.meta.read(shared.timeout).await.map_err(|error| codes::from_error(&error))?;
+            let read = shared.meta.read_after_election(shared.timeout).await;
+            let read = read.map_err(|error| codes::from_error(&error))?;
             if read.state.cluster().is_none() {
                 return Err(Status::unavailable("the cluster is still bootstrapping"));
             }

@@ -1,10 +1,11 @@
-//! Tests of the metadata version check on nodes that join.
+//! Tests of joins: the metadata version check, and the wait for an election.
 
 use super::Rig;
 use crate::{join_request, membership::Membership};
 use predis_meta::{Addresses, VERSION};
 use predis_proto::node::{JoinRequest, node_server::Node};
 use predis_types::NodeId;
+use std::time::Duration;
 use tonic::{Code, Request, Status};
 
 impl Rig {
@@ -39,4 +40,13 @@ async fn a_newer_node_joins_without_raising_the_metadata_version() {
         }
         assert_eq!(rig.state().metadata_version(), cluster_version);
     }
+}
+
+#[tokio::test]
+async fn a_join_waits_while_there_is_no_leader() {
+    let rig = Rig::new().await;
+    // The only member rejects reads while it yields, and then continues as the leader.
+    let yielding = rig.shared.meta.yield_leadership(Duration::from_millis(100));
+    let (_, joined) = tokio::join!(yielding, rig.request_join("new", VERSION));
+    assert_eq!(joined.unwrap(), NodeId(2));
 }
