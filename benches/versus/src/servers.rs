@@ -90,17 +90,7 @@ impl Setup {
 
     /// Returns a Markdown list of the programs, with anything that makes Predis differ from its defaults.
     pub(crate) fn describe(&self) -> String {
-        let lines = self.programs.iter().map(|program| {
-            let mut words = vec![program.path.display().to_string()];
-            if program.kind == Kind::Predis {
-                words.extend(self.predis_args.iter().cloned());
-                if let Ok(workers) = env::var(WORKERS_VARIABLE) {
-                    words.insert(0, format!("{WORKERS_VARIABLE}={workers}"));
-                }
-            }
-            format!("- {}: `{}`\n", program.version, words.join(" "))
-        });
-        lines.collect()
+        self.programs.iter().map(|program| describe_program(program, &self.predis_args)).collect()
     }
 
     pub(crate) fn program(&self, kind: Kind) -> Option<&Program> {
@@ -219,6 +209,24 @@ impl Setup {
     }
 }
 
+/// Returns a program's line in [`Setup::describe`].
+fn describe_program(program: &Program, predis_args: &[String]) -> String {
+    let mut command = program.path.display().to_string();
+    let mut note = String::new();
+    if program.kind == Kind::Predis {
+        if let Ok(workers) = env::var(WORKERS_VARIABLE) {
+            command = format!("{WORKERS_VARIABLE}={workers} {command}");
+        }
+        if !predis_args.is_empty() {
+            note = format!(
+                ", with `{}` for `predis server`, but not for `predis standalone`",
+                predis_args.join(" ")
+            );
+        }
+    }
+    format!("- {}: `{command}`{note}\n", program.version)
+}
+
 /// A running server. Dropping it kills the process.
 pub(crate) struct Server {
     pub(crate) kind: Kind,
@@ -327,6 +335,17 @@ fn free_ports() -> anyhow::Result<[u16; 4]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_report_says_which_setups_get_the_extra_arguments() {
+        let program = Program { kind: Kind::Predis, path: "predis".into(), version: "Predis".to_owned() };
+        let line = describe_program(&program, &["--policy".to_owned(), "lru".to_owned()]);
+        assert!(
+            line.contains("`--policy lru` for `predis server`, but not for `predis standalone`"),
+            "{line}"
+        );
+        assert!(describe_program(&program, &[]).ends_with("predis`\n"));
+    }
 
     #[test]
     fn a_wait_ends_when_the_process_exits() {
