@@ -52,7 +52,8 @@ def train_by_hand(place: Place, production: str) -> None:
         return
     rows = reply["replay"]["rows"]
     kinds = {"control", "fresh_counts", "current_counts", "built_in", "earlier", "lru", "lfu", "s3fifo"}
-    that({row["kind"] for row in rows} == kinds, f"the ranking has other kinds of rows: {rows}")
+    # The search omits the current counts if no node had any when its sample was split.
+    that({row["kind"] for row in rows} | {"current_counts"} == kinds, f"the ranking has other kinds of rows: {rows}")
     that(f"earlier model {production[:12]}" in [row["name"] for row in rows], f"the production model is missing: {rows}")
     (winner,) = [row for row in rows if row["is_winner"]]
     listed = place.listed()[reply["model"]]
