@@ -8,6 +8,7 @@
 //! result.
 
 mod placement;
+mod random_key;
 mod retries;
 mod ring;
 mod route;
@@ -15,6 +16,7 @@ mod topology;
 mod write_epochs;
 
 pub use placement::{Balance, Moves, PlacementNode, place};
+pub use random_key::random_key_order;
 pub use retries::{Attempt, retriable};
 pub use ring::{Ring, VIRTUAL_NODES};
 pub use route::{CrossSlot, colocated_partition, route_keys};

@@ -6,6 +6,7 @@
 use crate::{call::Call, core::Core, error::CallError, pieces::sum, plan::partition_place, view::View};
 use futures_util::future::join_all;
 use predis_resp::{CommandId, CommandSpec, Reply, find, parse_integer};
+use predis_router::random_key_order;
 use predis_types::{PartitionId, ScanCursor};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -93,16 +94,12 @@ impl<'a> AllKeys<'a> {
         if total == 0 {
             return Ok(Reply::Null);
         }
-        let mut drawn = self.core.reach.with_rng(|rng| rng.below(total.unsigned_abs()));
-        let first = counts.iter().position(|count| {
-            let Reply::Integer(count) = count else { return false };
-            let here = drawn < count.unsigned_abs();
-            drawn = drawn.saturating_sub(count.unsigned_abs());
-            here
-        });
-        let around =
-            (0..self.partitions.len()).map(|step| (first.unwrap_or(0) + step) % self.partitions.len());
-        for index in around.filter(|index| counts[*index] != Reply::Integer(0)) {
+        let key_index = self.core.reach.with_rng(|rng| rng.below(total.unsigned_abs()));
+        let counts: Vec<u64> = counts
+            .iter()
+            .map(|reply| if let Reply::Integer(count) = reply { count.unsigned_abs() } else { 0 })
+            .collect();
+        for index in random_key_order(&counts, key_index) {
             match self.ask(self.partitions[index], "RANDOMKEY", &[]).await? {
                 Reply::Null => {}
                 other => return Ok(other),

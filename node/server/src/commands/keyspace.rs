@@ -7,6 +7,7 @@ use super::{Request, are_flush_options, search};
 use crate::error::Error;
 use predis_engine::{KeyspaceCommand, KeyspaceReply};
 use predis_resp::{CommandId, Reply};
+use predis_router::random_key_order;
 use predis_types::PartitionId;
 
 /// Executes DBSIZE, FLUSHALL, FLUSHDB, KEYS or RANDOMKEY.
@@ -76,22 +77,14 @@ async fn keys(request: &Request<'_>) -> Result<Reply, Error> {
     Ok(Reply::Array(found))
 }
 
-/// Executes RANDOMKEY. A partition is chosen with a probability proportional to its number of keys. If all of its keys
-/// turn out to have expired, the following partitions are tried, wrapping around at the end.
+/// Executes RANDOMKEY.
 async fn random_key(request: &Request<'_>) -> Result<Reply, Error> {
-    let counts = key_counts(request).await?;
-    let total: u64 = counts.iter().map(|(_, count)| count).sum();
-    let mut key_index = request.server.context.random().checked_rem(total).unwrap_or(0);
-    let chosen = counts.iter().position(|(_, count)| {
-        let is_here = key_index < *count;
-        key_index = key_index.saturating_sub(*count);
-        is_here
-    });
-    let (before, rest) = counts.split_at(chosen.unwrap_or(0));
-    for (partition, count) in rest.iter().chain(before) {
-        if *count > 0
-            && let Some(KeyspaceReply::Key(Some(key))) =
-                request.execute_on_partition(*partition, KeyspaceCommand::RandomKey).await?
+    let (partitions, counts): (Vec<PartitionId>, Vec<u64>) = key_counts(request).await?.into_iter().unzip();
+    let total: u64 = counts.iter().sum();
+    let key_index = request.server.context.random().checked_rem(total).unwrap_or(0);
+    for index in random_key_order(&counts, key_index) {
+        if let Some(KeyspaceReply::Key(Some(key))) =
+            request.execute_on_partition(partitions[index], KeyspaceCommand::RandomKey).await?
         {
             return Ok(Reply::Bulk(key));
         }

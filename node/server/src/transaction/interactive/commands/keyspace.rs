@@ -10,6 +10,7 @@ use crate::{
 use bytes::Bytes;
 use predis_engine::OwnedCommand;
 use predis_resp::{CommandId, Reply};
+use predis_router::random_key_order;
 use predis_shard::ScanOptions;
 use predis_types::{PartitionId, ScanCursor};
 
@@ -62,13 +63,7 @@ impl Interactive<'_> {
         let mut counts: Vec<u64> =
             self.on_every_partition(&OwnedCommand::new("DBSIZE", [])).await?.iter().map(count_of).collect();
         while let total @ 1.. = counts.iter().sum::<u64>() {
-            let drawn = self.server().context.random() % total;
-            let mut sum = 0;
-            let index = counts.iter().position(|count| {
-                sum += count;
-                drawn < sum
-            });
-            let index = index.unwrap_or_default();
+            let index = random_key_order(&counts, self.server().context.random() % total)[0];
             let key = self.on_partitions(vec![(PartitionId(index as u16), original.clone())]).await?.pop();
             match key {
                 // All keys of the partition have expired.
