@@ -38,6 +38,8 @@ struct Counters {
 #[derive(Default)]
 pub(crate) struct TrafficCounters {
     is_rollout_active: AtomicBool,
+    /// The index of the metadata from which `is_rollout_active` was read, so that the rollout is not parsed on every tick.
+    metadata_index: AtomicU64,
     /// Allocated on first use, because a cluster without errors or rollouts never needs them.
     partitions: OnceLock<Box<[Counters]>>,
     unrouted: Counters,
@@ -53,8 +55,11 @@ impl TrafficCounters {
 impl Server {
     /// Starts or stops counting successful commands, depending on whether a rollout is active.
     pub(crate) fn follow_rollout(&self) {
-        let is_active = Rollout::of(&self.context.meta.published().state).is_some_and(|last| !last.is_over());
-        self.stats.traffic.is_rollout_active.store(is_active, Relaxed);
+        let published = self.context.meta.published();
+        if self.stats.traffic.metadata_index.swap(published.index, Relaxed) != published.index {
+            let is_active = Rollout::of(&published.state).is_some_and(|last| !last.is_over());
+            self.stats.traffic.is_rollout_active.store(is_active, Relaxed);
+        }
     }
 
     /// Returns what this node's clients have seen.
