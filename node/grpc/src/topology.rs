@@ -189,11 +189,10 @@ mod tests {
     use super::*;
     use futures_util::StreamExt;
     use predis_meta::{
-        Ack, Action, Addresses, ClusterInfo, Expect, MetaCommand, NewMember, NewTenant, NewToken, NewUser,
+        Ack, Action, Addresses, Expect, MetaCommand, NewMember, NewTenant, NewToken, NewUser,
         TenantPlacement, TenantSettings, UserRole, VERSION,
     };
-    use predis_types::{ClusterId, Incarnation, ManualClock, PartitionCount, Secret};
-    use std::collections::BTreeMap;
+    use predis_types::{ClusterId, ManualClock, PartitionCount, Secret};
 
     /// A single-node cluster with a colocated tenant, whose user subscribes to the topology.
     struct Rig {
@@ -234,21 +233,12 @@ mod tests {
             let (published, _) = watch::channel(Published::default());
             let (stop, _) = watch::channel(false);
             let mut rig = Rig { state, index: 0, published, access, clock, stop };
-            rig.apply(Action::CreateCluster {
-                info: ClusterInfo {
-                    id: ClusterId(7),
-                    created_at_ms: 1,
-                    partitions: PartitionCount::new(4).unwrap(),
-                    copies: 2,
-                    hash_key: [1, 2],
-                },
-                founder: member(1),
-                incarnation: Incarnation(1),
-                tenant: tenant(0, "default", TenantPlacement::Spread, Ack::Async),
-                placement: vec![vec![NodeId(1)]; 4],
-                config: BTreeMap::new(),
-                users: Vec::new(),
-            });
+            rig.apply(Action::create_test_cluster(
+                ClusterId(7),
+                PartitionCount::new(4).unwrap(),
+                2,
+                member(1),
+            ));
             let tenant = tenant(1, "shop", TenantPlacement::Colocated, Ack::Quorum);
             rig.apply(Action::CreateTenant { tenant });
             let hash = Secret::new("token").digest().to_string();

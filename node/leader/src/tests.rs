@@ -19,8 +19,8 @@ use crate::{
     vacancies::VacancyTracker,
 };
 use predis_meta::{
-    Ack, Action, Addresses, ClusterInfo, ClusterState, Expect, InSyncChange, MetaCommand, Mode, NewMember,
-    NewTenant, PartitionState, PlacementChange, PlacementKind, TenantPlacement, TenantSettings, VERSION,
+    Ack, Action, Addresses, ClusterState, Expect, InSyncChange, MetaCommand, Mode, NewMember, NewTenant,
+    PartitionState, PlacementChange, PlacementKind, TenantPlacement, TenantSettings, VERSION,
 };
 use predis_settings::{HOME_REGION, REGION_COPIES};
 use predis_types::{ClusterId, Incarnation, NodeId, PartitionCount, PartitionId, Replica, TenantId};
@@ -63,24 +63,8 @@ impl Fixture {
             vacancies: VacancyTracker::default(),
             now_ms: 0,
         };
-        let settings = TenantSettings::unlimited(Ack::Async, "lru");
-        let tenant = NewTenant {
-            id: TenantId(0),
-            name: "default".into(),
-            placement: TenantPlacement::Spread,
-            settings,
-        };
         let partitions = PartitionCount::new(PARTITIONS).unwrap();
-        let info = ClusterInfo { id: ClusterId(1), created_at_ms: 1, partitions, copies, hash_key: [1, 2] };
-        fixture.apply(Action::CreateCluster {
-            info,
-            founder: member(1, regions[0]),
-            incarnation: Incarnation(1),
-            tenant,
-            placement: vec![vec![NodeId(1)]; PARTITIONS.into()],
-            config: BTreeMap::new(),
-            users: Vec::new(),
-        });
+        fixture.apply(Action::create_test_cluster(ClusterId(1), partitions, copies, member(1, regions[0])));
         for (node, region) in (2..).zip(&regions[1..]) {
             fixture.apply(Action::IssueNode { member: member(node, region) });
             fixture.boot(node, region);

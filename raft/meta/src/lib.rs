@@ -24,6 +24,7 @@ mod role;
 mod state;
 mod string_enum;
 mod tenant;
+mod testing;
 mod user;
 mod version;
 

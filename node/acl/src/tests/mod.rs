@@ -6,11 +6,11 @@ mod users;
 
 use crate::*;
 use predis_meta::{
-    Ack, Action, Addresses, ClusterInfo, ClusterState, MetaCommand, NewMember, NewTenant, TenantPlacement,
-    TenantSettings, User, VERSION,
+    Ack, Action, Addresses, ClusterState, MetaCommand, NewMember, NewTenant, TenantPlacement, TenantSettings,
+    User, VERSION,
 };
 use predis_resp::lookup;
-use predis_types::{ClusterId, Incarnation, NodeId, PartitionCount, TenantId};
+use predis_types::{ClusterId, NodeId, PartitionCount, TenantId};
 
 const ADMIN: Author = Author { tenant: TenantId(0), manages_tokens: true };
 const DEFAULT: Author = Author { tenant: TenantId(0), manages_tokens: false };
@@ -53,15 +53,7 @@ impl Cluster {
     fn of_version(version: u32) -> Cluster {
         let mut cluster = Cluster(ClusterState::new());
         let partitions = PartitionCount::new(1).unwrap();
-        cluster.apply(Action::CreateCluster {
-            info: ClusterInfo { id: ClusterId(1), created_at_ms: 1, partitions, copies: 1, hash_key: [1, 2] },
-            founder: member(1, version),
-            incarnation: Incarnation(1),
-            tenant: tenant(0, "default"),
-            placement: vec![vec![NodeId(1)]],
-            config: Default::default(),
-            users: Vec::new(),
-        });
+        cluster.apply(Action::create_test_cluster(ClusterId(1), partitions, 1, member(1, version)));
         cluster.apply(Action::CreateTenant { tenant: tenant(1, "shop") });
         cluster
     }

@@ -3,38 +3,26 @@
 use super::{LOST_AFTER, leader_settings, step_down_timeout};
 use crate::Profile;
 use predis_leader::Settings;
-use predis_meta::{
-    Ack, Action, Addresses, ClusterInfo, ClusterState, MetaCommand, NewMember, NewTenant, TenantPlacement,
-    TenantSettings, VERSION,
-};
+use predis_meta::{Action, Addresses, ClusterState, MetaCommand, NewMember, VERSION};
 use predis_settings::MAX_ROUND_TRIP_MS;
-use predis_types::{ClusterId, Incarnation, NodeId, PartitionCount, TenantId};
+use predis_types::{ClusterId, NodeId, PartitionCount};
 use std::time::Duration;
 
 pub(crate) fn cluster_with(config: &[(&str, &str)]) -> ClusterState {
     let partitions = PartitionCount::new(16).unwrap();
-    let action = Action::CreateCluster {
-        info: ClusterInfo { id: ClusterId(1), created_at_ms: 1, partitions, copies: 1, hash_key: [1, 2] },
-        founder: NewMember {
-            id: NodeId(1),
-            name: "node-1".into(),
-            addrs: Addresses { resp: "h:1".into(), grpc: "h:2".into(), metrics: "h:3".into() },
-            zone: "z".into(),
-            region: String::new(),
-            weight: 100,
-            metadata_version: VERSION,
-        },
-        incarnation: Incarnation(1),
-        tenant: NewTenant {
-            id: TenantId(0),
-            name: "default".into(),
-            placement: TenantPlacement::Spread,
-            settings: TenantSettings::unlimited(Ack::Async, "lru"),
-        },
-        placement: vec![vec![NodeId(1)]; 16],
-        config: config.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
-        users: Vec::new(),
+    let founder = NewMember {
+        id: NodeId(1),
+        name: "node-1".into(),
+        addrs: Addresses { resp: "h:1".into(), grpc: "h:2".into(), metrics: "h:3".into() },
+        zone: "z".into(),
+        region: String::new(),
+        weight: 100,
+        metadata_version: VERSION,
     };
+    let mut action = Action::create_test_cluster(ClusterId(1), partitions, 1, founder);
+    if let Action::CreateCluster { config: initial, .. } = &mut action {
+        initial.extend(config.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
+    }
     let mut state = ClusterState::new();
     state.apply(1, &MetaCommand { at_ms: 1, actor: "test".into(), action }).unwrap();
     state

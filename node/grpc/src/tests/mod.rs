@@ -15,10 +15,7 @@ use predis_cluster::{Profile, supervisor::LeaseManager};
 use predis_engine::steady::SteadyTime;
 use predis_io::{BoxedStream, Connector, MemoryDisk, Pending};
 use predis_leader::damping::Damping;
-use predis_meta::{
-    Ack, Action, Addresses, ClusterInfo, ClusterState, MetaCommand, NewMember, NewTenant, TenantPlacement,
-    TenantSettings, VERSION,
-};
+use predis_meta::{Action, Addresses, ClusterState, MetaCommand, NewMember, VERSION};
 use predis_proto::admin::{
     CreateTenantRequest, CreateUserRequest, NewToken, SetConfigRequest, audit_client::AuditClient,
     audit_server::AuditServer, backup_client::BackupClient, backup_server::BackupServer,
@@ -29,9 +26,7 @@ use predis_proto::admin::{
 use predis_raft::{MetaRaft, MetadataDisk, Options, Timing};
 use predis_server::tunables::Tunables;
 use predis_status::Status as NodeStatus;
-use predis_types::{
-    ClusterId, Incarnation, ManualClock, NodeId, PartitionCount, Secret, TenantId, probe::NoProbe,
-};
+use predis_types::{ClusterId, Incarnation, ManualClock, NodeId, PartitionCount, Secret, probe::NoProbe};
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use tokio::sync::watch;
 use tonic::{Request, Status};
@@ -63,20 +58,8 @@ fn member(node: u64) -> NewMember {
 
 fn bootstrap_command(metadata_version: u32) -> MetaCommand {
     let partitions = PartitionCount::new(4).unwrap();
-    let action = Action::CreateCluster {
-        info: ClusterInfo { id: CLUSTER, created_at_ms: 1, partitions, copies: 2, hash_key: [1, 2] },
-        founder: NewMember { metadata_version, ..member(1) },
-        incarnation: Incarnation(1),
-        tenant: NewTenant {
-            id: TenantId(0),
-            name: "default".into(),
-            placement: TenantPlacement::Spread,
-            settings: TenantSettings::unlimited(Ack::Async, "lru"),
-        },
-        placement: vec![vec![NodeId(1)]; 4],
-        config: BTreeMap::new(),
-        users: Vec::new(),
-    };
+    let action =
+        Action::create_test_cluster(CLUSTER, partitions, 2, NewMember { metadata_version, ..member(1) });
     MetaCommand { at_ms: 1, actor: "test".to_owned(), action }
 }
 

@@ -1,12 +1,11 @@
 //! The metadata of three blue and three green nodes, in which partitions move as soon as a rollout asks for it.
 
 use predis_meta::{
-    Ack, Action, Addresses, ClusterInfo, ClusterState, InSyncChange, MetaCommand, NewMember, NewTenant,
-    PlacementChange, PlacementKind, TenantPlacement, TenantSettings, VERSION,
+    Action, Addresses, ClusterState, InSyncChange, MetaCommand, NewMember, PlacementChange, PlacementKind,
+    VERSION,
 };
 use predis_rollout::{Labels, Rollout};
-use predis_types::{ClusterId, Incarnation, NodeId, PartitionCount, PartitionId, Replica, TenantId};
-use std::collections::BTreeMap;
+use predis_types::{ClusterId, Incarnation, NodeId, PartitionCount, PartitionId, Replica};
 
 pub const BLUE: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 pub const GREEN: [NodeId; 3] = [NodeId(4), NodeId(5), NodeId(6)];
@@ -29,26 +28,7 @@ impl Cluster {
     pub fn new(partitions: u16) -> Cluster {
         let mut cluster = Cluster { state: ClusterState::new() };
         let count = PartitionCount::new(partitions).unwrap();
-        cluster.apply(Action::CreateCluster {
-            info: ClusterInfo {
-                id: ClusterId(1),
-                created_at_ms: 1,
-                partitions: count,
-                copies: 1,
-                hash_key: [1, 2],
-            },
-            founder: member(BLUE[0]),
-            incarnation: Incarnation(1),
-            tenant: NewTenant {
-                id: TenantId(0),
-                name: "default".into(),
-                placement: TenantPlacement::Spread,
-                settings: TenantSettings::unlimited(Ack::Async, "lru"),
-            },
-            placement: vec![vec![BLUE[0]]; partitions.into()],
-            config: BTreeMap::new(),
-            users: Vec::new(),
-        });
+        cluster.apply(Action::create_test_cluster(ClusterId(1), count, 1, member(BLUE[0])));
         for node in BLUE.into_iter().chain(GREEN).skip(1) {
             cluster.apply(Action::IssueNode { member: member(node) });
             let NewMember { addrs, zone, region, metadata_version, .. } = member(node);

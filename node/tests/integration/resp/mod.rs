@@ -35,7 +35,7 @@ use predis_engine::steady::SteadyTime;
 use predis_engine::{Engine, EngineConfig};
 use predis_io::{BoxedStream, Connector, Incoming, Listener, MemoryDisk, Pending, RespClient};
 use predis_meta::{
-    Ack, Action, Addresses, ClusterInfo, InSyncChange, NewMember, NewTenant, PartitionState, PlacementChange,
+    Ack, Action, Addresses, InSyncChange, NewMember, NewTenant, PartitionState, PlacementChange,
     PlacementKind, TenantPlacement, TenantSettings, VERSION,
 };
 use predis_raft::{MetaRaft, MetadataDisk, Options, Timing};
@@ -293,22 +293,7 @@ async fn bootstrap() -> MetaRaft {
     while !leadership.is_me {
         leadership = meta.leadership_changed(leadership).await;
     }
-    let settings = TenantSettings::unlimited(Ack::Async, "lru");
-    let partitions = PartitionCount::new(16).unwrap();
-    let create = Action::CreateCluster {
-        info: ClusterInfo { id: CLUSTER, created_at_ms: 1, partitions, copies: 2, hash_key: [1, 2] },
-        founder: member(1),
-        incarnation: ME.incarnation,
-        tenant: NewTenant {
-            id: TenantId(0),
-            name: "default".into(),
-            placement: TenantPlacement::Spread,
-            settings,
-        },
-        placement: vec![vec![ME.node]; usize::from(partitions.get())],
-        config: BTreeMap::new(),
-        users: Vec::new(),
-    };
+    let create = Action::create_test_cluster(CLUSTER, PartitionCount::new(16).unwrap(), 2, member(1));
     let command = predis_meta::MetaCommand { at_ms: 1, actor: "test".to_owned(), action: create };
     meta.propose(&command, LIMIT).await.unwrap();
     meta
