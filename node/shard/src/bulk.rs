@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::context::Context;
 use crate::effect::{Effect, Effects, Journal};
 use crate::entry::Entry;
-use crate::machine::{LINE_BYTES, prefetch_address, prefetch_range};
+use crate::machine::{LINE_BYTES, MAX_PREFETCHED_BYTES, prefetch_address, prefetch_range};
 use crate::request::Key;
 use crate::shard::Shard;
 use crate::store::Store;
@@ -18,9 +18,6 @@ const GROUP_KEYS: usize = 64;
 
 /// A record is prefetched this many keys before it is read.
 const PREFETCH_DISTANCE: usize = 12;
-
-/// The processor's own prefetcher fetches the rest of a longer record.
-const MAX_PREFETCHED_BYTES: usize = 1024;
 
 /// A key's string, wherever it is stored.
 pub enum StoredString<'a> {

@@ -79,7 +79,7 @@ pub use export::{CommandSink, Snapshot, SnapshotError, SnapshotOptions, Snapshot
 pub use hashing::{HashPosition, KeyHasher, POSITION_BITS};
 pub use keyspace::{FeedPosition, Met};
 pub use load::{OutOfMemory, RdbConverter};
-pub use machine::{prefetch, prefetch_range};
+pub use machine::{MAX_PREFETCHED_BYTES, prefetch, prefetch_range};
 pub use page::{Page, PageEntry, Unread};
 pub use predis_policy::MissCost;
 pub use prefetch_directory::{PendingRecord, PrefetchDirectory, SharedDirectory};

@@ -3,6 +3,9 @@
 /// The size of a cache line.
 pub(crate) const LINE_BYTES: usize = 64;
 
+/// How much of a value is worth prefetching. The processor's own prefetcher fetches the rest of a longer one.
+pub const MAX_PREFETCHED_BYTES: usize = 1024;
+
 /// Returns the address of `value`, for [`prefetch_address`].
 #[inline]
 pub(crate) fn address_of<T>(value: &T) -> usize {

@@ -20,9 +20,6 @@ use tempfile::NamedTempFile;
 /// A task yields to the others on its thread after it has copied this much.
 pub(super) const YIELD_AFTER_BYTES: usize = 2 << 20;
 
-/// The processor's own prefetcher fetches the rest of a longer row.
-const MAX_PREFETCHED_BYTES: usize = 1024;
-
 pub(super) enum HostMemory {
     Mapped(Mapping),
     File(NamedTempFile),
@@ -131,6 +128,6 @@ impl Mapping {
     #[inline]
     pub(super) fn prefetch(&self, slice: RingSlice) {
         let start = self.0.as_ptr().addr() + slice.offset as usize;
-        predis_shard::prefetch_range(start, slice.bytes.min(MAX_PREFETCHED_BYTES));
+        predis_shard::prefetch_range(start, slice.bytes.min(predis_shard::MAX_PREFETCHED_BYTES));
     }
 }
