@@ -19,7 +19,7 @@ from pathlib import Path
 import redis  # type: ignore[import-not-found]
 
 from compat.running import OK, Program  # type: ignore[import-not-found]
-from harness import Lab, wait_until  # type: ignore[import-not-found]
+from harness import Lab, cpu_time_ns, wait_until  # type: ignore[import-not-found]
 
 LIBRARIES = ("bullmq", "celery")
 BATCH = 50
@@ -66,8 +66,7 @@ class Deployment:
         """Waits for the end of a batch, and returns the jobs and the server's microseconds of CPU time until then."""
         before = self.jobs()
         jobs = before + wait_until(lambda: self.jobs() - before, "a batch has finished", interval=POLL_INTERVAL_S)
-        threads = Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")
-        return jobs, sum(int(path.read_text().split()[0]) for path in threads) / 1000
+        return jobs, cpu_time_ns(self.process.pid) / 1000
 
 
 def measure_round(deployments: list[Deployment]) -> list[float]:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from harness import Lab  # type: ignore[import-not-found]
+from harness import Lab, cpu_time_ns  # type: ignore[import-not-found]
 from harness.peers import Peer  # type: ignore[import-not-found]
 
 ROUNDS = 3
@@ -47,16 +47,13 @@ def cases() -> list[Case]:
 
 def cpu_us(server: Any, case: Case) -> float:
     """Returns the CPU time of all threads of a server for one request."""
-
-    def total_ns() -> int:
-        return sum(int(path.read_text().split()[0]) for path in Path(f"/proc/{server.process.pid}/task").glob("*/schedstat"))
-
     server.client.set("text", case.document)
     server.client.execute_command("JSON.SET", "document", "$", case.document)
     flags = ["-p", server.port, "-n", case.requests, "-P", case.depth, "-c", min(50, case.requests // 50)]
-    before_ns = total_ns()
+    before_ns = cpu_time_ns(server.process.pid)
     subprocess.run(["redis-benchmark", "-q", *map(str, flags), *case.command], check=True, capture_output=True)
-    return (total_ns() - before_ns) / case.requests / 1e3
+    used_ns: int = cpu_time_ns(server.process.pid) - before_ns
+    return used_ns / case.requests / 1e3
 
 
 def main() -> None:

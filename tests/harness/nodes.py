@@ -24,6 +24,11 @@ def address(port):
     return f"127.0.0.1:{port}"
 
 
+def cpu_time_ns(pid: int) -> int:
+    """Returns the CPU time that the live threads of a process have used."""
+    return sum(int(path.read_text().split()[0]) for path in Path(f"/proc/{pid}/task").glob("*/schedstat"))
+
+
 def kill_group(process):
     with suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
