@@ -27,6 +27,8 @@ pub enum CallMode {
     Run,
     /// It executes them whatever the budget, because the transaction has written already and must not fail halfway.
     Force,
+    /// It executes them as [`CallMode::Force`] does. The caller then waits until the in-sync replicas have the writes.
+    Replicate,
 }
 
 /// Why a call has no replies.
@@ -110,7 +112,9 @@ impl Executor {
             return Err(CallError::Rejected(Rejection::ClusterDown));
         }
         let result = match parts {
-            [part] if mode == CallMode::Force && is_unlocked_scan(held, part) => {
+            [part]
+                if matches!(mode, CallMode::Force | CallMode::Replicate) && is_unlocked_scan(held, part) =>
+            {
                 self.scan(caller, held, part).await
             }
             _ => self.call_pinned(caller, held, parts, mode, on_behalf_of).await,
@@ -136,7 +140,9 @@ impl Executor {
             };
             epochs.push(epoch.ok_or(CallError::NotLocked)?);
         }
-        for (part, epoch) in parts.iter().zip(&epochs).filter(|_| mode != CallMode::Force) {
+        for (part, epoch) in
+            parts.iter().zip(&epochs).filter(|_| matches!(mode, CallMode::Check | CallMode::Run))
+        {
             loop {
                 match self.check_part(caller, part, *epoch).await {
                     Ok(true) => break,

@@ -43,8 +43,6 @@ pub(crate) const MAX_LOCK_AGE: Duration = Duration::from_micros(2 * SCRIPT_LIMIT
 pub(super) struct CallOptions {
     pub(super) database: Database,
     pub(super) mode: CallMode,
-    /// Whether the call ends only when the in-sync replicas have its writes. The mode must be [`CallMode::Force`].
-    pub(super) awaits_replicas: bool,
     /// The client's command, after which keyspace notifications are named.
     pub(super) on_behalf_of: Option<CommandId>,
 }
@@ -211,7 +209,7 @@ impl Participant {
                 Err(CallError::Rejected(rejection)) => return Err(participant_error(rejection)),
                 Err(CallError::Interrupted) => return Err(Error::Unacknowledged),
             };
-        if options.awaits_replicas {
+        if options.mode == CallMode::Replicate {
             // The coordinator's renewals queue behind this call, so the locks must not expire meanwhile.
             let is_replicated = self.locks.pin() && are_replicated(server, units).await;
             if !(self.locks.renew() && is_replicated) {

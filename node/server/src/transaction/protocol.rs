@@ -33,30 +33,28 @@ use std::{io, sync::atomic::Ordering::Relaxed, time::Duration};
 
 const NO_LOCKS: &str = "no slots are locked on this connection";
 
-/// The name of each mode in PARTITION CALL, and whether the call then waits for the replicas.
-const MODES: [(&str, CallMode, bool); 4] = [
-    ("CHECK", CallMode::Check, false),
-    ("RUN", CallMode::Run, false),
-    ("FORCE", CallMode::Force, false),
-    ("REPLICATE", CallMode::Force, true),
+/// The name of each mode in PARTITION CALL.
+const MODES: [(&str, CallMode); 4] = [
+    ("CHECK", CallMode::Check),
+    ("RUN", CallMode::Run),
+    ("FORCE", CallMode::Force),
+    ("REPLICATE", CallMode::Replicate),
 ];
 
 impl CallOptions {
     pub(super) fn encode(&self) -> [Bytes; 3] {
-        let mode =
-            MODES.iter().find(|(_, mode, awaits)| (*mode, *awaits) == (self.mode, self.awaits_replicas));
+        let mode = MODES.iter().find(|(_, mode)| *mode == self.mode);
         [
             number_arg(self.database.number()),
-            mode.map_or("", |(name, ..)| *name).into(),
+            mode.map_or("", |(name, _)| *name).into(),
             self.on_behalf_of.map_or("", CommandId::name).into(),
         ]
     }
 
     fn parse(server: &Server, [database, mode, command]: &[Bytes; 3]) -> Result<CallOptions, Error> {
         let database = server.context.engine.executor.database(database).map_err(Error::Message)?;
-        let (_, mode, awaits_replicas) =
-            MODES.into_iter().find(|(name, ..)| is_keyword(mode, name)).ok_or(Error::Syntax)?;
-        Ok(CallOptions { database, mode, awaits_replicas, on_behalf_of: find(command).map(|spec| spec.id) })
+        let (_, mode) = MODES.into_iter().find(|(name, _)| is_keyword(mode, name)).ok_or(Error::Syntax)?;
+        Ok(CallOptions { database, mode, on_behalf_of: find(command).map(|spec| spec.id) })
     }
 }
 

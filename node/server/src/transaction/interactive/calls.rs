@@ -39,12 +39,7 @@ impl Interactive<'_> {
 
     /// Returns the options of an ordinary call.
     pub(super) fn options(&self) -> CallOptions {
-        CallOptions {
-            database: self.caller.database,
-            mode: CallMode::Force,
-            awaits_replicas: false,
-            on_behalf_of: None,
-        }
+        CallOptions { database: self.caller.database, mode: CallMode::Force, on_behalf_of: None }
     }
 
     /// Checks the watched keys, and that there is memory for the commands, each of which has its keys in one slot.
@@ -112,11 +107,10 @@ impl Interactive<'_> {
             if self.is_memory_full() {
                 return Err(Error::OutOfMemory.into());
             }
-            if by_node.len() == 1 && !options.awaits_replicas {
+            if by_node.len() == 1 && options.mode != CallMode::Replicate {
                 options.mode = CallMode::Run;
             } else {
-                self.send(&by_node, CallOptions { mode: CallMode::Check, awaits_replicas: false, ..options })
-                    .await?;
+                self.send(&by_node, CallOptions { mode: CallMode::Check, ..options }).await?;
             }
         }
         self.coordinator.confirm_old_locks().await?;

@@ -15,7 +15,7 @@ use crate::{
     transaction::{interactive::Interactive, locking::Failure, participant::CallOptions},
 };
 use bytes::Bytes;
-use predis_engine::OwnedCommand;
+use predis_engine::{CallMode, OwnedCommand};
 use predis_resp::{CommandId, Reply};
 use predis_types::{
     Database,
@@ -146,8 +146,9 @@ impl Interactive<'_> {
         remove: OwnedCommand,
         options: CallOptions,
     ) -> Result<(), Failure> {
-        let awaits_replicas = !planted::active(Bug::MoveBeforeReplication);
-        ensure_success(self.call_one(write, CallOptions { awaits_replicas, ..options }).await?)?;
+        let mode =
+            if planted::active(Bug::MoveBeforeReplication) { CallMode::Force } else { CallMode::Replicate };
+        ensure_success(self.call_one(write, CallOptions { mode, ..options }).await?)?;
         match self.call_one(remove, options).await {
             // The data is in both keys now, so a plain error would wrongly report that nothing has happened.
             Err(_) | Ok(Reply::Error(_)) => Err(Failure::Ambiguous),
