@@ -110,12 +110,10 @@ impl Transaction {
             keys.iter().map(|key| core.reach.database.stored(key).into_owned()).collect();
         let mut args = vec![&b"PARTITION"[..], b"WATCH", partition.as_bytes()];
         args.extend(stored.iter().map(Vec::as_slice));
-        let version = match core
-            .call(place, &Call::of(CommandId::PartitionWatch, &args)?, self.client.limit())
-            .await?
-        {
+        let reply =
+            core.call(place, &Call::of(CommandId::PartitionWatch, &args)?, self.client.limit()).await?;
+        let version = match CallError::check(reply)? {
             Reply::Bulk(version) => Bytes::copy_from_slice(&version),
-            Reply::Error(line) => return Err(CallError::Server(line.into_owned())),
             _ => return Err(CallError::Unexpected("watch")),
         };
         // This protects a caller who reads the keys with the original client.
@@ -201,10 +199,9 @@ impl Transaction {
             near.flat_map(|near| steps.iter().map(|step| near.forget_after(step.spec, step.args))).collect();
         let runs_script = steps.iter().any(|step| step.spec.runs_script());
         let call = Call { runs_script, ..Call::of(CommandId::PartitionExec, &args)? };
-        match core.call(place, &call, self.client.limit()).await? {
+        match CallError::check(core.call(place, &call, self.client.limit()).await?)? {
             Reply::Array(replies) => Ok(Some(replies)),
             Reply::Null => Ok(None),
-            Reply::Error(line) => Err(CallError::Server(line.into_owned())),
             _ => Err(CallError::Unexpected("exec")),
         }
     }
