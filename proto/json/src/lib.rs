@@ -27,7 +27,7 @@ pub use cbor::from_cbor;
 pub use commands::{Change, Document, Outcome, get_path, read, write};
 pub use error::Error;
 pub use parse::parse;
-pub use path::{Path, is_root};
+pub use path::Path;
 pub use splice::{Splice, apply, len_after};
 pub use value::{Type, Value, array_of};
 

@@ -51,7 +51,7 @@ pub use protocol::Protocol;
 pub use reply::{Aggregate, Reply};
 pub use reply_decoder::ReplyDecoder;
 pub use request::{LONG_BYTES, Read, RequestDecoder};
-pub use shape::is_legacy_json_path;
+pub use shape::{is_legacy_json_path, is_root_json_path};
 pub use spec::{CommandSpec, Deprecation, KeyRange, KeySpec};
 pub use table::{command_count, command_named, commands};
 pub use timeout::FOR_EVER;

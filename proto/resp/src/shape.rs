@@ -68,6 +68,11 @@ pub fn is_legacy_json_path(path: &[u8]) -> bool {
     !matches!(path, b"$" | [b'$', b'.' | b'[', ..])
 }
 
+/// Returns true if a path of a JSON command means the whole document.
+pub fn is_root_json_path(path: &[u8]) -> bool {
+    matches!(path, b"$" | b".")
+}
+
 fn json_in_resp2(id: CommandId, path: &[u8], reply: Reply) -> Reply {
     use CommandId::*;
     let number_text = |result: &Reply| match result {

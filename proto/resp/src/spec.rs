@@ -124,7 +124,7 @@ impl CommandSpec {
             // After an edit, a filter may match other values.
             CommandId::JsonSet => {
                 has_any(4, &[b"NX", b"XX"])
-                    || args.get(2).is_some_and(|path| !matches!(path.as_ref(), b"$" | b"."))
+                    || args.get(2).is_some_and(|path| !crate::is_root_json_path(path.as_ref()))
             }
             Delex => args.len() > 2,
             Expire | Pexpire | Expireat | Pexpireat => has_any(3, &[b"NX", b"XX", b"GT", b"LT"]),

@@ -2,21 +2,16 @@
 
 use super::get::parse_format;
 use super::{Matches, Outcome, Target, count, integer, is_keyword, optional_path};
-use crate::path::Path;
+use crate::path::{Path, from_start};
 use crate::render::{Format, Renderer};
 use crate::splice::check_depth;
 use crate::value::{Equality, Type, Value};
 use crate::{Error, parse};
 use predis_resp::Reply;
 
-/// Converts a negative index, which counts from the end. One before the first element means that element.
-fn from_start(index: i64, len: usize) -> usize {
-    usize::try_from(index).unwrap_or(len.saturating_add_signed(index as isize))
-}
-
 /// Returns the index of the element that is nearest to `index`, or 0 in an empty array.
 fn nearest(index: i64, len: usize) -> usize {
-    from_start(index, len).min(len.saturating_sub(1))
+    from_start(index, || len).min(len.saturating_sub(1))
 }
 
 /// `JSON.ARRINDEX key path value [start [stop]]`. The stop is exclusive, and 0 means the end.
@@ -36,7 +31,7 @@ pub(super) fn index(
     document.ok_or(Error::NoPath)?;
     Matches::find(document, path)?.reply_for_type(Type::Array, Error::WrongType("array"), |array| {
         let len = array.children().count();
-        let stop = if stop == 0 { len } else { from_start(stop, len) };
+        let stop = if stop == 0 { len } else { from_start(stop, || len) };
         let mut candidates = array.children().enumerate().take(stop).skip(nearest(start, len));
         let found = candidates.find(|(_, element)| element.equals(Value::root(&wanted), Equality::SameType));
         Ok(found.map_or(Reply::Integer(-1), |(index, _)| count(index)))
@@ -59,7 +54,7 @@ pub(super) fn insert<'a>(
             return Err(Error::Other("index out of bounds"));
         }
         check_depth(array.depth + 1, height)?;
-        match index.and_then(|index| array.children().nth(from_start(index, len))) {
+        match index.and_then(|index| array.children().nth(from_start(index, || len))) {
             Some(next) => editor.replace(next.start..next.start, [&elements[..], b","].concat())?,
             None => editor.append(array, &elements)?,
         }
@@ -99,7 +94,7 @@ pub(super) fn trim<'a>(
 ) -> Result<Outcome<'a>, Error> {
     Matches::find(document, path)?.edit(Type::Array, |array, editor| {
         let len = array.children().count();
-        let indexes = from_start(start, len)..nearest(stop, len) + 1;
+        let indexes = from_start(start, || len)..nearest(stop, len) + 1;
         let kept = array.children().take(indexes.end).skip(indexes.start).map(Value::range);
         let inner = array.inner_range();
         let Some(kept) = kept.reduce(|first, last| first.start..last.end) else {

@@ -8,9 +8,10 @@ pub(crate) use select::Selector;
 
 use crate::{Error, Value};
 
-/// Returns true if the text is the path of a whole document.
-pub fn is_root(path: &[u8]) -> bool {
-    matches!(path, b"$" | b".")
+/// Converts a negative index, which counts from the end. As in Redis, one before the first element means that element. `len` is
+/// called only for a negative index, because counting scans the array.
+pub(crate) fn from_start(index: i64, len: impl FnOnce() -> usize) -> usize {
+    usize::try_from(index).unwrap_or_else(|_| len().saturating_add_signed(index as isize))
 }
 
 /// A parsed path.

@@ -1,8 +1,8 @@
 //! Parses a path by recursive descent. Libraries for RFC 9535 reject paths that Redis accepts, such as `.`, `$.a-b` and `=~`.
 
-use super::{Comparison, Filter, Operand, Path, Step, is_root};
+use super::{Comparison, Filter, Operand, Path, Step};
 use crate::{Error, string};
-use predis_resp::is_legacy_json_path;
+use predis_resp::{is_legacy_json_path, is_root_json_path};
 
 const MAX_PATH_BYTES: usize = 1 << 20;
 
@@ -30,7 +30,7 @@ impl Path {
     /// The path is malformed, or too long.
     pub fn parse(text: &[u8]) -> Result<Path, Error> {
         let is_legacy = is_legacy_json_path(text);
-        if is_root(text) {
+        if is_root_json_path(text) {
             return Ok(Path { steps: Vec::new(), is_legacy });
         }
         if text.len() > MAX_PATH_BYTES {

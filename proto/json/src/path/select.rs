@@ -3,7 +3,7 @@
 //! A short path such as `$..*..*..*` can take exponential time, so each command has a budget of work. Its unit is the scan of
 //! one byte.
 
-use super::{Comparison, Filter, Operand, Step};
+use super::{Comparison, Filter, Operand, Step, from_start};
 use crate::value::{Equality, Type, Value};
 use crate::{Error, MAX_VALUES};
 use regex::bytes::{Regex, RegexBuilder};
@@ -87,13 +87,8 @@ impl<'a> Selector<'a> {
     fn step(&mut self, container: Value<'a>, step: &Step, out: &mut Vec<Value<'a>>) -> Result<(), Error> {
         self.charge(container.text.len())?;
         let mut len = None;
-        // As in Redis, an index before the first element means that element.
-        let mut resolve = |index: i64| match usize::try_from(index) {
-            Ok(index) => index,
-            Err(_) => {
-                len.get_or_insert_with(|| container.children().count()).saturating_add_signed(index as isize)
-            }
-        };
+        let mut resolve =
+            |index: i64| from_start(index, || *len.get_or_insert_with(|| container.children().count()));
         match step {
             Step::Names(names) => match &names[..] {
                 [name] => self.add(container.member(name), out),

@@ -6,8 +6,8 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
-use predis_json::{Change, Document, Error, Outcome, apply, is_root, len_after};
-use predis_resp::{CommandId, Group, Reply, WrongArity};
+use predis_json::{Change, Document, Error, Outcome, apply, len_after};
+use predis_resp::{CommandId, Group, Reply, WrongArity, is_root_json_path};
 use predis_types::limits::MAX_BULK_BYTES;
 
 use super::{Kind, Type};
@@ -233,7 +233,8 @@ fn set_in_turn<'a>(
 
 /// Returns true for a command that replaces its whole document.
 pub(crate) fn replaces_document(request: &Request<'_>) -> bool {
-    request.command.id == CommandId::JsonSet && request.args.get(2).is_some_and(|path| is_root(path))
+    request.command.id == CommandId::JsonSet
+        && request.args.get(2).is_some_and(|path| is_root_json_path(path))
 }
 
 /// Estimates the work of a command, in elements, given the total size of its documents.
