@@ -185,7 +185,8 @@ impl Disk {
 
 impl Directory for MemoryDirectory {
     fn path_of(&self, name: &str) -> String {
-        format!("append-log/{name}")
+        // The directory's own path must not be empty, because the append-only log records it as its location.
+        format!("memory-dir/{name}")
     }
 
     fn lock(&self) -> FileOperation<()> {
