@@ -2,7 +2,7 @@
 
 use crate::{identity::Identity, io::Io};
 use predis_io::Pending;
-use predis_log::{LOCATION_FILE, Manifest};
+use predis_log::Manifest;
 use predis_persistence::append_log;
 use predis_persistence::saving::rdb::{self, FileState, RdbPath, node_field_value};
 use predis_raft::last_known_state;
@@ -34,10 +34,7 @@ impl StoredState {
             let state = last_known_state(&io.disk).ok().filter(|state| state.cluster().is_some());
             let has_joined = identity.as_ref().is_some_and(|identity| identity.founded.is_none());
             let has_log = !matches!(Manifest::read(&*io.log_directory).await, Ok(None))
-                || io
-                    .disk
-                    .get_file(LOCATION_FILE)
-                    .is_ok_and(|path| path.is_some_and(|path| !path.is_empty()));
+                || matches!(append_log::location(&*io.data_directory).await, Ok(Some(_)));
             let own_name = identity.map(|identity| node_field_value(identity.cluster, identity.node));
             Ok(StoredState {
                 is_new,

@@ -25,6 +25,7 @@ mod syncing;
 mod writer;
 
 pub use acknowledge::receive_durably;
+pub use registration::location;
 pub(crate) use settings::sync_all;
 pub use settings::{ensure_supported, is_enabled, settings, start_compaction, status};
 pub(crate) use superseded::to_restore;

@@ -2,16 +2,18 @@
 //!
 //! The log may be on another disk. These files reveal a log that is missing, and an older copy that has taken its place.
 
-use predis_io::Directory;
+use predis_io::{Directory, Pending};
 use predis_log::{LOCATION_FILE, Manifest, Stamp};
 use std::io;
 
 const STAMP_FILE: &str = "append-log-stamp";
 
 /// Returns the path of the log that the node was last writing, if it was writing one.
-pub(super) async fn location(data_directory: &dyn Directory) -> io::Result<Option<String>> {
-    let path = data_directory.read_all(LOCATION_FILE).await?.filter(|path| !path.is_empty());
-    Ok(path.map(|path| String::from_utf8_lossy(&path).into_owned()))
+pub fn location(data_directory: &dyn Directory) -> Pending<'_, io::Result<Option<String>>> {
+    Box::pin(async move {
+        let path = data_directory.read_all(LOCATION_FILE).await?.filter(|path| !path.is_empty());
+        Ok(path.map(|path| String::from_utf8_lossy(&path).into_owned()))
+    })
 }
 
 /// Records that the node writes the log at `path`.
