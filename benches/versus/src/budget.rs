@@ -14,10 +14,10 @@ use crate::{
     stop,
 };
 use anyhow::{Context, ensure};
+use predis_resp::{BlockingClient, Reply};
 use predis_types::{Rng, SplitMix64};
 use std::{
     fs,
-    io::{Read, Write},
     net::TcpStream,
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     time::{Duration, Instant},
@@ -137,14 +137,14 @@ fn watch(server: &Server, time: Duration) -> anyhow::Result<Vec<usize>> {
     Ok(resident)
 }
 
-/// A client that waits for each reply.
-struct Client(TcpStream);
+/// A client that waits for each reply. Unlike [`crate::client::Client`], it does not copy long values, which would slow the load.
+struct Client(BlockingClient<TcpStream>);
 
 impl Client {
     fn connect(port: u16) -> anyhow::Result<Client> {
         let stream = TcpStream::connect(("127.0.0.1", port)).context("cannot connect")?;
         stream.set_nodelay(true)?;
-        Ok(Client(stream))
+        Ok(Client(BlockingClient::new(stream)))
     }
 
     fn set(&mut self, key: u64, value: &[u8]) -> anyhow::Result<()> {
@@ -152,19 +152,18 @@ impl Client {
         // Short ones go out at once; of others, the end does.
         let (long, short) = value.split_at(value.len().saturating_sub(1 << 12));
         if long.is_empty() {
-            self.0.write_all(&[head.as_bytes(), short, b"\r\n"].concat())?;
+            self.0.send(&[head.as_bytes(), short, b"\r\n"].concat())?;
         } else {
-            self.0.write_all(head.as_bytes())?;
-            self.0.write_all(long)?;
-            self.0.write_all(&[short, b"\r\n"].concat())?;
+            self.0.send(head.as_bytes())?;
+            self.0.send(long)?;
+            self.0.send(&[short, b"\r\n"].concat())?;
         }
-        self.expect(b"+OK\r\n")
+        self.expect(Reply::ok())
     }
 
-    fn expect(&mut self, reply: &[u8]) -> anyhow::Result<()> {
-        let mut said = vec![0; reply.len()];
-        self.0.read_exact(&mut said).context("no reply")?;
-        ensure!(said == reply, "not the reply that was expected: {}", String::from_utf8_lossy(&said));
+    fn expect(&mut self, expected: Reply) -> anyhow::Result<()> {
+        let reply = self.0.reply().context("no reply")?;
+        ensure!(reply == expected, "unexpected reply: {reply:?}");
         Ok(())
     }
 }
@@ -190,8 +189,8 @@ fn probe(server: &Server, is_over: &AtomicBool) -> anyhow::Result<Vec<Probe>> {
     while !is_over.load(Relaxed) {
         std::thread::sleep(PROBE_EVERY);
         let (before, begun) = (scheduled()?, Instant::now());
-        client.0.write_all(b"*1\r\n$4\r\nPING\r\n")?;
-        client.expect(b"+PONG\r\n")?;
+        client.0.send(b"*1\r\n$4\r\nPING\r\n")?;
+        client.expect(Reply::simple("PONG"))?;
         let took_us = begun.elapsed().as_secs_f64() * 1e6;
         let after = scheduled()?;
         let [waited_us, worked_us, stolen_us] = std::array::from_fn(|at| after[at] - before[at]);

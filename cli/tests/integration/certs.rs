@@ -1,6 +1,7 @@
 //! `predis certs` as a process: what it makes, what it refuses, and that a node and a client get along with it.
 
 use crate::process::{LIMIT, Running};
+use predis_resp::{BlockingClient, ClientError, Reply};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
     crypto::ring,
@@ -9,7 +10,7 @@ use rustls::{
 use serde_json::Value;
 use std::{
     fs,
-    io::{self, BufRead, BufReader, Write},
+    io::{BufRead, BufReader},
     net::TcpStream,
     os::unix::fs::PermissionsExt,
     path::Path,
@@ -187,7 +188,7 @@ fn serve(data_dir: &Path, certs: &Path) -> (Running, String) {
 }
 
 /// Sends one command to `localhost` as whoever this certificate is for.
-fn ask(addr: &str, certs: &Path, name: Option<&str>) -> io::Result<String> {
+fn ask(addr: &str, certs: &Path, name: Option<&str>) -> Result<Reply, ClientError> {
     let certificate = |name: &str| CertificateDer::from_pem_file(certs.join(name)).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate("ca.crt")).unwrap();
@@ -204,11 +205,9 @@ fn ask(addr: &str, certs: &Path, name: Option<&str>) -> io::Result<String> {
     };
     let host = ServerName::try_from("localhost").unwrap();
     let connection = ClientConnection::new(Arc::new(config), host).unwrap();
-    let mut stream = StreamOwned::new(connection, TcpStream::connect(addr)?);
-    stream.write_all(b"PING\r\n")?;
-    let mut said = String::new();
-    BufReader::new(stream).read_line(&mut said)?;
-    Ok(said)
+    let mut client = BlockingClient::new(StreamOwned::new(connection, TcpStream::connect(addr)?));
+    client.send(b"PING\r\n")?;
+    client.reply()
 }
 
 #[test]
@@ -222,7 +221,7 @@ fn a_node_and_a_client_get_along_with_what_was_made() {
     for name in ["client", "second"] {
         // While it comes up, a node refuses or breaks off.
         let started = Instant::now();
-        while !ask(&addr, &certs, Some(name)).is_ok_and(|said| said == "+PONG\r\n") {
+        while !ask(&addr, &certs, Some(name)).is_ok_and(|reply| reply == Reply::simple("PONG")) {
             assert!(started.elapsed() < LIMIT, "{:?}", ask(&addr, &certs, Some(name)));
         }
     }

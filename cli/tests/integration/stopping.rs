@@ -2,9 +2,9 @@
 //! leader too: nobody gets an error, and nothing that was acknowledged is lost, though nobody waits for replicas.
 
 use crate::process::{LIMIT, Server, predis};
+use predis_resp::{BlockingClient, ClientError, Reply};
 use std::{
     collections::BTreeMap,
-    io::{BufRead, BufReader, Write},
     net::TcpStream,
     path::Path,
     sync::{
@@ -32,17 +32,17 @@ struct Writer {
     shared: Arc<Shared>,
     key: String,
     addr: String,
-    open: BTreeMap<String, BufReader<TcpStream>>,
+    open: BTreeMap<String, BlockingClient<TcpStream>>,
 }
 
 impl Writer {
     /// Counts. Every answer tells whether all that was acknowledged before is there, and nothing was done twice.
     fn run(mut self) -> u64 {
-        let mut last = 0;
+        let mut last: u64 = 0;
         while !self.shared.stop.load(Relaxed) {
             let began = Instant::now();
             last += 1;
-            assert_eq!(self.ask(&format!("INCR {}", self.key)), format!(":{last}"));
+            assert_eq!(self.ask(&format!("INCR {}", self.key)), Reply::Integer(last as i64));
             self.shared.longest_us.fetch_max(began.elapsed().as_micros() as u64, Relaxed);
             self.shared.written.fetch_add(1, Relaxed);
             // The machine is for the servers.
@@ -52,17 +52,18 @@ impl Writer {
     }
 
     /// What the node says that has the key.
-    fn ask(&mut self, line: &str) -> String {
+    fn ask(&mut self, line: &str) -> Reply {
         let until = Instant::now() + LIMIT;
         loop {
             assert!(Instant::now() < until, "{line}: nobody answers");
             match self.say(line) {
-                Ok(reply) if reply.starts_with("-MOVED ") => {
-                    self.addr = reply.split(' ').next_back().unwrap().to_owned();
+                Ok(Reply::Error(error)) if error.starts_with("MOVED ") => {
+                    self.addr = error.split(' ').next_back().unwrap().to_owned();
                 }
                 // It is changing hands: clients try again by themselves.
-                Ok(reply) if reply.starts_with("-TRYAGAIN") => {}
+                Ok(Reply::Error(error)) if error.starts_with("TRYAGAIN") => {}
                 Ok(reply) => return reply,
+                Err(ClientError::Protocol(error)) => panic!("{line}: {error}"),
                 Err(_) => {
                     // The node has gone, and what it did it answered: another one knows where the key is.
                     self.open.remove(&self.addr);
@@ -73,20 +74,16 @@ impl Writer {
         }
     }
 
-    fn say(&mut self, line: &str) -> std::io::Result<String> {
+    fn say(&mut self, line: &str) -> Result<Reply, ClientError> {
         if !self.open.contains_key(&self.addr) {
             let stream = TcpStream::connect(&self.addr)?;
             stream.set_nodelay(true)?;
             stream.set_read_timeout(Some(LIMIT))?;
-            self.open.insert(self.addr.clone(), BufReader::new(stream));
+            self.open.insert(self.addr.clone(), BlockingClient::new(stream));
         }
-        let stream = self.open.get_mut(&self.addr).unwrap();
-        stream.get_mut().write_all(format!("{line}\r\n").as_bytes())?;
-        let mut reply = String::new();
-        match stream.read_line(&mut reply)? {
-            0 => Err(std::io::ErrorKind::UnexpectedEof.into()),
-            _ => Ok(reply.trim_end().to_owned()),
-        }
+        let client = self.open.get_mut(&self.addr).unwrap();
+        client.send(format!("{line}\r\n").as_bytes())?;
+        client.reply()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::process::{self, Running};
 use std::{
-    io::{BufRead, BufReader, Read, Write},
+    io::{BufRead, BufReader},
     os::unix::net::UnixStream,
     path::Path,
     process::{Command, Stdio},
@@ -30,12 +30,9 @@ fn start(mut command: Command, socket: &Path) -> Running {
 }
 
 fn send(socket: &Path, commands: &str) -> String {
-    let mut stream = UnixStream::connect(socket).unwrap();
+    let stream = UnixStream::connect(socket).unwrap();
     stream.set_read_timeout(Some(process::LIMIT)).unwrap();
-    stream.write_all(format!("{commands}\r\nQUIT\r\n").as_bytes()).unwrap();
-    let mut replies = String::new();
-    stream.read_to_string(&mut replies).unwrap();
-    replies
+    process::send_and_quit(stream, commands)
 }
 
 #[test]

@@ -5,7 +5,7 @@
 mod authority;
 
 use authority::{ALWAYS, Authority, Issued, Kind};
-use predis_io::{BoxedStream, Connector, Pending};
+use predis_io::{BoxedStream, Connector, Pending, RespClient};
 use predis_node::{
     BootstrapConfig, Node, NodeConfig, Profile, Start, boot, system,
     tls::{ClientCertificates, TlsConfig},
@@ -16,6 +16,7 @@ use predis_proto::{
     raft::{Envelope, raft_client::RaftClient},
 };
 use predis_raft::{CallError, Channels};
+use predis_resp::Reply;
 use predis_types::PartitionCount;
 use rustls::{
     ClientConfig, RootCertStore,
@@ -253,7 +254,7 @@ async fn the_ca_can_be_rotated_while_the_cluster_runs() {
     let new = Authority::new();
     let mut nodes = cluster(directory.path(), &old).await;
     let old_client = Client::new(&old, Some(old.issue(Kind::Client, ALWAYS)));
-    let mut open = old_client.open(&nodes[0].addresses().resp).await.unwrap();
+    let mut open = RespClient::new(old_client.open(&nodes[0].addresses().resp).await.unwrap());
     let reload = |nodes: &[Node]| nodes.iter().for_each(|node| node.reload_certificates().unwrap());
 
     let ca = directory.path().join("ca.crt");
@@ -271,11 +272,7 @@ async fn the_ca_can_be_rotated_while_the_cluster_runs() {
     wait_for_write(&nodes, &new_client).await;
 
     // Existing connections keep working, but a client of the old CA can no longer connect.
-    open.write_all(b"PING\r\n").await.unwrap();
-    open.flush().await.unwrap();
-    let mut reply = [0; 7];
-    open.read_exact(&mut reply).await.unwrap();
-    assert_eq!(&reply, b"+PONG\r\n");
+    assert_eq!(open.call(&["PING"]).await.unwrap(), Reply::simple("PONG"));
     assert!(old_client.request(&nodes[0].addresses().resp, "PING\r\n").await.is_err());
 
     // A half-written file is an error, and changes nothing.

@@ -36,11 +36,15 @@ pub fn config_file(directory: &Path) -> PathBuf {
 
 /// Everything that an address answers to a command and a QUIT.
 pub fn command(addr: &str, line: &str) -> String {
-    let mut stream = TcpStream::connect(addr).unwrap();
-    stream.write_all(format!("{line}\r\nQUIT\r\n").as_bytes()).unwrap();
-    let mut said = String::new();
-    stream.read_to_string(&mut said).unwrap();
-    said
+    send_and_quit(TcpStream::connect(addr).unwrap(), line)
+}
+
+/// Sends inline commands followed by QUIT, and returns the text of all replies.
+pub fn send_and_quit(mut stream: impl Read + Write, commands: &str) -> String {
+    stream.write_all(format!("{commands}\r\nQUIT\r\n").as_bytes()).unwrap();
+    let mut replies = String::new();
+    stream.read_to_string(&mut replies).unwrap();
+    replies
 }
 
 /// A process that is killed when a test fails.

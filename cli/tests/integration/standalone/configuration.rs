@@ -1,10 +1,9 @@
 //! Defaults, redis.conf, flags, and the directives that concern the process.
 
 use super::instance::{Instance, eventually, failure};
-use crate::process::{LIMIT, Server, config_file, predis};
+use crate::process::{LIMIT, Server, config_file, predis, send_and_quit};
 use std::{
     fs::{self, File},
-    io::{Read, Write},
     os::unix::{
         fs::{PermissionsExt, symlink},
         net::{UnixDatagram, UnixStream},
@@ -148,10 +147,8 @@ fn a_unix_socket_alone_is_enough_and_systemd_is_notified() {
     assert_eq!(&message, b"READY=1");
 
     assert_eq!(redis.path("redis.sock").metadata().unwrap().permissions().mode() & 0o777, 0o770);
-    let mut socket = UnixStream::connect(redis.path("redis.sock")).unwrap();
-    socket.write_all(b"DEL a\r\nAUTH x\r\nMSET a 1 b 2\r\nQUIT\r\n").unwrap();
-    let mut replies = String::new();
-    socket.read_to_string(&mut replies).unwrap();
+    let socket = UnixStream::connect(redis.path("redis.sock")).unwrap();
+    let replies = send_and_quit(socket, "DEL a\r\nAUTH x\r\nMSET a 1 b 2");
     assert!(replies.starts_with("-NOAUTH") && replies.ends_with(&"+OK\r\n".repeat(3)), "{replies}");
     redis.stop();
 }
