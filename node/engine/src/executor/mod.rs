@@ -140,15 +140,18 @@ impl Executor {
         is_supported.then_some(database).ok_or("only database 0 can be selected until all nodes are upgraded")
     }
 
-    /// Executes commands on one partition in order, and returns each one's reply or rejection.
-    pub async fn execute_all(
+    /// Executes one command on a partition, and returns its reply.
+    ///
+    /// # Errors
+    /// See [`Rejection`].
+    pub async fn execute(
         &self,
         caller: Caller,
         partition: PartitionId,
-        commands: &[OwnedCommand],
-    ) -> Vec<Result<ReplyBuffer, Rejection>> {
-        let execute = |batch: &mut Batch<'_>, index: usize| {
-            let OwnedCommand { spec, args: owned } = &commands[index];
+        command: &OwnedCommand,
+    ) -> Result<ReplyBuffer, Rejection> {
+        let execute = |batch: &mut Batch<'_>| {
+            let OwnedCommand { spec, args: owned } = command;
             let args = operation::borrowed(owned);
             let request = Request { command: spec, args: &args, owned, hash: batch.hash_of(spec, &args) };
             let command = KeyCommand {
@@ -161,15 +164,8 @@ impl Executor {
             batch.execute(&command, &mut reply)?;
             Ok(reply)
         };
-        let mut results = self.run_all(caller, partition, commands.len(), execute).await;
-        for result in &mut results {
-            if let Ok(reply) = result
-                && !self.complete_device_reads(reply).await
-            {
-                *result = Err(Rejection::Suppressed);
-            }
-        }
-        results
+        let mut reply = self.run_one(caller, partition, execute).await?;
+        if self.complete_device_reads(&mut reply).await { Ok(reply) } else { Err(Rejection::Suppressed) }
     }
 
     /// Executes a command on all of the caller's keys in one partition.
@@ -198,63 +194,32 @@ impl Executor {
         self.run_one(caller, partition, |batch| batch.watch(partition, keys)).await
     }
 
-    /// Runs one request on a partition, and waits until its result may be released. See [`Executor::run_all`].
+    /// Runs one request in a batch of its own. Waits while its partition is held, and then at the reply barrier.
     async fn run_one<R>(
         &self,
         caller: Caller,
         partition: PartitionId,
         mut request: impl FnMut(&mut Batch<'_>) -> Result<R, Rejection>,
     ) -> Result<R, Rejection> {
-        let results = self.run_all(caller, partition, 1, |batch, _| request(batch)).await;
-        results.into_iter().next().unwrap_or(Err(Rejection::TryAgain))
-    }
-
-    /// Runs `count` requests on a partition in order, in as few batches as possible. Waits whenever the partition is held, and
-    /// at each batch's reply barrier.
-    async fn run_all<R>(
-        &self,
-        caller: Caller,
-        partition: PartitionId,
-        count: usize,
-        mut request: impl FnMut(&mut Batch<'_>, usize) -> Result<R, Rejection>,
-    ) -> Vec<Result<R, Rejection>> {
         let started_us = self.partitions.clock.mono_us();
-        let mut results: Vec<Result<R, Rejection>> = Vec::with_capacity(count);
-        while results.len() < count {
-            let first = results.len();
-            let mut must_wait = false;
-            let should_yield;
-            let barrier = {
+        loop {
+            let (result, should_yield, barrier) = {
                 let mut batch = self.batch(caller, self.partitions.clock.mono_us());
-                while results.len() < count && !must_wait && !batch.must_end() {
-                    match request(&mut batch, results.len()) {
-                        Err(Rejection::Wait) => must_wait = true,
-                        Err(Rejection::Interrupted) => results.push(Err(Rejection::Interrupted)),
-                        // This request will be retried. Later ones may use the same key, so they must not overtake it.
-                        Err(rejection) if !rejection.is_final() => {
-                            results.resize_with(count, || Err(rejection))
-                        }
-                        result => results.push(result),
-                    }
-                }
-                should_yield = batch.should_yield();
-                batch.finish()
+                (request(&mut batch), batch.should_yield(), batch.finish())
             };
             let rejection = barrier.rejection();
-            if self.wait_for(barrier).await.suppressed != Suppressed::Nothing {
-                let executed = results[first..].iter_mut().filter(|result| result.is_ok());
-                executed.for_each(|result| *result = Err(rejection));
-                results.resize_with(count, || Err(Rejection::TryAgain));
-            }
+            let is_suppressed = self.wait_for(barrier).await.suppressed != Suppressed::Nothing;
             if should_yield {
                 tokio::task::yield_now().await;
             }
-            if must_wait
-                && let Err(rejection) = self.wait_for_partition(partition, started_us, caller.may_block).await
-            {
-                results.resize_with(count, || Err(rejection));
+            match result {
+                Ok(_) if is_suppressed => return Err(rejection),
+                Err(Rejection::Wait) if is_suppressed => return Err(Rejection::TryAgain),
+                Err(Rejection::Wait) => {
+                    self.wait_for_partition(partition, started_us, caller.may_block).await?
+                }
+                result => return result,
             }
         }
-        results
     }
 }

@@ -166,9 +166,12 @@ impl Rig {
             let executor = &engine.executor;
             match what {
                 What::Commands(calls) => {
-                    let replied =
-                        executor.execute_all(Caller::new(tenant, Protocol::Resp3), partition, &calls).await;
-                    replied.into_iter().map(Came::from).collect()
+                    let mut replies = Vec::new();
+                    for call in &calls {
+                        let caller = Caller::new(tenant, Protocol::Resp3);
+                        replies.push(executor.execute(caller, partition, call).await.into());
+                    }
+                    replies
                 }
                 What::Work(work) => {
                     vec![

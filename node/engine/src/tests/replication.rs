@@ -175,10 +175,9 @@ fn no_long_value_is_copied_while_its_partition_is_locked() {
     assert!(matches!(turn.execute(&asked, &mut Default::default()), Ok(())));
     drop(turn);
     let stored = |rig: &Rig| {
-        let calls = commands(&[&format!("GET {key}")]);
-        let replied =
-            rig.engine.executor.execute_all(Caller::new(TENANT, Protocol::Resp2), PARTITION, &calls);
-        let replied = replied.now_or_never().unwrap().remove(0).unwrap();
+        let call = command(&format!("GET {key}"));
+        let replied = rig.engine.executor.execute(Caller::new(TENANT, Protocol::Resp2), PARTITION, &call);
+        let replied = replied.now_or_never().unwrap().unwrap();
         replied.long[0].bytes.clone()
     };
     assert_eq!(stored(&pair.first).as_ptr(), value.as_ptr());

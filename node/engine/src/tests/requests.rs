@@ -4,18 +4,17 @@ use super::*;
 use predis_shard::{HashPosition, ScanOptions};
 
 #[test]
-fn a_batch_runs_in_program_order_and_has_an_answer_per_call() {
+fn each_command_sees_the_earlier_ones() {
     let rig = Rig::new(1);
     let lines = ["SET k 1", "INCR k", "GET k", "DEL k", "GET k", "INCR k", "APPEND k"];
     let mut answers = rig.ask(0, commands(&lines));
     let last = answers.pop().unwrap();
     assert_eq!(answers, [ok(), number(2), text("2"), number(1), nil(), number(1)]);
     assert!(matches!(last, Came::Reply(Reply::Error(text)) if text.contains("'append'")));
-    assert_eq!(rig.ask(0, commands(&[])), []);
 }
 
 #[test]
-fn a_batch_that_adds_more_than_the_budget_at_a_time_is_still_in_order() {
+fn writes_beyond_the_budget_evict_the_oldest_keys() {
     let rig = Rig::with_memory(4, 3_000_000);
     let value = "v".repeat(100_000);
     let lines: Vec<String> = (0..100).map(|i| format!("SET k{i} {i}{value}")).collect();
@@ -83,7 +82,7 @@ async fn a_long_command_is_recognized_in_its_own_database() {
     let call = async |database, may_block, line: &str| {
         let database = predis_types::Database::new(database).unwrap();
         let caller = Caller { database, may_block, ..Caller::new(TENANT, Protocol::Resp3) };
-        Came::from(rig.engine.executor.execute_all(caller, PartitionId(0), &[command(line)]).await.remove(0))
+        Came::from(rig.engine.executor.execute(caller, PartitionId(0), &command(line)).await)
     };
     call(1, true, &format!("RPUSH k{}", " a".repeat(predis_shard::LONG_WORK))).await;
     assert_eq!(call(1, false, "LRANGE k 0 -1").await, Came::Refused(Rejection::WouldBlock));

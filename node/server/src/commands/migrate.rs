@@ -167,10 +167,10 @@ async fn read(
     let mut dumped = Vec::new();
     for key in keys {
         let version = executor.watch(caller, partition, &[&caller.database.stored(key)]).await?;
-        let reads = ["DUMP", "PTTL"].map(|name| OwnedCommand::new(name, [key.clone()]));
         let mut replies = Vec::new();
-        for buffer in executor.execute_all(caller, partition, &reads).await {
-            replies.extend(buffer?.into_replies().unwrap_or_default());
+        for name in ["DUMP", "PTTL"] {
+            let buffer = executor.execute(caller, partition, &OwnedCommand::new(name, [key.clone()])).await?;
+            replies.extend(buffer.into_replies().unwrap_or_default());
         }
         let value = match &replies[..] {
             [Reply::Error(error), ..] => return Ok(Err(Error::Raw(error.to_string()))),

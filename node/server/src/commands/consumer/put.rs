@@ -143,20 +143,14 @@ impl Put<'_> {
         if self.is_local(partition) {
             session.record_writes([partition].into_iter());
             let executor = &server.context.engine.executor;
-            match executor
-                .execute_all(session.caller(), partition, std::slice::from_ref(&command))
-                .await
-                .pop()
-            {
-                Some(Ok(replies)) => reply = replies.into_replies().and_then(|mut replies| replies.pop()),
-                Some(Err(Rejection::Suppressed | Rejection::Interrupted)) => {
-                    return Err(Error::Unacknowledged);
-                }
-                Some(Err(rejection)) if rejection.is_final() => {
+            match executor.execute(session.caller(), partition, &command).await {
+                Ok(replies) => reply = replies.into_replies().and_then(|mut replies| replies.pop()),
+                Err(Rejection::Suppressed | Rejection::Interrupted) => return Err(Error::Unacknowledged),
+                Err(rejection) if rejection.is_final() => {
                     return Err(self.request.partition_error(rejection, partition));
                 }
                 // The partition is moving, and the cluster client follows it.
-                _ => {}
+                Err(_) => {}
             }
         }
         let reply = match reply {
