@@ -159,11 +159,8 @@ fn hello(request: &Request<'_>) -> Result<Reply, Error> {
     let args = request.args;
     let protocol = match args.get(1) {
         None => session.protocol(),
-        Some(version) => match parse_integer(version).ok_or(Error::ProtocolNotAnInteger)? {
-            2 => Protocol::Resp2,
-            3 => Protocol::Resp3,
-            _ => return Err(Error::UnknownProtocol),
-        },
+        Some(version) => Protocol::from_version(parse_integer(version).ok_or(Error::ProtocolNotAnInteger)?)
+            .ok_or(Error::UnknownProtocol)?,
     };
     let mut name = None;
     let mut credentials = None;
@@ -207,7 +204,6 @@ pub(super) fn server_mode(request: &Request<'_>, listener_kind: ListenerKind) ->
 
 /// Builds the reply to HELLO.
 fn hello_reply(request: &Request<'_>, protocol: Protocol) -> Reply {
-    let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
     let is_replica = super::replication::followed_redis(request).is_some()
         || request.server.primary_for_replica_client(request.session).is_some();
     let role = if is_replica { "replica" } else { "master" };
@@ -215,7 +211,7 @@ fn hello_reply(request: &Request<'_>, protocol: Protocol) -> Reply {
         // Clients check for this name. INFO reports the real one as `server_name`.
         (Reply::text("server"), Reply::text("redis")),
         (Reply::text("version"), Reply::text(predis_script::REDIS_VERSION)),
-        (Reply::text("proto"), Reply::Integer(version)),
+        (Reply::text("proto"), Reply::Integer(protocol.version().into())),
         (Reply::text("id"), Reply::Integer(request.session.id as i64)),
         (Reply::text("mode"), Reply::text(server_mode(request, request.session.listener))),
         (Reply::text("role"), Reply::text(role)),
