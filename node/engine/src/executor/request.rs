@@ -66,6 +66,11 @@ impl OwnedCommand {
         self.keys().map(|key| LockTarget::key_of(self.spec, key)).chain(prefix)
     }
 
+    /// Returns the arguments as slices, beginning with the command's name.
+    pub fn borrowed_args(&self) -> Vec<&[u8]> {
+        self.args.iter().map(AsRef::as_ref).collect()
+    }
+
     /// Iterates over the command's keys.
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.spec.keys_of(&self.args).map(|at| &self.args[at][..])

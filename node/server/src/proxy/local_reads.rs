@@ -130,7 +130,7 @@ impl LocalReader<'_> {
     /// Executes a read whose keys are in several slots, such as MGET. Each slot falls back to its primary separately.
     pub(super) async fn read_across_slots(&self, caller: Caller, command: &OwnedCommand) -> Reply {
         let spec = command.spec;
-        let args: Vec<&[u8]> = command.args.iter().map(|arg| &arg[..]).collect();
+        let args = command.borrowed_args();
         let pieces = split(spec, &args);
         let reads: Vec<_> = pieces.iter().map(|piece| self.read_piece(caller, spec, piece)).collect();
         let replies = join_all(reads).await;

@@ -29,7 +29,7 @@ enum Source<'a> {
 
 /// Splits a command into one for each slot.
 pub(super) fn pieces_of(command: &OwnedCommand) -> Vec<(Slot, OwnedCommand)> {
-    let args: Vec<&[u8]> = command.args.iter().map(AsRef::as_ref).collect();
+    let args = command.borrowed_args();
     let pieces = split(command.spec, &args);
     let owned = |args: Vec<&[u8]>| args.into_iter().map(Bytes::copy_from_slice).collect();
     pieces
@@ -98,7 +98,7 @@ impl<'a> Parts<'a> {
         let reply_to = |source: &Source<'_>| match source {
             Source::One(partition) => next(partition),
             Source::Split { command, partitions } => {
-                let args: Vec<&[u8]> = command.args.iter().map(AsRef::as_ref).collect();
+                let args = command.borrowed_args();
                 let replies = partitions.iter().map(&mut next).collect::<Option<_>>()?;
                 merge(command.spec, &split(command.spec, &args), replies)
             }

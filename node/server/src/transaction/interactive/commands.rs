@@ -28,16 +28,12 @@ use predis_resp::{CommandId, Flag, Reply};
 use predis_shard::{Shard, ensure_patterns_in_slot};
 use predis_types::key_slot;
 
-fn borrowed(command: &OwnedCommand) -> Vec<&[u8]> {
-    command.args.iter().map(AsRef::as_ref).collect()
-}
-
 /// Returns true for a command on keys that one partition can execute as it is.
 pub(super) fn is_in_one_slot(command: &OwnedCommand) -> bool {
     let mut slots = command.keys().map(key_slot);
     Shard::executes(command.spec.id)
         && slots.next().is_some_and(|first| slots.all(|slot| slot == first))
-        && ensure_patterns_in_slot(command.spec.id, &borrowed(command)).is_ok()
+        && ensure_patterns_in_slot(command.spec.id, &command.borrowed_args()).is_ok()
 }
 
 /// Returns true for a command that can be executed as one piece for each slot, once its condition has been checked.
@@ -159,7 +155,7 @@ impl Interactive<'_> {
     async fn call_pieces(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
         let pieces = pieces_of(command).into_iter().map(|(_, piece)| piece).collect();
         let replies = self.call(pieces, self.options()).await?;
-        merge(command.spec, &split(command.spec, &borrowed(command)), replies).ok_or(Failure::Ambiguous)
+        merge(command.spec, &split(command.spec, &command.borrowed_args()), replies).ok_or(Failure::Ambiguous)
     }
 
     async fn execute_in_pieces(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {

@@ -1,7 +1,7 @@
 //! Executes a command on copies of its keys: fetches them with DUMP, runs the ordinary implementation on a scratch shard, and
 //! stores the result with RESTORE.
 
-use super::{borrowed, ensure_success};
+use super::ensure_success;
 use crate::transaction::{
     interactive::Interactive,
     locking::{Failure, number_arg},
@@ -121,7 +121,7 @@ impl Interactive<'_> {
         sort: &OwnedCommand,
         copies: &[OwnedCommand],
     ) -> Result<BTreeSet<Bytes>, Failure> {
-        let args = borrowed(sort);
+        let args = sort.borrowed_args();
         let affixes = pattern_keys(sort.spec.id, &args, &[Bytes::new()]);
         if affixes.is_empty() {
             return Ok(BTreeSet::new());
