@@ -3,17 +3,16 @@
 //! If another node serves the partition, the reply is a MOVED error that names the partition's first slot.
 
 use super::{Request, scan};
-use crate::error::Error;
+use crate::{error::Error, pipeline::routing::parse_partition_id};
 use bytes::Bytes;
 use predis_engine::KeyspaceCommand;
 use predis_resp::{CommandId, Reply, parse_integer};
 use predis_shard::{HashPosition, ScanOptions};
-use predis_types::PartitionId;
 
 /// Executes PARTITION LEN, FLUSH, FLUSHDB, KEYS, RANDOMKEY or SCAN.
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let args = request.args;
-    let partition = parse_partition(request, &args[2])?;
+    let partition = parse_partition_id(request.server.context.engine.partitions.count(), &args[2])?;
     let command = match request.spec.id {
         CommandId::PartitionLen => KeyspaceCommand::Len,
         CommandId::PartitionFlush => KeyspaceCommand::Flush,
@@ -38,13 +37,6 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     Ok(result
         .map_err(|rejection| request.partition_error(rejection, partition))?
         .into_reply(|position| position))
-}
-
-/// Parses a partition number, which must be below the cluster's partition count.
-fn parse_partition(request: &Request<'_>, arg: &Bytes) -> Result<PartitionId, Error> {
-    let number = parse_integer(arg).and_then(|number| u16::try_from(number).ok());
-    let count = request.server.context.engine.partitions.count().get();
-    number.filter(|number| *number < count).map(PartitionId).ok_or(Error::InvalidPartition(count))
 }
 
 /// Parses the cursor of PARTITION SCAN, which is a position in the partition's hash order.

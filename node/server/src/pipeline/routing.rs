@@ -5,7 +5,15 @@ use crate::{
     clients::session::ListenerKind, connection::Connection, error::Error, pipeline::dispatch::over_quota,
 };
 use predis_engine::{OwnedCommand, Rejection};
+use predis_resp::parse_integer;
 use predis_types::{PartitionCount, PartitionId, Slot};
+
+/// Parses a partition number, which must be below the cluster's partition count.
+pub(crate) fn parse_partition_id(partitions: PartitionCount, arg: &[u8]) -> Result<PartitionId, Error> {
+    let number = parse_integer(arg).and_then(|number| u16::try_from(number).ok());
+    let count = partitions.get();
+    number.filter(|number| *number < count).map(PartitionId).ok_or(Error::InvalidPartition(count))
+}
 
 /// A hash slot, and the partition that holds the connection's keys of that slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,7 +19,7 @@ use crate::{
     error::Error,
     pipeline::{
         dispatch::{Plan, over_quota, plan},
-        routing::Location,
+        routing::{Location, parse_partition_id},
     },
 };
 use bytes::Bytes;
@@ -59,10 +59,7 @@ pub(super) async fn exec(
 /// Parses a partition number. The location's slot is the partition's first, which a MOVED reply will name.
 pub(super) fn parse_partition(connection: &Connection, arg: &[u8]) -> Result<Location, Error> {
     let partitions = connection.server.context.engine.partitions.count();
-    let number = parse_integer(arg).and_then(|number| u16::try_from(number).ok());
-    let partition = number.filter(|number| *number < partitions.get()).map(PartitionId);
-    let partition = partition.ok_or(Error::InvalidPartition(partitions.get()))?;
-    Ok(Location::of_partition(partitions, partition))
+    Ok(Location::of_partition(partitions, parse_partition_id(partitions, arg)?))
 }
 
 /// Checks that all keys belong to the partition.
