@@ -58,12 +58,8 @@ impl Backup {
         Backup { admin, stop, readers: Arc::new(Semaphore::new(MAX_READERS)) }
     }
 
-    fn running(&self) -> Result<Arc<predis_cluster::Running>, Status> {
-        self.admin.shared.status.running().ok_or_else(|| Status::unavailable("this node is not serving"))
-    }
-
     fn serving(&self) -> Result<Arc<NodeState>, Status> {
-        Ok(self.running()?.serving.clone())
+        Ok(self.admin.running()?.serving.clone())
     }
 
     /// Returns true if the metadata satisfies `is_valid`. This node's own may lag, so only a linearizable read can reject a call
@@ -331,7 +327,7 @@ impl backup_server::Backup for Backup {
         let permit = Permit::of(&request)?;
         let WriteLibraryRequest { token, tenant, text, replace } = request.into_inner();
         self.check_token(&permit, true, token).await?;
-        let server = &self.running()?.server;
+        let server = &self.admin.running()?.server;
         let tenant = TenantId(tenant);
         let new = server.parse_libraries(tenant, &[text]).map_err(Status::invalid_argument)?;
         let is_replaced =

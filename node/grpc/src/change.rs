@@ -8,6 +8,7 @@
 
 use super::{Shared, codes, guard::Permit};
 use predis_access::lockout;
+use predis_cluster::Running;
 use predis_meta::{Action, ClusterState, MetaCommand, Outcome, ROLE_RENEWAL_VERSION, RoleLease};
 use predis_raft::{ProposeError, Published};
 use predis_types::Replica;
@@ -31,6 +32,11 @@ pub(super) struct Admin {
 impl Admin {
     pub(super) fn new(shared: Shared) -> Admin {
         Admin { shared, change_lock: Arc::default() }
+    }
+
+    /// Returns the running node. Fails if it is not serving.
+    pub(super) fn running(&self) -> Result<Arc<Running>, Status> {
+        self.shared.status.running().ok_or_else(|| Status::unavailable("this node is not serving"))
     }
 
     /// Returns this node's id and run number, under which it holds leases for callers, as for a backup. Fails if it is down.

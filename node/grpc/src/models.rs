@@ -5,7 +5,7 @@ mod reports;
 mod sample;
 
 use super::{change::Admin, guard::Permit, tenants};
-use predis_cluster::{Running, agent::is_trusted};
+use predis_cluster::agent::is_trusted;
 use predis_meta::{
     Action, ClusterState, MISS_COST_VERSION, MODEL_SOURCE_VERSION,
     limits::{MAX_SHARE, MAX_SOURCE_CHARS},
@@ -23,7 +23,7 @@ use predis_proto::admin::{
 use predis_settings::MODEL_SIGNERS;
 use predis_types::{TenantId, lock};
 use reports::Reports;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use tonic::{Request, Response, Status};
 
 /// The name of the lease that lets only one `predis trainer` act at a time.
@@ -47,10 +47,6 @@ pub(super) struct Models {
 impl Models {
     pub(super) fn new(admin: Admin) -> Models {
         Models { admin, reports: Mutex::default() }
-    }
-
-    fn running(&self) -> Result<Arc<Running>, Status> {
-        self.admin.shared.status.running().ok_or_else(|| Status::unavailable("this node is not serving"))
     }
 
     /// Commits a model change. `token` is 0 for an operator. For a trainer, it must be the fencing token of the latest lease.
@@ -144,12 +140,12 @@ impl models_server::Models for Models {
         request: Request<JudgeModelsRequest>,
     ) -> Result<Response<JudgeModelsReply>, Status> {
         Permit::of(&request)?;
-        Ok(Response::new(judge::reply(&*self.running()?)))
+        Ok(Response::new(judge::reply(&*self.admin.running()?)))
     }
 
     async fn lesson(&self, request: Request<LessonRequest>) -> Result<Response<LessonReply>, Status> {
         Permit::of(&request)?;
-        let running = self.running()?;
+        let running = self.admin.running()?;
         let state = self.admin.shared.meta.published().state;
         let tenant = tenants::find(&state, &request.get_ref().tenant)?.id;
         let Lesson { model, intervals, since_change } = running.serving.engine.memory.training_stats(tenant);
@@ -163,7 +159,7 @@ impl models_server::Models for Models {
     ) -> Result<Response<TrafficSampleReply>, Status> {
         Permit::of(&request)?;
         let state = self.admin.shared.meta.published().state;
-        Ok(Response::new(sample::reply(&*self.running()?, &state, request.get_ref())?))
+        Ok(Response::new(sample::reply(&*self.admin.running()?, &state, request.get_ref())?))
     }
 
     async fn add(&self, request: Request<AddModelRequest>) -> Result<Response<AddModelReply>, Status> {
@@ -254,7 +250,7 @@ impl models_server::Models for Models {
 
     async fn collect(&self, request: Request<CollectRequest>) -> Result<Response<CollectReply>, Status> {
         Permit::of(&request)?;
-        let running = self.running()?;
+        let running = self.admin.running()?;
         let one_in = request.get_ref().one_in;
         if !(1..=1_000_000).contains(&one_in) {
             return Err(Status::invalid_argument(format!("one_in: must be 1 to 1000000, got {one_in}")));
