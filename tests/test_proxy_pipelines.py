@@ -10,7 +10,7 @@ import pytest
 
 
 def count_up(node, seed, stop):
-    """Sends pipelines of increments, reads and scripts, and compares each reply with a model. Returns the number of increments."""
+    """Sends pipelines of increments, reads and scripts, and checks each reply. Returns the number of increments."""
     client = node.connect()
     rng = random.Random(seed)
     counts = Counter()
