@@ -30,6 +30,13 @@ def one_key_per_node(cluster):
     return [cluster.keys_on(node)[0] for node in cluster]
 
 
+def test_an_mset_without_its_last_value_writes_nothing(cluster, connection):
+    a, b, c = one_key_per_node(cluster)
+    error = "ERR wrong number of arguments for 'mset' command"
+    assert connection.call("MSET", a, 1, b, 2, c) == error
+    assert transact(connection, ("MSET", a, 1, b, 2, c), ("MGET", a, b, c)) == [error, [None] * 3]
+
+
 def test_the_replies_are_those_of_redis(cluster, connection):
     a, b, c = one_key_per_node(cluster)
     large = b"x" * (1 << 20)

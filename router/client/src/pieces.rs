@@ -25,6 +25,11 @@ pub struct Piece<'a> {
 impl Piece<'_> {
     /// Returns the piece as a command: the name, the piece's keys with their values, and the options.
     pub fn args(&self) -> Vec<&[u8]> {
+        // If MSET's last key lacks a value, every piece gets the same defect, so that all fail as the command would and none writes.
+        if self.spec.id == CommandId::Mset && self.whole.len().is_multiple_of(2) {
+            let key = self.whole[self.key_indexes[0]];
+            return vec![self.whole[0], key, key, key];
+        }
         self.spec.part(self.whole, &self.key_indexes, self.key_count.as_bytes())
     }
 }
@@ -129,6 +134,14 @@ mod tests {
         assert_eq!(
             cut_line("MSETEX 3 foo 1 bar 2 foo 3 EX 9"),
             [("MSETEX 1 bar 2 EX 9".into(), vec![1]), ("MSETEX 2 foo 1 foo 3 EX 9".into(), vec![0, 2])]
+        );
+    }
+
+    #[test]
+    fn an_mset_without_its_last_value_has_no_valid_piece() {
+        assert_eq!(
+            cut_line("MSET foo 1 bar"),
+            [("MSET bar bar bar".into(), vec![1]), ("MSET foo foo foo".into(), vec![0])]
         );
     }
 
