@@ -85,6 +85,7 @@ scenarios! {
     scripts_and_moves: WHILE_MOVING, UNDER_FAULTS, THROUGH_RESTARTS;
     search_under_faults: SCENARIO;
     stalls: PAUSES, SLOW_DISKS, WRITE_BURST;
+    consecutive_pauses: SCENARIO;
 }
 
 /// The scenario of this name.
