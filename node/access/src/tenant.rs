@@ -125,9 +125,10 @@ impl TenantState {
         }
     }
 
-    /// Returns the error for a command that exceeds the tenant's rate limit.
-    pub fn rate_limit_error(&self) -> OverQuota {
-        OverQuota::Operations(self.name.clone(), self.max_ops_per_second.load(Relaxed))
+    /// Returns true if the tenant has a rate limit.
+    #[inline]
+    pub fn has_rate_limit(&self) -> bool {
+        self.max_ops_per_second.load(Relaxed) != UNLIMITED
     }
 
     /// Counts one command against the rate limit. `now_us` is the time on the node's monotonic clock.
@@ -155,7 +156,7 @@ impl TenantState {
                 bucket.micro_ops = remaining;
                 Ok(())
             }
-            None => Err(self.rate_limit_error()),
+            None => Err(OverQuota::Operations(self.name.clone(), limit)),
         }
     }
 }

@@ -292,6 +292,8 @@ impl<'p> Pipeline<'p> {
             })
         };
 
+        // Most tenants have no rate limit, so their commands skip the check.
+        let limited = identity.filter(|identity| identity.tenant_state.has_rate_limit());
         let requests = self.requests;
         let mut group = SmallVec::<[PlannedCommand<'_>; PREFETCH_GROUP]>::new();
         let reason = 'batch: loop {
@@ -330,7 +332,7 @@ impl<'p> Pipeline<'p> {
                 } else if command.spec.runs_script() {
                     kept.release();
                     self.execute_script(&mut batch, command, identity, now_us)
-                } else if let Some(error) = self.over_quota(command.spec, identity, now_us) {
+                } else if let Some(error) = self.over_quota(command.spec, limited, now_us) {
                     Break(BatchEnd::OverQuota(command.spec, command.partition, error))
                 } else {
                     match self.execute_command(&mut batch, &mut kept, command, is_readonly) {
@@ -377,7 +379,7 @@ impl<'p> Pipeline<'p> {
         identity: Option<&Identity>,
         now_us: u64,
     ) -> Option<Error> {
-        if self.is_retry() { None } else { dispatch::over_quota(spec, identity, now_us) }
+        dispatch::over_quota(spec, identity.filter(|_| !self.is_retry()), now_us)
     }
 
     #[inline(always)]

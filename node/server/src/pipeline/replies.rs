@@ -37,7 +37,12 @@ impl Pipeline<'_> {
         let buffered = &self.buffered[..];
         let executed = || buffered.iter().filter(|reply| reply.is_executed());
         let Some(last) = executed().next_back() else { return };
-        let count = executed().count() as u64;
+        let mut count = 0;
+        let mut has_errors = false;
+        for reply in executed() {
+            count += 1;
+            has_errors |= connection.output.bytes.get(reply.start) == Some(&b'-');
+        }
         let nanos_each = connection.lap_ns(now_us) / count;
 
         let (requests, first_request) = (self.requests, self.next - buffered.len());
@@ -59,16 +64,24 @@ impl Pipeline<'_> {
         });
 
         connection.session.record_commands(last.spec.id, count);
-        let writes = executed().filter(|reply| reply.spec.may_write());
-        connection.session.record_writes(writes.map(|reply| reply.partition));
         // A run of the same command is counted with one update of the shared counters.
         let is_alike = |a: &BufferedReply, b: &BufferedReply| {
             a.spec.id == b.spec.id && a.is_executed() == b.is_executed()
         };
+        let mut has_writes = false;
         for run in buffered.chunk_by(is_alike).filter(|run| run[0].is_executed()) {
             connection.record_calls(run[0].spec.id, run.len() as u64, nanos_each);
+            has_writes |= run[0].spec.may_write();
         }
-        executed().for_each(|reply| connection.record_if_error_on(reply.partition, reply.spec, reply.start));
+        if has_writes {
+            let writes = executed().filter(|reply| reply.spec.may_write());
+            connection.session.record_writes(writes.map(|reply| reply.partition));
+        }
+        if has_errors {
+            for reply in executed() {
+                connection.record_if_error_on(reply.partition, reply.spec, reply.start);
+            }
+        }
         if connection.counts_traffic() {
             for reply in executed() {
                 let nanos = match connection.session.listener {
