@@ -91,8 +91,10 @@ async fn save_retained(
     prepare_file_changes(serving).await?;
     // An asynchronous replica becomes the last one if the home region is lost while this node is down.
     let is_remote = regions::is_remote_node(&state, serving.node());
+    // Until this node is declared down, a replica's admission to the in-sync set may still be committed without its knowledge.
+    let is_live = state.is_live(serving.identity);
     let may_be_last = |partition: &PartitionState| {
-        is_remote || partition.primary.is_none() || partition.in_sync.contains(&serving.identity)
+        is_remote || partition.primary.is_none() || is_live && partition.is_assigned(serving.node())
     };
     let mut to_save = serving.engine.replicas.retained();
     to_save.retain(|(id, _)| {
