@@ -1,6 +1,7 @@
 //! Who is answered what, by owner, lease and epoch.
 
 use super::*;
+use predis_types::Clock;
 
 #[test]
 fn another_nodes_partition_is_moved() {
@@ -56,14 +57,23 @@ impl EffectSink for Pause {
 fn a_lease_that_ends_during_execution_leaves_the_write_unacknowledged() {
     let rig = Rig::with_sink(1, |clock| Box::new(Pause(clock)));
     rig.lease.set(5_000);
-    assert_eq!(
-        rig.ask(0, commands(&["SET k v", "GET k"])),
-        [Came::Refused(Rejection::Suppressed), Came::Refused(Rejection::Suppressed)]
-    );
+    let executor = &rig.engine.executor;
+    let mut batch = executor.batch(Caller::new(TENANT, Protocol::Resp3), rig.clock.mono_us());
+    for args in [&[&b"SET"[..], b"k", b"v"][..], &[b"GET", b"k"]] {
+        let command = asked(&batch, PartitionId(0), args);
+        assert_eq!(batch.execute(&command, &mut ReplyBuffer::default()), Ok(()));
+    }
+    let release = executor.wait_for(batch.finish()).now_or_never().unwrap();
+    assert_eq!(release.suppressed, crate::Suppressed::All);
     rig.lease.set(FOREVER);
-    assert_eq!(rig.ask(0, commands(&["GET k"])), [text("v")], "what was not acknowledged may have happened");
+    assert_eq!(rig.ask(0, commands(&["GET k"])), [text("v")]);
+    // The same holds for a command outside a pipeline.
     rig.lease.set(15_000);
-    assert_eq!(rig.ask(0, commands(&["GET k"])), [text("v")], "a read takes no time here");
+    assert_eq!(rig.ask(0, commands(&["SET k w"])), [Came::Refused(Rejection::Suppressed)]);
+    rig.lease.set(FOREVER);
+    assert_eq!(rig.ask(0, commands(&["GET k"])), [text("w")], "what was not acknowledged may have happened");
+    rig.lease.set(25_000);
+    assert_eq!(rig.ask(0, commands(&["GET k"])), [text("w")], "a read takes no time here");
     assert_eq!(rig.ask(0, KeyspaceCommand::Flush), [Came::Refused(Rejection::Suppressed)]);
 }
 
