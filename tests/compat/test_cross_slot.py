@@ -35,6 +35,8 @@ def test_an_mset_without_its_last_value_writes_nothing(cluster, connection):
     error = "ERR wrong number of arguments for 'mset' command"
     assert connection.call("MSET", a, 1, b, 2, c) == error
     assert transact(connection, ("MSET", a, 1, b, 2, c), ("MGET", a, b, c)) == [error, [None] * 3]
+    assert connection.call("MSETNX", a, 1, b, 2, c) == error.replace("mset", "msetnx")
+    assert connection.call("EXISTS", a, b, c) == 0
 
 
 def test_the_replies_are_those_of_redis(cluster, connection):

@@ -71,6 +71,11 @@ def test_a_command_that_needs_slot_locks_is_rejected_as_on_a_cluster_port(cluste
     assert reply == redis_cli(cluster[0].cluster_port, line)
 
 
+def test_an_mset_without_its_last_value_writes_nothing(ops):
+    assert execute(ops.api, "MSET paired 1 unpaired") == "(error) ERR wrong number of arguments for 'mset' command"
+    assert execute(ops.api, "EXISTS paired unpaired") == "(integer) 0"
+
+
 def test_keys_says_that_it_has_stopped_early(ops):
     assert ops.api.post("/api/keys/command", line="KEYS *").json()["note"].startswith("Stopped")
 

@@ -24,6 +24,11 @@ impl CommandSpec {
     /// `key_count` is the length of `key_indexes` in decimal, which MSETEX needs as an argument. The caller provides it so
     /// that `A` can be a borrowed type.
     pub fn part<A: AsRef<[u8]> + Clone>(&self, args: &[A], key_indexes: &[usize], key_count: A) -> Vec<A> {
+        // If the last key lacks a value, every part gets the same defect, so that all fail as the command would and none writes.
+        if matches!(self.id, CommandId::Mset | CommandId::Msetnx) && args.len().is_multiple_of(2) {
+            let key = &args[key_indexes[0]];
+            return vec![args[0].clone(), key.clone(), key.clone(), key.clone()];
+        }
         let is_counted = self.id == CommandId::Msetex;
         let args_per_key = if is_counted { 2 } else { self.keys.step.max(1) };
         let mut part = vec![args[0].clone()];

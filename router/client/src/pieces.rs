@@ -25,11 +25,6 @@ pub struct Piece<'a> {
 impl Piece<'_> {
     /// Returns the piece as a command: the name, the piece's keys with their values, and the options.
     pub fn args(&self) -> Vec<&[u8]> {
-        // If MSET's last key lacks a value, every piece gets the same defect, so that all fail as the command would and none writes.
-        if self.spec.id == CommandId::Mset && self.whole.len().is_multiple_of(2) {
-            let key = self.whole[self.key_indexes[0]];
-            return vec![self.whole[0], key, key, key];
-        }
         self.spec.part(self.whole, &self.key_indexes, self.key_count.as_bytes())
     }
 }
@@ -142,6 +137,10 @@ mod tests {
         assert_eq!(
             cut_line("MSET foo 1 bar"),
             [("MSET bar bar bar".into(), vec![1]), ("MSET foo foo foo".into(), vec![0])]
+        );
+        assert_eq!(
+            cut_line("MSETNX foo 1 bar"),
+            [("MSETNX bar bar bar".into(), vec![1]), ("MSETNX foo foo foo".into(), vec![0])]
         );
     }
 

@@ -160,9 +160,6 @@ impl Interactive<'_> {
 
     async fn execute_in_pieces(&mut self, command: &OwnedCommand) -> Result<Reply, Failure> {
         let OwnedCommand { spec, args } = command;
-        if matches!(spec.id, CommandId::Mset | CommandId::Msetnx) && args.len().is_multiple_of(2) {
-            return Ok(self.execute_without_keys(command));
-        }
         let is_conditional = !spec.is_splittable(args);
         if is_conditional {
             let must_exist =
