@@ -6,7 +6,8 @@
 use super::{
     Executor, OwnedCommand, Rejection,
     batch::{Batch, Outcome},
-    operation::{Operation, borrowed},
+    operation::Operation,
+    request::borrowed,
 };
 use crate::partitions::{Caller, LockScope, Partition, Waiter};
 use bytes::Bytes;
@@ -172,11 +173,11 @@ impl Executor {
 }
 
 fn runs_long(operation: &Operation<'_>, caller: Caller, command: &OwnedCommand) -> bool {
-    operation.runs_long(caller.database, &operation.shard.request(command.spec, &borrowed(&command.args)))
+    operation.runs_long(caller.database, &operation.shard.request(command.spec, &command.borrowed_args()))
 }
 
 fn execute(operation: &mut Operation<'_>, caller: Caller, command: &OwnedCommand) -> Reply {
-    operation.execute_to_value(&caller, &operation.shard.request(command.spec, &borrowed(&command.args)))
+    operation.execute_to_value(&caller, &operation.shard.request(command.spec, &command.borrowed_args()))
 }
 
 /// Adds a command to the partition's waiters, and returns its registration and the channel on which its reply will arrive.

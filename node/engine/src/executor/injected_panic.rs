@@ -1,10 +1,6 @@
 //! Injects a panic into an operation, for tests and the simulator. No client command leads here.
 
-use super::{
-    Executor, OwnedCommand, Rejection,
-    batch::Outcome,
-    operation::{Operation, borrowed},
-};
+use super::{Executor, OwnedCommand, Rejection, batch::Outcome, operation::Operation};
 use crate::partitions::{Caller, LockScope};
 use predis_types::PartitionId;
 use std::convert::Infallible;
@@ -30,7 +26,7 @@ impl Executor {
         command: &OwnedCommand,
         site: PanicSite,
     ) -> Rejection {
-        let args = borrowed(&command.args);
+        let args = command.borrowed_args();
         let body = |operation: &mut Operation<'_>| -> Outcome<Infallible> {
             let request = operation.shard.request(command.spec, &args);
             operation.execute_to_value(&caller, &request);

@@ -152,7 +152,7 @@ impl Executor {
     ) -> Result<ReplyBuffer, Rejection> {
         let execute = |batch: &mut Batch<'_>| {
             let OwnedCommand { spec, args: owned } = command;
-            let args = operation::borrowed(owned);
+            let args = command.borrowed_args();
             let request = Request { command: spec, args: &args, owned, hash: batch.hash_of(spec, &args) };
             let command = KeyCommand {
                 partition,

@@ -2,7 +2,7 @@
 //!
 //! Besides the command itself, that includes database prefixes, client tracking, keyspace notifications and blocked clients.
 
-use super::{Executor, Rejection, ReplyBuffer};
+use super::{Executor, Rejection, ReplyBuffer, request::borrowed};
 use crate::{
     partitions::{Caller, LockLease, LockScope, LockTable, Waiters},
     replication::EffectBuffer,
@@ -11,7 +11,6 @@ use bytes::Bytes;
 use predis_resp::{CommandId, Flag, Group, Reply};
 use predis_shard::{Context, Event, Kind, LONG_WORK, Request, Shard, ensure_patterns_in_slot, events};
 use predis_types::{Database, Epoch, PartitionId};
-use smallvec::SmallVec;
 use std::{
     borrow::Cow,
     collections::BTreeSet,
@@ -29,11 +28,6 @@ pub(super) struct Operation<'a> {
     pub(super) waiters: &'a mut Waiters,
     /// The locks that the waiters have to respect.
     pub(super) locks: &'a LockTable,
-}
-
-/// Returns owned arguments as the slices that a [`Request`] needs.
-pub(super) fn borrowed(args: &[Bytes]) -> SmallVec<[&[u8]; 8]> {
-    args.iter().map(|arg| &arg[..]).collect()
 }
 
 impl Executor {

@@ -3,7 +3,7 @@
 //! This module measures how stale a replica may be. `predis_replica` then decides whether the replica may serve a read,
 //! given the cluster's limit on staleness. The decision does not depend on the command.
 
-use super::{Executor, OwnedCommand, operation};
+use super::{Executor, OwnedCommand};
 use crate::partitions::{Caller, LockedPartition, ReplicaRole, ReplicaState};
 use predis_replica::{Decision, ReadDecision, decide_read};
 use predis_resp::Reply;
@@ -37,7 +37,7 @@ impl Executor {
         command: &OwnedCommand,
     ) -> Option<Reply> {
         let OwnedCommand { spec, args: owned } = command;
-        let args = operation::borrowed(owned);
+        let args = command.borrowed_args();
         // A replica shows only committed changes and needs no lease, so the reply does not wait at the barrier.
         let mut batch = self.batch(caller, self.partitions.clock.mono_us());
         let request = Request { command: spec, args: &args, owned, hash: batch.hash_of(spec, &args) };

@@ -7,6 +7,7 @@ use predis_replica::Decision;
 use predis_resp::{CommandSpec, Flag, lookup};
 use predis_shard::Request;
 use predis_types::{Epoch, NodeId, PartitionId};
+use smallvec::SmallVec;
 use std::{fmt, str::FromStr};
 
 /// A command on the keys of one partition. Its arguments are borrowed from the connection's input buffer.
@@ -67,8 +68,8 @@ impl OwnedCommand {
     }
 
     /// Returns the arguments as slices, beginning with the command's name.
-    pub fn borrowed_args(&self) -> Vec<&[u8]> {
-        self.args.iter().map(AsRef::as_ref).collect()
+    pub fn borrowed_args(&self) -> SmallVec<[&[u8]; 8]> {
+        borrowed(&self.args)
     }
 
     /// Iterates over the command's keys.
@@ -80,6 +81,11 @@ impl OwnedCommand {
     pub fn owned_keys(&self) -> impl Iterator<Item = Bytes> {
         self.spec.keys_of(&self.args).map(|at| self.args[at].clone())
     }
+}
+
+/// Returns owned arguments as slices.
+pub(super) fn borrowed(args: &[Bytes]) -> SmallVec<[&[u8]; 8]> {
+    args.iter().map(|arg| &arg[..]).collect()
 }
 
 /// The point in a partition's history at which WATCH ran. EXEC fails if a watched key has changed since then.

@@ -6,7 +6,7 @@
 use super::{
     Executor, HeldLocks, OwnedCommand, Rejection, ReplyBuffer, Suppressed, WatchVersion,
     batch::{Batch, Outcome, SuspendGuard},
-    operation::{Operation, borrowed},
+    operation::Operation,
     script::{
         Escalation, PausedScript, Progress, SIZE_LIMIT_EXCEEDED, TransactionEvent, TransactionHost,
         counts_as_write, may_leave_slot,
@@ -297,7 +297,7 @@ impl Execution<'_> {
     fn check(&mut self, operation: &mut Operation<'_>) -> Result<bool, Rejection> {
         let Transaction { commands, watched, .. } = self.transaction;
         let plain = commands.iter().filter(|command| command.program.is_none());
-        let plain: Vec<_> = plain.map(|command| (command.call.spec, borrowed(&command.call.args))).collect();
+        let plain: Vec<_> = plain.map(|command| (command.call.spec, command.call.borrowed_args())).collect();
         let requests: Vec<Request<'_>> =
             plain.iter().map(|(spec, args)| operation.shard.request(spec, args)).collect();
 
@@ -362,7 +362,7 @@ impl Execution<'_> {
                 }
                 _ if too_much_written.is_some() => too_much_written,
                 Some(Ok(program)) => {
-                    let args = borrowed(&call.args);
+                    let args = call.borrowed_args();
                     let request = Request { owned: &call.args, ..operation.shard.request(call.spec, &args) };
                     progress = Some(operation.start_script(
                         self.caller,
@@ -376,7 +376,7 @@ impl Execution<'_> {
                 }
                 Some(Err(error)) => Some(error.clone()),
                 None if Shard::executes(call.spec.id) => {
-                    let args = borrowed(&call.args);
+                    let args = call.borrowed_args();
                     let request = Request { owned: &call.args, ..operation.shard.request(call.spec, &args) };
                     operation.execute(&self.caller, &request, buffer);
                     None

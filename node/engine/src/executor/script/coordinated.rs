@@ -10,11 +10,8 @@ use super::{
 };
 use crate::{
     executor::{
-        Batch, Executor, KeyspaceCommand, OwnedCommand, Rejection, WatchVersion,
-        batch::Outcome,
-        keyless,
-        locking::UNDO_STEP_BYTES,
-        operation::{Operation, borrowed},
+        Batch, Executor, KeyspaceCommand, OwnedCommand, Rejection, WatchVersion, batch::Outcome, keyless,
+        locking::UNDO_STEP_BYTES, operation::Operation,
     },
     partitions::{Caller, LockScope, LongScript},
     replication::{EffectBuffer, EffectForms, Outbox},
@@ -105,7 +102,7 @@ impl Executor {
             last_error: None,
             now_us,
         };
-        let args = borrowed(&command.args);
+        let args = command.borrowed_args();
         let (keys, args) = args[FIRST_SCRIPT_KEY..].split_at(command.keys().count());
         let step = Some(vm.start(program, keys, args, seed));
         let shared = long_script(caller.tenant, spec.id, command.args.clone(), now_us);
