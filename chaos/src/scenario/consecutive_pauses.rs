@@ -2,14 +2,12 @@
 //! so clients must see nothing but delays.
 
 use super::{
-    definition::{Nodes, Scenario, THREE},
+    definition::{STALLED, Scenario},
     script::{Script, at, between, run_until},
 };
-use crate::{fault, layout::Layout, world::World};
+use crate::{fault, world::World};
 use predis_types::SplitMix64;
 use std::time::Duration;
-
-const STALLED: Nodes = Nodes { layout: Layout { is_only_stalled: true, ..THREE.layout }, ..THREE };
 
 /// The time after each pause. A paused replica may take this long to return to its in-sync sets.
 const CATCH_UP: Duration = Duration::from_secs(3);

@@ -39,6 +39,9 @@ impl From<u64> for Nodes {
 /// The cluster of most scenarios.
 pub(super) const THREE: Nodes = near(3);
 
+/// The cluster for scenarios whose faults only delay it, so that clients must see no error.
+pub(super) const STALLED: Nodes = Nodes { layout: Layout { is_only_stalled: true, ..THREE.layout }, ..THREE };
+
 /// The cluster for scenarios that remove nodes, or fail several at once.
 pub(super) const FIVE: Nodes = near(5);
 

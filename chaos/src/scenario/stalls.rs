@@ -1,14 +1,12 @@
 //! Trouble that is shorter than `node-timeout`, or only slows the cluster down. Clients must see nothing but delays.
 
 use super::{
-    definition::{Nodes, Scenario, THREE},
+    definition::{Nodes, STALLED, Scenario},
     script::{Script, at, between, during, numbers, run_until},
 };
 use crate::{fault::Victim, layout::Layout, world::World};
 use predis_types::{Rng, SplitMix64};
 use std::time::Duration;
-
-const STALLED: Nodes = Nodes { layout: Layout { is_only_stalled: true, ..THREE.layout }, ..THREE };
 
 /// The time after a stall in which the cluster returns to normal. Two stalls without a break would be one longer stall.
 const RECOVERY: Duration = Duration::from_millis(1_500);
