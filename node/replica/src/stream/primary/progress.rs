@@ -18,12 +18,12 @@ pub struct ResponsiveLag {
 
 impl<R: EntryStore> PrimaryStream<R> {
     /// Returns the number of streaming replicas that have acknowledged every entry up to `at`.
-    pub fn acknowledged_by(&self, at: Sequence) -> usize {
+    pub(in crate::stream) fn acknowledged_by(&self, at: Sequence) -> usize {
         self.peers.values().filter(|peer| peer.has_acknowledged(at)).count()
     }
 
-    /// Like [`PrimaryStream::acknowledged_by`], but a replica outside the in-sync set counts only once that whole set has the
-    /// entries. It cannot replace a member of the set, because a failover promotes only those.
+    /// Returns the number of replicas that count for WAIT at `at`. A replica outside the in-sync set counts only once that whole
+    /// set has the entries. It cannot replace a member of the set, because a failover promotes only those.
     pub fn confirmed_by(&self, at: Sequence) -> usize {
         let in_sync = || self.members.in_sync.iter().filter(|replica| **replica != self.me);
         let peers = in_sync().filter_map(|replica| self.peers.get(replica));
