@@ -138,7 +138,7 @@ impl Server {
             http_warned_us: AtomicU64::new(0),
             pops_held_until_us: AtomicU64::new(0),
         });
-        server.context.tunables.remembered().iter().for_each(|change| server.apply_locally(change));
+        server.context.tunables.remembered().into_iter().for_each(|change| change.apply(&server.context));
         if let Some(standalone) = &server.context.standalone {
             standalone.apply_databases(&server);
             server.enforce_min_replicas();

@@ -6,7 +6,7 @@
 pub use crate::clients::client_limits::ClientMemoryLimit;
 
 use crate::clients::client_limits::OutputLimits;
-use crate::commands::parameters::Change;
+use crate::commands::parameters::IncarnationChange;
 use predis_settings::{
     ALL, LATENCY_THRESHOLD_MS, MAX_CLIENTS, QUERY_BUFFER, SLOWLOG_THRESHOLD_US, Setting, TIMEOUT,
 };
@@ -29,7 +29,7 @@ pub struct Tunables {
     pub(crate) output_limits: Mutex<OutputLimits>,
     client_memory_limit: Mutex<ClientMemoryLimit>,
     /// The latest value of each parameter that is stored in an incarnation, so that the next incarnation gets it too.
-    incarnation_parameters: Mutex<Vec<Change>>,
+    incarnation_parameters: Mutex<Vec<IncarnationChange>>,
 }
 
 impl Tunables {
@@ -62,14 +62,14 @@ impl Tunables {
     }
 
     /// Records the value of a parameter for the node's next incarnation.
-    pub(crate) fn remember(&self, change: Change) {
+    pub(crate) fn remember(&self, change: IncarnationChange) {
         let mut parameters = lock(&self.incarnation_parameters);
         parameters.retain(|earlier| discriminant(earlier) != discriminant(&change));
         parameters.push(change);
     }
 
     /// Returns the values that [`Tunables::remember`] has recorded.
-    pub(crate) fn remembered(&self) -> Vec<Change> {
+    pub(crate) fn remembered(&self) -> Vec<IncarnationChange> {
         lock(&self.incarnation_parameters).clone()
     }
 

@@ -26,7 +26,6 @@ use predis_settings::{
 };
 use predis_types::{TenantId, lock};
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// One validated `name value` pair of CONFIG SET.
 struct Assignment {
@@ -262,39 +261,24 @@ impl Server {
             let rows = assignments.iter().filter_map(|assignment| find_directive(assignment.name));
             lock(&standalone.overridden).extend(rows.map(|row| row.name));
         }
-        for assignment in assignments {
-            let Some(change) = assignment.change() else { continue };
-            match change {
-                Change::MaxMemory(bytes) if self.context.is_standalone() => {
-                    self.context.tunables.set_memory_bytes(*bytes)
+        let tunables = &self.context.tunables;
+        for change in assignments.iter().filter_map(Assignment::change) {
+            match *change {
+                Change::MaxMemory(bytes) if self.context.is_standalone() => tunables.set_memory_bytes(bytes),
+                Change::Tunable(change) => change.apply(tunables),
+                Change::Incarnation(change) => {
+                    change.apply(&self.context);
+                    tunables.remember(change);
                 }
-                Change::Tunable(_) => self.apply_locally(change),
-                _ => {
-                    self.apply_locally(change);
-                    self.context.tunables.remember(change.clone());
-                }
+                // These are in the cluster metadata.
+                Change::MaxMemory(_)
+                | Change::Policy(_)
+                | Change::Notify(_)
+                | Change::Save(_)
+                | Change::Cluster(_) => {}
             }
         }
         Ok(())
-    }
-
-    /// Applies a change of one of this node's own parameters.
-    pub(crate) fn apply_locally(&self, change: &Change) {
-        let context = &self.context;
-        let tuning = &context.engine.partitions.tuning;
-        match *change {
-            Change::Tunable(change) => change.apply(&context.tunables),
-            Change::TrackedKeys(max_keys) => context.tracking.set_max_keys(max_keys),
-            Change::HllSparseBytes(bytes) => tuning.hll_sparse_max_bytes.store(bytes, Relaxed),
-            Change::StreamNodeEntries(count) => tuning.stream_node_max_entries.store(count, Relaxed),
-            Change::BusyThreshold(ms) => context.engine.executor.set_busy_ms(ms),
-            // These are in the cluster metadata.
-            Change::MaxMemory(_)
-            | Change::Policy(_)
-            | Change::Notify(_)
-            | Change::Save(_)
-            | Change::Cluster(_) => {}
-        }
     }
 
     /// Applies those of `assignments` that are settings of standalone mode, either all of them or none.

@@ -4,6 +4,7 @@
 //! Only values that are computed, structured or stored elsewhere have a case in [`current_value`] and [`parse`].
 
 use super::Request;
+use crate::NodeContext;
 use crate::clients::client_limits::{ClientMemoryLimit, OutputLimitsUpdate};
 use crate::clients::session::ListenerKind;
 use crate::pubsub::notifications::EventClasses;
@@ -28,14 +29,8 @@ pub(crate) enum Change {
     Policy(PolicyKind),
     /// One of this node's [`Tunables`].
     Tunable(TunableChange),
-    /// The maximum number of keys in this node's CLIENT TRACKING table.
-    TrackedKeys(usize),
-    /// The maximum size of a sparse HyperLogLog on this node, in bytes.
-    HllSparseBytes(i64),
-    /// The number of entries in one node of a stream, on this node.
-    StreamNodeEntries(i64),
-    /// How long a script may run, in milliseconds, before this node replies BUSY to the commands that wait for it.
-    BusyThreshold(u64),
+    /// One of this node's parameters that is stored in its running incarnation.
+    Incarnation(IncarnationChange),
     /// The classes of keyspace notifications that the client's tenant receives. Cluster-wide.
     Notify(EventClasses),
     /// The interval between automatic snapshots in seconds, or `None` for no periodic snapshots. Cluster-wide. Standalone mode
@@ -63,6 +58,34 @@ impl TunableChange {
             TunableChange::Number(setting, number) => tunables.set_number(setting, number),
             TunableChange::OutputLimits(update) => lock(&tunables.output_limits).update(update),
             TunableChange::ClientMemory(limit) => tunables.set_client_memory_limit(limit),
+        }
+    }
+}
+
+/// A new value that is stored in an incarnation. The [`Tunables`] remember it for one that has not started yet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum IncarnationChange {
+    /// The maximum number of keys in this node's CLIENT TRACKING table.
+    TrackedKeys(usize),
+    /// The maximum size of a sparse HyperLogLog on this node, in bytes.
+    HllSparseBytes(i64),
+    /// The number of entries in one node of a stream, on this node.
+    StreamNodeEntries(i64),
+    /// How long a script may run, in milliseconds, before this node replies BUSY to the commands that wait for it.
+    BusyThreshold(u64),
+}
+
+impl IncarnationChange {
+    /// Stores the value.
+    pub(crate) fn apply(self, context: &NodeContext) {
+        let tuning = &context.engine.partitions.tuning;
+        match self {
+            IncarnationChange::TrackedKeys(max_keys) => context.tracking.set_max_keys(max_keys),
+            IncarnationChange::HllSparseBytes(bytes) => tuning.hll_sparse_max_bytes.store(bytes, Relaxed),
+            IncarnationChange::StreamNodeEntries(count) => {
+                tuning.stream_node_max_entries.store(count, Relaxed)
+            }
+            IncarnationChange::BusyThreshold(ms) => context.engine.executor.set_busy_ms(ms),
         }
     }
 }
@@ -118,9 +141,13 @@ pub(crate) fn parse(setting: &'static Setting, value: &[u8]) -> Result<Change, S
             // No script outlives its time limit, so that limit replaces 0 and any higher value.
             let max_ms = predis_engine::SCRIPT_LIMIT_US / 1000;
             let ms = number()? as u64;
-            Change::BusyThreshold(if ms == 0 { max_ms } else { max_ms.min(ms) })
+            Change::Incarnation(IncarnationChange::BusyThreshold(if ms == 0 {
+                max_ms
+            } else {
+                max_ms.min(ms)
+            }))
         }
-        Id::HLL_SPARSE_MAX_BYTES => Change::HllSparseBytes(number()?),
+        Id::HLL_SPARSE_MAX_BYTES => Change::Incarnation(IncarnationChange::HllSparseBytes(number()?)),
         Id::MAXMEMORY => Change::MaxMemory(Some(number()? as u64).filter(|bytes| *bytes > 0)),
         Id::MAXMEMORY_CLIENTS => Change::Tunable(TunableChange::ClientMemory(text.parse()?)),
         Id::NOTIFY_KEYSPACE_EVENTS => Change::Notify(
@@ -129,8 +156,8 @@ pub(crate) fn parse(setting: &'static Setting, value: &[u8]) -> Result<Change, S
         Id::OUTPUT_BUFFER => Change::Tunable(TunableChange::OutputLimits(text.parse()?)),
         Id::POLICY => parse_policy(&text)?,
         Id::SAVE => parse_save(&text)?,
-        Id::STREAM_NODE_MAX_ENTRIES => Change::StreamNodeEntries(number()?),
-        Id::TRACKED_KEYS => Change::TrackedKeys(number()? as usize),
+        Id::STREAM_NODE_MAX_ENTRIES => Change::Incarnation(IncarnationChange::StreamNodeEntries(number()?)),
+        Id::TRACKED_KEYS => Change::Incarnation(IncarnationChange::TrackedKeys(number()? as usize)),
         _ if matches!(setting.kind, Type::Milliseconds(..)) && !setting.kind.accepts(&text) => {
             let ms = setting.kind.normalize(&text)?;
             tracing::warn!(

@@ -119,7 +119,9 @@ impl Standalone {
                 }
                 Change::Tunable(change) => change.apply(tunables),
                 Change::MaxMemory(bytes) => tunables.set_memory_bytes(bytes),
-                change => tunables.remember(change),
+                Change::Incarnation(change) => tunables.remember(change),
+                // Standalone mode has its own `save`.
+                Change::Save(_) => {}
             }
         }
         standalone
