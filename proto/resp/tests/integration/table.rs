@@ -168,7 +168,8 @@ fn a_part_has_its_keys_with_their_values_and_all_options() {
     for (line, key_indexes, part) in [
         ("mget a b c", &[1, 3][..], "mget a c"),
         ("mset a 1 b 2 c 3", &[1, 5], "mset a 1 c 3"),
-        ("mset a 1 b", &[3], "mset b"),
+        ("mset a 1 b", &[1], "mset a a a"),
+        ("mset a 1 b", &[3], "mset b b b"),
         ("MSETEX 3 a 1 b 2 c 3 PX 9", &[2, 6], "MSETEX 2 a 1 c 3 PX 9"),
         ("msetex 2 a 1 b 2", &[4], "msetex 1 b 2"),
     ] {
