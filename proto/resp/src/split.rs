@@ -21,20 +21,22 @@ impl CommandSpec {
     /// Returns the arguments of the part that has the keys at `key_indexes`, which [`CommandSpec::keys_of`] returned for
     /// `args`. A key's value goes with the key, and options or a JSON path go with every part.
     ///
+    /// If the last key lacks an argument, as in `MSET a 1 b`, every part has a wrong number of arguments too. All parts then
+    /// fail as the command would, and none writes.
+    ///
     /// `key_count` is the length of `key_indexes` in decimal, which MSETEX needs as an argument. The caller provides it so
     /// that `A` can be a borrowed type.
     pub fn part<A: AsRef<[u8]> + Clone>(&self, args: &[A], key_indexes: &[usize], key_count: A) -> Vec<A> {
-        // If the last key lacks a value, every part gets the same defect, so that all fail as the command would and none writes.
-        if matches!(self.id, CommandId::Mset | CommandId::Msetnx) && args.len().is_multiple_of(2) {
-            let key = &args[key_indexes[0]];
-            return vec![args[0].clone(), key.clone(), key.clone(), key.clone()];
-        }
         let is_counted = self.id == CommandId::Msetex;
         let args_per_key = if is_counted { 2 } else { self.keys.step.max(1) };
         let mut part = vec![args[0].clone()];
+        if !is_counted && !(args.len() - 1).is_multiple_of(args_per_key) {
+            part.resize(args_per_key + 2, args[key_indexes[0]].clone());
+            return part;
+        }
         part.extend(is_counted.then_some(key_count));
         for &index in key_indexes {
-            part.extend_from_slice(&args[index..(index + args_per_key).min(args.len())]);
+            part.extend_from_slice(&args[index..index + args_per_key]);
         }
         part.extend_from_slice(self.options_after_pairs(args));
         part.extend(args.last().filter(|_| self.id == CommandId::JsonMget).cloned());

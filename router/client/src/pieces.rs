@@ -133,18 +133,6 @@ mod tests {
     }
 
     #[test]
-    fn an_mset_without_its_last_value_has_no_valid_piece() {
-        assert_eq!(
-            cut_line("MSET foo 1 bar"),
-            [("MSET bar bar bar".into(), vec![1]), ("MSET foo foo foo".into(), vec![0])]
-        );
-        assert_eq!(
-            cut_line("MSETNX foo 1 bar"),
-            [("MSETNX bar bar bar".into(), vec![1]), ("MSETNX foo foo foo".into(), vec![0])]
-        );
-    }
-
-    #[test]
     fn values_come_back_in_the_order_of_the_keys() {
         let args: Vec<&[u8]> = vec![b"mget", b"foo", b"bar", b"{foo}2"];
         let pieces = split(lookup(&args).unwrap(), &args);

@@ -170,6 +170,9 @@ fn a_part_has_its_keys_with_their_values_and_all_options() {
         ("mset a 1 b 2 c 3", &[1, 5], "mset a 1 c 3"),
         ("mset a 1 b", &[1], "mset a a a"),
         ("mset a 1 b", &[3], "mset b b b"),
+        ("msetnx a 1 b", &[1], "msetnx a a a"),
+        ("json.mset a $ 1 b $ 2", &[4], "json.mset b $ 2"),
+        ("json.mset a $ 1 b $", &[1], "json.mset a a a a"),
         ("MSETEX 3 a 1 b 2 c 3 PX 9", &[2, 6], "MSETEX 2 a 1 c 3 PX 9"),
         ("msetex 2 a 1 b 2", &[4], "msetex 1 b 2"),
     ] {
