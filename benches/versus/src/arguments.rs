@@ -1,6 +1,6 @@
 //! The command line.
 
-use crate::{deployments::Layout, hits, overhead, servers::Kind, trace::ValueSizes, workloads};
+use crate::{deployments::Layout, everyday, hits, overhead, servers::Kind, trace::ValueSizes, workloads};
 use std::path::PathBuf;
 
 /// Returns the text of `--help`.
@@ -17,7 +17,7 @@ Usage: cargo run --release -p predis-versus [-- OPTION...]
 
 Options:
   --only TABLE,...      The tables to measure, or `all` [default: cpu,overhead,hits]
-  --rows ROW,...        The rows of cpu, setups, overhead and hits to measure. `get` selects every row that begins with `get-`
+  --rows ROW,...        The rows of cpu, setups, everyday, overhead and hits. `get` selects every row that begins with `get-`
   --servers NAME,...    Any of predis, redis, valkey and memcached [default: all that are found]
   --trace FILE          A trace for the table `hits`, in a format that `predis replay` reads. May be repeated
   --value-size MIN-MAX  The range of value sizes in bytes, or one size, for traces without sizes [default: 4096-12288]
@@ -31,6 +31,8 @@ Tables:
   cpu          CPU time per command under redis-benchmark. Rows:
                {}
   setups       CPU time, throughput and p99 with persistence, replicas, shards and a proxy. Rows:
+               {}
+  everyday     CPU time and p99 of unpinned replicas and shards at fixed rates. Rows:
                {}
   overhead     Memory per key, per blocked client and beyond a full budget. Rows:
                {}
@@ -49,6 +51,7 @@ Programs are found on the PATH, or named by REDIS_SERVER, VALKEY_SERVER, MEMCACH
 Predis is the newer of target/dist/predis and target/release/predis, or named by PREDIS.",
         rows(Table::Cpu),
         rows(Table::Setups),
+        rows(Table::Everyday),
         rows(Table::Overhead),
         rows(Table::Hits),
     )
@@ -59,6 +62,7 @@ Predis is the newer of target/dist/predis and target/release/predis, or named by
 pub(crate) enum Table {
     Cpu,
     Setups,
+    Everyday,
     Overhead,
     Hits,
     Latency,
@@ -74,9 +78,10 @@ pub(crate) enum Table {
 
 impl Table {
     const DEFAULT: [Table; 3] = [Table::Cpu, Table::Overhead, Table::Hits];
-    const ALL: [Table; 13] = [
+    const ALL: [Table; 14] = [
         Table::Cpu,
         Table::Setups,
+        Table::Everyday,
         Table::Overhead,
         Table::Hits,
         Table::Latency,
@@ -95,6 +100,7 @@ impl Table {
         match self {
             Table::Cpu => "cpu",
             Table::Setups => "setups",
+            Table::Everyday => "everyday",
             Table::Overhead => "overhead",
             Table::Hits => "hits",
             Table::Latency => "latency",
@@ -114,6 +120,7 @@ impl Table {
         match self {
             Table::Cpu => workloads::all().iter().map(|workload| workload.name()).collect(),
             Table::Setups => Layout::ALL.map(|layout| layout.name().to_owned()).to_vec(),
+            Table::Everyday => everyday::LOADS.iter().map(|load| load.name.to_owned()).collect(),
             Table::Overhead => overhead::ROWS.map(overhead::Row::name).to_vec(),
             Table::Hits => hits::BUDGETS_MIB.map(hits::row_name).to_vec(),
             _ => Vec::new(),
@@ -197,7 +204,9 @@ impl Arguments {
         let known: Vec<String> = self.tables.iter().flat_map(|table| table.rows()).collect();
         for pattern in &self.rows {
             if known.is_empty() {
-                return Err("--rows applies only to the tables cpu, setups, overhead and hits".to_owned());
+                return Err(
+                    "--rows applies only to the tables cpu, setups, everyday, overhead and hits".to_owned()
+                );
             }
             if !known.iter().any(|row| names_row(pattern, row)) {
                 return Err(format!("--rows {pattern}: must be one of {}", known.join(", ")));

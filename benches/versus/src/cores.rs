@@ -1,11 +1,21 @@
-//! Which cores have which part: servers one and the same, the load another.
+//! Assigns cores: the load runs on one, and pinned servers share another.
 
 use anyhow::{Context, ensure};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
+/// The cores on which a server may run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Affinity {
+    #[default]
+    OneCore,
+    TwoCores,
+    Unpinned,
+}
+
 /// The cores in use.
 #[derive(Debug)]
 pub(crate) struct Cores {
+    allowed: Vec<usize>,
     server: usize,
     /// Of a server with two threads; the load's own where there is no third core.
     second: usize,
@@ -18,8 +28,8 @@ impl Cores {
         let allowed = sched_getaffinity(None).context("cannot tell which cores there are")?;
         let allowed: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|&core| allowed.is_set(core)).collect();
         ensure!(allowed.len() > 1, "two cores are needed, one for a server and one for the load");
-        let cores =
-            Cores { server: allowed[0], load: allowed[1], second: *allowed.get(2).unwrap_or(&allowed[1]) };
+        let second = *allowed.get(2).unwrap_or(&allowed[1]);
+        let cores = Cores { server: allowed[0], load: allowed[1], second, allowed };
         bind(&[cores.load])?;
         Ok(cores)
     }
@@ -29,9 +39,13 @@ impl Cores {
         self.second != self.load
     }
 
-    /// Does this on the servers' cores: a process that it starts stays there.
-    pub(crate) fn for_server<T>(&self, threads: usize, start: impl FnOnce() -> T) -> anyhow::Result<T> {
-        bind(&[self.server, self.second][..threads.min(2)])?;
+    /// Calls `start` on a server's cores, which the process that it starts inherits.
+    pub(crate) fn for_server<T>(&self, affinity: Affinity, start: impl FnOnce() -> T) -> anyhow::Result<T> {
+        match affinity {
+            Affinity::OneCore => bind(&[self.server])?,
+            Affinity::TwoCores => bind(&[self.server, self.second])?,
+            Affinity::Unpinned => bind(&self.allowed)?,
+        }
         let started = start();
         bind(&[self.load])?;
         Ok(started)

@@ -2,15 +2,27 @@
 
 use crate::{
     client::Client,
+    cores::Affinity,
     programs::{self, Program},
     servers::{Kind, Server, Settings, Setup},
+    stop,
 };
-use anyhow::Context;
+use anyhow::{Context, bail, ensure};
 use predis_resp::Reply;
 use predis_types::SLOTS;
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 const SHARDS: usize = 3;
+
+/// The time after a run in which replicas and logs catch up. Its CPU time belongs to the run.
+pub(crate) const CATCH_UP: Duration = Duration::from_millis(50);
+
+const IDLE_SETTLE: Duration = Duration::from_secs(2);
+const IDLE: Duration = Duration::from_secs(5);
 
 /// The servers of a deployment, and how clients reach them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,27 +62,34 @@ impl Layout {
 pub(crate) struct Deployment {
     /// The port to which the load is sent.
     pub(crate) port: u16,
+    layout: Layout,
     servers: Vec<Server>,
     twemproxy: Option<Server>,
 }
 
 impl Deployment {
-    /// Starts all processes, and waits until the replicas are in sync.
-    pub(crate) fn start(setup: &Setup, program: &Program, layout: Layout) -> anyhow::Result<Deployment> {
-        let launcher = Launcher { setup, program };
-        let is_predis = program.kind == Kind::Predis;
-        let servers = match layout {
-            Layout::Standalone => vec![launcher.standalone("")?],
-            Layout::AppendOnly => vec![launcher.standalone("--appendonly yes")?],
-            Layout::FsyncAlways => vec![launcher.standalone("--appendonly yes --appendfsync always")?],
-            Layout::Replicas if is_predis => launcher.predis_with_replicas()?,
-            Layout::Replicas => launcher.peer_with_replicas(2)?,
-            Layout::Cluster | Layout::Proxy if is_predis => launcher.predis_cluster()?,
-            Layout::Cluster => launcher.peer_cluster()?,
-            Layout::Proxy => return launcher.behind_twemproxy(),
+    pub(crate) fn kind(&self) -> Kind {
+        self.servers[0].kind
+    }
+
+    /// Returns the port to which a client sends the keys of each slot.
+    pub(crate) fn ports_by_slot(&self) -> anyhow::Result<Vec<u16>> {
+        let mut ports = vec![self.port; usize::from(SLOTS)];
+        if self.layout != Layout::Cluster {
+            return Ok(ports);
+        }
+        let Reply::Array(ranges) = Client::connect(self.port)?.call(&["CLUSTER", "SLOTS"])? else {
+            bail!("CLUSTER SLOTS returned no array");
         };
-        let port = if layout == Layout::Proxy { servers[0].proxy_port } else { servers[0].port };
-        Ok(Deployment { port, servers, twemproxy: None })
+        for range in ranges {
+            if let Reply::Array(range) = range
+                && let [Reply::Integer(first), Reply::Integer(last), Reply::Array(primary), ..] = &range[..]
+                && let Some(Reply::Integer(port)) = primary.get(1)
+            {
+                ports[*first as usize..=*last as usize].fill(*port as u16);
+            }
+        }
+        Ok(ports)
     }
 
     /// Returns the CPU time of all processes, in microseconds.
@@ -88,33 +107,85 @@ impl Deployment {
     }
 }
 
+/// Returns the CPU time of the peer and of Predis without load, in percent of a core, and their ratio.
+pub(crate) fn idle_percent(deployments: &[Deployment; 2]) -> anyhow::Result<[f64; 3]> {
+    let cpu_us = || anyhow::Ok([deployments[0].cpu_us()?, deployments[1].cpu_us()?]);
+    stop::pause(IDLE_SETTLE)?;
+    let started = Instant::now();
+    let before_us = cpu_us()?;
+    stop::pause(IDLE)?;
+    let after_us = cpu_us()?;
+    let elapsed_us = started.elapsed().as_micros() as f64;
+    let [peer, predis] = [0, 1].map(|side| 100.0 * (after_us[side] - before_us[side]) / elapsed_us);
+    Ok([peer, predis, predis / peer])
+}
+
+/// Returns false, with a warning, if a layout needs a program that is missing. That is an error if it `is_only_row`.
+pub(crate) fn is_available(layout: Layout, is_only_row: bool) -> anyhow::Result<bool> {
+    if layout == Layout::Proxy
+        && let Err(error) = find_twemproxy()
+    {
+        ensure!(!is_only_row, error);
+        eprintln!("warning: skipping the setup `proxy`: {error}");
+        return Ok(false);
+    }
+    Ok(true)
+}
+
 /// Finds twemproxy, whose executable is named `nutcracker`.
-pub(crate) fn find_twemproxy() -> anyhow::Result<PathBuf> {
+fn find_twemproxy() -> anyhow::Result<PathBuf> {
     let debian = Some(PathBuf::from("/usr/sbin/nutcracker")).filter(|path| path.is_file());
     let path =
         programs::named_by("NUTCRACKER")?.or_else(|| programs::on_path("nutcracker").into_iter().next());
     path.or(debian).context("twemproxy's nutcracker is neither on the PATH nor named by NUTCRACKER")
 }
 
-struct Launcher<'a> {
-    setup: &'a Setup,
-    program: &'a Program,
+/// Starts the deployments of one product.
+pub(crate) struct Launcher<'a> {
+    pub(crate) setup: &'a Setup,
+    pub(crate) program: &'a Program,
+    pub(crate) affinity: Affinity,
+    /// More arguments for each server that takes those of `redis-server`.
+    pub(crate) flags: &'a str,
 }
 
 impl Launcher<'_> {
+    /// Starts all processes, and waits until the replicas are in sync.
+    pub(crate) fn start(&self, layout: Layout) -> anyhow::Result<Deployment> {
+        let is_predis = self.program.kind == Kind::Predis;
+        let servers = match layout {
+            Layout::Standalone => vec![self.standalone("")?],
+            Layout::AppendOnly => vec![self.standalone("--appendonly yes")?],
+            Layout::FsyncAlways => vec![self.standalone("--appendonly yes --appendfsync always")?],
+            Layout::Replicas if is_predis => self.predis_with_replicas()?,
+            Layout::Replicas => self.peer_with_replicas(2)?,
+            Layout::Cluster | Layout::Proxy if is_predis => self.predis_cluster()?,
+            Layout::Cluster => self.peer_cluster()?,
+            Layout::Proxy => return self.behind_twemproxy(),
+        };
+        let port = if layout == Layout::Proxy { servers[0].proxy_port } else { servers[0].port };
+        Ok(Deployment { port, layout, servers, twemproxy: None })
+    }
+
     /// Starts a server with the arguments of `redis-server`.
     fn standalone(&self, flags: &str) -> anyhow::Result<Server> {
-        let server = self.setup.spawn(self.program.kind, &self.program.path, 1, |command, ports| {
-            if self.program.kind == Kind::Predis {
-                command.arg("standalone");
-            } else {
-                // By default, the cluster bus takes a port 10,000 higher, which may not exist.
-                command.args(["--cluster-port", &ports[1].to_string(), "--repl-diskless-sync-delay", "0"]);
-            }
-            command.args(["--bind", "127.0.0.1", "--port", &ports[0].to_string(), "--save", ""]);
-            command.args(flags.split_whitespace());
-            Ok(())
-        })?;
+        let server =
+            self.setup.spawn(self.program.kind, &self.program.path, self.affinity, |command, ports| {
+                if self.program.kind == Kind::Predis {
+                    command.arg("standalone");
+                } else {
+                    // By default, the cluster bus takes a port 10,000 higher, which may not exist.
+                    command.args([
+                        "--cluster-port",
+                        &ports[1].to_string(),
+                        "--repl-diskless-sync-delay",
+                        "0",
+                    ]);
+                }
+                command.args(["--bind", "127.0.0.1", "--port", &ports[0].to_string(), "--save", ""]);
+                command.args(flags.split_whitespace().chain(self.flags.split_whitespace()));
+                Ok(())
+            })?;
         wait_for(&server, &["DBSIZE"], "")?;
         Ok(server)
     }
@@ -139,11 +210,12 @@ impl Launcher<'_> {
     }
 
     fn predis_cluster(&self) -> anyhow::Result<Vec<Server>> {
-        let mut servers = vec![self.setup.start(self.program)?];
+        let settings = Settings { affinity: self.affinity, ..Settings::default() };
+        let mut servers = vec![self.setup.start_with(self.program, settings)?];
         let grpc_port = servers[0].grpc_port;
         for _ in 1..SHARDS {
-            let settings = Settings { join: Some(grpc_port), ..Settings::default() };
-            servers.push(self.setup.start_with(self.program, settings)?);
+            servers
+                .push(self.setup.start_with(self.program, Settings { join: Some(grpc_port), ..settings })?);
         }
         servers[0].ctl(self.program, &format!("--addr 127.0.0.1:{grpc_port} cluster wait"))?;
         Ok(servers)
@@ -180,17 +252,22 @@ impl Launcher<'_> {
             primaries += &format!("    - 127.0.0.1:{}:1\n", shard[0].port);
             servers.extend(shard);
         }
-        let twemproxy = self.setup.spawn(self.program.kind, &find_twemproxy()?, 1, |command, ports| {
-            let path = command.get_current_dir().context("there is no working directory")?.join("pool.yml");
-            fs::write(
-                &path,
-                format!("pool:\n  listen: 127.0.0.1:{}\n  redis: true\n  servers:\n{primaries}", ports[0]),
-            )?;
-            command.arg("-c").arg(path).args(["-a", "127.0.0.1", "-s", &ports[1].to_string()]);
-            Ok(())
-        })?;
+        let twemproxy =
+            self.setup.spawn(self.program.kind, &find_twemproxy()?, self.affinity, |command, ports| {
+                let path =
+                    command.get_current_dir().context("there is no working directory")?.join("pool.yml");
+                fs::write(
+                    &path,
+                    format!(
+                        "pool:\n  listen: 127.0.0.1:{}\n  redis: true\n  servers:\n{primaries}",
+                        ports[0]
+                    ),
+                )?;
+                command.arg("-c").arg(path).args(["-a", "127.0.0.1", "-s", &ports[1].to_string()]);
+                Ok(())
+            })?;
         wait_for(&twemproxy, &["PING"], "")?;
-        Ok(Deployment { port: twemproxy.port, servers, twemproxy: Some(twemproxy) })
+        Ok(Deployment { port: twemproxy.port, layout: Layout::Proxy, servers, twemproxy: Some(twemproxy) })
     }
 }
 

@@ -12,6 +12,7 @@ use rustix::event::{
 use std::{
     collections::VecDeque,
     io::{Read, Write},
+    iter::repeat_n,
     net::TcpStream,
     os::fd::OwnedFd,
     time::{Duration, Instant},
@@ -25,7 +26,7 @@ const SILENCE: Duration = Duration::from_secs(10);
 
 /// How many keys are encoded at a time while a server is filled, and the pipeline depth of the writes.
 const FILL_KEYS: usize = 100_000;
-const FILL_DEPTH: usize = 64;
+pub(crate) const FILL_DEPTH: usize = 64;
 
 /// Writes each of the first `count` keys once.
 pub(crate) fn fill(
@@ -46,6 +47,48 @@ pub(crate) fn fill(
     Ok(())
 }
 
+/// Requests of one kind to one server, and the times at which they are sent.
+pub(crate) struct Flow<'a> {
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) requests: &'a mut Requests,
+    /// The number of requests that are sent together.
+    pub(crate) depth: usize,
+    /// The time of each write, in ascending order.
+    pub(crate) due: Vec<Duration>,
+}
+
+/// Sends requests when they are due, without waiting for earlier replies. Returns their latencies in nanoseconds, which count from
+/// the time at which each was due.
+pub(crate) fn offer(mut flows: Vec<Flow<'_>>) -> anyhow::Result<Vec<u64>> {
+    let total: usize = flows.iter().map(|flow| flow.due.len() * flow.depth).sum();
+    let mut latencies_ns = Vec::with_capacity(total);
+    let mut writes = vec![0; flows.len()];
+    let mut progress_at = Duration::ZERO;
+    let started = Instant::now();
+    while latencies_ns.len() < total {
+        stop::check()?;
+        for (Flow { clients, requests, depth, due }, writes) in flows.iter_mut().zip(&mut writes) {
+            while let Some(&due_at) = due.get(*writes).filter(|due_at| **due_at <= started.elapsed()) {
+                let index = *writes % clients.connections.len();
+                let connection = &mut clients.connections[index];
+                connection.send(requests, *depth)?;
+                connection.due.extend(repeat_n(due_at, *depth));
+                *writes += 1;
+            }
+            // The thread spins, because waking it would take longer than a reply.
+            for index in clients.ready(None)? {
+                let connection = &mut clients.connections[index];
+                let replies = connection.receive(&requests.reply)?;
+                progress_at = started.elapsed();
+                let latency_ns = |due_at: Duration| (progress_at - due_at).as_nanos() as u64;
+                latencies_ns.extend(connection.due.drain(..replies).map(latency_ns));
+            }
+        }
+        ensure!(started.elapsed() < progress_at + SILENCE, "no reply for {SILENCE:?}");
+    }
+    Ok(latencies_ns)
+}
+
 /// The connections of one server's clients.
 pub(crate) struct Clients {
     epoll: OwnedFd,
@@ -61,7 +104,13 @@ impl Clients {
             let stream = TcpStream::connect(("127.0.0.1", port)).context("cannot connect")?;
             stream.set_nodelay(true)?;
             epoll::add(&epoll, &stream, EventData::new_u64(number as u64), EventFlags::IN)?;
-            connections.push(Connection { stream, buffer: vec![0; BUFFER_BYTES], filled: 0, waiting: 0 });
+            connections.push(Connection {
+                stream,
+                buffer: vec![0; BUFFER_BYTES],
+                filled: 0,
+                waiting: 0,
+                due: VecDeque::new(),
+            });
         }
         let events = vec![Event { flags: EventFlags::empty(), data: EventData::new_u64(0) }; count];
         Ok(Clients { epoll, events, connections })
@@ -92,35 +141,15 @@ impl Clients {
         Ok(begun.elapsed())
     }
 
-    /// Sends so many requests when they are due, whatever became of those before; how long each took since it was due,
-    /// in nanoseconds.
+    /// [Offers](offer) `count` requests at even intervals, `rate` in each second.
     pub(crate) fn offer(
         &mut self,
         requests: &mut Requests,
         count: usize,
         rate: f64,
     ) -> anyhow::Result<Vec<u64>> {
-        let due = |number: usize| Duration::from_secs_f64(number as f64 / rate);
-        let mut waiting = vec![VecDeque::new(); self.connections.len()];
-        let mut took = Vec::with_capacity(count);
-        let (begun, mut sent) = (Instant::now(), 0);
-        while took.len() < count {
-            stop::check()?;
-            while sent < count && due(sent) <= begun.elapsed() {
-                let at = sent % self.connections.len();
-                self.connections[at].send(requests, 1)?;
-                waiting[at].push_back(due(sent));
-                sent += 1;
-            }
-            // It does not sleep: to be woken takes longer than a reply.
-            for at in self.ready(None)? {
-                let replies = self.connections[at].receive(&requests.reply)?;
-                let now = begun.elapsed();
-                took.extend(waiting[at].drain(..replies).map(|due| (now - due).as_nanos() as u64));
-            }
-            ensure!(begun.elapsed() < due(sent) + SILENCE, "no reply for {SILENCE:?}");
-        }
-        Ok(took)
+        let due = (0..count).map(|number| Duration::from_secs_f64(number as f64 / rate)).collect();
+        offer(vec![Flow { clients: self, requests, depth: 1, due }])
     }
 
     /// Which connections have something to read; without a limit, at once.
@@ -143,6 +172,8 @@ struct Connection {
     filled: usize,
     /// Requests without a reply.
     waiting: usize,
+    /// When each of those was due, if they are [offered](offer).
+    due: VecDeque<Duration>,
 }
 
 impl Connection {

@@ -13,6 +13,7 @@ mod cores;
 mod cpu;
 mod crowd;
 mod deployments;
+mod everyday;
 mod hits;
 mod latency;
 mod load;
@@ -76,7 +77,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     for &table in &arguments.tables {
         let obstacle = match (table, &benchmark) {
             (Table::Cpu | Table::Setups, Err(error)) => Some(error.to_string()),
-            (Table::Setups, _) if setups::programs(&setup).is_none() => {
+            (Table::Setups | Table::Everyday, _) if setups::programs(&setup).is_none() => {
                 Some("it needs Predis, and Valkey or Redis".to_owned())
             }
             (Table::Hits, _) if traces.is_empty() => Some("it needs a trace; pass --trace FILE".to_owned()),
@@ -104,6 +105,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let result = match table {
             Table::Cpu => cpu::per_command(&setup, arguments, benchmark()?)?,
             Table::Setups => setups::measure(&setup, arguments, benchmark()?)?,
+            Table::Everyday => everyday::measure(&setup, arguments)?,
             Table::Overhead => overhead::measure(&setup, arguments)?,
             Table::Hits => hits::at_equal_memory(&setup, arguments, &traces)?,
             Table::Latency => latency::at_fixed_rate(&setup, arguments)?,

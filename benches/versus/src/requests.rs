@@ -128,6 +128,17 @@ impl Requests {
         Requests { reply, bytes: BytesMut::new(), ends: Vec::new(), next: 0 }
     }
 
+    /// Returns an empty list of requests, each of which must get `reply`.
+    pub(crate) fn expecting(reply: &[u8]) -> Requests {
+        Requests::new(Reply::exactly(reply))
+    }
+
+    /// Appends a request that consists of these RESP commands.
+    pub(crate) fn push(&mut self, commands: &[&[&str]]) {
+        commands.iter().for_each(|args| encode_command(args, &mut self.bytes));
+        self.ends.push(self.bytes.len());
+    }
+
     /// So many of an operation on keys drawn from so many.
     pub(crate) fn drawn(
         protocol: Protocol,
@@ -175,7 +186,7 @@ impl Requests {
             Protocol::Resp => (b"*1\r\n$4\r\nPING\r\n", b"+PONG\r\n"),
             Protocol::Memcached => (b"mn\r\n", b"MN\r\n"),
         };
-        let mut requests = Requests::new(Reply::exactly(reply));
+        let mut requests = Requests::expecting(reply);
         requests.bytes.extend_from_slice(&request.repeat(count));
         requests.ends.extend((1..=count).map(|number| number * request.len()));
         requests

@@ -1,6 +1,11 @@
 //! Starts the servers as processes, reads what they use from `/proc`, and kills them when they are dropped.
 
-use crate::{arguments::Arguments, cores::Cores, programs::Program, stop};
+use crate::{
+    arguments::Arguments,
+    cores::{Affinity, Cores},
+    programs::Program,
+    stop,
+};
 use anyhow::{Context, ensure};
 use predis_types::lock;
 use std::{
@@ -64,7 +69,8 @@ pub(crate) struct Budget {
 /// The settings in which a server differs from its defaults. They do not apply to memcached, except for `threads`.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Settings {
-    /// The number of threads, each of which gets a core. By default a server gets one core, and chooses its threads itself.
+    pub(crate) affinity: Affinity,
+    /// The number of threads. By default a server chooses it.
     pub(crate) threads: Option<usize>,
     pub(crate) budget: Option<Budget>,
     pub(crate) max_clients: Option<usize>,
@@ -109,8 +115,7 @@ impl Setup {
 
     /// Starts a server, and waits until it is ready.
     pub(crate) fn start_with(&self, program: &Program, settings: Settings) -> anyhow::Result<Server> {
-        let threads = settings.threads.unwrap_or(1);
-        let server = self.spawn(program.kind, &program.path, threads, |command, ports| {
+        let server = self.spawn(program.kind, &program.path, settings.affinity, |command, ports| {
             self.configure(command, program, settings, ports);
             Ok(())
         })?;
@@ -122,13 +127,13 @@ impl Setup {
         Ok(server)
     }
 
-    /// Starts a process in a temporary directory, on as many cores as it has `threads`. `configure` adds its arguments, given four
-    /// free ports, of which the first is for clients.
+    /// Starts a process in a temporary directory. `configure` adds its arguments, given four free ports, of which the first is for
+    /// clients.
     pub(crate) fn spawn(
         &self,
         kind: Kind,
         path: &Path,
-        threads: usize,
+        affinity: Affinity,
         configure: impl FnOnce(&mut Command, [u16; 4]) -> anyhow::Result<()>,
     ) -> anyhow::Result<Server> {
         let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
@@ -149,7 +154,7 @@ impl Setup {
             }
         }
         configure(&mut command, ports)?;
-        let child = self.cores.for_server(threads, || command.spawn())?;
+        let child = self.cores.for_server(affinity, || command.spawn())?;
         let child = child.with_context(|| format!("cannot run `setsid {}`", path.display()))?;
         let [port, grpc_port, metrics_port, proxy_port] = ports;
         Ok(Server {

@@ -2,7 +2,8 @@
 
 use crate::{
     arguments::Arguments,
-    deployments::{Deployment, Layout, find_twemproxy},
+    cores::Affinity,
+    deployments::{CATCH_UP, Deployment, Launcher, Layout, idle_percent, is_available},
     programs::Program,
     redis_benchmark::RedisBenchmark,
     report::{Cell, Table, median, median_and_range},
@@ -12,7 +13,6 @@ use crate::{
 };
 use anyhow::{Context, ensure};
 use predis_types::SLOTS;
-use std::time::{Duration, Instant};
 
 const KEYS: usize = 200_000;
 
@@ -22,12 +22,6 @@ const FILL_DEPTH: usize = 8;
 
 /// A miss is cheaper than a hit, so a deployment that lacks more keys fails the measurement.
 const MIN_HIT_RATIO: f64 = 0.97;
-
-/// The time after a run in which replicas and logs catch up. Its CPU time belongs to the run.
-const CATCH_UP: Duration = Duration::from_millis(50);
-
-const IDLE_SETTLE: Duration = Duration::from_secs(2);
-const IDLE: Duration = Duration::from_secs(5);
 
 /// One test of `redis-benchmark`.
 #[derive(Clone, Copy)]
@@ -80,13 +74,6 @@ pub(crate) fn measure(
     let [peer, predis] = programs(setup).context("Predis or its peer is missing")?;
     let mut layouts = Layout::ALL.to_vec();
     layouts.retain(|layout| arguments.selects(layout.name()));
-    if layouts.contains(&Layout::Proxy)
-        && let Err(error) = find_twemproxy()
-    {
-        ensure!(layouts.len() > 1, error);
-        eprintln!("warning: skipping the setup `proxy`: {error}");
-        layouts.retain(|layout| *layout != Layout::Proxy);
-    }
     let about = format!(
         "CPU time of all server processes, in microseconds per command or, when idle, in percent of a core. The peer is {}. The \
          load is {} with {CONNECTIONS} connections, on about {} keys with {VALUE_BYTES} B values. Each figure is the median of {} \
@@ -97,12 +84,16 @@ pub(crate) fn measure(
         arguments.rounds,
     );
     let compare = |layout| {
-        let deployments =
-            [Deployment::start(setup, peer, layout)?, Deployment::start(setup, predis, layout)?];
+        let start =
+            |program| Launcher { setup, program, affinity: Affinity::OneCore, flags: "" }.start(layout);
+        let deployments = [start(peer)?, start(predis)?];
         Comparison { layout, deployments, arguments, benchmark }.rows()
     };
     let mut table = Table { about, columns: COLUMNS.to_vec(), rows: Vec::new() };
-    for layout in layouts {
+    for &layout in &layouts {
+        if !is_available(layout, layouts.len() == 1)? {
+            continue;
+        }
         eprint!("  {} ", layout.name());
         let measured = compare(layout);
         eprintln!();
@@ -187,16 +178,8 @@ impl Comparison<'_> {
     }
 
     fn idle_row(&self) -> anyhow::Result<Vec<Cell>> {
-        let cpu_us = || anyhow::Ok([self.deployments[0].cpu_us()?, self.deployments[1].cpu_us()?]);
-        stop::pause(IDLE_SETTLE)?;
-        let started = Instant::now();
-        let before_us = cpu_us()?;
-        stop::pause(IDLE)?;
-        let after_us = cpu_us()?;
-        let elapsed_us = started.elapsed().as_micros() as f64;
-        let [peer, predis] = [0, 1].map(|side| 100.0 * (after_us[side] - before_us[side]) / elapsed_us);
         let mut row = vec![self.layout.name().into(), "idle".into(), Cell::Nothing];
-        row.extend([peer, predis, predis / peer].map(|figure| Cell::Number(figure, 2)));
+        row.extend(idle_percent(&self.deployments)?.map(|figure| Cell::Number(figure, 2)));
         row.resize_with(COLUMNS.len(), || Cell::Nothing);
         Ok(row)
     }

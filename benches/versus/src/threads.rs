@@ -2,6 +2,7 @@
 
 use crate::{
     arguments::Arguments,
+    cores::Affinity,
     cpu::Sample,
     load::{Clients, fill},
     report::{Cell, Table, median},
@@ -41,8 +42,7 @@ pub(crate) fn two_beside_one(setup: &Setup, arguments: &Arguments) -> anyhow::Re
     for program in &setup.programs {
         eprintln!("  filling {}", program.kind.name());
         for threads in [1, 2] {
-            let server =
-                setup.start_with(program, Settings { threads: Some(threads), ..Settings::default() })?;
+            let server = setup.start_with(program, settings(threads))?;
             let mut clients = Clients::connect(server.port, CONNECTIONS)?;
             fill(&mut clients, Protocol::of(server.kind), Keys::Spread, keys, VALUE_BYTES)?;
             subjects.push(Subject { server, threads, clients });
@@ -111,4 +111,10 @@ fn cells(samples: &[Sample], one_thread: Option<&[Sample]>) -> [Cell; 4] {
         Cell::Number(median(samples.iter().map(|sample| sample.rate)), 0),
         ratio(|sample| sample.rate),
     ]
+}
+
+/// Returns the settings of a server that has a core for each of its threads.
+fn settings(threads: usize) -> Settings {
+    let affinity = if threads == 1 { Affinity::OneCore } else { Affinity::TwoCores };
+    Settings { affinity, threads: Some(threads), ..Settings::default() }
 }
