@@ -145,5 +145,5 @@ def test_publishers_do_not_wait_for_a_silent_node_whose_subscribers_get_the_mess
     assert subscriber.get_message(timeout=30)["type"] == "subscribe"
     messages = [str(number) for number in range(200)]
     with silent.paused():
-        assert {first.client.publish("news", message) for message in messages} == {0}
+        assert {first.client.publish("news", message) for message in messages} == {1}
     assert [subscriber.get_message(timeout=30)["data"] for _ in messages] == messages

@@ -33,7 +33,7 @@ use predis_persistence::{
     saving::{self, Saves, rdb::RdbPath},
 };
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
-use predis_server::cluster::topology;
+use predis_server::cluster::{cluster_bus, topology};
 use predis_server::{Channels, InheritedCounters, ListenerKind, NodeContext, Subscribers, Tracking};
 use predis_status::Status;
 use predis_types::{
@@ -260,6 +260,8 @@ impl Lifecycle {
         let server = node.new_server(std::mem::take(&mut self.counters), self.status.handover.clone());
         server.restore_loaded_scripts(std::mem::take(&mut self.loaded_scripts));
         let mut agents = self.spawn_agents(&node);
+        // The bus outlasts the agents, because clients can publish until they are disconnected.
+        let mut bus = JoinSet::from_iter([cluster_bus::run(node.context.clone())]);
         if let Some(standalone) = node.standalone.clone() {
             agents.spawn(follow_redis(node.clone(), server.clone(), standalone));
         }
@@ -309,6 +311,10 @@ impl Lifecycle {
         // Clients receive the replies that are in flight, and are then disconnected or handed over.
         stop_listeners.send_replace(true);
         while accepting.join_next().await.is_some() {}
+        if ended.is_none() || self.status.is_retiring() {
+            node.channels.bus.flush_before_stop().await;
+        }
+        bus.shutdown().await;
         self.loaded_scripts = server.loaded_scripts();
         agents.shutdown().await;
         self.counters = server.counters_to_inherit();

@@ -42,7 +42,7 @@ pub use executor::{
     OwnedCommand, PREFETCH_GROUP, PanicSite, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
     SCRIPT_LIMIT_US, ScriptCall, ScriptCoordinator, ScriptStep, SearchError, Suppressed, SuspendedScript,
     Transaction, TransactionCommand, TransactionEvent, TransactionHost, TransactionReplies, WatchVersion,
-    time_reply,
+    publishes, time_reply,
 };
 pub use export::{Export, ExportReader, Exports};
 pub use indexes::{Indexes, LocalIndex};

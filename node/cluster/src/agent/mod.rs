@@ -83,7 +83,6 @@ impl Agents {
         agents.spawn(switchover::run_switchovers(node.clone(), requested_moves));
         agents.spawn(replication::send(node.clone()));
         agents.spawn(replication::keep_in_sync(node.clone(), lease_manager));
-        agents.spawn(predis_server::cluster::cluster_bus::run(node.context.clone()));
         agents.spawn(saving::keep(node.storage.clone()));
         agents.spawn(saving::persist_flushes(node.storage.clone()));
         agents.spawn(disk::watch_disk(node.clone()));

@@ -51,6 +51,12 @@ pub(crate) async fn propose_switchovers(node: &NodeState, mut actions: Vec<Switc
             actions.into_iter().map(|action| (action, change(node, &action.proposal))).collect();
         let changes: Vec<PlacementChange> =
             proposals.iter().filter_map(|(_, change)| change.clone()).collect();
+        // The next primary's messages must not overtake this one's. A primary that steps down cannot reach its replicas anyway.
+        if node.is_standalone()
+            && proposals.iter().any(|(action, change)| change.is_some() && !action.proposal.steps_down)
+        {
+            node.channels.bus.flush_region().await;
+        }
         let proposed =
             if changes.is_empty() { PromotionOutcome::Rejected } else { propose(node, changes).await };
         let next_actions = proposals.iter().flat_map(|(action, change)| {

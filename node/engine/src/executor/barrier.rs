@@ -30,6 +30,8 @@ pub struct ReplyBarrier {
     pub(super) write_delay: Option<WriteDelay>,
     /// The tenant whose FLUSHALL has to reach the disk first.
     pub(super) flushed: Option<TenantId>,
+    /// Whether a script has published faster than another node receives. Other publishers wait before they publish.
+    pub(super) awaits_bus: bool,
     /// Whether the batch executed a long command.
     pub ran_long: bool,
     /// Whether a reply without an observation needs the lease. Reads from a replica do not.
@@ -126,6 +128,7 @@ impl Executor {
             eviction: None,
             write_delay: None,
             flushed: None,
+            awaits_bus: false,
             observations,
             needs_lease,
             ran_long: _,
@@ -170,6 +173,11 @@ impl Executor {
         }
         if let Some(tenant) = barrier.flushed {
             Box::pin(self.partitions.flushes.persist(tenant, None)).await;
+        }
+        if barrier.awaits_bus
+            && let Some(sink) = self.replication.sink()
+        {
+            sink.wait_while_congested().await;
         }
         let release = match self.check_lease(barrier.needs_lease) {
             Some(release) => release,

@@ -52,7 +52,7 @@ pub struct Batch<'e> {
     tenants: Guard<Arc<TenantTable>>,
     /// The version of `tenants`, or an older one.
     tenants_version: u64,
-    caller: Caller,
+    pub(super) caller: Caller,
     is_quorum: bool,
     now: Timestamp,
     lease_valid: bool,
@@ -253,6 +253,7 @@ impl<'e> Batch<'e> {
         if self.effects.has_flushed_all {
             self.barrier.flushed = Some(self.caller.tenant);
         }
+        self.barrier.awaits_bus = self.effects.has_met_congestion;
         std::mem::take(&mut self.barrier)
     }
 

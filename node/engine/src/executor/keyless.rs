@@ -1,16 +1,19 @@
 //! Executes the commands without keys that a script or a transaction may call, such as SELECT, PUBLISH and DBSIZE.
 
 use super::{
-    Executor,
+    Batch, Executor, Rejection,
     keyspace::KeyspaceCommand,
     operation::Operation,
     request::OUT_OF_MEMORY,
     script::{NOT_ALLOWED, SIZE_LIMIT_EXCEEDED},
 };
-use crate::{partitions::Caller, replication::Outbox};
+use crate::{
+    partitions::{Caller, LockScope},
+    replication::Outbox,
+};
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_integer};
-use predis_types::{ScanCursor, TenantId, limits::MAX_BULK_BYTES};
+use predis_types::{PartitionId, ScanCursor, TenantId, limits::MAX_BULK_BYTES};
 
 /// Returns true if the engine executes this command without keys itself, under the partition's lock.
 pub(super) fn executes(id: CommandId) -> bool {
@@ -19,8 +22,32 @@ pub(super) fn executes(id: CommandId) -> bool {
         || matches!(id, Swapdb | Select | Publish | Spublish | Time | Ping | Echo | Wait)
 }
 
+/// Returns true for PUBLISH and SPUBLISH.
+pub fn publishes(id: CommandId) -> bool {
+    matches!(id, CommandId::Publish | CommandId::Spublish)
+}
+
+impl Batch<'_> {
+    /// Executes PUBLISH or SPUBLISH as an operation on a partition, provided that this node serves it.
+    ///
+    /// # Errors
+    /// See [`Rejection`]. Nothing is published then.
+    pub fn publish(
+        &mut self,
+        partition: PartitionId,
+        id: CommandId,
+        args: &[Bytes],
+    ) -> Result<Reply, Rejection> {
+        let mut caller = self.caller;
+        let publish = |operation: &mut Operation<'_>| {
+            Ok(operation.execute_keyless(&mut caller, id, args).unwrap_or_else(|error| error))
+        };
+        self.run(partition, false, LockScope::nothing, publish, || 0)
+    }
+}
+
 impl Operation<'_> {
-    /// Executes a command without keys inside a script or a transaction. SELECT changes the database in `caller`. An error
+    /// Executes a command without keys as part of this operation. SELECT changes the database in `caller`. An error
     /// reply may be returned as either `Ok` or `Err`.
     pub(super) fn execute_keyless(
         &mut self,

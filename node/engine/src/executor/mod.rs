@@ -30,7 +30,7 @@ pub use barrier::{Release, ReplyBarrier, Suppressed};
 pub use batch::{Batch, KeptLock, PREFETCH_GROUP, SuspendedScript};
 pub use bulk::{Atomicity, DevicePut, IdLookup, IdResult, LookupRequest, LookupResult};
 pub use injected_panic::PanicSite;
-pub use keyless::time_reply;
+pub use keyless::{publishes, time_reply};
 pub use keyspace::{KeyspaceCommand, KeyspaceReply};
 pub use locked_calls::{CallError, CallMode};
 pub use locking::{HeldLocks, LockError, LockRequest};

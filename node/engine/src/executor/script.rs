@@ -190,10 +190,6 @@ fn ensure(condition: bool, error: &'static str) -> Result<(), Reply> {
     if condition { Ok(()) } else { Err(Reply::error(error)) }
 }
 
-fn publishes(command: CommandId) -> bool {
-    matches!(command, CommandId::Publish | CommandId::Spublish)
-}
-
 fn to_owned(args: &[&[u8]]) -> Vec<Bytes> {
     args.iter().copied().map(Bytes::copy_from_slice).collect()
 }
@@ -738,7 +734,7 @@ impl Calls {
             host.authorize(self.command.id, &ScriptCall { spec, args })?;
         }
         // As in Redis, a read-only script may not publish either.
-        let affects_others = spec.flags.contains(Flag::Write) || publishes(spec.id);
+        let affects_others = spec.flags.contains(Flag::Write) || keyless::publishes(spec.id);
         ensure(
             self.may_write || !affects_others,
             "ERR Write commands are not allowed from read-only scripts.",
@@ -775,6 +771,8 @@ impl Calls {
             self.has_written |= writes;
             let (Ok(result) | Err(result)) =
                 operation.execute_keyless(&mut self.caller, spec.id, &to_owned(args));
+            operation.effects.has_met_congestion |= keyless::publishes(spec.id)
+                && operation.executor.replication.sink().is_some_and(|sink| sink.is_congested());
             reply.set(result);
             return Ok(Dispatch::Executed);
         }

@@ -11,10 +11,13 @@ use predis_changes::ChangeEncoder;
 use predis_resp::CommandId;
 use predis_shard::{DeleteReason, Effect, Effects, Event, Journal, MissCost, UndoLog};
 use predis_types::{Epoch, PartitionId, TenantId};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{
+    pin::Pin,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 /// Receives the effects of every shard of a node. The server implements it for client-side caching, keyspace notifications
-/// and messages published by scripts.
+/// and messages that operations publish.
 ///
 /// The methods are called while a partition is locked, so they must not block.
 pub trait EffectSink: Send + Sync + 'static {
@@ -45,14 +48,24 @@ pub trait EffectSink: Send + Sync + 'static {
     /// Delivers keyspace notifications for the tenant.
     fn events(&self, _tenant: TenantId, _events: &[Event<'_>]) {}
 
-    /// Publishes a message on behalf of a script. Returns the number of subscribers on all nodes that receive it.
-    fn publish(&self, _tenant: TenantId, _is_sharded: bool, _channel: &[u8], _message: &[u8]) -> u64 {
+    /// Publishes a message. Returns the number of subscribers on all nodes that receive it.
+    fn publish(&self, _tenant: TenantId, _is_sharded: bool, _channel: &Bytes, _message: &Bytes) -> u64 {
         0
     }
 
     /// Returns what [`EffectSink::publish`] would return now.
     fn subscriber_count(&self, _tenant: TenantId, _is_sharded: bool, _channel: &Bytes) -> u64 {
         0
+    }
+
+    /// Returns true if so many messages are queued for another node that publishers should wait.
+    fn is_congested(&self) -> bool {
+        false
+    }
+
+    /// Waits while [`EffectSink::is_congested`] holds. No partition is locked meanwhile.
+    fn wait_while_congested(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(std::future::ready(()))
     }
 
     /// Returns true if the sink currently needs effects. Otherwise operations can skip recording them.
@@ -126,6 +139,8 @@ pub(crate) struct EffectBuffer {
     pub(crate) elements_visited: usize,
     /// Whether a transaction or a script has executed FLUSHALL. It is not reset between operations.
     pub(crate) has_flushed_all: bool,
+    /// Whether a script has published while the sink was congested. It is not reset between operations.
+    pub(crate) has_met_congestion: bool,
     /// Whether blocked clients are served only when the locks under which the operations run are released.
     pub(crate) defers_wakeups: bool,
     /// The command across slots whose work the operations do, and after which their keyspace notifications are named.
@@ -151,6 +166,7 @@ impl EffectBuffer {
             is_empty: true,
             elements_visited: 0,
             has_flushed_all: false,
+            has_met_congestion: false,
             defers_wakeups: false,
             on_behalf_of: None,
             notified: 0,

@@ -10,6 +10,7 @@
 //!
 //! A sender that waits for replies names a [`Scope`], so that a command waits for another region only if it has to.
 
+mod flow_control;
 mod sender;
 
 pub use sender::run;
@@ -20,7 +21,6 @@ use predis_proto::replica::{Note, NoteAnswer, RelayRequest, SubscriptionVersion,
 use predis_types::{NodeId, Replica, TenantId, lock};
 use std::{
     collections::BTreeMap,
-    pin::pin,
     sync::{
         Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -29,7 +29,7 @@ use std::{
 };
 use tokio::sync::{Notify, oneshot, watch};
 
-/// While a member's queue is larger than this, senders that are able to wait do so. See [`ClusterBus::congested_scope`].
+/// While a member's queue is larger than this, publishers wait.
 const BACKPRESSURE_BYTES: usize = 1 << 20;
 
 /// While a member's queue is larger than this, new messages for the member are dropped.
@@ -37,9 +37,6 @@ const MAX_QUEUE_BYTES: usize = 32 << 20;
 
 /// The timeout of one call, not including the allowance for round trips.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long publishers wait for a silent member in their region. Their messages stay queued, but its subscribers are not counted.
-const PUBLISH_WAIT: Duration = Duration::from_secs(1);
 
 /// A call to another region gets extra time to transfer its messages at this rate. A fixed timeout would drop every large
 /// message.
@@ -100,8 +97,10 @@ struct Queue {
     size_bytes: usize,
     /// The narrowest scope that includes the member.
     scope: Scope,
-    /// Whether the call in flight has taken longer than [`PUBLISH_WAIT`].
-    is_silent: bool,
+    /// How many published messages have ever been queued.
+    published: u64,
+    /// How many of those have arrived or been lost.
+    settled: u64,
     /// Wakes the member's sender task when a message is added.
     wakeup: Arc<Notify>,
 }
@@ -132,20 +131,6 @@ impl Queue {
             self.size_bytes += size_bytes(&message);
             self.messages.insert(index, QueuedMessage { message, reply_to: None });
         }
-    }
-
-    /// Returns true if the sender of a message should not wait for the member. It has to if the queue could otherwise overflow.
-    fn skips_reply(&self, topic: Topic) -> bool {
-        self.is_silent && topic == Topic::Publish && self.size_bytes <= BACKPRESSURE_BYTES
-    }
-
-    /// Records that the member is silent, and ends the wait of the publishers whose messages are queued or `in_flight`.
-    fn release_publishers(&mut self, in_flight: &mut [QueuedMessage]) {
-        self.is_silent = true;
-        let messages = self.messages.iter_mut().chain(in_flight);
-        messages
-            .filter(|queued| queued.message.topic() == Topic::Publish)
-            .for_each(|queued| queued.reply_to = None);
     }
 
     /// Returns the timeout of a call that sends the queued messages.
@@ -182,6 +167,8 @@ fn next_call_bytes(sent_bytes: usize, latency: Duration, round_trip: Duration) -
 #[derive(Default)]
 pub struct ClusterBus {
     queues: Mutex<BTreeMap<NodeId, Queue>>,
+    /// Notified when a queue has shrunk or been removed, and when a call has ended.
+    progress: Notify,
     dropped: AtomicU64,
     /// The part of `dropped` that was meant for members in this node's region.
     dropped_in_region: AtomicU64,
@@ -229,15 +216,6 @@ impl ClusterBus {
     /// Sends a message to one other member and returns its reply, or `None` if it is down or fails to reply.
     pub(crate) async fn query_member(&self, node: NodeId, message: &Note) -> Option<NoteAnswer> {
         self.enqueue(message, Recipients::Only(node), Some(Scope::Cluster)).pop()?.await.ok()
-    }
-
-    /// Returns the widest scope with a queue so large that publishers should wait for it. They never wait for a standby region.
-    pub(crate) fn congested_scope(&self) -> Option<Scope> {
-        lock(&self.queues)
-            .values()
-            .filter(|queue| queue.scope <= Scope::Serving && queue.size_bytes > BACKPRESSURE_BYTES)
-            .map(|queue| queue.scope)
-            .max()
     }
 
     /// Records an incoming call, and returns false if a later one from its sender has arrived. A link that heals can still
@@ -321,23 +299,6 @@ impl ClusterBus {
         queue.wakeup.clone()
     }
 
-    /// Awaits the `call` that sends `in_flight` to `node`, and treats that member as silent while the call is overdue.
-    async fn watch_call<T>(
-        &self,
-        node: NodeId,
-        in_flight: &mut [QueuedMessage],
-        call: impl Future<Output = T>,
-    ) -> T {
-        let mut call = pin!(call);
-        if let Ok(result) = tokio::time::timeout(PUBLISH_WAIT, &mut call).await {
-            return result;
-        }
-        lock(&self.queues).entry(node).and_modify(|queue| queue.release_publishers(in_flight));
-        let result = call.await;
-        lock(&self.queues).entry(node).and_modify(|queue| queue.is_silent = false);
-        result
-    }
-
     /// Adds a message to each recipient's queue that is not full. Returns a receiver for each such queue whose member is in
     /// the `awaited` scope.
     fn enqueue(
@@ -372,11 +333,11 @@ impl ClusterBus {
                 }
                 continue;
             }
-            let wants_reply =
-                awaited.is_some_and(|scope| queue.scope <= scope) && !queue.skips_reply(message.topic());
+            let wants_reply = awaited.is_some_and(|scope| queue.scope <= scope);
             let (reply_to, receiver) = wants_reply.then(oneshot::channel).unzip();
             receivers.extend(receiver);
             queue.size_bytes += size_bytes(message);
+            queue.published += u64::from(is_published(message));
             let seen_subscriptions =
                 announcements.as_ref().map(|seen| seen.get(node).copied().unwrap_or_default());
             let message = Note { seen_subscriptions, ..message.clone() };
@@ -397,7 +358,7 @@ mod tests {
     use futures_util::FutureExt;
     use predis_types::Incarnation;
 
-    fn bus_with(scopes: &[Scope]) -> ClusterBus {
+    pub(super) fn bus_with(scopes: &[Scope]) -> ClusterBus {
         let bus = ClusterBus::default();
         for (node, scope) in (0..).map(NodeId).zip(scopes) {
             lock(&bus.queues).entry(node).or_default().scope = *scope;
@@ -405,7 +366,7 @@ mod tests {
         bus
     }
 
-    fn publish(size_bytes: usize) -> Note {
+    pub(super) fn publish(size_bytes: usize) -> Note {
         bus_message(TenantId::default(), Topic::Publish, &["news".into(), vec![0u8; size_bytes].into()])
     }
 
@@ -476,7 +437,7 @@ mod tests {
             let bus = bus_with(&[scope]);
             bus.broadcast(&publish(MAX_QUEUE_BYTES));
             bus.broadcast(&publish(1));
-            assert_eq!(bus.congested_scope().is_some(), scope != Scope::Cluster);
+            assert_eq!(bus.is_congested(), scope != Scope::Cluster);
             assert_eq!((bus.dropped(), bus.dropped_in_region()), (1, u64::from(is_in_region)));
             let timeout = lock(&bus.queues)[&NodeId(0)].call_timeout(Duration::ZERO);
             assert_eq!(timeout == CALL_TIMEOUT, is_in_region);

@@ -1,8 +1,8 @@
 //! PUBLISH, SPUBLISH and PUBSUB, and the classification of the commands that subscribe and unsubscribe.
 //!
-//! Messages reach every node. As in Redis Cluster, the counts and channel names in replies cover only this node; on the
-//! proxy listener, in scripts and for the smart client they cover all nodes. No command waits for another region: its subscribers are counted
-//! from what its nodes have announced.
+//! Messages reach every node, but PUBLISH does not wait for that. As in Redis Cluster, the counts and channel names in replies
+//! cover only this node; on the proxy listener, in scripts and for the smart client they cover all nodes. They come from what the
+//! other nodes have announced, except that PUBSUB on the proxy listener asks the nodes of its own region.
 
 use super::Request;
 use crate::cluster::cluster_bus::{Scope, bus_message};
@@ -19,33 +19,23 @@ use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 /// Executes PUBLISH, SPUBLISH or a PUBSUB subcommand.
 pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) -> Result<Reply, Error> {
     let message = to_message(session.tenant(), spec, args)?;
+    let bus = &server.context.channels.bus;
+    if message.topic() == Topic::Publish {
+        bus.wait_while_congested().await;
+    }
     let mut replies = vec![server.handle_bus_message(&message).await];
     let is_smart_client = session.is_from_smart_client.load(Relaxed);
-    let bus = &server.context.channels.bus;
     let announced = &server.context.channels.remote;
     match (session.listener, message.topic()) {
-        (ListenerKind::Proxy, Topic::Publish) => {
-            let scope = bus.congested_scope().unwrap_or(Scope::Region);
-            replies.extend(bus.broadcast_and_wait(&message, scope).await);
-            let elsewhere = announced.receiver_count_on(&message, |node| bus.is_beyond(scope, node));
+        (listener, Topic::Publish) => {
+            bus.broadcast(&message);
+            let counts_all_nodes = listener == ListenerKind::Proxy || is_smart_client;
+            let elsewhere = if counts_all_nodes { announced.receiver_count(&message) } else { 0 };
             return Ok(Reply::Integer(sum_counts(&replies, 0) + elsewhere as i64));
         }
         (ListenerKind::Proxy, _) => {
             replies.extend(bus.query(&message, Scope::Region).await);
             replies.extend(announced.inspect(&message, |node| bus.is_beyond(Scope::Region, node)));
-        }
-        // When the cluster bus is congested, wait for delivery. This slows the publisher down before messages have to
-        // be dropped.
-        (_, Topic::Publish) => {
-            match bus.congested_scope() {
-                Some(scope) => drop(bus.broadcast_and_wait(&message, scope).await),
-                None => bus.broadcast(&message),
-            }
-            if is_smart_client {
-                return Ok(Reply::Integer(
-                    sum_counts(&replies, 0) + announced.receiver_count(&message) as i64,
-                ));
-            }
         }
         _ if is_smart_client => replies.extend(announced.inspect(&message, |_| true)),
         _ => {}

@@ -117,7 +117,7 @@ impl<'p> Pipeline<'p> {
         let first_request = self.next - self.buffered.len();
         let retries = retriable(self.buffered.iter().enumerate().map(|(index, reply)| {
             let attempt = match reply.source {
-                ReplySource::Executed if suppressed.covers(reply.partition) => Attempt::Unknown {
+                _ if reply.is_suppressed(suppressed) => Attempt::Unknown {
                     may_write: reply.spec.may_write(),
                     may_repeat: upstream.may_repeat(reply.spec, requests.get(first_request + index)),
                 },

@@ -13,6 +13,7 @@ pub(crate) mod blocking;
 pub(crate) mod dispatch;
 mod forwarding;
 pub(crate) mod ordered;
+mod publish;
 mod renamed;
 mod replies;
 mod requests;
@@ -30,6 +31,7 @@ use crate::{
     error::Error,
     pipeline::{dispatch::Plan, routing::Location},
     proxy::{self, NodeRun},
+    pubsub::ordering::publishing_partition,
     transaction,
 };
 use futures_util::future::join;
@@ -37,7 +39,7 @@ use predis_access::Identity;
 use predis_client::RoutedCommand;
 use predis_engine::{
     Batch, FIRST_SCRIPT_KEY, KeptLock, KeyCommand, PREFETCH_GROUP, Rejection, Release, ReplyBarrier,
-    ReplyBuffer, Suppressed,
+    ReplyBuffer, Suppressed, publishes,
 };
 use predis_resp::{CommandSpec, Flag, lookup};
 use predis_router::Topology;
@@ -130,6 +132,12 @@ impl BufferedReply {
     fn is_executed(&self) -> bool {
         matches!(self.source, ReplySource::Executed)
     }
+
+    /// Returns true if the barrier does not allow the reply to be sent. A published message has left regardless, and an error
+    /// would make the client repeat it.
+    fn is_suppressed(&self, suppressed: &Suppressed) -> bool {
+        self.is_executed() && suppressed.covers(self.partition) && !publishes(self.spec.id)
+    }
 }
 
 /// A command on keys that has been checked and routed.
@@ -162,6 +170,8 @@ enum BatchEnd {
     OverQuota(&'static CommandSpec, PartitionId, Error),
     /// The next request has to wait for this partition.
     Wait(PartitionId),
+    /// The next request publishes, and has to wait for space on the cluster bus.
+    Congested,
     /// The next request is not a plain command on keys.
     Other(Plan),
     /// The next request is a script that has started and paused.
@@ -248,6 +258,9 @@ impl<'p> Pipeline<'p> {
                     if ordered::is_halted(self.connection) {
                         return Ok(self.next);
                     }
+                }
+                BatchEnd::Congested => {
+                    Box::pin(self.connection.server.context.channels.bus.wait_while_congested()).await
                 }
                 BatchEnd::Other(plan) => {
                     let plan = dispatch::apply_quota(plan, &self.connection.session, now_us);
@@ -354,6 +367,7 @@ impl<'p> Pipeline<'p> {
                 }
             }
             if let Err(plan) = planned {
+                kept.release();
                 match (*plan, proxy_topology.zip(colocated)) {
                     // Even a script without keys runs on a colocated tenant's partition, and queue libraries pipeline them.
                     (Plan::Unbatched(spec, None), Some((topology, partition)))
@@ -361,6 +375,21 @@ impl<'p> Pipeline<'p> {
                     {
                         let command = RoutedCommand { spec, args: requests.get(self.next), partition };
                         if let Break(reason) = self.set_routed_aside(command, topology) {
+                            break reason;
+                        }
+                    }
+                    (Plan::Node(spec), _) => {
+                        let Some(partition) = publishing_partition(context, &self.connection.session, spec)
+                        else {
+                            break BatchEnd::Other(Plan::Node(spec));
+                        };
+                        let Location { slot, .. } = Location::of_partition(partitions, partition);
+                        let is_local = is_local(spec, partition);
+                        let args = requests.get(self.next);
+                        let command = PlannedCommand { args, spec, slot, partition, is_local, hash: 0 };
+                        if let Break(reason) =
+                            self.execute_publish(&mut batch, &command, proxy_topology, now_us)
+                        {
                             break reason;
                         }
                     }

@@ -138,7 +138,8 @@ impl Pipeline<'_> {
             connection.output.truncate(base);
         }
         let first_request = self.next - self.buffered.len();
-        for (index, &BufferedReply { spec, partition, start, source }) in self.buffered.iter().enumerate() {
+        for (index, buffered) in self.buffered.iter().enumerate() {
+            let &BufferedReply { spec, partition, start, source } = buffered;
             match source {
                 ReplySource::Forwarded(run) => {
                     let reply = self.forwarded[usize::from(run)]
@@ -149,7 +150,7 @@ impl Pipeline<'_> {
                     buffer_relayed(connection, spec, self.requests.get(first_request + index), reply);
                     connection.record_if_error_on(partition, spec, start);
                 }
-                ReplySource::Executed if suppressed.covers(partition) => {
+                _ if buffered.is_suppressed(suppressed) => {
                     // A write's outcome is unknown. A read is safe to repeat, and clients retry after CLUSTERDOWN by themselves.
                     let error = if spec.may_write() { Error::Unacknowledged } else { Error::ClusterDown };
                     connection.buffer_rejection_on(partition, Some(spec), error);

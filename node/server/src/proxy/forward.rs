@@ -6,6 +6,7 @@ use crate::{Server, Session};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_client::{Relayed, RoutedCommand};
+use predis_engine::publishes;
 use predis_resp::Reply;
 use predis_types::{NodeId, TraceParent};
 use std::{pin::pin, sync::Arc, vec};
@@ -68,6 +69,9 @@ impl Forwarder<'_> {
             if spec.runs_script() {
                 server.cache_forwarded_script(session.tenant(), spec, args);
             }
+        }
+        if run.commands.iter().any(|command| publishes(command.spec.id)) {
+            server.context.channels.bus.flush_region().await;
         }
         let replies = match upstream {
             Ok(upstream) if self.reads_from_replicas => {

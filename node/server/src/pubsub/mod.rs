@@ -2,6 +2,7 @@
 
 pub(crate) mod channels;
 pub(crate) mod notifications;
+pub(crate) mod ordering;
 pub(crate) mod subscriber_input;
 pub(crate) mod subscribers;
 pub(crate) mod tracking;

@@ -4,6 +4,7 @@ use crate::cluster::cluster_bus::bus_message;
 use crate::pubsub::{channels::Channels, tracking::Tracking};
 use bytes::Bytes;
 use predis_engine::EffectSink;
+use predis_io::Pending;
 use predis_proto::replica::{Note, Topic};
 use predis_shard::{Effects, Event};
 use predis_types::{Epoch, PartitionId, TenantId};
@@ -73,12 +74,16 @@ impl EffectSink for Subscribers {
             + self.channels.remote.receiver_count(&message)
     }
 
-    fn publish(&self, tenant: TenantId, is_sharded: bool, channel: &[u8], payload: &[u8]) -> u64 {
-        self.channels.publish_without_waiting(
-            tenant,
-            is_sharded,
-            [channel, payload].map(Bytes::copy_from_slice),
-        )
+    fn publish(&self, tenant: TenantId, is_sharded: bool, channel: &Bytes, payload: &Bytes) -> u64 {
+        self.channels.publish_without_waiting(tenant, is_sharded, [channel.clone(), payload.clone()])
+    }
+
+    fn is_congested(&self) -> bool {
+        self.channels.bus.is_congested()
+    }
+
+    fn wait_while_congested(&self) -> Pending<'_, ()> {
+        Box::pin(self.channels.bus.wait_while_congested())
     }
 }
 

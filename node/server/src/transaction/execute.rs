@@ -16,7 +16,7 @@ use crate::{
 };
 use bytes::Bytes;
 use predis_engine::{
-    OwnedCommand, Rejection, Transaction, TransactionCommand, TransactionReplies, WatchVersion,
+    OwnedCommand, Rejection, Transaction, TransactionCommand, TransactionReplies, WatchVersion, publishes,
 };
 use predis_resp::{CommandId, CommandSpec, Protocol, Reply, encode_array_len};
 use std::io;
@@ -42,9 +42,13 @@ impl Unit {
     pub(super) fn may_write(&self) -> bool {
         self.commands.iter().any(|command| command.spec.may_write())
     }
+
+    fn publishes(&self) -> bool {
+        self.commands.iter().any(|command| publishes(command.spec.id))
+    }
 }
 
-/// A command in a transaction that needs no partition, such as PING or PUBLISH.
+/// A command in a transaction that needs no partition, such as PING.
 #[derive(Clone)]
 pub(crate) struct NodeCommand {
     /// The number of atomic commands that were queued before this one, which decides where its reply goes.
@@ -201,6 +205,13 @@ async fn run_locally(
     unit: &Unit,
 ) -> Result<Option<TransactionReplies>, Rejection> {
     let Connection { server, session, .. } = connection;
+    let bus = &server.context.channels.bus;
+    if unit.publishes() && bus.is_congested() {
+        if !session.may_block() {
+            return Err(Rejection::WouldBlock);
+        }
+        bus.wait_while_congested().await;
+    }
     let caller = session.caller();
     let commands = resolve_commands(server, session, unit).await;
     let partition = unit.location.partition;
@@ -213,8 +224,9 @@ async fn run_locally(
         session.record_writes(std::iter::once(partition));
     }
     // A read is safe to repeat, and clients retry after CLUSTERDOWN by themselves.
-    result.map_err(|rejection| {
-        if rejection == Rejection::Suppressed && !writes { Rejection::ClusterDown } else { rejection }
+    result.map_err(|rejection| match rejection {
+        Rejection::Suppressed if !writes && !unit.publishes() => Rejection::ClusterDown,
+        rejection => rejection,
     })
 }
 
@@ -245,6 +257,9 @@ async fn run_upstream(connection: &mut Connection, unit: &Unit, is_exec: bool) -
     let upstream = server.proxy.upstream(session)?;
     let caller = session.caller();
     server.cache_forwarded_scripts(caller.tenant, commands);
+    if unit.publishes() {
+        server.context.channels.bus.flush_region().await;
+    }
 
     let args = if is_exec { &partition_exec_request(unit) } else { &commands[0].args };
     let has_script = commands.iter().any(|command| command.spec.runs_script());

@@ -9,7 +9,8 @@
 //!                                     at the proxy: PARTITION WATCH and PARTITION EXEC, sent to the keys' primary
 //! ```
 //! The engine does not track who watches what: the connection keeps the versions, and presents them at EXEC. Queued commands that
-//! need no partition, such as PUBLISH, run right after the atomic part, so a subscriber finds what the transaction wrote.
+//! need no partition run right after the atomic part, so a subscriber finds what the transaction wrote. PUBLISH is one of them,
+//! unless a [primary orders it](crate::pubsub::ordering).
 
 mod coordinator;
 mod execute;
@@ -34,13 +35,14 @@ use crate::{
         dispatch::{Plan, authorize, over_quota, plan},
         routing::Location,
     },
+    pubsub::ordering::publishing_partition,
     stats::insight,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
 use participant::Participant;
 use parts::Parts;
-use predis_engine::{KeyspaceCommand, OwnedCommand, WatchVersion};
+use predis_engine::{KeyspaceCommand, OwnedCommand, WatchVersion, publishes};
 use predis_meta::Ack;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply};
 use predis_router::CrossSlot;
@@ -428,12 +430,19 @@ async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Re
     }
 
     let mut unit = Unit::empty(location.unwrap_or_else(|| Location::for_keyless(connection)));
+    // The decision is made once, because it may change at any time, and the transaction's messages must keep their order.
+    let has_ordered_messages = commands.iter().any(|queued| {
+        publishing_partition(&connection.server.context, &connection.session, queued.command.spec).is_some()
+    });
     for QueuedCommand { command, keys } in commands {
         if command.spec.id == CommandId::ScriptLoad {
             // An EVALSHA in the atomic part may need the script. SCRIPT LOAD runs again later, and reports any error then.
             let _ = connection.server.load_script(tenant, &command.args[2]);
         }
-        if keys == Keys::AcrossSlots || runs_in_partition(connection, command.spec) {
+        if keys == Keys::AcrossSlots
+            || runs_in_partition(connection, command.spec)
+            || has_ordered_messages && publishes(command.spec.id)
+        {
             unit.commands.push(command);
         } else {
             unit.node_commands.push(execute::NodeCommand { position: unit.commands.len(), command });

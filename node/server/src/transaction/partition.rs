@@ -23,7 +23,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use predis_engine::{KeyspaceCommand, OwnedCommand};
+use predis_engine::{KeyspaceCommand, OwnedCommand, publishes};
 use predis_resp::{CommandSpec, Reply, parse_integer};
 use predis_types::{PartitionId, key_slot, limits::MAX_ARGS};
 use std::io;
@@ -128,6 +128,11 @@ fn parse_unit(connection: &Connection, args: &[Bytes]) -> Result<Unit, Error> {
             Plan::Node(spec) | Plan::Unbatched(spec, None)
                 if runs_in_partition(connection, spec)
                     && connection.session.colocated_partition().is_none_or(|home| home == partition) =>
+            {
+                spec
+            }
+            Plan::Node(spec)
+                if publishes(spec.id) && connection.session.colocated_partition() == Some(partition) =>
             {
                 spec
             }

@@ -1,6 +1,6 @@
 //! The tasks that send the cluster bus's queues, one for each member.
 
-use super::{MIN_CALL_BYTES, Scope, is_for_subscribers, next_call_bytes};
+use super::{MIN_CALL_BYTES, Scope, is_for_subscribers, is_published, next_call_bytes};
 use crate::{context::NodeContext, pubsub::channels};
 use predis_io::Pending;
 use predis_proto::replica::{Note, RelayRequest, Topic, replica_client::ReplicaClient};
@@ -22,8 +22,8 @@ use tokio::{
 const GAP_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maintains a queue and a sender task for every other member that is up and whose release supports the cluster bus.
-/// Runs until Raft stops, and then returns the reason.
-pub fn run(context: Arc<NodeContext>) -> Pending<'static, String> {
+/// Runs until Raft stops.
+pub fn run(context: Arc<NodeContext>) -> Pending<'static, ()> {
     Box::pin(async move {
         let mut metadata = context.meta.watch();
         let mut tasks = JoinSet::new();
@@ -39,12 +39,11 @@ pub fn run(context: Arc<NodeContext>) -> Pending<'static, String> {
                         member.is_up() && member.metadata_version >= Kind::METADATA_VERSION
                     })
             };
-            // Removing a member's queue drops its reply channels, so queries stop waiting for that member.
             senders.retain(|node, sender| {
                 let is_kept = is_recipient(*node);
                 if !is_kept {
                     sender.abort();
-                    lock(&bus.queues).remove(node);
+                    bus.close_queue(*node);
                 }
                 is_kept
             });
@@ -71,7 +70,7 @@ pub fn run(context: Arc<NodeContext>) -> Pending<'static, String> {
             // Reap the aborted tasks.
             while tasks.try_join_next().is_some() {}
             if metadata.changed().await.is_err() {
-                return "raft stopped".to_owned();
+                return;
             }
         }
     })
@@ -95,10 +94,7 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         } else {
             wakeup.notified().await;
         }
-        let queue = lock(&bus.queues).get_mut(&node).map(|queue| {
-            queue.take(if queue.scope == Scope::Region { usize::MAX } else { remote_call_bytes })
-        });
-        let Some(mut queue) = queue.filter(|queue| !queue.messages.is_empty()) else { continue };
+        let Some(mut queue) = bus.take_call(node, remote_call_bytes) else { continue };
         let scope = queue.scope;
         // The messages of a failed call are lost, so it outlasts a stall. But queries must not wait that long again and again
         // for a member that stays unreachable.
@@ -111,6 +107,7 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         let messages: Vec<Note> =
             queue.messages.iter_mut().map(|queued| take_args(&mut queued.message)).collect();
         let concerns_subscribers = messages.iter().any(is_for_subscribers);
+        let published = messages.iter().filter(|message| is_published(message)).count();
         let count = messages
             .iter()
             .filter(|message| !matches!(message.topic(), Topic::Gap | Topic::MissedTogether))
@@ -129,12 +126,8 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
             ReplicaClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).relay(request).await
         };
         let sent_at = Instant::now();
-        let call = async { channels.call(&meta.address(node)?, timeout, call).await.ok() };
-        let result = if scope == Scope::Region {
-            bus.watch_call(node, &mut queue.messages, call).await
-        } else {
-            call.await
-        };
+        let result = async { channels.call(&meta.address(node)?, timeout, call).await.ok() }.await;
+        bus.settle(node, published as u64);
         has_failed = result.is_none();
         match result {
             Some(response) => {

@@ -1,8 +1,8 @@
 //! Announces this node's numbers of subscribers to the other nodes.
 //!
-//! A script that publishes needs the number of receivers in the whole cluster. It occupies its partition, so asking the other
-//! nodes would stall that partition for a round trip, or for seconds if one of them hangs. Instead, subscribing pays for the
-//! round trip, and every node keeps the others' counts in [`super::remote`].
+//! PUBLISH returns the number of receivers in the whole cluster. Asking the other nodes would cost each message a round trip, or
+//! seconds if one of them hangs. Instead, subscribing pays for the round trip, and every node keeps the others' counts in
+//! [`super::remote`].
 //!
 //! ```text
 //! SUBSCRIBE, UNSUBSCRIBE              --SubscriptionChanges, version n to n + 1--> all other nodes
@@ -139,7 +139,7 @@ impl Channels {
     }
 
     /// Waits briefly until the nodes of this region have received this node's announcements. A connection calls it before it
-    /// sends the confirmation of a subscription, so that scripts on those nodes count the subscriber from then on.
+    /// sends the confirmation of a subscription, so that publishers on those nodes count the subscriber from then on.
     pub(crate) async fn wait_until_announced(&self) {
         if let Ok(replies) =
             tokio::time::timeout(CONFIRMATION_TIMEOUT, self.check_version(Scope::Region)).await

@@ -57,17 +57,10 @@ impl RemoteSubscriptions {
 
     /// Returns how often the other nodes deliver a published message, whose first argument is the channel.
     pub(crate) fn receiver_count(&self, message: &Note) -> u64 {
-        self.receiver_count_on(message, |_| true)
-    }
-
-    /// Like [`RemoteSubscriptions::receiver_count`], for the nodes that `is_included` accepts.
-    pub(crate) fn receiver_count_on(&self, message: &Note, is_included: impl Fn(NodeId) -> bool) -> u64 {
         let Some(channel) = message.args.first() else { return 0 };
         let tenant = TenantId(message.tenant);
         let mut receivers = 0;
-        for (_, NodeSubscriptions { counts, .. }) in
-            lock(&self.0).iter().filter(|(sender, _)| is_included(sender.node))
-        {
+        for NodeSubscriptions { counts, .. } in lock(&self.0).values() {
             let channels = counts.get(&(tenant, SubscriptionKind::of_message(message)));
             receivers += channels.and_then(|by_name| by_name.get(channel)).unwrap_or(&0);
             // Patterns do not apply to sharded channels.
@@ -138,7 +131,6 @@ mod tests {
         assert_eq!(remote.receiver_count(&publish(TENANT, "news")), 13);
         assert_eq!(remote.receiver_count(&Note { is_sharded: true, ..publish(TENANT, "news") }), 100);
         assert_eq!(remote.receiver_count(&publish(TenantId(4), "news")), 0);
-        assert_eq!(remote.receiver_count_on(&publish(TENANT, "news"), |node| node == NodeId(1)), 12);
         remote.retain(|sender| sender.node == NodeId(2));
         assert_eq!(remote.receiver_count(&publish(TENANT, "news")), 1);
     }
