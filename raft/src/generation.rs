@@ -71,7 +71,15 @@ impl Generation {
         })
     }
 
-    fn from_headers(metadata: &MetadataMap) -> Generation {
+    /// Returns the gRPC headers that carry this generation.
+    pub fn to_headers(self) -> MetadataMap {
+        let mut metadata = MetadataMap::new();
+        metadata.insert(HEADER, MetadataValue::from(self.0));
+        metadata
+    }
+
+    /// Reads the generation from the headers of a request or an error reply.
+    pub fn from_headers(metadata: &MetadataMap) -> Generation {
         let text = metadata.get(HEADER).and_then(|value| value.to_str().ok());
         Generation(text.and_then(|text| text.parse().ok()).unwrap_or_default())
     }
@@ -132,7 +140,7 @@ impl Fence {
             "{reason}: this member is in generation {own}, the caller in generation {theirs}"
         ));
         if is_committed {
-            rejection.metadata_mut().insert(HEADER, MetadataValue::from(own.0));
+            *rejection.metadata_mut() = own.to_headers();
         }
         Err(rejection)
     }

@@ -2,6 +2,7 @@
 
 use crate::oracle::Oracle;
 use predis_io::{CallFaults, RpcInterceptor};
+use predis_link::OPEN_METHOD;
 use predis_types::{Rng, SplitMix64, lock};
 use std::{
     collections::BTreeMap,
@@ -32,6 +33,8 @@ pub(super) struct SimInterceptor {
     /// Whether the replication stream appears unimplemented. The node then falls back to unary calls, which can be
     /// duplicated and reordered.
     pub(super) is_unary_only: bool,
+    /// Whether other members appear to accept no links, like those of an older release. The node then uses gRPC.
+    is_grpc_only: bool,
     oracle: Arc<Mutex<Oracle>>,
     state: Mutex<State>,
 }
@@ -56,9 +59,11 @@ impl SimInterceptor {
             rates: RpcFaultRates::default(),
             held_until: BTreeMap::new(),
         };
+        let is_unary_only = !needs_streams && seed.is_multiple_of(2);
         SimInterceptor {
             node,
-            is_unary_only: !needs_streams && seed.is_multiple_of(2),
+            is_unary_only,
+            is_grpc_only: is_unary_only || seed % 8 == 1,
             oracle,
             state: Mutex::new(state),
         }
@@ -72,6 +77,9 @@ impl SimInterceptor {
 
 impl RpcInterceptor for SimInterceptor {
     fn faults(&self, addr: &str, method: &str) -> CallFaults {
+        if method == OPEN_METHOD {
+            return CallFaults { unimplemented: self.is_grpc_only, ..CallFaults::default() };
+        }
         let name = method.rsplit('/').next().unwrap_or(method);
         if self.is_unary_only && name == CONVERSE {
             return CallFaults { unimplemented: true, ..CallFaults::default() };

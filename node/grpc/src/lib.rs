@@ -1,5 +1,5 @@
 //! The gRPC services. One port serves Raft, membership and leases, replication, the admin API, health checks and reflection.
-//! Its HTTP/2 server and the replication service are in [`predis_transport`].
+//! Its server and the replication service are in [`predis_transport`].
 //!
 //! Each service converts between its protobuf messages and the domain types. `guard.rs` authorizes every admin call.
 
@@ -33,7 +33,7 @@ mod tests;
 pub use codes::is_permanent_error;
 pub use membership::{identify, join_request, join_through};
 pub use opaque::Opaque;
-pub use predis_transport::{is_empty_node, serve_empty};
+pub use predis_transport::{KEEP_ALIVE, is_empty_node, serve_empty};
 
 use guard::Guarded;
 use predis_access::Access;

@@ -2,7 +2,7 @@
 
 use super::BootError;
 use crate::{config::NodeConfig, io::Io, planes::Planes, standalone::UserSockets};
-use predis_io::{Listener, SharedListener};
+use predis_io::{Binder, Listener, SharedListener};
 use predis_meta::Addresses;
 use predis_tls::{Port, Tls};
 use std::{io as stdio, sync::Arc};
@@ -30,7 +30,11 @@ impl Ports {
         tls: Option<&Arc<Tls>>,
     ) -> Result<Ports, BootError> {
         let bind = async |what: &'static str, port: Port, addr: &str| {
-            let bound = io.binder.bind(addr).await;
+            let bound = if port == Port::Grpc {
+                bind_grpc(&*io.binder, addr).await
+            } else {
+                io.binder.bind(addr).await
+            };
             let bound = bound.map_err(|source| BootError::Bind { what, addr: addr.to_owned(), source })?;
             Ok::<_, BootError>(match tls {
                 Some(tls) => tls.listener(port, bound),
@@ -69,6 +73,13 @@ impl Ports {
             inner_resp,
         })
     }
+}
+
+/// Listens for gRPC and for member links. Links move to the data plane, and have no pings of their own while they are idle.
+async fn bind_grpc(binder: &dyn Binder, addr: &str) -> stdio::Result<Box<dyn Listener>> {
+    let listener = binder.bind_movable(addr).await?;
+    listener.set_keepalive(Some(predis_grpc::KEEP_ALIVE))?;
+    Ok(listener)
 }
 
 /// Returns the address to advertise: the advertised host or else the listen host, with the port that was actually bound.

@@ -16,7 +16,8 @@ pub fn serve_empty(listener: Box<dyn Listener>) -> Pending<'static, Infallible> 
     });
     Box::pin(async move {
         // The server ends its connections with it only if it has a shutdown signal.
-        let _ = Server::builder().serve_with_incoming_shutdown(reject, incoming(listener), pending()).await;
+        let _ =
+            Server::builder().serve_with_incoming_shutdown(reject, incoming::all(listener), pending()).await;
         pending().await
     })
 }

@@ -1,10 +1,12 @@
-//! The HTTP/2 server of a node's gRPC port, and the replication service.
+//! The server of a node's gRPC port, which accepts HTTP/2 and member links, and the replication service.
 //!
 //! Every replicated write passes through this crate, so it is fully optimised. The many other services are in `predis-grpc`,
 //! which is optimised for a short build.
 
 mod data_plane;
 mod empty;
+mod incoming;
+mod links;
 mod members_only;
 mod replica;
 mod traced;
@@ -13,21 +15,19 @@ pub use empty::{is_empty_node, serve_empty};
 pub use members_only::MembersOnly;
 pub use replica::Replication;
 
-use futures_util::stream::{self, BoxStream};
 use predis_cluster::replication::receive_window_bytes;
-use predis_io::{Incoming, Listener, Peer, Pending};
+use predis_io::{Listener, Peer, Pending};
 use predis_proto::replica::replica_server::ReplicaServer;
-use predis_raft::Accepted;
 use predis_types::limits::MAX_MESSAGE_BYTES;
-use std::{io, net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 use tokio::runtime::Handle;
 use tonic::service::Routes;
 
 /// The maximum number of concurrent calls on one connection.
 const MAX_CONCURRENT_CALLS: u32 = 256;
 
-/// The interval and timeout of HTTP/2 pings. Closing an unresponsive connection releases its resources, such as a backup's
-/// partition reader.
+/// The interval and timeout of HTTP/2 pings, and the idle time before TCP probes a member link. Closing an unresponsive connection
+/// releases its resources, such as a backup's partition reader.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// The remote end of a connection. It is stored in the extensions of every request.
@@ -59,6 +59,11 @@ impl Transport {
         let Transport { replication, routes, members, round_trip_ms, data_runtime } = self;
         let status = replication.status.clone();
         let mut stop = replication.stop.clone();
+        let links = links::Links {
+            replication: replication.clone(),
+            members: members.clone(),
+            data_runtime: data_runtime.clone(),
+        };
         let replica = ReplicaServer::new(replication)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -77,32 +82,9 @@ impl Transport {
             .http2_keepalive_interval(Some(KEEP_ALIVE))
             .http2_keepalive_timeout(Some(KEEP_ALIVE))
             .add_routes(routes.add_service(members.restrict(replica)));
-        Box::pin(server.serve_with_incoming_shutdown(incoming(listener), async move {
+        Box::pin(server.serve_with_incoming_shutdown(incoming::without_links(listener, links), async move {
             // If the sender was dropped, the node has stopped too.
             let _ = stop.wait_for(|stop| *stop).await;
         }))
-    }
-}
-
-fn incoming(listener: Box<dyn Listener>) -> BoxStream<'static, io::Result<Accepted<Caller>>> {
-    Box::pin(stream::unfold(listener, |mut listener| async {
-        let accepted = accept(listener.as_mut()).await;
-        Some((Ok(accepted), listener))
-    }))
-}
-
-/// Accepts the next connection. An error is either transient or a lack of file descriptors, so it is retried after a pause.
-async fn accept(listener: &mut dyn Listener) -> Accepted<Caller> {
-    loop {
-        match listener.accept().await {
-            Ok(Incoming { stream, addr, peer, .. }) => {
-                return Accepted { stream, info: Caller { addr, peer } };
-            }
-            Err(error) => {
-                // Log filters know the whole gRPC port by this name.
-                tracing::warn!(target: "predis_grpc", %error, "cannot accept a gRPC connection");
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        }
     }
 }

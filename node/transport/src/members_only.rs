@@ -32,7 +32,7 @@ impl MembersOnly {
         InterceptedService::new(service, move |request| members.check(S::NAME, request))
     }
 
-    fn check(&self, service: &str, request: Request<()>) -> Result<Request<()>, Status> {
+    pub(super) fn check(&self, service: &str, request: Request<()>) -> Result<Request<()>, Status> {
         let caller = request.extensions().get::<Caller>().copied();
         if !self.is_enforced || caller.is_some_and(|caller| caller.peer == Peer::Member) {
             return Ok(request);

@@ -38,13 +38,25 @@ impl Replication {
         running.ok_or_else(|| Status::unavailable("this node is not serving in that cluster"))
     }
 
-    async fn receive(
+    /// Applies a primary's message.
+    pub(super) async fn receive(
         &self,
         caller: &Request<()>,
         message: ReplicateRequest,
     ) -> Result<ReplicateReply, Status> {
         self.meta.check_generation(caller)?;
         replication::receive(&*self.serving()?, message).await
+    }
+
+    /// Executes messages of the cluster bus.
+    pub(super) async fn deliver(
+        &self,
+        caller: &Request<()>,
+        call: RelayRequest,
+    ) -> Result<RelayReply, Status> {
+        self.meta.check_generation(caller)?;
+        let running = self.running_in(&call.cluster)?;
+        Ok(RelayReply { answers: running.server.handle_bus_call(&call).await })
     }
 }
 
@@ -96,10 +108,8 @@ impl Replica for Replication {
     }
 
     async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayReply>, Status> {
-        self.meta.check_generation(&request)?;
-        let running = self.running_in(&request.get_ref().cluster)?;
-        let replies = running.server.handle_bus_call(request.get_ref()).await;
-        Ok(Response::new(RelayReply { answers: replies }))
+        let (caller, call) = split(request);
+        self.deliver(&caller, call).await.map(Response::new)
     }
 
     async fn saved(&self, request: Request<SavedRequest>) -> Result<Response<SavedReply>, Status> {

@@ -79,6 +79,14 @@ pub trait Binder: Send + Sync + 'static {
     fn bind_one_family<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>> {
         self.bind(addr)
     }
+
+    /// Like [`Binder::bind`], but a connection that is polled on another runtime moves there, and no longer wakes the listener's.
+    ///
+    /// # Errors
+    /// As [`Binder::bind`].
+    fn bind_movable<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>> {
+        self.bind(addr)
+    }
 }
 
 /// Accepts connections on one address.

@@ -141,6 +141,11 @@ impl Channels {
         &self.round_trips
     }
 
+    /// Returns the timeout for opening a connection.
+    pub fn connect_timeout(&self) -> Duration {
+        self.connect_timeout
+    }
+
     /// Sets the timeout for opening a connection.
     #[must_use]
     pub fn connect_within(self, connect_timeout: Duration) -> Channels {

@@ -1,15 +1,15 @@
-//! The transport to one replica. Requests and replies alternate on a gRPC stream, which is cheaper than a call for each.
-//! If the replica does not implement the stream, unary calls are used.
+//! The transport to one replica in the same region, on which requests and replies alternate. If the replica implements no stream,
+//! unary calls are used.
 
-use super::{LARGE_MESSAGE_BYTES, pieces};
-use bytes::Bytes;
-use futures_util::stream;
-use predis_proto::replica::{ReplicateReply, ReplicateRequest, replica_client::ReplicaClient};
-use predis_raft::{CallError, Channels, Generation, PeerChannel};
-use predis_types::limits::MAX_MESSAGE_BYTES;
+use super::{
+    request::Request,
+    stream::{ReplicaStream, client},
+};
+use predis_proto::replica::ReplicateReply;
+use predis_raft::{CallError, Channels, Generation};
 use std::{sync::Arc, time::Duration};
-use tokio::{sync::mpsc, time::Instant};
-use tonic::{Code, Response, Status, Streaming};
+use tokio::time::Instant;
+use tonic::Code;
 
 /// The timeout for a reply. It is extended for slow links and large messages.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -27,6 +27,8 @@ pub(super) struct ReplicaConnection {
     /// Whether the replica accepts only unary calls. Every release has streams, but the simulator disables them on some nodes
     /// so that it can delay and duplicate calls.
     is_unary_only: bool,
+    /// Whether the last reply came on a gRPC stream.
+    uses_grpc: bool,
 }
 
 /// A stream on which every request so far has had its reply.
@@ -34,9 +36,7 @@ struct OpenStream {
     addr: String,
     /// The id of the cluster's last `recover-majority` when the stream opened. A receiver with another id rejects the messages.
     generation: Generation,
-    messages: mpsc::Sender<ReplicateRequest>,
-    replies: Streaming<ReplicateReply>,
-    takes_pieces: bool,
+    stream: ReplicaStream,
 }
 
 impl ReplicaConnection {
@@ -48,6 +48,7 @@ impl ReplicaConnection {
             extra_timeout: Duration::ZERO,
             open: None,
             is_unary_only: false,
+            uses_grpc: false,
         }
     }
 
@@ -56,134 +57,89 @@ impl ReplicaConnection {
         (!self.is_unary_only).then(|| self.channels.clone())
     }
 
-    /// Sends a message to `addr` and awaits the reply, reopening the stream if `addr` or `generation` has changed. `long_part` is
-    /// empty, or an additional partition update with a large value, which is sent in pieces if the stream supports that.
+    /// Sends a message to `addr` and awaits the reply, reopening the stream if `addr` or `generation` has changed.
     pub(super) async fn send(
         &mut self,
         addr: &str,
         generation: Generation,
-        mut message: ReplicateRequest,
-        mut long_part: Vec<Bytes>,
+        request: Request,
     ) -> Result<ReplicateReply, CallError> {
+        let timeout = REPLY_TIMEOUT + self.extra_timeout + 4 * self.round_trip;
+        let open = self.take_stream(addr, generation, timeout).await?;
+        let timeout = timeout + Duration::from_millis(request.size_bytes() as u64 / BYTES_PER_MS);
         let started = Instant::now();
-        self.open.take_if(|open| open.addr != addr || open.generation != generation);
-        if !long_part.is_empty() && !self.open.as_ref().is_some_and(|open| open.takes_pieces) {
-            message.parts.push(std::mem::take(&mut long_part).concat().into());
-        }
-        let size_bytes: usize = message.parts.iter().map(Bytes::len).sum();
-        let all_bytes = size_bytes + long_part.iter().map(Bytes::len).sum::<usize>();
-        let timeout = REPLY_TIMEOUT
-            + self.extra_timeout
-            + 4 * self.round_trip
-            + Duration::from_millis(all_bytes as u64 / BYTES_PER_MS);
-        let reply = self.send_within(timeout, addr, generation, message, &long_part).await?;
-        self.channels.round_trips().record(addr, started.elapsed());
-        // Both ends of a stream keep buffers as big as its largest message, so closing the stream frees that memory.
-        if size_bytes > LARGE_MESSAGE_BYTES {
-            self.open = None;
-        }
-        Ok(reply)
-    }
-
-    async fn send_within(
-        &mut self,
-        timeout: Duration,
-        addr: &str,
-        generation: Generation,
-        message: ReplicateRequest,
-        long_part: &[Bytes],
-    ) -> Result<ReplicateReply, CallError> {
-        debug_assert!(
-            long_part.is_empty() || self.open.as_ref().is_some_and(|open| open.takes_pieces),
-            "pieces must be sent on an open stream that accepts them"
-        );
-        // The stream is put back only after a reply. Otherwise a late reply could be mistaken for that of the next request.
-        let (reply, open) = match self.open.take() {
+        let reply = match open {
             Some(mut open) => {
-                let exchange = async {
-                    for message in pieces::split(long_part).into_iter().chain([message]) {
-                        // If the stream has closed, reading the reply returns the reason.
-                        let _ = open.messages.send(message).await;
-                    }
-                    next_reply(&mut open.replies).await
-                };
-                (self.channels.wait_for_reply(addr, timeout, exchange).await?, open)
+                open.stream.send(request);
+                let reply = self.channels.wait_for_reply(addr, timeout, open.stream.reply()).await?;
+                self.put_back(open);
+                reply
             }
-            None if self.is_unary_only => return self.call(addr, timeout, message).await,
-            None => match self.open_stream(addr, timeout, generation, message.clone()).await {
-                Err(CallError::Failed { status, .. }) if status.code() == Code::Unimplemented => {
-                    self.is_unary_only = true;
-                    return self.call(addr, timeout, message).await;
-                }
-                opened => opened?,
-            },
+            None => {
+                let call = |channel| async move { client(channel).replicate(request.into_message()).await };
+                self.channels.call(addr, timeout, call).await?
+            }
         };
-        self.open = Some(open);
+        self.channels.round_trips().record(addr, started.elapsed());
         Ok(reply)
     }
 
-    /// Opens a stream with `message` as its first request, and returns the reply and the stream.
-    async fn open_stream(
-        &self,
+    /// Removes the open stream, or opens one. Returns `None` if the replica accepts only unary calls.
+    async fn take_stream(
+        &mut self,
         addr: &str,
-        timeout: Duration,
         generation: Generation,
-        message: ReplicateRequest,
-    ) -> Result<(ReplicateReply, OpenStream), CallError> {
-        let (messages, mut outgoing) = mpsc::channel(1);
-        // This cannot fail, because the new channel has capacity for one message.
-        let _ = messages.try_send(message);
-        let outgoing = stream::poll_fn(move |cx| outgoing.poll_recv(cx));
-        let call = |channel| async move {
-            let mut replies = client(channel).converse(outgoing).await?.into_inner();
-            let reply = next_reply(&mut replies).await?;
-            Ok(Response::new((reply, replies)))
-        };
-        let (reply, replies) = self.channels.call(addr, timeout, call).await?;
-        let takes_pieces = reply.takes_pieces;
-        Ok((reply, OpenStream { addr: addr.to_owned(), generation, messages, replies, takes_pieces }))
-    }
-
-    async fn call(
-        &self,
-        addr: &str,
         timeout: Duration,
-        message: ReplicateRequest,
-    ) -> Result<ReplicateReply, CallError> {
-        self.channels
-            .call(addr, timeout, |channel| async move { client(channel).replicate(message).await })
-            .await
+    ) -> Result<Option<OpenStream>, CallError> {
+        let open = self.open.take().filter(|open| open.addr == addr && open.generation == generation);
+        if open.is_some() || self.is_unary_only {
+            return Ok(open);
+        }
+        match ReplicaStream::open(&self.channels, addr, generation, timeout).await {
+            Ok(stream) => Ok(Some(OpenStream { addr: addr.to_owned(), generation, stream })),
+            Err(CallError::Failed { status, .. }) if status.code() == Code::Unimplemented => {
+                self.is_unary_only = true;
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
     }
-}
 
-pub(super) async fn next_reply(replies: &mut Streaming<ReplicateReply>) -> Result<ReplicateReply, Status> {
-    replies.message().await?.ok_or_else(|| Status::unavailable("the replica ended the stream"))
-}
-
-pub(super) fn client(channel: PeerChannel) -> ReplicaClient<PeerChannel> {
-    ReplicaClient::new(channel)
-        .max_decoding_message_size(MAX_MESSAGE_BYTES)
-        .max_encoding_message_size(MAX_MESSAGE_BYTES)
+    /// Keeps a stream for the next message. That is safe only after a reply, because a late one would be mistaken for the next.
+    fn put_back(&mut self, open: OpenStream) {
+        let uses_grpc = matches!(open.stream, ReplicaStream::Grpc(_));
+        if uses_grpc && !self.uses_grpc {
+            tracing::info!(
+                addr = open.addr,
+                "replicating over gRPC, which takes more CPU time: the replica is of an older release, or a proxy \
+                 allows only HTTP"
+            );
+        }
+        self.uses_grpc = uses_grpc;
+        self.open = Some(open).filter(|open| !open.stream.has_large_buffers());
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures_util::{Stream, StreamExt};
+    use crate::replication::{LARGE_MESSAGE_BYTES, wire};
+    use futures_util::{Stream, StreamExt, stream};
     use predis_io::{BoxedStream, Connector, Pending};
     use predis_proto::replica::{
-        CopiesReply, CopiesRequest, SurveyReply, SurveyRequest,
+        CopiesReply, CopiesRequest, ReplicateRequest, SurveyReply, SurveyRequest,
         replica_server::{Replica, ReplicaServer},
     };
     use predis_raft::Accepted;
+    use predis_types::limits::MAX_MESSAGE_BYTES;
     use std::{
         io,
         pin::Pin,
         sync::atomic::{AtomicUsize, Ordering::SeqCst},
     };
-    use tonic::{Request, transport::Server};
+    use tonic::{Request, Response, Status, Streaming, transport::Server};
 
-    /// A replica that echoes each message's number. On a stream, it never replies to number 13.
+    /// A replica that knows only gRPC, and echoes each message's number. On a stream, it never replies to number 13.
     #[derive(Clone, Default)]
     struct EchoReplica {
         supports_streams: bool,
@@ -263,21 +219,8 @@ mod tests {
         generation: u64,
         number: u64,
     ) -> Result<u64, CallError> {
-        send_request(
-            connection,
-            generation,
-            ReplicateRequest { answered_us: number, ..ReplicateRequest::default() },
-        )
-        .await
-    }
-
-    async fn send_request(
-        connection: &mut ReplicaConnection,
-        generation: u64,
-        message: ReplicateRequest,
-    ) -> Result<u64, CallError> {
-        let reply = connection.send("node-2:1", Generation(generation), message, Vec::new());
-        reply.await.map(|reply| reply.at_us)
+        let request = ReplicateRequest { answered_us: number, ..ReplicateRequest::default() };
+        connection.send("node-2:1", Generation(generation), request.into()).await.map(|reply| reply.at_us)
     }
 
     #[tokio::test(start_paused = true)]
@@ -301,9 +244,12 @@ mod tests {
         let replica = EchoReplica { supports_streams: true, ..EchoReplica::default() };
         let mut connection =
             ReplicaConnection::new(Arc::new(Channels::new(Arc::new(replica.clone()))), Duration::ZERO);
-        for (size_bytes, streams) in [(LARGE_MESSAGE_BYTES, 1), (LARGE_MESSAGE_BYTES + 1, 1), (0, 2)] {
-            let parts = vec![vec![0; size_bytes].into()];
-            send_request(&mut connection, 0, ReplicateRequest { parts, ..Default::default() }).await.unwrap();
+        for (size_bytes, streams) in [(LARGE_MESSAGE_BYTES, 1), (LARGE_MESSAGE_BYTES + 1, 1), (5, 2)] {
+            let mut request = super::Request::default();
+            // The field's tag and length take five bytes.
+            wire::begin_part(size_bytes - 5, &mut request.parts);
+            request.parts.push(vec![0; size_bytes - 5].into());
+            connection.send("node-2:1", Generation(0), request).await.unwrap();
             assert_eq!(replica.streams.load(SeqCst), streams);
         }
     }

@@ -1,12 +1,10 @@
 //! The engine's side of the exchange with one replica, whatever the transport: which partitions are due, the requests for their
 //! updates, and the outcomes.
 
-use super::{schedule::Schedule, wire};
+use super::{request::Request, schedule::Schedule, wire};
 use crate::NodeState;
-use bytes::Bytes;
 use predis_engine::{HeartbeatRound, Heartbeats, PartitionUpdate, ReplicationQueue};
 use predis_proto::replica::{ReplicateReply, ReplicateRequest};
-use predis_replica::EntryStore;
 use predis_types::{Epoch, PartitionId, Sequence, TenantId};
 use std::{sync::Arc, time::Duration};
 
@@ -84,27 +82,21 @@ impl Exchange {
         self.round == Some(HeartbeatRound::Keepalive)
     }
 
-    /// Encodes `updates`, which must have been built after the last reply was handled. If the last one has a large value, it is
-    /// returned separately as consecutive buffers, so that the value is not copied.
-    pub(super) fn request(&mut self, mut updates: Vec<PartitionUpdate>) -> (ReplicateRequest, Vec<Bytes>) {
+    /// Encodes `updates`, which must have been built after the last reply was handled.
+    pub(super) fn request(&mut self, updates: Vec<PartitionUpdate>) -> Request {
         let quiet_period = self.round.take().and_then(|round| self.heartbeats.period_for(&round, &updates));
-        // A large value fills its message, so only the last partition's update can contain one.
-        let long_part = updates
-            .pop_if(|last| last.part.entries.payloads().largest_bytes() > 0)
-            .map(wire::encode_long_part);
         let sync_requests = self.node.engine.log.replica_sync_requests();
-        let request = ReplicateRequest {
+        let head = ReplicateRequest {
             cluster: self.node.topology.load().cluster.to_string(),
             from: Some(wire::encode_replica(self.node.identity)),
             to: Some(wire::encode_replica(self.queue.to)),
             metadata_index: self.node.engine.replicas.applying_index(),
-            parts: wire::encode_parts(updates),
             answered_us: self.last_reply_us,
             wants_sync: std::mem::replace(&mut self.sync_requests, sync_requests) != sync_requests,
             quiet_period,
             ..Default::default()
         };
-        (request, long_part.unwrap_or_default())
+        Request::new(head, updates)
     }
 
     /// Passes the reply to the parts `sent` to the engine. Returns false if it is incomplete, which counts as a failure.

@@ -1,9 +1,9 @@
 //! Replication between nodes: carries the engine's changes to replicas, and their acknowledgements back.
 //!
 //! ```text
-//! sender     one task per replica: build_message -> Replica.Converse -> handle_replies or handle_send_failure
+//! sender     one task per replica: build_message -> stream -> handle_replies or handle_send_failure
 //! in_sync    check_in_sync_sets -> Raft -> new metadata, or in_sync_change_failed
-//! receiver   node/transport/src/replica.rs -> receive -> the engine applies the changes
+//! receiver   node/transport/src/links.rs -> receive -> the engine applies the changes
 //! ```
 //! Within a region, only one message is in flight to each replica, so the changes that arrive in the meantime are batched into
 //! the next. For a replica in another region, `remote` takes over after the first reply, and keeps several in flight.
@@ -19,8 +19,10 @@ mod pieces;
 mod progress;
 mod receiver;
 mod remote;
+mod request;
 mod schedule;
 mod sender;
+mod stream;
 mod window;
 mod wire;
 

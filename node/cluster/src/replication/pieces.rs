@@ -1,5 +1,5 @@
-//! Transfers a *part* (one partition's update) that contains a large value in pieces, ahead of the rest of its message. The
-//! sender copies only one piece at a time, and the receiver assembles them in the buffer that will store the value.
+//! Transfers a *part* (one partition's update) that contains a large value in pieces, ahead of the rest of its message on a gRPC
+//! stream. The sender copies only one piece at a time, and the receiver assembles them in the buffer that will store the value.
 
 use bytes::Bytes;
 use predis_proto::replica::ReplicateRequest;

@@ -157,12 +157,12 @@ impl Sender {
                 LARGE_MESSAGE_GRACE + Duration::from_millis(size_bytes as u64 / LARGE_BYTES_PER_MS),
             );
         }
-        let (request, long_part) = self.exchange.request(outgoing);
+        let request = self.exchange.request(outgoing);
         let generation = self.exchange.node.meta.generation();
         self.connection.extra_timeout = self.progress.extra_timeout();
         let sent_at = Instant::now();
         let result = {
-            let mut reply = pin!(self.connection.send(&addr, generation, request, long_part));
+            let mut reply = pin!(self.connection.send(&addr, generation, request));
             let mut now = sent_at;
             loop {
                 self.exchange.queue.set_overdue(Some(self.progress.record_silence(now)));

@@ -3,10 +3,17 @@
 use bytes::Bytes;
 use predis_changes::Changes;
 use predis_engine::{Page, PartitionUpdate, ReplicaReply};
+use predis_link::Buffers;
 use predis_proto::replica as wire;
 use predis_replica::{Ack, Cursor, Entries, EntryStore, EpochEnd, PageHead, Part, Run};
 use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica, Sequence, TenantId};
-use prost::Message;
+use prost::{
+    Message,
+    encoding::{WireType, encode_key, encode_varint},
+};
+
+/// The protobuf field number of `ReplicateRequest.parts`.
+const PARTS_FIELD: u32 = 5;
 
 pub(super) fn encode_replica(replica: Replica) -> wire::Life {
     wire::Life { node_id: replica.node.0, incarnation: replica.incarnation.0 }
@@ -16,19 +23,21 @@ pub(super) fn decode_replica(replica: &wire::Life) -> Replica {
     Replica { node: NodeId(replica.node_id), incarnation: Incarnation(replica.incarnation) }
 }
 
-/// Encodes each update as a [`wire::Part`]. Most parts are small, so they share one allocation.
-pub(super) fn encode_parts(updates: Vec<PartitionUpdate>) -> Vec<Bytes> {
-    let parts: Vec<(wire::Part, Changes)> = updates.into_iter().map(split_update).collect();
-    let lens: Vec<usize> =
-        parts.iter().map(|(head, changes)| head.encoded_len() + changes.size_bytes()).collect();
-    let mut buffer = Vec::with_capacity(lens.iter().sum());
-    for (head, changes) in parts {
-        // Encoding into a `Vec` cannot fail.
-        let _ = head.encode(&mut buffer);
-        changes.encode_into(&mut buffer);
+/// Encodes the field `parts` of a request, with one [`wire::Part`] for each update. Only small changes are copied.
+pub(super) fn encode_parts(updates: Vec<PartitionUpdate>) -> Buffers {
+    let mut parts = Buffers::default();
+    for (head, changes) in updates.into_iter().map(split_update) {
+        begin_part(head.encoded_len() + changes.size_bytes(), &mut parts);
+        parts.push_message(&head);
+        parts.extend(changes.into_pieces());
     }
-    let mut buffer = Bytes::from(buffer);
-    lens.into_iter().map(|len| buffer.split_to(len)).collect()
+    parts
+}
+
+/// Appends what precedes a part of `size_bytes` in an encoded request.
+pub(super) fn begin_part(size_bytes: usize, request: &mut Buffers) {
+    encode_key(PARTS_FIELD, WireType::LengthDelimited, request.tail());
+    encode_varint(size_bytes as u64, request.tail());
 }
 
 /// Encodes one update as consecutive buffers, without copying its large values.
@@ -193,7 +202,7 @@ mod tests {
             is_heartbeat: false,
             ..decoded
         };
-        let encoded = encode_parts(vec![update, received()]);
+        let encoded = wire::ReplicateRequest::decode(encode_parts(vec![update, received()])).unwrap().parts;
         let generated: Vec<_> =
             encoded.iter().map(|part| wire::Part::decode(part.clone()).unwrap()).collect();
         assert_eq!(generated[0].entries, generated_part(&[b"a", b"", b"c"]).entries);

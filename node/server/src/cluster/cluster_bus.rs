@@ -10,6 +10,7 @@
 //!
 //! A sender that waits for replies names a [`Scope`], so that a command waits for another region only if it has to.
 
+mod connection;
 mod flow_control;
 mod sender;
 

@@ -1,6 +1,7 @@
 //! The operating system's sockets and clocks.
 
 mod clock;
+mod movable;
 mod tcp;
 mod unixsocket;
 

@@ -189,12 +189,14 @@ impl<T> Link<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replication::request::Request;
     use bytes::Bytes;
 
     const ROUND_TRIP: Duration = Duration::from_millis(200);
 
     fn transfer(mebibytes: usize) -> Transfer {
-        Transfer::new(1, ReplicateRequest::default(), vec![Bytes::from(vec![0u8; 1 << 20]); mebibytes])
+        let long_part = vec![Bytes::from(vec![0u8; 1 << 20]); mebibytes];
+        Transfer::new(1, Request { long_part, ..Request::default() })
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Replication to another region, over a link that is long and may be slow.
 //!
 //! ```text
-//! sender     builds a message whenever the link has room, drives the gRPC stream, and reports the outcomes
+//! sender     builds a message whenever the link has room, drives the stream, and reports the outcomes
 //! link       decides which segments are in flight, and when they time out
 //! transfer   cuts a message into segments, and reassembles it on the replica
 //! window     follows the link's bandwidth and delay

@@ -2,19 +2,16 @@
 
 use super::{link::Link, load::LinkLoad, transfer::Transfer};
 use crate::replication::{
-    connection::{client, next_reply},
     exchange::{Exchange, RETRY_DELAY, SentPart},
+    stream::ReplicaStream,
 };
-use futures_util::{future::BoxFuture, stream};
+use futures_util::future::BoxFuture;
 use predis_engine::{PartitionUpdate, ReplicationQueue};
-use predis_proto::replica::{ReplicateReply, ReplicateRequest};
+use predis_proto::replica::ReplicateReply;
 use predis_raft::{CallError, Channels};
 use predis_types::PartitionId;
 use std::{sync::Arc, time::Duration};
-use tokio::{
-    sync::mpsc,
-    time::{Instant, Interval},
-};
+use tokio::time::{Instant, Interval};
 use tonic::Code;
 
 /// Resolves to the result of [`ReplicationQueue::next`], and the timer for the next call.
@@ -79,24 +76,18 @@ impl RemoteSender {
     async fn converse(&mut self, addr: &str) -> Result<(), CallError> {
         let channels = self.channels.clone();
         let generation = self.exchange.node.meta.generation();
-        // The link's window bounds this channel.
-        let (segments, mut outgoing) = mpsc::unbounded_channel::<ReplicateRequest>();
-        let outgoing = stream::poll_fn(move |cx| outgoing.poll_recv(cx));
-        let open = |channel| async move { client(channel).converse(outgoing).await };
-        let stall_timeout = self.link.stall_timeout();
-        let mut replies = channels.call(addr, stall_timeout, open).await?;
+        let mut stream = ReplicaStream::open(&channels, addr, generation, self.link.stall_timeout()).await?;
         while !self.exchange.queue.is_closed() && self.exchange.node.meta.generation() == generation {
             let now = Instant::now();
             while let Some(segment) = self.link.next_segment(now) {
-                // If the stream has closed, reading the reply returns the reason.
-                let _ = segments.send(segment);
+                stream.send(segment.into());
             }
             // An idle link has room, so the next heartbeat ends the wait.
             let timeout = self.link.deadline().map_or(Duration::MAX, |at| at.saturating_duration_since(now));
             let has_room = self.link.has_room();
             tokio::select! {
                 biased;
-                reply = channels.wait_for_reply(addr, timeout, next_reply(&mut replies)) => {
+                reply = channels.wait_for_reply(addr, timeout, stream.reply()) => {
                     self.handle_reply(addr, &reply?);
                 }
                 (changed, ticks) = &mut self.changed, if has_room => {
@@ -146,9 +137,9 @@ impl RemoteSender {
         // The clock keeps the ids increasing if another sender takes over for the same replica.
         self.last_transfer = node.clock.mono_us().max(self.last_transfer + 1);
         let sent = message.updates.iter().map(SentPart::of).collect();
-        let (mut request, long_part) = self.exchange.request(message.updates);
-        request.padding = vec![0u8; padding_bytes].into();
-        self.link.push(Transfer::new(self.last_transfer, request, long_part), sent);
+        let mut request = self.exchange.request(message.updates);
+        request.head.padding = vec![0u8; padding_bytes].into();
+        self.link.push(Transfer::new(self.last_transfer, request), sent);
     }
 
     fn handle_reply(&mut self, addr: &str, reply: &ReplicateReply) {

@@ -2,19 +2,14 @@
 //!
 //! The replica keeps a partial message apart from the stream that carried it, so a transfer survives a broken connection.
 
+use crate::replication::request::Request;
 use bytes::Bytes;
 use predis_proto::replica::{ReplicateRequest, Segment};
 use predis_types::{Replica, limits::MAX_MESSAGE_BYTES, lock};
-use prost::{
-    Message,
-    encoding::{WireType, encode_key, encode_varint},
-};
+use prost::Message;
 use std::{collections::BTreeMap, mem::take, sync::Mutex, time::Duration};
 use tokio::time::Instant;
 use tonic::Status;
-
-/// The protobuf field number of `ReplicateRequest.parts`.
-const PARTS_FIELD: u32 = 5;
 
 /// How long a replica keeps a partial message without receiving a segment of it.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
@@ -31,20 +26,12 @@ pub(super) struct Transfer {
 }
 
 impl Transfer {
-    /// Encodes `request` without copying its parts. `long_part` is empty, or one more part as consecutive buffers.
-    pub(super) fn new(id: u64, mut request: ReplicateRequest, long_part: Vec<Bytes>) -> Transfer {
-        let parts = take(&mut request.parts);
-        let mut buffers = vec![Bytes::from(request.encode_to_vec())];
-        for part in parts.chunks(1).chain([&long_part[..]]).filter(|part| !part.is_empty()) {
-            let mut prefix: Vec<u8> = Vec::new();
-            encode_key(PARTS_FIELD, WireType::LengthDelimited, &mut prefix);
-            encode_varint(part.iter().map(Bytes::len).sum::<usize>() as u64, &mut prefix);
-            buffers.push(prefix.into());
-            buffers.extend_from_slice(part);
-        }
+    /// Encodes `request` without copying its parts.
+    pub(super) fn new(id: u64, request: Request) -> Transfer {
+        let ReplicateRequest { cluster, from, .. } = &request.head;
+        let envelope = ReplicateRequest { cluster: cluster.clone(), from: *from, ..Default::default() };
+        let buffers: Vec<Bytes> = request.encode().into_pieces().collect();
         let total_bytes = buffers.iter().map(Bytes::len).sum();
-        let envelope =
-            ReplicateRequest { cluster: request.cluster, from: request.from, ..Default::default() };
         Transfer { id, envelope, buffers, total_bytes, sent_bytes: 0, acknowledged_bytes: 0 }
     }
 
@@ -133,7 +120,7 @@ mod tests {
 
     fn transfer(id: u64) -> Transfer {
         let request = ReplicateRequest { parts: vec!["first".into()], ..Default::default() };
-        Transfer::new(id, request, vec!["a long ".into(), "part".into()])
+        Transfer::new(id, Request { long_part: vec!["a long ".into(), "part".into()], ..request.into() })
     }
 
     fn next(transfer: &mut Transfer, size_bytes: usize) -> Segment {

@@ -1,12 +1,16 @@
 //! The tasks that send the cluster bus's queues, one for each member.
 
-use super::{MIN_CALL_BYTES, Scope, is_for_subscribers, is_published, next_call_bytes};
+use super::{
+    MIN_CALL_BYTES, Scope,
+    connection::{BusConnection, Destination},
+    is_for_subscribers, is_published, next_call_bytes,
+};
 use crate::{context::NodeContext, pubsub::channels};
 use predis_io::Pending;
-use predis_proto::replica::{Note, RelayRequest, Topic, replica_client::ReplicaClient};
+use predis_proto::replica::{Note, RelayRequest, Topic};
 use predis_resp::FOR_EVER;
 use predis_shard::Kind;
-use predis_types::{NodeId, Replica, limits::MAX_MESSAGE_BYTES, lock};
+use predis_types::{NodeId, Replica, lock};
 use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -76,14 +80,24 @@ pub fn run(context: Arc<NodeContext>) -> Pending<'static, ()> {
     })
 }
 
+fn destination(context: &NodeContext, node: NodeId) -> Option<Destination> {
+    let incarnation = context.meta.published().state.node(node)?.incarnation;
+    Some(Destination {
+        addr: context.meta.address(node)?,
+        incarnation,
+        generation: context.meta.generation(),
+    })
+}
+
 /// Sends one member's queued messages until the task is aborted. Only one call is in flight, which keeps them in order.
 async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Notify>) {
     let bus = &context.channels.bus;
     let meta = &context.meta;
-    // A burst can occupy a link between regions for seconds, and must not hold up Raft's connection.
-    let remote_channels = meta.channels().separate_pool();
-    // Raft drops its connection to a stalled member, and gives up on a new one before the TLS handshake is done.
-    let local_channels = meta.channels().separate_pool().connect_within(FOR_EVER);
+    // Neither a burst nor a failure may affect Raft's connection.
+    let usual_channels = meta.channels().separate_pool();
+    // A stalled member does not complete a TLS handshake within the usual timeout.
+    let patient_channels = meta.channels().separate_pool().connect_within(FOR_EVER);
+    let mut connection = BusConnection::default();
     let mut has_failed = false;
     let mut remote_call_bytes = MIN_CALL_BYTES;
     let mut min_latency = Duration::MAX;
@@ -98,10 +112,10 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         let scope = queue.scope;
         // The messages of a failed call are lost, so it outlasts a stall. But queries must not wait that long again and again
         // for a member that stays unreachable.
-        let (channels, timeout) = match scope {
-            Scope::Region if !has_failed => (&local_channels, context.stall_timeout()),
-            Scope::Region => (&**meta.channels(), queue.call_timeout(context.round_trip)),
-            Scope::Serving | Scope::Cluster => (&remote_channels, queue.call_timeout(context.round_trip)),
+        let (channels, timeout) = if scope == Scope::Region && !has_failed {
+            (&patient_channels, context.stall_timeout())
+        } else {
+            (&usual_channels, queue.call_timeout(context.round_trip))
         };
         let take_args = |message: &mut Note| Note { args: std::mem::take(&mut message.args), ..*message };
         let messages: Vec<Note> =
@@ -122,11 +136,11 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
             request.incarnation = context.identity.incarnation.0;
             request.sequence = bus.last_sent.fetch_add(1, Relaxed) + 1;
         }
-        let call = |channel| async move {
-            ReplicaClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).relay(request).await
-        };
         let sent_at = Instant::now();
-        let result = async { channels.call(&meta.address(node)?, timeout, call).await.ok() }.await;
+        let result = match destination(&context, node) {
+            Some(to) => connection.relay(channels, to, request, timeout).await.ok(),
+            None => None,
+        };
         bus.settle(node, published as u64);
         has_failed = result.is_none();
         match result {
