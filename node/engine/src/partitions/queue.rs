@@ -60,6 +60,18 @@ impl PartitionSet {
         self.0.iter().all(|word| word.load(Ordering::SeqCst) == 0)
     }
 
+    /// Removes these partitions. The caller must read them afterwards, as after [`PartitionSet::drain_into`].
+    fn remove(&self, partitions: &[PartitionId]) {
+        for partition in partitions {
+            let bit = 1 << (partition.0 % 64);
+            if let Some(word) = self.0.get(usize::from(partition.0 / 64))
+                && word.load(Ordering::Relaxed) & bit != 0
+            {
+                word.fetch_and(!bit, Ordering::SeqCst);
+            }
+        }
+    }
+
     /// Removes all partitions from the set and appends them to `partitions`.
     fn drain_into(&self, partitions: &mut Vec<PartitionId>) {
         for (index, word) in (0u16..).zip(&self.0) {
@@ -80,7 +92,7 @@ pub struct ReplicationQueue {
     urgent: PartitionSet,
     /// The partitions that are sent with the next urgent one, or at the next tick.
     lazy: PartitionSet,
-    /// The partitions whose commit position has advanced. They are sent at the next tick.
+    /// The partitions whose commit position has advanced. They are sent with their next change, or at the next tick.
     committed: PartitionSet,
     /// Wakes the sender.
     wake: Notify,
@@ -283,6 +295,12 @@ impl ReplicationQueue {
         }
         if is_tick {
             self.committed.drain_into(&mut partitions);
+        } else if !partitions.is_empty() {
+            self.committed.remove(&partitions);
+            // This message carries all that a tick would. While changes keep coming, commit positions need no message of their own.
+            if self.committed.is_empty() {
+                ticks.reset();
+            }
         }
         if !partitions.is_empty() {
             self.record_activity();
@@ -321,6 +339,24 @@ mod tests {
         assert_eq!(queue.next(&mut ticks).await, ids(&[]));
         queue.close();
         assert_eq!(queue.next(&mut ticks).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_commit_position_is_sent_alone_only_if_no_change_of_its_partition_follows() {
+        let queue = ReplicationQueue::new(REPLICA, 2);
+        let mut ticks = ReplicationQueue::ticks();
+        let mut write = async |committed| {
+            queue.mark_committed(PartitionId(committed));
+            queue.mark(PartitionId(0));
+            let marked_at = Instant::now();
+            (queue.next(&mut ticks).await.unwrap().len(), marked_at.elapsed())
+        };
+        for _ in 0..20 {
+            assert_eq!(write(0).await, (1, BATCH_DELAY), "no tick comes between the changes");
+        }
+        let began = Instant::now();
+        while write(1).await.0 == 1 {}
+        assert_eq!(began.elapsed(), TICK_INTERVAL, "changes of another partition do not postpone it");
     }
 
     #[tokio::test(start_paused = true)]
