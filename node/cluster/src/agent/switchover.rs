@@ -55,7 +55,7 @@ pub(crate) async fn propose_switchovers(node: &NodeState, mut actions: Vec<Switc
         if node.is_standalone()
             && proposals.iter().any(|(action, change)| change.is_some() && !action.proposal.steps_down)
         {
-            node.channels.bus.flush_region().await;
+            node.channels.bus.flush_region(None).await;
         }
         let proposed =
             if changes.is_empty() { PromotionOutcome::Rejected } else { propose(node, changes).await };

@@ -17,6 +17,7 @@ mod sender;
 pub use sender::run;
 
 use bytes::Bytes;
+use flow_control::Tally;
 use predis_meta::ClusterState;
 use predis_proto::replica::{Note, NoteAnswer, RelayRequest, SubscriptionVersion, Topic};
 use predis_types::{NodeId, Replica, TenantId, lock};
@@ -98,10 +99,10 @@ struct Queue {
     size_bytes: usize,
     /// The narrowest scope that includes the member.
     scope: Scope,
-    /// How many published messages have ever been queued.
-    published: u64,
-    /// How many of those have arrived or been lost.
-    settled: u64,
+    /// The messages that have ever been queued.
+    queued: Tally,
+    /// Those of them that have arrived or been lost.
+    settled: Tally,
     /// Wakes the member's sender task when a message is added.
     wakeup: Arc<Notify>,
 }
@@ -338,7 +339,7 @@ impl ClusterBus {
             let (reply_to, receiver) = wants_reply.then(oneshot::channel).unzip();
             receivers.extend(receiver);
             queue.size_bytes += size_bytes(message);
-            queue.published += u64::from(is_published(message));
+            queue.queued.add(Tally::of([message]));
             let seen_subscriptions =
                 announcements.as_ref().map(|seen| seen.get(node).copied().unwrap_or_default());
             let message = Note { seen_subscriptions, ..message.clone() };

@@ -71,7 +71,7 @@ impl Forwarder<'_> {
             }
         }
         if run.commands.iter().any(|command| publishes(command.spec.id)) {
-            server.context.channels.bus.flush_region().await;
+            server.context.channels.bus.flush_region(run.primary).await;
         }
         let replies = match upstream {
             Ok(upstream) if self.reads_from_replicas => {

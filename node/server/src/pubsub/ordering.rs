@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! PUBLISH on the primary    an operation on the keyspace's partition, which a switchover holds like any other
-//! PUBLISH on a replica      forwarded like a command on keys, after this node's own messages have arrived
+//! PUBLISH on a replica      forwarded like a command on keys, after this node's own messages and announcements have arrived
 //! a switchover              is proposed after the old primary's messages have arrived
 //! ```
 

@@ -258,7 +258,8 @@ async fn run_upstream(connection: &mut Connection, unit: &Unit, is_exec: bool) -
     let caller = session.caller();
     server.cache_forwarded_scripts(caller.tenant, commands);
     if unit.publishes() {
-        server.context.channels.bus.flush_region().await;
+        let primary = server.context.topology.load().primary(unit.location.partition);
+        server.context.channels.bus.flush_region(primary).await;
     }
 
     let args = if is_exec { &partition_exec_request(unit) } else { &commands[0].args };

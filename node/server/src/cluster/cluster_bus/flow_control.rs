@@ -1,7 +1,8 @@
 //! The waits of publishers for the members' queues: for space in them, and for their messages to arrive.
 
-use super::{BACKPRESSURE_BYTES, ClusterBus, Queue, Scope};
+use super::{BACKPRESSURE_BYTES, ClusterBus, Queue, Scope, is_published};
 use predis_io::Pending;
+use predis_proto::replica::{Note, Topic};
 use predis_types::{NodeId, lock};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,6 +13,38 @@ const REGION_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 const STOP_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Queues = BTreeMap<NodeId, Queue>;
+
+/// Counts the kinds of messages for which a flush can wait.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Tally {
+    published: u64,
+    /// The announcements of this node's subscriptions.
+    announced: u64,
+}
+
+impl Tally {
+    pub(super) fn of<'a>(messages: impl IntoIterator<Item = &'a Note>) -> Tally {
+        let mut tally = Tally::default();
+        for message in messages {
+            tally.published += u64::from(is_published(message));
+            tally.announced += u64::from(message.topic() == Topic::SubscriptionChanges);
+        }
+        tally
+    }
+
+    pub(super) fn add(&mut self, other: Tally) {
+        self.published += other.published;
+        self.announced += other.announced;
+    }
+}
+
+impl Queue {
+    /// Returns true once this many messages have been settled. The new queue of a member that has restarted has lower counts.
+    fn has_settled(&self, target: Tally) -> bool {
+        self.settled.published >= target.published.min(self.queued.published)
+            && self.settled.announced >= target.announced.min(self.queued.announced)
+    }
+}
 
 /// A standby region never slows publishers down. Its messages are dropped instead.
 fn is_congested(queues: &Queues) -> bool {
@@ -31,14 +64,17 @@ impl ClusterBus {
 
     /// Waits until the messages that were published so far have reached the members of this region. A message that another node
     /// publishes afterwards cannot overtake them.
-    pub fn flush_region(&self) -> Pending<'_, ()> {
-        Box::pin(async { _ = self.flush(Scope::Region, REGION_FLUSH_TIMEOUT).await })
+    ///
+    /// If that node is known as `publisher`, it also gets this node's announcements first. It then counts a subscriber whose
+    /// SUBSCRIBE has not been confirmed yet.
+    pub fn flush_region(&self, publisher: Option<NodeId>) -> Pending<'_, ()> {
+        Box::pin(async move { _ = self.flush(Scope::Region, publisher, REGION_FLUSH_TIMEOUT).await })
     }
 
     /// Waits until the messages that were published so far have reached all members, because they would be lost with this node.
     pub fn flush_before_stop(&self) -> Pending<'_, ()> {
         Box::pin(async {
-            if !self.flush(Scope::Cluster, STOP_FLUSH_TIMEOUT).await {
+            if !self.flush(Scope::Cluster, None, STOP_FLUSH_TIMEOUT).await {
                 tracing::warn!(
                     "a member is slow or unreachable: stopping before it has received all published messages"
                 );
@@ -47,17 +83,19 @@ impl ClusterBus {
     }
 
     /// Returns false if the wait has timed out.
-    async fn flush(&self, scope: Scope, timeout: Duration) -> bool {
-        let targets: Vec<(NodeId, u64)> = lock(&self.queues)
-            .iter()
-            .filter(|(_, queue)| queue.scope <= scope && queue.settled < queue.published)
-            .map(|(node, queue)| (*node, queue.published))
-            .collect();
-        // A member that has restarted has a new queue, whose counts are lower.
+    async fn flush(&self, scope: Scope, publisher: Option<NodeId>, timeout: Duration) -> bool {
+        let mut targets: Vec<(NodeId, Tally)> = Vec::new();
+        for (node, queue) in lock(&self.queues).iter().filter(|(_, queue)| queue.scope <= scope) {
+            let target =
+                if publisher == Some(*node) { queue.queued } else { Tally { announced: 0, ..queue.queued } };
+            if !queue.has_settled(target) {
+                targets.push((*node, target));
+            }
+        }
         let is_flushed = |queues: &Queues| {
-            targets.iter().all(|(node, target)| {
-                queues.get(node).is_none_or(|queue| queue.settled >= queue.published.min(*target))
-            })
+            targets
+                .iter()
+                .all(|(node, target)| queues.get(node).is_none_or(|queue| queue.has_settled(*target)))
         };
         targets.is_empty() || tokio::time::timeout(timeout, self.wait_until(is_flushed)).await.is_ok()
     }
@@ -72,9 +110,9 @@ impl ClusterBus {
         (!call.messages.is_empty()).then_some(call)
     }
 
-    /// Records that a call with this many published messages has succeeded or failed.
-    pub(super) fn settle(&self, node: NodeId, published: u64) {
-        lock(&self.queues).entry(node).and_modify(|queue| queue.settled += published);
+    /// Records that a call with these messages has succeeded or failed.
+    pub(super) fn settle(&self, node: NodeId, messages: Tally) {
+        lock(&self.queues).entry(node).and_modify(|queue| queue.settled.add(messages));
         self.progress.notify_waiters();
     }
 
@@ -120,16 +158,28 @@ mod tests {
     async fn a_flush_waits_for_calls_in_flight_but_not_for_later_messages_or_other_regions() {
         let bus = bus_with(&[Scope::Region, Scope::Cluster]);
         bus.broadcast(&publish(1));
-        let mut flush = bus.flush_region();
+        let mut flush = bus.flush_region(None);
         assert!(flush.as_mut().now_or_never().is_none());
         bus.take_call(NodeId(0), 0).unwrap();
         bus.broadcast(&publish(1));
         assert!(flush.as_mut().now_or_never().is_none());
-        bus.settle(NodeId(0), 1);
+        bus.settle(NodeId(0), Tally::of([&publish(1)]));
         assert!(flush.now_or_never().is_some());
         assert!(
-            !bus.flush(Scope::Cluster, STOP_FLUSH_TIMEOUT).await,
+            !bus.flush(Scope::Cluster, None, STOP_FLUSH_TIMEOUT).await,
             "a silent member ends the wait with a timeout"
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_flush_waits_for_announcements_only_to_the_next_publisher() {
+        let bus = bus_with(&[Scope::Region, Scope::Region]);
+        let announcement = Note { topic: Topic::SubscriptionChanges.into(), ..Note::default() };
+        bus.broadcast(&announcement);
+        assert!(bus.flush_region(None).now_or_never().is_some());
+        let mut flush = bus.flush_region(Some(NodeId(1)));
+        assert!(flush.as_mut().now_or_never().is_none());
+        bus.settle(NodeId(1), Tally::of([&announcement]));
+        assert!(flush.now_or_never().is_some());
     }
 }

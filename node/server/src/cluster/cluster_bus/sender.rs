@@ -1,9 +1,9 @@
 //! The tasks that send the cluster bus's queues, one for each member.
 
 use super::{
-    MIN_CALL_BYTES, Scope,
+    MIN_CALL_BYTES, Scope, Tally,
     connection::{BusConnection, Destination},
-    is_for_subscribers, is_published, next_call_bytes,
+    is_for_subscribers, next_call_bytes,
 };
 use crate::{context::NodeContext, pubsub::channels};
 use predis_io::Pending;
@@ -121,7 +121,7 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         let messages: Vec<Note> =
             queue.messages.iter_mut().map(|queued| take_args(&mut queued.message)).collect();
         let concerns_subscribers = messages.iter().any(is_for_subscribers);
-        let published = messages.iter().filter(|message| is_published(message)).count();
+        let tally = Tally::of(&messages);
         let count = messages
             .iter()
             .filter(|message| !matches!(message.topic(), Topic::Gap | Topic::MissedTogether))
@@ -141,7 +141,7 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
             Some(to) => connection.relay(channels, to, request, timeout).await.ok(),
             None => None,
         };
-        bus.settle(node, published as u64);
+        bus.settle(node, tally);
         has_failed = result.is_none();
         match result {
             Some(response) => {
