@@ -155,24 +155,36 @@ def test_a_clean_stop_delivers_every_message_that_got_a_reply(lab, mode):
     assert receiver.result()[: len(acknowledged)] == acknowledged
 
 
-@pytest.mark.parametrize("publish", WAYS)
-@pytest.mark.parametrize("entry", [0, 1], ids=["primary", "replica"])
-def test_a_stalled_member_slows_publishers_down_and_loses_no_message(replicated, entry, publish):
-    node, stalled = replicated[entry], replicated[2]
+def assert_slows_down_and_loses_nothing(cluster, node, publish, other_key):
+    stalled = cluster[2]
     node.ctl("config", "set", "node-timeout", "10m")
     # Together they exceed the limit of a member's queue.
     messages = [f"{number:0100000}" for number in range(400)]
-    for other in replicated:
+    for other in cluster:
         other.client.config_set("client-output-buffer-limit", "pubsub 0 0 0")
-    subscriber = subscribe(stalled, replicated)
+    subscriber = subscribe(stalled, cluster)
     client = node.connect()
     with ThreadPoolExecutor() as pool:
         with stalled.paused():
             publisher = pool.submit(lambda: [publish(client, message) for message in messages])
             assert not wait([publisher], timeout=2).done
-            assert node.client.incr("count") == 1, "other clients continue"
+            assert node.client.incr(other_key) == 1, "other clients continue"
         assert receive(subscriber, len(messages)) == messages
     assert set(publisher.result()) == {1}
+
+
+@pytest.mark.parametrize("publish", WAYS)
+@pytest.mark.parametrize("entry", [0, 1], ids=["primary", "replica"])
+def test_a_stalled_member_slows_publishers_down_and_loses_no_message(replicated, entry, publish):
+    assert_slows_down_and_loses_nothing(replicated, replicated[entry], publish, "count")
+
+
+def test_a_stalled_member_slows_scripts_across_slots_down(lab):
+    cluster = lab.cluster()
+    names = (f"key:{number}" for number in itertools.count())
+    *keys, other_key = itertools.islice((name for name in names if cluster.primary_of(name) is cluster[0]), 3)
+    script = f"redis.call('GET', KEYS[1]) redis.call('GET', KEYS[2]) {SCRIPT}"
+    assert_slows_down_and_loses_nothing(cluster, cluster[0], lambda client, message: client.eval(script, 2, *keys, message), other_key)
 
 
 def test_a_node_publishes_to_its_own_subscribers_without_a_majority(replicated):

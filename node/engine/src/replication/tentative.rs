@@ -40,6 +40,11 @@ impl Outbox {
         }
     }
 
+    /// Returns true if there is a message that is not a keyspace notification.
+    pub fn has_published(&self) -> bool {
+        self.messages.iter().any(|message| matches!(message, Message::Published { .. }))
+    }
+
     /// Moves the messages of `later` to the end.
     pub(crate) fn append(&mut self, later: &mut Outbox) {
         self.size_bytes += std::mem::take(&mut later.size_bytes);

@@ -203,6 +203,9 @@ impl<'a> Interactive<'a> {
         self.server().context.engine.executor.send_outbox(self.caller.tenant, &self.outbox);
         let spans_nodes = self.coordinator.links.iter().any(|link| link.node != self.server().context.node());
         self.coordinator.unlock().await;
+        if self.outbox.has_published() {
+            self.server().context.channels.bus.wait_while_congested().await;
+        }
         self.record_usage(job, spans_nodes.then_some(began));
         if let Some((reader, mut keys)) = self.tracked_reads.take().filter(|(_, keys)| !keys.is_empty()) {
             keys.sort_unstable();
