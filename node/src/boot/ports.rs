@@ -29,24 +29,26 @@ impl Ports {
         planes: &Planes,
         tls: Option<&Arc<Tls>>,
     ) -> Result<Ports, BootError> {
-        let bind = async |what: &'static str, port: Port, addr: &str| {
-            let bound = if port == Port::Grpc {
-                bind_grpc(&*io.binder, addr).await
-            } else {
-                io.binder.bind(addr).await
-            };
+        let secure = |what: &'static str, port: Port, addr: &str, bound: stdio::Result<Box<dyn Listener>>| {
             let bound = bound.map_err(|source| BootError::Bind { what, addr: addr.to_owned(), source })?;
             Ok::<_, BootError>(match tls {
                 Some(tls) => tls.listener(port, bound),
                 None => bound,
             })
         };
+        let bind = async |what: &'static str, port: Port, addr: &str| {
+            secure(what, port, addr, io.binder.bind(addr).await)
+        };
         let user_sockets = match &config.standalone {
             Some(standalone) => Some(UserSockets::open(&standalone.settings, io).await?),
             None => None,
         };
         let resp = bind("RESP", Port::Resp, &config.listen).await?;
-        let grpc = planes.for_control(bind("gRPC", Port::Grpc, &config.grpc)).await?;
+        let grpc = planes
+            .for_control(async {
+                secure("gRPC", Port::Grpc, &config.grpc, bind_grpc(&*io.binder, &config.grpc).await)
+            })
+            .await?;
         let metrics = planes.for_control(bind("metrics", Port::Metrics, &config.metrics)).await?;
         let proxy = match (&user_sockets, &config.proxy_listen) {
             (Some(sockets), _) => Some(SharedListener::new(sockets.listener().await)),

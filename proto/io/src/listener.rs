@@ -80,7 +80,7 @@ pub trait Binder: Send + Sync + 'static {
         self.bind(addr)
     }
 
-    /// Like [`Binder::bind`], but a connection that is polled on another runtime moves there, and no longer wakes the listener's.
+    /// Like [`Binder::bind`], but a connection that is polled on another runtime moves there, away from the listener's runtime.
     ///
     /// # Errors
     /// As [`Binder::bind`].
