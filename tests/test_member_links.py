@@ -16,7 +16,7 @@ from harness.tools import require_program
 from harness.writer import Writer
 
 PREFACE = b"#predis member link 1\r\n\r\n"
-REPLY, ERROR, REPLICATE, LONG_PART, RELAY = range(1, 6)
+REPLY, ERROR, REPLICATE, DEFERRED_REPLICATE, RELAY = range(1, 6)
 FALLBACK = "replicating over gRPC"
 
 
@@ -53,6 +53,9 @@ def assert_replicates_and_relays(cluster):
     primary = cluster.primary_of("any")
     for key, value in values.items():
         primary.client.set(key, value)
+    together = {f"{{together}}:{size}": os.urandom(size) for size in (5000, 10, 30_000, 3 << 20)}
+    primary.client.mset(together)
+    values |= together
     cluster.wait_replicated()
     primary.kill()
     survivor = cluster.first_running().wait_writable().connect(decode_responses=False)
@@ -62,8 +65,25 @@ def assert_replicates_and_relays(cluster):
 @pytest.mark.quick
 def test_members_use_links_by_default(lab):
     cluster = lab.cluster(mode="standalone")
+    assert "replicating_over_grpc" not in cluster.status()
     assert_replicates_and_relays(cluster)
     assert not [node.name for node in cluster if FALLBACK in node.log() or "closing a member link" in node.log()]
+
+
+@pytest.mark.quick
+def test_deferred_acknowledgements_hold_back_neither_wait_nor_the_last_write(lab):
+    cluster = lab.cluster(mode="standalone")
+    primary = cluster.primary_of("count")
+    client = primary.connect(single_connection_client=True)
+    replicas = [node for node in cluster if node is not primary]
+    for burst in range(1, 21):
+        for _ in range(10 * burst):
+            count = client.incr("count")
+        if burst % 2:
+            assert client.wait(2, 60_000) == 2
+        for replica in replicas:
+            wait_until(lambda replica=replica, count=count: replica.client.get("count") == str(count), "the write is read")
+    assert not any(primary.samples("predis_replication_left_behind_total"))
 
 
 @pytest.mark.quick
@@ -77,7 +97,7 @@ def test_a_bad_frame_closes_its_link_is_logged_and_changes_nothing(standalone):
         frame(RELAY, b"\xff" * 20): "malformed Relay frame",
         frame(REPLICATE): "from: is required",
         frame(REPLY): "unexpected Reply frame",
-        frame(LONG_PART, b"x") * 2: "unexpected LongPart frame",
+        frame(DEFERRED_REPLICATE, b"\xff" * 20): "malformed DeferredReplicate frame",
     }
     for frames, reason in reasons.items():
         received = converse(dial(standalone), frames)
@@ -110,7 +130,10 @@ def test_members_fall_back_to_grpc_behind_a_proxy_that_speaks_only_http(lab):
     lab.spawn("haproxy", haproxy, "-f", "haproxy.cfg")
     for node in cluster:
         node.start()
-    assert_replicates_and_relays(cluster.wait_for_voters().settle())
+    cluster.wait_for_voters().settle()
+    wait_until(lambda: "replicates over gRPC" in first.ctl("cluster", "status"), "the status shows the fallback")
+    wait_until(lambda: cluster.status().get("replicating_over_grpc") == [1], "its JSON names the primary")
+    assert_replicates_and_relays(cluster)
     assert FALLBACK in first.log()
 
 

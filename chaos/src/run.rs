@@ -200,7 +200,7 @@ impl Run {
             }
             let unsettled = self.invariants.iter().find_map(|invariant| {
                 let missing = invariant.settled(&self.world).err()?;
-                Some((invariant.name(), missing, invariant.extra_settle_time(&self.world)))
+                Some((invariant.name(), missing))
             });
             match unsettled {
                 None if !lock(&self.oracle).is_settled() => {
@@ -214,8 +214,8 @@ impl Run {
                     return Err(self.violation("clients-finish", text));
                 }
                 None => {}
-                Some((name, missing, extra)) if self.world.elapsed() >= limit + extra => {
-                    let text = format!("not at rest {:?} after everything healed: {missing}", settle + extra);
+                Some((name, missing)) if self.world.elapsed() >= limit => {
+                    let text = format!("not at rest {settle:?} after everything healed: {missing}");
                     return Err(self.violation(name, text));
                 }
                 Some(_) => {}

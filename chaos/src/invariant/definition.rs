@@ -1,7 +1,6 @@
 //! The trait that every invariant implements.
 
 use crate::{oracle::Entry, world::World};
-use std::time::Duration;
 
 /// Something that must hold in every run.
 pub trait Invariant {
@@ -22,11 +21,6 @@ pub trait Invariant {
     /// What does not hold.
     fn observe(&mut self, _entry: &Entry) -> Result<(), String> {
         Ok(())
-    }
-
-    /// Returns how much longer than usual [`Invariant::settled`] may fail.
-    fn extra_settle_time(&self, _world: &World) -> Duration {
-        Duration::ZERO
     }
 
     /// Checks that the cluster has converged. It is called repeatedly after all faults have healed.

@@ -11,9 +11,6 @@ use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration
 /// How long a change may take to arrive. This is over twice the time that the largest value needs on the slowest link.
 const MAX_LAG: Duration = Duration::from_secs(15);
 
-/// The round trips in which pages of one byte grow to hold several keys. No real node has such pages.
-const TINY_PAGE_TRIPS: u32 = 256;
-
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Compares the positions of remote replicas with those of their primaries.
@@ -99,11 +96,6 @@ impl Invariant for RemoteCatchesUp {
         let replicas = remote_replicas(world);
         self.check_full_syncs(world, &replicas)?;
         replicas.iter().try_for_each(|replica| self.check_lag(replica, now))
-    }
-
-    fn extra_settle_time(&self, world: &World) -> Duration {
-        let is_slow = world.hosts().values().any(Host::syncs_key_by_key);
-        if is_slow { TINY_PAGE_TRIPS * world.round_trip() } else { Duration::ZERO }
     }
 
     fn settled(&self, world: &World) -> Result<(), String> {

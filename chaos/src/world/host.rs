@@ -105,12 +105,7 @@ impl Host {
         let offset_us = rng.below(1 << 40);
         let wall_offset_ms = rng.below(500) as i64 - 250;
         let disk_latency = Duration::from_millis(rng.below(4));
-        let interceptor = Arc::new(SimInterceptor::new(
-            spec.node,
-            rng.next_u64(),
-            map.layout.has_large_value,
-            oracle.clone(),
-        ));
+        let interceptor = Arc::new(SimInterceptor::new(spec.node, rng.next_u64(), oracle.clone()));
         let disk = MemoryDisk::new();
         disk.slow(disk_latency);
         Host {
@@ -198,11 +193,6 @@ impl Host {
             () if self.is_running() && boot + 1 == self.boots => Fate::Running,
             () => Fate::Died,
         }
-    }
-
-    /// Returns true if its full syncs begin with one key for each round trip, because it has tiny pages and no streams.
-    pub fn syncs_key_by_key(&self) -> bool {
-        self.interceptor.is_unary_only && self.profile.stream.page_bytes == 1
     }
 
     /// Whether its process runs and holds a lease.

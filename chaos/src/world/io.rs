@@ -1,6 +1,9 @@
 //! Implements the node's network traits on the simulated kernel.
 
-use super::kernel::{Accepted, Call};
+use super::{
+    kernel::{Accepted, Call},
+    link_faults::FaultyLink,
+};
 use predis_io::{Binder, BoxedStream, Connector, Incoming, Listener, Pending, RpcInterceptor};
 use std::{io, net::SocketAddr, sync::Arc};
 use tokio::sync::{mpsc, oneshot};
@@ -9,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 #[derive(Clone)]
 pub(super) struct SimNet {
     kernel: mpsc::UnboundedSender<Call>,
-    interceptor: Arc<dyn RpcInterceptor>,
+    pub(super) interceptor: Arc<dyn RpcInterceptor>,
 }
 
 struct Accepting {
@@ -53,13 +56,24 @@ impl Binder for SimNet {
     }
 }
 
-impl Connector for SimNet {
-    fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>> {
+impl SimNet {
+    /// Opens a connection on which no message is duplicated or delayed.
+    pub(super) fn connect_plainly(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>> {
         let (kernel, addr) = (self.kernel.clone(), addr.to_owned());
         Box::pin(async move {
             let (reply, replied) = oneshot::channel();
             let _ = kernel.send(Call::Connect { addr, reply });
             Ok(Box::new(replied.await.map_err(|_| off())??) as BoxedStream)
+        })
+    }
+}
+
+impl Connector for SimNet {
+    fn connect(&self, addr: &str) -> Pending<'static, io::Result<BoxedStream>> {
+        let (net, addr) = (self.clone(), addr.to_owned());
+        Box::pin(async move {
+            let stream = net.connect_plainly(&addr).await?;
+            Ok(Box::new(FaultyLink::new(stream, net, addr)) as BoxedStream)
         })
     }
 

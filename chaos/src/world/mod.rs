@@ -14,6 +14,7 @@ mod device;
 mod host;
 mod io;
 mod kernel;
+mod link_faults;
 mod links;
 mod log_disk;
 mod operator;

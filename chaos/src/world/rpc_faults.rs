@@ -1,4 +1,4 @@
-//! Duplicates and delays the gRPC calls between nodes, and drops their replies.
+//! Duplicates and delays the calls and replication messages between nodes, and drops their replies.
 
 use crate::oracle::Oracle;
 use predis_io::{CallFaults, RpcInterceptor};
@@ -22,17 +22,11 @@ pub struct RpcFaultRates {
 }
 
 /// These commands and streams are not idempotent, and TCP between two members would never duplicate them.
-const NEVER_DUPLICATED: &[&str] = &["Propose", "Join", CONVERSE];
-
-/// The replication stream, which replaces one call for each message.
-const CONVERSE: &str = "Converse";
+const NEVER_DUPLICATED: &[&str] = &["Propose", "Join", "Converse"];
 
 /// The RPC interceptor of one node.
 pub(super) struct SimInterceptor {
     node: u64,
-    /// Whether the replication stream appears unimplemented. The node then falls back to unary calls, which can be
-    /// duplicated and reordered.
-    pub(super) is_unary_only: bool,
     /// Whether other members appear to accept no links, like those of an older release. The node then uses gRPC.
     is_grpc_only: bool,
     oracle: Arc<Mutex<Oracle>>,
@@ -48,25 +42,13 @@ struct State {
 
 impl SimInterceptor {
     /// Creates an interceptor with all fault rates at zero.
-    pub(super) fn new(
-        node: u64,
-        seed: u64,
-        needs_streams: bool,
-        oracle: Arc<Mutex<Oracle>>,
-    ) -> SimInterceptor {
+    pub(super) fn new(node: u64, seed: u64, oracle: Arc<Mutex<Oracle>>) -> SimInterceptor {
         let state = State {
             rng: SplitMix64::new(seed),
             rates: RpcFaultRates::default(),
             held_until: BTreeMap::new(),
         };
-        let is_unary_only = !needs_streams && seed.is_multiple_of(2);
-        SimInterceptor {
-            node,
-            is_unary_only,
-            is_grpc_only: is_unary_only || seed % 8 == 1,
-            oracle,
-            state: Mutex::new(state),
-        }
+        SimInterceptor { node, is_grpc_only: seed % 8 == 1, oracle, state: Mutex::new(state) }
     }
 
     /// Sets the fault rates for later calls.
@@ -81,9 +63,6 @@ impl RpcInterceptor for SimInterceptor {
             return CallFaults { unimplemented: self.is_grpc_only, ..CallFaults::default() };
         }
         let name = method.rsplit('/').next().unwrap_or(method);
-        if self.is_unary_only && name == CONVERSE {
-            return CallFaults { unimplemented: true, ..CallFaults::default() };
-        }
         let mut state = lock(&self.state);
         if state.rates == RpcFaultRates::default() {
             return CallFaults::default();

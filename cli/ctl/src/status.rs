@@ -13,7 +13,7 @@ use predis_cli_common::failure::Failure;
 use predis_client::Metrics;
 use predis_proto::admin::{Node, Region, StatusReply, StatusRequest};
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// The arguments of `cluster status`.
 #[derive(Debug, Args)]
@@ -34,8 +34,13 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Result<Answer, 
     if reply.copies_due > 0 && !args.partitions && !args.stale {
         reply = session.ask_status(StatusRequest { copying: true, ..request }).await?;
     }
-    let memory = if args.stale { None } else { memory(session, &reply).await };
-    let mut answer = Answer::new(text(&reply, memory, args.partitions), json(&reply));
+    let metrics = if args.stale { BTreeMap::new() } else { metrics(session).await };
+    let memory = memory(&reply, &metrics);
+    let on_grpc = nodes_on_grpc(&metrics);
+    let mut answer = Answer::new(text(&reply, memory, &on_grpc, args.partitions), json(&reply));
+    if !on_grpc.is_empty() {
+        answer.json["replicating_over_grpc"] = json!(on_grpc);
+    }
     if let Some(Memory { keys, used_bytes, copies_bytes }) = memory {
         answer.json["memory"] = json!({"keys": keys, "used_bytes": used_bytes, "copies_bytes": copies_bytes});
     }
@@ -50,20 +55,32 @@ struct Memory {
     copies_bytes: u64,
 }
 
-/// Returns `None` unless every node that is up reports in time. The status must not wait for a slow or older node.
-async fn memory(session: &Session, reply: &StatusReply) -> Option<Memory> {
-    let asked = Metrics::of_cluster(session.channel.clone());
-    let nodes = tokio::time::timeout(Duration::from_millis(300), asked).await.ok()?.ok()?;
+/// Returns the metrics of each node, or none if they do not arrive in time. The status must not wait for a slow or older node.
+async fn metrics(session: &Session) -> BTreeMap<u64, Metrics> {
+    let asked =
+        tokio::time::timeout(Duration::from_millis(300), Metrics::of_cluster(session.channel.clone()));
+    asked.await.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+/// Returns the nodes that reach a replica only through gRPC.
+fn nodes_on_grpc(nodes: &BTreeMap<u64, Metrics>) -> Vec<u64> {
+    let uses_grpc =
+        |metrics: &Metrics| metrics.sum("predis_replication_grpc_links").is_some_and(|links| links > 0.0);
+    nodes.iter().filter(|(_, metrics)| uses_grpc(metrics)).map(|(id, _)| *id).collect()
+}
+
+/// Returns `None` unless every node that is up has reported.
+fn memory(reply: &StatusReply, nodes: &BTreeMap<u64, Metrics>) -> Option<Memory> {
     let up = reply.up_nodes().count();
     let sum = |name| nodes.values().filter_map(|node| node.sum(name)).sum::<f64>() as u64;
-    (nodes.len() == up).then(|| Memory {
+    (up > 0 && nodes.len() == up).then(|| Memory {
         keys: sum("predis_keys"),
         used_bytes: sum("predis_memory_used_bytes"),
         copies_bytes: sum("predis_replica_memory_used_bytes"),
     })
 }
 
-fn text(reply: &StatusReply, memory: Option<Memory>, partitions: bool) -> String {
+fn text(reply: &StatusReply, memory: Option<Memory>, on_grpc: &[u64], partitions: bool) -> String {
     let keys = memory.map_or_else(String::new, |Memory { keys, used_bytes, copies_bytes }| {
         format!(
             "keys        {keys} in {}, plus {} in replicas\n",
@@ -93,6 +110,12 @@ fn text(reply: &StatusReply, memory: Option<Memory>, partitions: bool) -> String
     }
     out += &regions(reply);
     out += &round_trips(reply);
+    for node in reply.nodes.iter().filter(|node| on_grpc.contains(&node.id)) {
+        let Node { id, name, .. } = node;
+        out += &format!(
+            "links       node {id} {name} replicates over gRPC: to an older release, or through an HTTP proxy\n"
+        );
+    }
     out += &clocks(&reply.nodes);
     for tenant in &reply.tenants {
         let (name, placement) = (&tenant.name, &tenant.placement);

@@ -3,15 +3,14 @@
 //! The format is the protobuf message `Change` of `replica.proto`. A node of another release can therefore skip unknown fields,
 //! and detect effects that it does not support.
 
-use crate::fields::{Field, message_len, put_header};
+use crate::fields::{Field, Input, Payload, message_len, put_header};
 use bytes::Bytes;
-use predis_shard::{DeleteReason, Effect, Effects, Kind, MissCost, Value};
+use predis_shard::{DeleteReason, Effect, Effects, INLINE_BYTES, Kind, MissCost, Value};
 use predis_types::{
     TenantId,
     planted::{self, Bug},
 };
 use smallvec::SmallVec;
-use std::mem;
 
 /// The field numbers of the `Change` message.
 const TENANT: u8 = 1;
@@ -31,8 +30,11 @@ const DELETE: u8 = 4;
 const FLUSH: u8 = 5;
 const EDIT: u8 = 6;
 
-/// The field number of the value in a `Set` effect.
-const SET_VALUE: u8 = 2;
+/// The field number of the key in every effect that has one.
+const KEY: u8 = 1;
+
+/// What an effect usually takes besides its long value, in bytes.
+const HEAD_BYTES: usize = 96;
 
 /// The decoded effects of one operation on one tenant's keys. Keys and values borrow from the encoded bytes.
 #[derive(Debug, PartialEq)]
@@ -72,23 +74,42 @@ impl ChangeEncoder {
         ChangeEncoder { bytes: Vec::new(), owned: Vec::new() }
     }
 
-    /// Appends an effect. For a `Set` whose value is long and has its own buffer, pass that buffer as `owned` to avoid a copy.
+    /// Appends an effect. A long value is kept in a buffer of its own, which the encoded change shares. If the value of a `Set`
+    /// already has one, pass that as `owned` to avoid the copy.
     pub fn add(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         let (kind, fields) = fields_of(effect);
-        let len = fields.iter().map(|field| field.len()).sum();
+        let len: usize = fields.iter().map(|field| field.len()).sum();
         // A lone command starts with an empty buffer, which would otherwise be reallocated for each field.
-        self.bytes.reserve(message_len(message_len(len)).saturating_sub(owned.map_or(0, Bytes::len)));
+        self.bytes.reserve(if len > INLINE_BYTES { HEAD_BYTES } else { message_len(message_len(len)) });
         put_header(EFFECTS, message_len(len), &mut self.bytes);
         put_header(kind, len, &mut self.bytes);
         for (tag, field) in (1..).zip(fields) {
-            match owned {
-                Some(value) if (kind, tag) == (SET, SET_VALUE) => {
-                    put_header(tag, value.len(), &mut self.bytes);
-                    self.owned.push((self.bytes.len(), value.clone()));
+            match field {
+                Field::Bytes(value) if tag != KEY && value.len() > INLINE_BYTES => {
+                    self.add_long(tag, value, owned)
                 }
                 _ => field.put(tag, &mut self.bytes),
             }
         }
+    }
+
+    #[inline(never)]
+    fn add_long(&mut self, tag: u8, value: &[u8], owned: Option<&Bytes>) {
+        put_header(tag, value.len(), &mut self.bytes);
+        self.owned
+            .push((self.bytes.len(), owned.map_or_else(|| Bytes::copy_from_slice(value), Bytes::clone)));
+    }
+
+    /// Appends the effects and the miss costs of a [`page`](crate::page). Its strings are not copied.
+    pub(crate) fn add_page(&mut self, page: &Effects) {
+        for effect in page.as_slice() {
+            let owned = match effect {
+                Effect::Set { value, .. } => Some(value.parts().1),
+                _ => None,
+            };
+            self.add(&effect.borrowed(), owned);
+        }
+        page.miss_costs().iter().for_each(|(key, cost)| self.add_miss_cost(key, *cost));
     }
 
     /// Appends the miss cost of a key. A release that does not know the field skips it.
@@ -147,16 +168,11 @@ impl EncodedChange<'_> {
 
     /// Encodes the change as protobuf field `tag`, split over buffers so that long values are shared instead of copied.
     pub fn to_pieces(self, tag: u8) -> SmallVec<[Bytes; 1]> {
-        // If there are long values, `out` holds only the few bytes between them, so no capacity is reserved.
-        let size_bytes = if self.owned.is_empty() { message_len(self.size_bytes()) } else { 0 };
-        let mut out = Vec::with_capacity(size_bytes);
-        let mut pieces = SmallVec::new();
-        put_header(tag, self.size_bytes(), &mut out);
-        self.put_with(&mut out, |out, value| pieces.extend([mem::take(out).into(), value.clone()]));
-        if !out.is_empty() {
-            pieces.push(out.into());
-        }
-        pieces
+        let mut rest = Vec::with_capacity(message_len(self.size_bytes()) - owned_bytes(self.owned));
+        let mut values: SmallVec<[(usize, Bytes); 1]> = SmallVec::new();
+        put_header(tag, self.size_bytes(), &mut rest);
+        self.put_with(&mut rest, |rest, value| values.push((rest.len(), value.clone())));
+        interleave(rest.into(), values)
     }
 
     fn put_with(&self, out: &mut Vec<u8>, mut put_long: impl FnMut(&mut Vec<u8>, &Bytes)) {
@@ -172,14 +188,28 @@ impl EncodedChange<'_> {
     }
 }
 
+/// Returns the buffers of a change, given its long values and the `rest`. Each value has the offset in `rest` at which it belongs.
+pub(crate) fn interleave(
+    mut rest: Bytes,
+    values: impl IntoIterator<Item = (usize, Bytes)>,
+) -> SmallVec<[Bytes; 1]> {
+    let mut pieces = SmallVec::new();
+    let mut start = 0;
+    for (at, value) in values {
+        pieces.extend([rest.split_to(at - start), value]);
+        start = at;
+    }
+    pieces.extend((!rest.is_empty()).then_some(rest));
+    pieces
+}
+
 /// Encodes a batch of keys from [`page`](crate::page) as one change. Returns no bytes if the batch is empty.
 pub fn encode_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Bytes {
     if effects.is_empty() {
         return Bytes::new();
     }
     let mut encoder = ChangeEncoder::default();
-    effects.as_slice().iter().for_each(|effect| encoder.add(&effect.borrowed(), None));
-    effects.miss_costs().iter().for_each(|(key, cost)| encoder.add_miss_cost(key, *cost));
+    encoder.add_page(effects);
     to_bytes(&encoder.as_change(tenant, at_ms))
 }
 
@@ -212,24 +242,29 @@ pub(crate) fn shift_expiry(change: &mut Change<'_>, by_ms: i64) -> ChangeEncoder
 }
 
 /// Decodes a change. `now_ms`, the time at which it is applied, is used only by a deliberate bug that tests can enable.
-pub fn read(mut bytes: &[u8], now_ms: u64) -> Result<Change<'_>, ChangeError> {
+pub fn read(bytes: &[u8], now_ms: u64) -> Result<Change<'_>, ChangeError> {
+    read_from(bytes, now_ms)
+}
+
+/// Like [`read`], for any input.
+pub(crate) fn read_from<'a>(mut bytes: impl Input<'a>, now_ms: u64) -> Result<Change<'a>, ChangeError> {
     let mut change =
         Change { tenant: TenantId(0), at_ms: 0, effects: SmallVec::new(), miss_costs: SmallVec::new() };
     while !bytes.is_empty() {
-        let (tag, field) = Field::read(&mut bytes).ok_or(ChangeError::Damaged)?;
-        let number = || field.as_number().ok_or(ChangeError::Damaged);
+        let (tag, payload) = Payload::read(&mut bytes).ok_or(ChangeError::Damaged)?;
+        let number = || payload.into_field().and_then(Field::as_number).ok_or(ChangeError::Damaged);
         match u8::try_from(tag) {
             Ok(TENANT) => {
                 change.tenant = TenantId(u32::try_from(number()?).map_err(|_| ChangeError::Damaged)?);
             }
             Ok(AT_MS) => change.at_ms = number()?,
             Ok(EFFECTS) => {
-                change.effects.push(read_effect(field.as_bytes().ok_or(ChangeError::Damaged)?)?);
+                change.effects.push(read_effect(payload.into_message().ok_or(ChangeError::Damaged)?)?);
             }
             Ok(MISS_COSTS) => {
                 change
                     .miss_costs
-                    .push(field.as_bytes().and_then(read_miss_cost).ok_or(ChangeError::Damaged)?);
+                    .push(payload.into_message().and_then(read_miss_cost).ok_or(ChangeError::Damaged)?);
             }
             _ => {}
         }
@@ -240,7 +275,7 @@ pub fn read(mut bytes: &[u8], now_ms: u64) -> Result<Change<'_>, ChangeError> {
     Ok(change)
 }
 
-fn read_miss_cost(mut bytes: &[u8]) -> Option<(&[u8], MissCost)> {
+fn read_miss_cost<'a>(mut bytes: impl Input<'a>) -> Option<(&'a [u8], MissCost)> {
     let mut key: &[u8] = &[];
     let mut cost = MissCost::UNKNOWN;
     while !bytes.is_empty() {
@@ -254,12 +289,12 @@ fn read_miss_cost(mut bytes: &[u8]) -> Option<(&[u8], MissCost)> {
     cost.is_known().then_some((key, cost))
 }
 
-fn read_effect(mut bytes: &[u8]) -> Result<Effect<&[u8]>, ChangeError> {
+fn read_effect<'a>(mut bytes: impl Input<'a>) -> Result<Effect<&'a [u8]>, ChangeError> {
     let mut effect = None;
     while !bytes.is_empty() {
-        let (kind, field) = Field::read(&mut bytes).ok_or(ChangeError::Damaged)?;
+        let (kind, payload) = Payload::read(&mut bytes).ok_or(ChangeError::Damaged)?;
         let Ok(kind @ SET..=EDIT) = u8::try_from(kind) else { continue };
-        let mut remaining = field.as_bytes().ok_or(ChangeError::Damaged)?;
+        let mut remaining = payload.into_message().ok_or(ChangeError::Damaged)?;
         let mut fields = [Field::Absent; 4];
         while !remaining.is_empty() {
             let (tag, field) = Field::read(&mut remaining).ok_or(ChangeError::Damaged)?;
@@ -353,7 +388,7 @@ mod tests {
     fn long_values_are_pieces_of_their_own() {
         let mut copied = ChangeEncoder::default();
         let mut kept = ChangeEncoder::default();
-        let values = [&b"one"[..], b"two"].map(Bytes::copy_from_slice);
+        let values = [1, 2].map(|byte| Bytes::from(vec![byte; INLINE_BYTES + 1]));
         for (value, expire_at_ms) in values.iter().zip([Some(7), None]) {
             let effect = Effect::Set { key: &b"k"[..], value: Value::String(&value[..]), expire_at_ms };
             copied.add(&effect, None);
@@ -362,14 +397,12 @@ mod tests {
         let copied = copied.as_change(TenantId(1), 2);
         let kept = kept.as_change(TenantId(1), 2);
         let pieces = kept.to_pieces(5);
-        let whole = copied.to_pieces(5);
-        assert_eq!((pieces.len(), whole.len()), (4, 1));
-        assert_eq!(pieces.concat(), whole[0]);
+        assert_eq!(pieces.len(), 4);
+        assert_eq!(pieces, copied.to_pieces(5));
         assert_eq!([1, 3].map(|at| pieces[at].as_ptr()), values.each_ref().map(|value| value.as_ptr()));
-        let mut written = [Vec::new(), Vec::new()];
-        copied.put(&mut written[0]);
-        kept.put(&mut written[1]);
-        assert_eq!(written[0], written[1]);
+        let mut whole = Vec::new();
+        Field::Bytes(&to_bytes(&kept)).put(5, &mut whole);
+        assert_eq!(pieces.concat(), whole);
     }
 
     #[test]

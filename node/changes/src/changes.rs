@@ -6,14 +6,13 @@
 //! Changes are therefore copied to and from messages in bulk, and are not decoded until they are applied.
 
 use crate::{
-    change::{ChangeEncoder, ChangeError, EncodedChange, read, shift_expiry},
+    change::{ChangeEncoder, ChangeError, EncodedChange, shift_expiry},
     chunk::{CHUNK_BYTES, Chunk, FILLED_BYTES, LARGE_BYTES, StoredChange},
     fields::{Field, message_len, put_header},
 };
 use bytes::{Buf, Bytes};
 use predis_replica::EntryStore;
-use predis_resp::LONG_BYTES;
-use predis_shard::{Effect, Effects, Value};
+use predis_shard::Effects;
 use predis_types::TenantId;
 use smallvec::SmallVec;
 use std::{collections::VecDeque, mem};
@@ -21,7 +20,7 @@ use std::{collections::VecDeque, mem};
 /// The protobuf field number of `Part.entries`.
 const ENTRIES: u8 = 5;
 
-/// Changes of at least this size are tracked in `largest_bytes`, and may share the received message's buffer to avoid a copy.
+/// Changes of at least this size are tracked in `largest_bytes`.
 const HUGE_BYTES: usize = 1 << 20;
 
 /// The capacity, in chunks, up to which the chunk list does not release unused memory.
@@ -43,7 +42,8 @@ pub struct Changes {
 /// Compares the changes, regardless of how they are divided into chunks.
 impl PartialEq for Changes {
     fn eq(&self, other: &Changes) -> bool {
-        self.count == other.count && self.iter().zip(other.iter()).all(|(one, other)| *one == *other)
+        self.count == other.count
+            && self.iter().zip(other.iter()).all(|(one, other)| one.to_bytes() == other.to_bytes())
     }
 }
 
@@ -51,14 +51,7 @@ impl Changes {
     /// Encodes a batch of keys as a list with one change that sets them all, or an empty list. Long strings are not copied.
     pub fn of_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Changes {
         let mut encoder = ChangeEncoder::default();
-        for effect in effects.as_slice() {
-            let shared = match effect {
-                Effect::Set { value: Value::String(value), .. } if value.len() >= LONG_BYTES => Some(value),
-                _ => None,
-            };
-            encoder.add(&effect.borrowed(), shared);
-        }
-        effects.miss_costs().iter().for_each(|(key, cost)| encoder.add_miss_cost(key, *cost));
+        encoder.add_page(effects);
         let mut changes = Changes::default();
         if !effects.is_empty() {
             changes.push(&encoder.as_change(tenant, at_ms));
@@ -84,7 +77,7 @@ impl Changes {
     pub fn shifted(&self, by_ms: i64) -> Result<Changes, ChangeError> {
         let mut shifted = Changes::default();
         for encoded in self.iter() {
-            let mut change = read(&encoded, 0)?;
+            let mut change = encoded.read(0)?;
             let at_ms = change.at_ms.saturating_add_signed(by_ms);
             shifted.push(&shift_expiry(&mut change, by_ms).as_change(change.tenant, at_ms));
         }
@@ -124,7 +117,7 @@ impl Changes {
             is_removed
         };
         let chunks = self.chunks().take_while(is_removed).count();
-        let taken = self.chunks().take(chunks).flat_map(Chunk::changes).map(Bytes::from).collect();
+        let taken = self.chunks().take(chunks).flat_map(Chunk::changes).map(StoredChange::to_bytes).collect();
         self.drop_chunks(chunks);
         taken
     }
@@ -163,8 +156,8 @@ impl Changes {
         }
         let mut changes = Changes::default();
         let mut remaining = &part[span.clone()];
-        // Share the buffer only if the message is huge and its sole owner. Otherwise copy, so that the connection can reuse it.
-        let owned_buffer = Some(part).filter(|part| part.len() >= HUGE_BYTES && part.is_unique());
+        // Share the buffer only if the message is its sole owner. Otherwise copy, so that the connection can reuse it.
+        let owned_buffer = Some(part).filter(|part| part.is_unique());
         while !remaining.is_empty() {
             changes.push_chunk(Chunk::split_from(&mut remaining, owned_buffer)?);
         }
@@ -361,7 +354,7 @@ mod tests {
     }
 
     fn ids(changes: &Changes) -> Vec<u64> {
-        let ids: Vec<u64> = changes.iter().map(|bytes| change::read(&bytes, 0).unwrap().at_ms).collect();
+        let ids: Vec<u64> = changes.iter().map(|change| change.read(0).unwrap().at_ms).collect();
         assert_eq!(ids.len(), changes.len());
         assert_eq!(changes.size_bytes(), changes.chunks().map(Chunk::size_bytes).sum::<usize>());
         ids

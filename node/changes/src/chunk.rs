@@ -1,10 +1,12 @@
 //! The unit of storage of [`Changes`](super::changes::Changes): either several small changes, or one large change.
 
-use crate::fields::Field;
+use crate::{
+    change::{Change, ChangeError, interleave, read, read_from},
+    fields::{Field, Payload, Pieces},
+};
 use bytes::Bytes;
-use predis_resp::LONG_BYTES;
+use predis_shard::{Effect, INLINE_BYTES, Value};
 use smallvec::SmallVec;
-use std::ops::Deref;
 
 /// The size with which a chunk of several changes is allocated.
 pub const CHUNK_BYTES: usize = 4 << 10;
@@ -21,56 +23,98 @@ pub const LARGE_BYTES: usize = FILLED_BYTES + 1;
 pub enum Chunk {
     /// Small changes in one buffer. Their end offsets allow access by index without parsing the earlier ones.
     Small { bytes: Vec<u8>, ends: SmallVec<[u16; 8]> },
-    /// One large change, split over buffers so that long values need no copy. Clones share the buffers.
+    /// One large change. Each long string has a buffer of its own, which it shares with the shard. Clones share the buffers.
     Large(SmallVec<[Bytes; 1]>),
 }
 
-/// The encoded bytes of one stored change.
+/// One encoded change.
+#[derive(Clone, Copy)]
 pub enum StoredChange<'a> {
     /// A slice of a buffer that also holds other data.
     Borrowed(&'a [u8]),
-    /// A reference-counted buffer that holds this change.
-    Owned(Bytes),
+    /// The buffers of a large change, which begin with its field header.
+    Large(&'a [Bytes]),
 }
 
-impl StoredChange<'_> {
-    /// Returns a zero-copy handle to `bytes`, a slice of this change, if it is long and makes up nearly all of the change. The
-    /// handle keeps the whole change in memory.
-    pub fn share(&self, bytes: &[u8]) -> Option<Bytes> {
+impl<'a> StoredChange<'a> {
+    /// Decodes the change, like [`read`].
+    ///
+    /// # Errors
+    /// See [`ChangeError`].
+    #[inline]
+    pub fn read(self, now_ms: u64) -> Result<Change<'a>, ChangeError> {
         match self {
-            StoredChange::Owned(change)
-                if bytes.len() >= LONG_BYTES && change.len() - bytes.len() <= bytes.len() / 16 =>
-            {
-                Some(change.slice_ref(bytes))
+            StoredChange::Borrowed(bytes) => read(bytes, now_ms),
+            StoredChange::Large(buffers) => read_from(large_payload(buffers), now_ms),
+        }
+    }
+
+    /// Returns a function that finds the buffer of a long string of this change. Call it for the strings in their order.
+    pub fn shared_strings(self) -> impl FnMut(&[u8]) -> Option<&'a Bytes> {
+        let mut buffers = match self {
+            StoredChange::Borrowed(_) => &[][..],
+            StoredChange::Large(buffers) => buffers,
+        };
+        move |string| {
+            if string.len() <= INLINE_BYTES {
+                return None;
             }
-            _ => None,
+            let at = buffers.iter().position(|buffer| std::ptr::eq(&buffer[..], string))?;
+            buffers = &buffers[at..];
+            buffers.split_off_first()
         }
     }
-}
 
-impl Deref for StoredChange<'_> {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
+    /// Returns the encoded change in one buffer.
+    pub fn to_bytes(self) -> Bytes {
         match self {
-            StoredChange::Borrowed(bytes) => bytes,
-            StoredChange::Owned(bytes) => bytes,
+            StoredChange::Borrowed(bytes) => Bytes::copy_from_slice(bytes),
+            StoredChange::Large([whole]) => whole.slice_ref(field_payload(whole)),
+            StoredChange::Large(buffers) => {
+                large_payload(buffers).slices().collect::<Vec<_>>().concat().into()
+            }
         }
     }
 }
 
-impl From<StoredChange<'_>> for Bytes {
-    fn from(stored: StoredChange<'_>) -> Bytes {
-        match stored {
-            StoredChange::Borrowed(bytes) => Bytes::copy_from_slice(bytes),
-            StoredChange::Owned(bytes) => bytes,
-        }
+/// Returns a large change without its field header.
+fn large_payload(buffers: &[Bytes]) -> Pieces<'_> {
+    let payload = Payload::read(&mut Pieces::new(buffers)).and_then(|(_, payload)| payload.into_message());
+    payload.unwrap_or(Pieces::new(&[]))
+}
+
+/// Stores a large change that has been received as `field`. Each long string is copied into a buffer of its own, which the shard
+/// can keep. Nothing is copied that fills nearly all of `buffer`, which must contain `field`.
+fn split_large(field: &[u8], buffer: Option<&Bytes>) -> SmallVec<[Bytes; 1]> {
+    let keep = |bytes: &[u8]| match buffer {
+        Some(buffer) if buffer.len() - bytes.len() <= bytes.len() / 16 => buffer.slice_ref(bytes),
+        _ => Bytes::copy_from_slice(bytes),
+    };
+    // A change that cannot be decoded stays whole, and fails when it is applied.
+    let effects = read(field_payload(field), 0).map(|change| change.effects).unwrap_or_default();
+    let strings = effects.iter().filter_map(|effect| match effect {
+        Effect::Set { value: Value::String(string), .. } if string.len() > INLINE_BYTES => Some(*string),
+        _ => None,
+    });
+    let mut rest = Vec::new();
+    let mut values: SmallVec<[(usize, Bytes); 1]> = SmallVec::new();
+    let mut unread = field;
+    for string in strings {
+        let start = string.as_ptr().addr() - unread.as_ptr().addr();
+        rest.extend_from_slice(&unread[..start]);
+        values.push((rest.len(), keep(string)));
+        unread = &unread[start + string.len()..];
     }
+    if values.is_empty() {
+        return [keep(field)].into();
+    }
+    rest.extend_from_slice(unread);
+    interleave(rest.into(), values)
 }
 
 impl Chunk {
-    /// Takes one chunk of changes off the start of `input`. Returns `None` if they are corrupt. A large change is not copied if
-    /// it fills nearly all of `buffer`, which must contain `input`.
+    /// Takes one chunk of changes off the start of `input`. Returns `None` if they are corrupt. If there is a `buffer`, it
+    /// must contain `input`, and a value that fills nearly all of it is not copied.
     pub fn split_from(input: &mut &[u8], buffer: Option<&Bytes>) -> Option<Chunk> {
         let start = *input;
         let mut ends = SmallVec::new();
@@ -79,11 +123,7 @@ impl Chunk {
             Field::read(input)?;
             let is_large = before.len() - input.len() >= LARGE_BYTES;
             if is_large && ends.is_empty() {
-                let field = &start[..start.len() - input.len()];
-                let buffer = buffer.filter(|buffer| buffer.len() - field.len() <= field.len() / 16);
-                let field =
-                    buffer.map_or_else(|| Bytes::copy_from_slice(field), |buffer| buffer.slice_ref(field));
-                return Some(Chunk::Large([field].into()));
+                return Some(Chunk::Large(split_large(&start[..start.len() - input.len()], buffer)));
             }
             if is_large || start.len() - input.len() > CHUNK_BYTES {
                 *input = before;
@@ -136,19 +176,13 @@ impl Chunk {
         }
     }
 
-    /// Iterates over the changes, without their field headers.
+    /// Iterates over the changes.
     pub fn changes(&self) -> impl Iterator<Item = StoredChange<'_>> {
         (0..self.len()).map(move |index| match self {
             Chunk::Small { bytes, .. } => StoredChange::Borrowed(field_payload(
                 &bytes[self.offset_of(index)..self.offset_of(index + 1)],
             )),
-            Chunk::Large(pieces) => {
-                let whole = match &pieces[..] {
-                    [whole] => whole.clone(),
-                    pieces => pieces.concat().into(),
-                };
-                StoredChange::Owned(whole.slice_ref(field_payload(&whole)))
-            }
+            Chunk::Large(pieces) => StoredChange::Large(pieces),
         })
     }
 }
@@ -168,12 +202,38 @@ impl Default for Chunk {
 mod tests {
     use super::*;
 
+    /// Returns a field with a change that sets strings of these lengths.
+    fn encode(lengths: &[usize]) -> Bytes {
+        let mut encoder = crate::ChangeEncoder::default();
+        for len in lengths {
+            let value = vec![*len as u8; *len];
+            encoder.add(
+                &Effect::Set { key: &b"k"[..], value: Value::String(&value[..]), expire_at_ms: Some(9) },
+                None,
+            );
+        }
+        encoder.as_change(predis_types::TenantId(1), 2).to_pieces(5).concat().into()
+    }
+
+    /// Receives a field, and returns for each of its strings whether a shard could share it, and whether it is in `field`.
+    fn receive(field: &Bytes) -> Vec<(bool, bool)> {
+        let chunk = Chunk::split_from(&mut &field[..], Some(field)).unwrap();
+        assert_eq!(chunk.pieces().collect::<Vec<_>>().concat(), *field);
+        let stored = chunk.changes().next().unwrap();
+        assert_eq!(stored.read(0), read(field_payload(field), 0));
+        assert_eq!(stored.to_bytes(), field_payload(field));
+        let mut share = stored.shared_strings();
+        let describe = |effect: &Effect<&[u8]>| {
+            let Effect::Set { value: Value::String(string), .. } = effect else { panic!("{effect:?}") };
+            (share(string).is_some(), field.as_ptr_range().contains(&string.as_ptr()))
+        };
+        stored.read(0).unwrap().effects.iter().map(describe).collect()
+    }
+
     #[test]
-    fn a_value_is_shared_only_if_it_fills_most_of_its_buffer() {
-        let change = Bytes::from(vec![0; 2 * LONG_BYTES]);
-        let kept = |stored: StoredChange<'_>, len| stored.share(&change[..len]).is_some();
-        assert!(kept(StoredChange::Owned(change.clone()), 2 * LONG_BYTES - 100));
-        assert!(!kept(StoredChange::Owned(change.clone()), LONG_BYTES), "as much again is in the change");
-        assert!(!kept(StoredChange::Borrowed(&change), 2 * LONG_BYTES), "others are around it");
+    fn long_strings_can_be_shared_and_keep_the_message_alive_only_if_they_fill_it() {
+        assert_eq!(receive(&encode(&[30_000])), [(true, true)]);
+        assert_eq!(receive(&encode(&[5_000, 10, 30_000])), [(true, false), (false, false), (true, false)]);
+        assert_eq!(receive(&encode(&[INLINE_BYTES; 2])), [(false, true); 2]);
     }
 }

@@ -1,5 +1,7 @@
 //! Encodes and decodes single protobuf fields. The write path uses these functions instead of generated code.
 
+use bytes::Bytes;
+
 /// The value of a protobuf field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Field<'a> {
@@ -68,19 +70,156 @@ impl<'a> Field<'a> {
 
     /// Takes the next field off the start of `input`, and returns it with its tag. Returns `None` if it is malformed.
     #[inline]
-    pub fn read(input: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
-        let key = read_number(input)?;
-        let field = match key & 7 {
-            0 => Field::Number(read_number(input)?),
+    pub fn read(input: &mut impl Input<'a>) -> Option<(u64, Field<'a>)> {
+        let (tag, payload) = Payload::read(input)?;
+        Some((tag, payload.into_field()?))
+    }
+}
+
+/// Encoded bytes that are consumed from the start.
+pub trait Input<'a>: Copy {
+    fn is_empty(&self) -> bool;
+
+    /// Takes a varint. Returns `None` if it is incomplete or too long.
+    fn take_number(&mut self) -> Option<u64>;
+
+    /// Takes `len` bytes. Returns `None` if there are fewer.
+    fn take_bytes(&mut self, len: usize) -> Option<Self>;
+
+    /// Returns the remaining bytes, or `None` if they are not in one buffer.
+    fn contiguous(self) -> Option<&'a [u8]>;
+}
+
+impl<'a> Input<'a> for &'a [u8] {
+    #[inline]
+    fn is_empty(&self) -> bool {
+        <[u8]>::is_empty(self)
+    }
+
+    #[inline]
+    fn take_number(&mut self) -> Option<u64> {
+        read_number(self)
+    }
+
+    #[inline]
+    fn take_bytes(&mut self, len: usize) -> Option<Self> {
+        self.split_off(..len)
+    }
+
+    #[inline]
+    fn contiguous(self) -> Option<&'a [u8]> {
+        Some(self)
+    }
+}
+
+/// An input in consecutive buffers. Only a nested message may span several of them.
+#[derive(Clone, Copy)]
+pub struct Pieces<'a> {
+    /// The rest of the first buffer. It is empty only if there are no later ones.
+    current: &'a [u8],
+    later: &'a [Bytes],
+    /// The length of the input, which may end before the buffers do.
+    len: usize,
+}
+
+impl<'a> Pieces<'a> {
+    pub fn new(buffers: &'a [Bytes]) -> Pieces<'a> {
+        let mut pieces = Pieces { current: &[], later: buffers, len: buffers.iter().map(Bytes::len).sum() };
+        pieces.advance(0);
+        pieces
+    }
+
+    /// Returns the remaining bytes of each buffer.
+    pub fn slices(mut self) -> impl Iterator<Item = &'a [u8]> {
+        std::iter::from_fn(move || {
+            let slice = self.front();
+            self.advance(slice.len());
+            (!slice.is_empty()).then_some(slice)
+        })
+    }
+
+    fn front(&self) -> &'a [u8] {
+        &self.current[..self.len.min(self.current.len())]
+    }
+
+    fn advance(&mut self, mut count: usize) {
+        self.len -= count;
+        while count >= self.current.len()
+            && let Some(next) = self.later.split_off_first()
+        {
+            count -= self.current.len();
+            self.current = next;
+        }
+        self.current = &self.current[count..];
+    }
+}
+
+impl<'a> Input<'a> for Pieces<'a> {
+    fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    fn take_number(&mut self) -> Option<u64> {
+        let mut rest = self.front();
+        let number = read_number(&mut rest)?;
+        self.advance(self.front().len() - rest.len());
+        Some(number)
+    }
+
+    fn take_bytes(&mut self, len: usize) -> Option<Self> {
+        let taken = (len <= self.len).then_some(Pieces { len, ..*self })?;
+        self.advance(len);
+        Some(taken)
+    }
+
+    fn contiguous(self) -> Option<&'a [u8]> {
+        self.current.get(..self.len)
+    }
+}
+
+/// The value of a field that has been read. Unlike a [`Field`], it may be a nested message that spans buffers.
+#[derive(Clone, Copy)]
+pub enum Payload<I> {
+    Number(u64),
+    Delimited(I),
+}
+
+impl<'a, I: Input<'a>> Payload<I> {
+    /// Like [`Field::read`].
+    #[inline]
+    pub fn read(input: &mut I) -> Option<(u64, Payload<I>)> {
+        let key = input.take_number()?;
+        let payload = match key & 7 {
+            0 => Payload::Number(input.take_number()?),
             2 => {
-                let len = usize::try_from(read_number(input)?).ok()?;
-                Field::Bytes(input.split_off(..len)?)
+                let len = usize::try_from(input.take_number()?).ok()?;
+                Payload::Delimited(input.take_bytes(len)?)
             }
-            1 => Field::Number(u64::from_le_bytes(input.split_off(..8)?.try_into().ok()?)),
-            5 => Field::Number(u32::from_le_bytes(input.split_off(..4)?.try_into().ok()?).into()),
+            1 => Payload::Number(u64::from_le_bytes(input.take_bytes(8)?.contiguous()?.try_into().ok()?)),
+            5 => Payload::Number(
+                u32::from_le_bytes(input.take_bytes(4)?.contiguous()?.try_into().ok()?).into(),
+            ),
             _ => return None,
         };
-        Some((key >> 3, field))
+        Some((key >> 3, payload))
+    }
+
+    /// Returns the nested message, or `None` for an integer field.
+    #[inline]
+    pub fn into_message(self) -> Option<I> {
+        match self {
+            Payload::Number(_) => None,
+            Payload::Delimited(message) => Some(message),
+        }
+    }
+
+    /// Returns `None` if the value spans buffers.
+    #[inline]
+    pub fn into_field(self) -> Option<Field<'a>> {
+        match self {
+            Payload::Number(number) => Some(Field::Number(number)),
+            Payload::Delimited(bytes) => bytes.contiguous().map(Field::Bytes),
+        }
     }
 }
 
@@ -132,6 +271,21 @@ pub fn read_number(input: &mut &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_nested_message_may_span_buffers() {
+        let buffers = [&[1 << 3 | 2, 7, 2 << 3 | 2, 3][..], b"", b"abc", &[3 << 3, 9, 4 << 3, 1]]
+            .map(Bytes::copy_from_slice);
+        let mut input = Pieces::new(&buffers);
+        assert_eq!(Field::read(&mut input.clone()), None);
+        let mut nested = Payload::read(&mut input).unwrap().1.into_message().unwrap();
+        assert_eq!(nested.slices().collect::<Vec<_>>(), [&[2 << 3 | 2, 3][..], b"abc", &[3 << 3, 9]]);
+        assert_eq!(Field::read(&mut nested), Some((2, Field::Bytes(b"abc"))));
+        assert_eq!(Field::read(&mut nested), Some((3, Field::Number(9))));
+        assert_eq!(Field::read(&mut nested), None, "the message ends before its last buffer does");
+        assert_eq!(Field::read(&mut input), Some((4, Field::Number(1))));
+        assert!(input.is_empty() && Payload::read(&mut Pieces::new(&buffers[..3])).is_none());
+    }
 
     #[test]
     fn fields_round_trip_and_report_their_length() {

@@ -28,7 +28,9 @@ pub struct NodeState {
     pub stopping: AtomicBool,
     /// When `watch_busy` last got through every partition's lock, in monotonic microseconds. An old value means a stuck node.
     pub scanned_us: AtomicU64,
-    /// The replication messages from other regions that have partly arrived.
+    /// The id of the cluster, as every replication message has it.
+    pub(crate) cluster_id: String,
+    /// The large replication messages that have partly arrived.
     pub(crate) transfers: IncomingTransfers,
 }
 
@@ -52,6 +54,7 @@ impl NodeState {
                 round_trip: context.round_trip,
                 rng: context.rng.clone(),
             }),
+            cluster_id: context.topology.load().cluster.to_string(),
             context: Arc::new(context),
             damping,
             model_cache: ModelCache::default(),

@@ -32,7 +32,7 @@ mod tests;
 
 pub use append_log::{
     AppendLog, LoadProgress, LogBatch, LogFault, LogSettings, LogSignals, LogStatus, ReadOnlyReason,
-    SyncPolicy, WriteGate, WritePause, WrittenPositions,
+    SyncPolicy, WriteGate, WritePause, WriterCount, WrittenPositions,
 };
 pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{
@@ -52,14 +52,15 @@ pub use memory::{
     ShadowReport, Tiers,
 };
 pub use partitions::{
-    Caller, Flush, Flushes, LockBan, LockSet, LockTarget, LongScript, Partitions, ReplicationQueue,
+    Batcher, Caller, Flush, Flushes, LockBan, LockSet, LockTarget, LongScript, Marks, Partitions,
+    ReplicationQueue,
 };
 pub use replicas::{
     Assignment, LogLoader, LogSurvey, ReplicaPosition, Replicas, SavedReplica, SnapshotStep, SwitchoverAction,
 };
 pub use replication::{
     AckCount, ChangePosition, EffectCounts, EffectSink, FullSyncProgress, HeartbeatRound, Heartbeats,
-    InSyncAction, Outbox, Page, PartitionUpdate, RemoteMessage, ReplicaReply, Replication, ReplicationCounts,
+    InSyncAction, Message, Outbox, Page, PartitionUpdate, ReplicaReply, Replication, ReplicationCounts,
     ReplicationProgress, SyncCount,
 };
 

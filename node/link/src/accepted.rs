@@ -3,7 +3,7 @@
 use crate::{
     Buffers, Frame, Kind, PREFACE,
     frame::encode_error,
-    stream::{FrameStream, broken},
+    stream::{FrameStream, Output, broken},
 };
 use predis_io::BoxedStream;
 use predis_raft::Generation;
@@ -14,6 +14,9 @@ use tonic::Status;
 
 /// How long a caller may take to complete its preface, and to read an error.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Deferred replies are written anyway once they reach this size, so that no caller can make them pile up.
+const MAX_DEFERRED_BYTES: usize = 64 << 10;
 
 /// Waits for the first byte of a connection, and returns whether it begins a link. The returned stream still has that byte.
 ///
@@ -55,7 +58,7 @@ impl AcceptedLink {
     /// # Errors
     /// Fails if the connection breaks or ends, or if the frame's header is invalid.
     pub async fn next(&mut self) -> Result<Frame, Status> {
-        self.0.next().await
+        self.0.next(Output::Hold).await
     }
 
     /// Writes a reply. It waits for a caller that does not read, so replies cannot pile up.
@@ -65,6 +68,18 @@ impl AcceptedLink {
     pub async fn reply(&mut self, message: &impl Message) -> Result<(), Status> {
         self.0.queue(Kind::Reply, Buffers::of_message(message));
         self.0.flush().await.map_err(broken)
+    }
+
+    /// Holds a reply back, so that it shares a write with the next one that is not deferred.
+    ///
+    /// # Errors
+    /// Fails if the connection breaks.
+    pub async fn defer_reply(&mut self, message: &impl Message) -> Result<(), Status> {
+        if self.0.queued_bytes() >= MAX_DEFERRED_BYTES {
+            return self.reply(message).await;
+        }
+        self.0.queue(Kind::Reply, Buffers::of_message(message));
+        Ok(())
     }
 
     /// Sends the caller an error, if it is still connected, and closes the link.

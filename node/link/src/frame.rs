@@ -7,7 +7,8 @@ use predis_types::limits::MAX_MESSAGE_BYTES;
 use prost::Message;
 use tonic::{Code, Status};
 
-const HEADER_BYTES: usize = 5;
+/// The size of the length and the kind that precede a payload.
+pub const HEADER_BYTES: usize = 5;
 
 /// The smallest receive buffer.
 const MIN_BUFFER_BYTES: usize = 8 << 10;
@@ -24,16 +25,15 @@ pub enum Kind {
     Error = 2,
     /// A `ReplicateRequest`.
     Replicate = 3,
-    /// The last part of the following `ReplicateRequest`. It gets no reply, and is read into an allocation of its own, in which
-    /// the replica can store its value.
-    LongPart = 4,
+    /// A `ReplicateRequest` whose reply may be held back until another request needs one.
+    DeferredReplicate = 4,
     /// A `RelayRequest`.
     Relay = 5,
 }
 
 impl Kind {
     pub(crate) const ALL: [Kind; 5] =
-        [Kind::Reply, Kind::Error, Kind::Replicate, Kind::LongPart, Kind::Relay];
+        [Kind::Reply, Kind::Error, Kind::Replicate, Kind::DeferredReplicate, Kind::Relay];
 }
 
 /// A received frame.
@@ -122,7 +122,7 @@ impl Decoder {
                 self.reserve(HEADER_BYTES);
                 return Ok(None);
             };
-            if kind != Kind::LongPart && HEADER_BYTES + size_bytes <= MAX_BUFFER_BYTES {
+            if HEADER_BYTES + size_bytes <= MAX_BUFFER_BYTES {
                 return Ok(self.split_frame(kind, size_bytes));
             }
             self.separate = Some(self.begin_separate_frame(kind, size_bytes)?);

@@ -20,9 +20,9 @@ mod tests;
 
 pub use accepted::{AcceptedLink, is_link};
 pub use buffers::Buffers;
-pub use frame::{Frame, Kind};
+pub use frame::{Frame, HEADER_BYTES, Kind};
 pub use outgoing::{Link, OPEN_METHOD};
 
 /// The first bytes in both directions. They are longer than HTTP/2's preface and end like a request of HTTP/1, so a server or proxy
 /// that expects either rejects them without waiting for more.
-const PREFACE: &[u8] = b"#predis member link 1\r\n\r\n";
+pub const PREFACE: &[u8] = b"#predis member link 1\r\n\r\n";

@@ -2,7 +2,7 @@
 
 use crate::{
     Buffers, Kind, PREFACE,
-    stream::{FrameStream, broken},
+    stream::{FrameStream, Output, broken},
 };
 use futures_util::FutureExt;
 use predis_io::{BoxedStream, Connector, Pending};
@@ -44,7 +44,7 @@ impl Link {
                 return Ok(None);
             }
             let mut frames = FrameStream::new(stream);
-            frames.next().await?.into_reply()?;
+            frames.next(Output::Write).await?.into_reply()?;
             Ok(Some(Link(frames)))
         };
         Box::pin(channels.wait_for_reply(addr, timeout, open))
@@ -60,12 +60,12 @@ impl Link {
     /// # Errors
     /// Fails if the connection breaks, or if the receiver rejects a request.
     pub async fn reply<M: Message + Default>(&mut self) -> Result<M, Status> {
-        self.0.next().await?.into_reply()?.decode()
+        self.0.next(Output::Write).await?.into_reply()?.decode()
     }
 
     /// Returns true if the connection has ended while no reply was outstanding. A request that is sent on it would be lost.
     pub fn has_ended(&mut self) -> bool {
-        tokio::task::unconstrained(self.0.next()).now_or_never().is_some()
+        tokio::task::unconstrained(self.0.next(Output::Write)).now_or_never().is_some()
     }
 }
 

@@ -23,6 +23,14 @@ pub(crate) fn broken(error: io::Error) -> Status {
     Status::unavailable(error.to_string())
 }
 
+/// What happens to the queued frames during the wait for a frame.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Output {
+    /// They are written, so two ends that both write cannot block each other.
+    Write,
+    Hold,
+}
+
 /// A connection that carries frames. All its state is in this value, so its futures can be dropped at any time.
 pub(crate) struct FrameStream {
     stream: BoxedStream,
@@ -50,8 +58,12 @@ impl FrameStream {
         frame::encode(kind, payload, &mut self.output);
     }
 
-    /// Returns the next frame. It writes the queued frames meanwhile, so two ends that both write cannot block each other.
-    pub(crate) async fn next(&mut self) -> Result<Frame, Status> {
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.output.remaining()
+    }
+
+    /// Returns the next frame.
+    pub(crate) async fn next(&mut self, output: Output) -> Result<Frame, Status> {
         loop {
             if self.bytes_since_yield >= YIELD_BYTES {
                 self.bytes_since_yield = 0;
@@ -61,7 +73,8 @@ impl FrameStream {
                 return Ok(frame);
             }
             let progress = poll_fn(|cx| {
-                let written = if self.has_output() { self.poll_write(cx) } else { Poll::Pending };
+                let writes = output == Output::Write && self.has_output();
+                let written = if writes { self.poll_write(cx) } else { Poll::Pending };
                 if written.is_ready() { written } else { self.poll_read(cx) }
             });
             progress.await.map_err(broken)?;

@@ -7,7 +7,7 @@
 //! rebuild the superseded replica. So a full sync does not cost the old data, and the two are never in memory together.
 
 use crate::{Continuity, Record, SnapshotStart};
-use predis_changes::{ChangeError, Changes, read};
+use predis_changes::{ChangeError, Changes};
 use predis_replica::{Cursor, Entries, ReplicaStream, StreamConfig};
 use predis_types::{
     PartitionId, Sequence, TenantId,
@@ -37,7 +37,7 @@ pub struct Validator;
 
 impl Sink for Validator {
     fn apply(&mut self, _: PartitionId, changes: &Changes, _: Option<Cursor>) -> Result<(), ChangeError> {
-        changes.iter().try_for_each(|change| read(&change, 0).map(drop))
+        changes.iter().try_for_each(|change| change.read(0).map(drop))
     }
 
     fn clear(&mut self, _: PartitionId, _: Option<&[TenantId]>) {}

@@ -25,8 +25,8 @@ pub use partition::{
     may_replicate, may_reply, replica_transition,
 };
 pub use stream::{
-    Ack, Cursor, Entries, EntryStore, EpochEnd, Freshness, Members, PageHead, Part, PipelineStatus,
-    PrimaryStream, Received, ReplicaStream, ResponsiveLag, Run, SetChange, StreamConfig,
+    Ack, Cursor, Entries, EntryStore, EpochEnd, Freshness, Members, PageHead, Part, PrimaryStream, Received,
+    RemoteStatus, ReplicaStream, ResponsiveLag, Run, SetChange, StreamConfig,
 };
 pub use switchover::{
     Hold, Phase, Promotion, PromotionOutcome, Switchover, SwitchoverConfig, SwitchoverStep,

@@ -4,9 +4,9 @@ use crate::collection::{Order, Table};
 use crate::entry::Entry;
 use crate::record;
 
-/// A longer value does not lie in the key's record: with most keys that is short enough to share a block with others. Of blocks
-/// there are fewer than there may be entries.
-pub(crate) const INLINE_BYTES: usize = 3 * 1024 + 512;
+/// A longer value has an allocation of its own, and is not stored in the key's record. Most records thus stay short enough to
+/// share a block, which matters because there can be fewer blocks than entries.
+pub const INLINE_BYTES: usize = 3 * 1024 + 512;
 
 /// A place in the index, which is two thirds full on average.
 const INDEX_BYTES: u64 = 8;

@@ -69,7 +69,7 @@ pub use bulk::{StoredString, StringSink};
 pub use collection::{Limit, PieceError};
 pub use commands::scan::ScanOptions;
 pub use context::Context;
-pub use cost::Cost;
+pub use cost::{Cost, INLINE_BYTES};
 pub use data::Discarded;
 pub use documents::{DocumentRead, StoredDocument, Subscription, TooManyFields};
 pub use effect::{DeleteReason, Effect, Effects, Journal, NoJournal};

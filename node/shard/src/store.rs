@@ -8,6 +8,7 @@ use predis_policy::MissCost;
 
 use crate::arena::Place;
 use crate::context::Context;
+use crate::cost::INLINE_BYTES;
 use crate::effect::{DeleteReason, Effect, Journal};
 use crate::entry::Entry;
 use crate::keyspace::Keyspace;
@@ -184,7 +185,22 @@ impl Store<'_> {
     pub(crate) fn commit(&mut self, hash: u64, effect: Effect<&[u8]>, owned: Option<&Bytes>) {
         self.save_for_undo(hash, &effect);
         self.keyspace.apply(&self.cx, hash, &effect, owned);
-        self.record(&effect, owned);
+        match effect {
+            Effect::Set { key, value: Value::String(value), .. }
+                if value.len() > INLINE_BYTES && owned.is_none() =>
+            {
+                self.record_stored_string(Key { bytes: key, hash }, &effect);
+            }
+            _ => self.record(&effect, owned),
+        }
+    }
+
+    /// Records an effect that has copied a string into an allocation of its own, so that the journal can share that copy.
+    #[inline(never)]
+    fn record_stored_string(&mut self, key: Key<'_>, effect: &Effect<&[u8]>) {
+        let entry = self.keyspace.locate(key.hash, key.bytes).map(|at| self.entry(at));
+        let stored = entry.filter(|entry| entry.resident().is_none()).map(Entry::to_bytes);
+        self.record(effect, stored.as_ref());
     }
 
     /// Saves what an effect is about to overwrite, if the operation may have to be undone.

@@ -100,6 +100,7 @@ pub(crate) fn overwrite(old: Bytes, offset: usize, patch: &[u8]) -> Overwritten 
     let mut buffer = match old.try_into_mut() {
         Ok(owned) if owned.capacity() >= size_bytes => owned,
         Ok(full) => grown(&full, size_bytes),
+        Err(shared) if shared.len() == size_bytes => BytesMut::from(&shared[..]),
         Err(shared) => grown(&shared, size_bytes),
     };
     if buffer.len() < end {
@@ -134,6 +135,7 @@ mod tests {
             assert_eq!(overwrite(Bytes::copy_from_slice(&shared), offset, patch).bytes, expected);
         }
         assert_eq!(overwrite(Bytes::new(), 2, b"x").bytes, &b"\0\0x"[..]);
+        assert_eq!(overwrite(shared, 0, b"J").capacity_bytes, 5, "only growth reserves spare capacity");
     }
 
     #[test]

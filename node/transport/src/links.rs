@@ -3,7 +3,7 @@
 use crate::{Caller, MembersOnly, Replication};
 use predis_io::BoxedStream;
 use predis_link::{AcceptedLink, Kind};
-use predis_proto::replica::{ReplicateRequest, replica_server::SERVICE_NAME};
+use predis_proto::replica::replica_server::SERVICE_NAME;
 use std::convert::Infallible;
 use tokio::runtime::Handle;
 use tonic::{Code, Extensions, Request, Status};
@@ -46,18 +46,18 @@ impl Links {
     async fn reply_to_all(&self, link: &mut AcceptedLink, caller: Request<()>) -> Result<Infallible, Status> {
         let caller = self.members.check(SERVICE_NAME, caller)?;
         link.reply(&()).await?;
-        let mut long_part = None;
         loop {
             let frame = link.next().await?;
             match frame.kind {
-                Kind::LongPart if long_part.is_none() => long_part = Some(frame.payload),
                 Kind::Replicate => {
-                    let mut message: ReplicateRequest = frame.decode()?;
-                    message.parts.extend(long_part.take());
-                    let reply = self.replication.receive(&caller, message).await?;
+                    let reply = self.replication.receive(&caller, frame.decode()?).await?;
                     link.reply(&reply).await?;
                 }
-                Kind::Relay if long_part.is_none() => {
+                Kind::DeferredReplicate => {
+                    let reply = self.replication.receive(&caller, frame.decode()?).await?;
+                    link.defer_reply(&reply).await?;
+                }
+                Kind::Relay => {
                     let reply = self.replication.deliver(&caller, frame.decode()?).await?;
                     link.reply(&reply).await?;
                 }

@@ -68,14 +68,6 @@ fn split<T>(request: Request<T>) -> (Request<()>, T) {
 
 #[tonic::async_trait]
 impl Replica for Replication {
-    async fn replicate(
-        &self,
-        request: Request<ReplicateRequest>,
-    ) -> Result<Response<ReplicateReply>, Status> {
-        let (caller, message) = split(request);
-        self.receive(&caller, message).await.map(Response::new)
-    }
-
     type ConverseStream = Pin<Box<dyn Stream<Item = Result<ReplicateReply, Status>> + Send>>;
 
     async fn converse(

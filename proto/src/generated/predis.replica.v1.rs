@@ -26,7 +26,7 @@ pub struct ReplicateRequest {
     pub answered_us: u64,
     /// The next bytes of a long part. On a stream whose replies set `takes_pieces`, a request may consist of only `piece`
     /// and `long_part_bytes`, and gets no reply. The reassembled part becomes the last part of the next request that is
-    /// not a piece.
+    /// not a piece. Only releases up to 0.2.1 send pieces.
     #[prost(bytes = "bytes", tag = "7")]
     pub piece: ::prost::bytes::Bytes,
     /// The total length of the long part that `piece` belongs to.
@@ -178,7 +178,7 @@ pub struct ReplicateReply {
     /// True if the receiver accepts long parts in pieces.
     #[prost(bool, tag = "5")]
     pub takes_pieces: bool,
-    /// True if the receiver is in another region than the sender, and accepts segments.
+    /// True if the receiver accepts segments. Release 0.2.1 accepts them too, but says so only to another region.
     #[prost(bool, tag = "6")]
     pub takes_segments: bool,
     /// The request's `quiet_period`, if the receiver needs only keepalives for as long as it lasts.
@@ -731,31 +731,9 @@ pub mod replica_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Sends one incarnation of a node the changes to partitions of which the sender is the primary. Repeating a call, or
-        /// parts of it, has no effect.
-        pub async fn replicate(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReplicateRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReplicateReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/predis.replica.v1.Replica/Replicate",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("predis.replica.v1.Replica", "Replicate"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Works like Replicate, but sends many requests on one stream. They are answered in order. Only segments are sent
-        /// without waiting for the previous reply.
+        /// Sends one incarnation of a node the changes to partitions of which the sender is the primary. The requests are
+        /// answered in order, and several may be in flight. Repeating a request, or parts of it, has no effect. Members use this
+        /// method only if they cannot open a framed link.
         pub async fn converse(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ReplicateRequest>,
@@ -885,20 +863,15 @@ pub mod replica_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ReplicaServer.
     #[async_trait]
     pub trait Replica: std::marker::Send + std::marker::Sync + 'static {
-        /// Sends one incarnation of a node the changes to partitions of which the sender is the primary. Repeating a call, or
-        /// parts of it, has no effect.
-        async fn replicate(
-            &self,
-            request: tonic::Request<super::ReplicateRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReplicateReply>, tonic::Status>;
         /// Server streaming response type for the Converse method.
         type ConverseStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ReplicateReply, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
-        /// Works like Replicate, but sends many requests on one stream. They are answered in order. Only segments are sent
-        /// without waiting for the previous reply.
+        /// Sends one incarnation of a node the changes to partitions of which the sender is the primary. The requests are
+        /// answered in order, and several may be in flight. Repeating a request, or parts of it, has no effect. Members use this
+        /// method only if they cannot open a framed link.
         async fn converse(
             &self,
             request: tonic::Request<tonic::Streaming<super::ReplicateRequest>>,
@@ -1003,49 +976,6 @@ pub mod replica_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
-                "/predis.replica.v1.Replica/Replicate" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReplicateSvc<T: Replica>(pub Arc<T>);
-                    impl<T: Replica> tonic::server::UnaryService<super::ReplicateRequest>
-                    for ReplicateSvc<T> {
-                        type Response = super::ReplicateReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReplicateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Replica>::replicate(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReplicateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
                 "/predis.replica.v1.Replica/Converse" => {
                     #[allow(non_camel_case_types)]
                     struct ConverseSvc<T: Replica>(pub Arc<T>);

@@ -37,7 +37,7 @@ pub(super) async fn budget(node: Arc<NodeState>) -> String {
             () = &mut check => {
                 node.engine.memory.adjust_primary_caps();
                 node.engine.replication.trim_backlogs(node.tunables.host_limit_bytes());
-                node.transfers.drop_abandoned();
+                node.transfers.drop_abandoned(|from| node.meta.published().state.is_live(from));
                 check.set(node.engine.activity.next_tick(CHECK_INTERVAL));
             }
             () = node.engine.activity.next_tick(DEVICE_INTERVAL), if follows_device => {}

@@ -1,29 +1,42 @@
 //! The engine's side of the exchange with one replica, whatever the transport: which partitions are due, the requests for their
 //! updates, and the outcomes.
 
-use super::{request::Request, schedule::Schedule, wire};
+use super::{schedule::Schedule, wire};
 use crate::NodeState;
 use predis_engine::{HeartbeatRound, Heartbeats, PartitionUpdate, ReplicationQueue};
+use predis_link::Buffers;
 use predis_proto::replica::{ReplicateReply, ReplicateRequest};
+use predis_replica::EntryStore;
 use predis_types::{Epoch, PartitionId, Sequence, TenantId};
 use std::{sync::Arc, time::Duration};
 
 /// How often replicas get heartbeats or a keepalive, in microseconds. They use those to bound how stale they are.
 const HEARTBEAT_INTERVAL_US: u64 = 200_000;
 
-/// The delay before the next message after a failed send.
-pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// A message that awaits its outcome.
+pub(super) struct SentMessage {
+    parts: Vec<SentPart>,
+    /// Whether the pages of full syncs make up more of it than live writes do.
+    pub(super) is_mostly_pages: bool,
+}
 
-/// A part that awaits its outcome.
-pub(super) struct SentPart {
+struct SentPart {
     partition: PartitionId,
     epoch: Epoch,
     is_heartbeat: bool,
 }
 
-impl SentPart {
-    pub(super) fn of(update: &PartitionUpdate) -> SentPart {
-        SentPart { partition: update.partition, epoch: update.part.epoch, is_heartbeat: update.is_heartbeat }
+impl SentMessage {
+    pub(super) fn of(updates: &[PartitionUpdate]) -> SentMessage {
+        let part = |update: &PartitionUpdate| SentPart {
+            partition: update.partition,
+            epoch: update.part.epoch,
+            is_heartbeat: update.is_heartbeat,
+        };
+        let page_bytes: usize = updates.iter().map(PartitionUpdate::page_bytes).sum();
+        let change_bytes: usize =
+            updates.iter().map(|update| update.part.entries.payloads().size_bytes()).sum();
+        SentMessage { parts: updates.iter().map(part).collect(), is_mostly_pages: page_bytes > change_bytes }
     }
 }
 
@@ -82,28 +95,36 @@ impl Exchange {
         self.round == Some(HeartbeatRound::Keepalive)
     }
 
-    /// Encodes `updates`, which must have been built after the last reply was handled.
-    pub(super) fn request(&mut self, updates: Vec<PartitionUpdate>) -> Request {
+    /// Returns the fields that identify the sender of a request or a segment.
+    pub(super) fn envelope(&self) -> ReplicateRequest {
+        let from = Some(wire::encode_replica(self.node.identity));
+        ReplicateRequest { cluster: self.node.cluster_id.clone(), from, ..Default::default() }
+    }
+
+    /// Encodes a request with `updates`, which must have been built after the last reply was handled.
+    pub(super) fn request(&mut self, updates: Vec<PartitionUpdate>, padding_bytes: usize) -> Buffers {
         let quiet_period = self.round.take().and_then(|round| self.heartbeats.period_for(&round, &updates));
         let sync_requests = self.node.engine.log.replica_sync_requests();
         let head = ReplicateRequest {
-            cluster: self.node.topology.load().cluster.to_string(),
-            from: Some(wire::encode_replica(self.node.identity)),
             to: Some(wire::encode_replica(self.queue.to)),
             metadata_index: self.node.engine.replicas.applying_index(),
             answered_us: self.last_reply_us,
             wants_sync: std::mem::replace(&mut self.sync_requests, sync_requests) != sync_requests,
+            padding: vec![0u8; padding_bytes].into(),
             quiet_period,
-            ..Default::default()
+            ..self.envelope()
         };
-        Request::new(head, updates)
+        let mut request = wire::encode_parts(updates);
+        request.push_message(&head);
+        request
     }
 
-    /// Passes the reply to the parts `sent` to the engine. Returns false if it is incomplete, which counts as a failure.
-    pub(super) fn handle_reply(&mut self, sent: &[SentPart], reply: &ReplicateReply) -> bool {
+    /// Passes the reply to a message to the engine. An incomplete reply counts as a failure.
+    pub(super) fn handle_reply(&mut self, message: &SentMessage, reply: &ReplicateReply) {
+        let sent = &message.parts;
         if reply.acks.len() != sent.len() {
-            self.handle_failure(sent, "the replica did not acknowledge every part");
-            return false;
+            return self
+                .handle_failure(std::slice::from_ref(message), "the replica did not acknowledge every part");
         }
         let engine = &self.node.engine;
         self.last_reply_us = reply.at_us;
@@ -124,15 +145,21 @@ impl Exchange {
         let replies = sent.iter().zip(&reply.acks);
         let replies = replies.map(|(part, ack)| (part.partition, part.epoch, wire::decode_ack(ack)));
         engine.replication.handle_replies(&self.queue, replies);
-        true
     }
 
-    /// Tells the engine that the parts `sent` may or may not have arrived.
-    pub(super) fn handle_failure(&mut self, sent: &[SentPart], reason: &str) {
+    /// Tells the engine that the replica is unreachable, and that `unanswered` may or may not have arrived.
+    pub(super) fn handle_link_failure(&mut self, unanswered: &[SentMessage], reason: &str) {
+        self.suspend_ack_timeout(Duration::ZERO);
+        self.handle_failure(unanswered, reason);
+        // No message is built until a stream opens, so partitions with nothing in flight would not notice.
+        self.node.engine.replication.handle_link_failure(&self.queue);
+    }
+
+    fn handle_failure(&mut self, unanswered: &[SentMessage], reason: &str) {
         self.heartbeats.record_reply(None);
         tracing::debug!(to = %self.queue.to.node, reason, "cannot send changes to a replica");
         // A lost heartbeat needs no recovery, because it carries no changes.
-        for part in sent.iter().filter(|part| !part.is_heartbeat) {
+        for part in unanswered.iter().flat_map(|message| &message.parts).filter(|part| !part.is_heartbeat) {
             self.node.engine.replication.handle_send_failure(&self.queue, part.partition, part.epoch);
         }
     }

@@ -1,19 +1,9 @@
-//! Transfers a *part* (one partition's update) that contains a large value in pieces, ahead of the rest of its message on a gRPC
-//! stream. The sender copies only one piece at a time, and the receiver assembles them in the buffer that will store the value.
+//! Receives the large values of releases up to 0.2.1. They send a *part* (one partition's update) with such a value in pieces,
+//! ahead of the rest of its message on a gRPC stream.
 
-use bytes::Bytes;
 use predis_proto::replica::ReplicateRequest;
 use predis_types::limits::MAX_MESSAGE_BYTES;
 use tonic::Status;
-
-const PIECE_BYTES: usize = 256 << 10;
-
-/// Splits one partition's encoded update, given as consecutive buffers, into requests that carry one piece each.
-pub(super) fn split(part: &[Bytes]) -> Vec<ReplicateRequest> {
-    let long_part_bytes = part.iter().map(Bytes::len).sum::<usize>() as u64;
-    let pieces = part.iter().flat_map(|bytes| bytes.chunks(PIECE_BYTES).map(|piece| bytes.slice_ref(piece)));
-    pieces.map(|piece| ReplicateRequest { piece, long_part_bytes, ..Default::default() }).collect()
-}
 
 /// Reassembles a large partition update from the pieces that precede its message on a replication stream.
 #[derive(Default)]
@@ -44,6 +34,14 @@ impl PieceAssembler {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
+
+    fn split(part: &[Bytes]) -> Vec<ReplicateRequest> {
+        let long_part_bytes = part.iter().map(Bytes::len).sum::<usize>() as u64;
+        let pieces =
+            part.iter().flat_map(|bytes| bytes.chunks(256 << 10).map(|piece| bytes.slice_ref(piece)));
+        pieces.map(|piece| ReplicateRequest { piece, long_part_bytes, ..Default::default() }).collect()
+    }
 
     #[test]
     fn pieces_become_the_last_part_and_cannot_exceed_their_declared_length() {

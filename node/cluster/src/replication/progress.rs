@@ -6,8 +6,8 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often the silence is measured while a reply is outstanding.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How often the silence is measured while a reply is overdue.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The most that counts of the time between two measurements.
 const MAX_STEP: Duration = Duration::from_millis(100);
@@ -35,13 +35,18 @@ impl LinkProgress {
         self.silence.saturating_sub(self.allowance())
     }
 
-    /// Records a reply that took `latency`.
+    /// Returns the time until the next measurement. A long link needs fewer, because its replies are not overdue so soon.
+    pub(super) fn poll_interval(&self) -> Duration {
+        self.allowance().saturating_sub(self.silence).clamp(POLL_INTERVAL, MAX_STEP)
+    }
+
+    /// Records a reply that was awaited for `latency`.
     pub(super) fn record_reply(&mut self, latency: Duration) {
         let slowest = latency.min(MAX_ALLOWANCE).max(self.slowest * 7 / 8);
         *self = LinkProgress { slowest, ..LinkProgress::default() };
     }
 
-    /// Returns how much longer than usual the next message may take before it is sent again. That would add to the work of a
+    /// Returns how much longer than usual the next reply may take before the stream is opened again. Resending would add to the work of a
     /// replica that is already slow, so the time also grows after a failure.
     pub(super) fn extra_timeout(&self) -> Duration {
         self.allowance().max(self.silence.min(MAX_ALLOWANCE))

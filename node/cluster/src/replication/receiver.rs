@@ -65,14 +65,13 @@ pub fn receive(
         let full = node.engine.memory.replica_utilization().into_iter();
         let full = full.map(|(tenant, permille)| Full { tenant: tenant.0, permille }).collect();
         let stopping = node.stopping.load(Ordering::Relaxed);
-        let takes_segments = !node.shares_region_with(from.node);
         Ok(ReplicateReply {
             acks,
             at_us: node.clock.mono_us(),
             full,
             stopping,
             takes_pieces: true,
-            takes_segments,
+            takes_segments: true,
             quiet_period,
         })
     })
@@ -123,7 +122,7 @@ pub fn full_sync_progress(node: &NodeState, request: &CopiesRequest) -> Result<C
 }
 
 fn check_cluster(node: &NodeState, cluster: &str) -> Result<(), Status> {
-    if node.topology.load().cluster.to_string() == cluster {
+    if node.cluster_id == cluster {
         return Ok(());
     }
     Err(Status::failed_precondition("this node belongs to a different cluster"))

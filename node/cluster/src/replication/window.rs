@@ -1,65 +1,69 @@
-//! Adaptive size limits for the messages to a replica.
+//! Limits what is in flight on a link to its bandwidth times a target latency. Pure.
+//!
+//! Anything more would only wait in the link's queue, ahead of Raft's messages and lease renewals. The window therefore reacts to
+//! delay, which rises long before TCP sees a loss.
 
-use super::{MIN_MESSAGE_BYTES, NEARBY_MESSAGE_BYTES, REMOTE_MESSAGE_BYTES};
 use std::time::Duration;
 
-/// Messages to a replica in the same region grow only while replies come within this time, which is below the replica's timeout.
-/// A lower value would starve a busy replica, whose replies take long however small the message is.
-const QUICK_REPLY: Duration = Duration::from_millis(500);
+/// Returns the HTTP/2 window for a node with a budget of `memory_bytes` in a cluster with long links. It caps what one connection
+/// can make the node buffer. Below that cap, the sender's window follows the link.
+pub fn receive_window_bytes(memory_bytes: Option<u64>) -> u32 {
+    (memory_bytes.unwrap_or(u64::MAX) / 16).clamp(4 << 20, 128 << 20) as u32
+}
 
-/// A size limit that works like a congestion window. It halves after a failed send, and doubles after a successful one that
-/// filled at least half of it, because a new connection carries more with every round trip. Smaller messages, such as the probe
-/// after a failure, do not show how much the link can carry.
+/// A congestion window, which counts bytes or messages.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SendWindow(usize);
-
-impl Default for SendWindow {
-    fn default() -> Self {
-        Self(REMOTE_MESSAGE_BYTES)
-    }
+pub(super) struct Window {
+    size: f64,
+    min: f64,
+    initial: f64,
+    /// The queueing delay that is allowed in addition to half a round trip.
+    slack: Duration,
 }
 
-impl SendWindow {
-    /// Returns the current size limit of a message, capped at `max_bytes`.
-    pub(super) fn bytes(self, max_bytes: usize) -> usize {
-        self.0.min(max_bytes)
+impl Window {
+    pub(super) fn new(min: usize, initial: usize, slack: Duration) -> Window {
+        Window { size: initial as f64, min: min as f64, initial: initial as f64, slack }
     }
 
-    /// Adjusts the window after a message of `size_bytes` was sent under the cap `max_bytes`.
-    pub(super) fn record(&mut self, size_bytes: usize, max_bytes: usize, got_reply: bool) {
-        let current = self.bytes(max_bytes);
-        if !got_reply {
-            self.0 = (current / 2).max(MIN_MESSAGE_BYTES);
-        } else if size_bytes >= current / 2 {
-            self.0 = (2 * current).min(REMOTE_MESSAGE_BYTES);
-        }
-    }
-}
-
-/// The size limit of messages to a replica in the same region. Small messages keep latency low, but only one is in flight, so
-/// they have to grow when clients write more than one message's worth in a round trip.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct NearbyLimit(usize);
-
-impl Default for NearbyLimit {
-    fn default() -> Self {
-        Self(NEARBY_MESSAGE_BYTES)
-    }
-}
-
-impl NearbyLimit {
-    /// Returns the current size limit of a message.
-    pub(super) fn bytes(self) -> usize {
-        self.0
+    pub(super) fn size(&self) -> usize {
+        self.size as usize
     }
 
-    /// Adjusts the limit after a message with `change_bytes` of changes, not counting full sync data, took `elapsed`.
-    pub(super) fn record(&mut self, change_bytes: usize, elapsed: Duration) {
-        if elapsed >= QUICK_REPLY || change_bytes < self.0 / 8 {
-            self.0 = (self.0 / 2).max(NEARBY_MESSAGE_BYTES);
-        } else if change_bytes >= self.0 / 2 {
-            self.0 = (self.0 * 2).min(REMOTE_MESSAGE_BYTES);
-        }
+    /// Records that `amount` was acknowledged after `latency`. `in_flight` is what was in flight just after it was sent, all of
+    /// which the link has delivered in that time. `round_trip` is the latency without a queue.
+    pub(super) fn record(
+        &mut self,
+        amount: usize,
+        in_flight: usize,
+        latency: Duration,
+        round_trip: Duration,
+    ) {
+        let allowed_delay = round_trip / 2 + self.slack;
+        let gain = if latency < round_trip + allowed_delay / 4 {
+            2.0
+        } else {
+            (round_trip + allowed_delay).div_duration_f64(latency).min(2.0)
+        };
+        let in_flight = in_flight as f64;
+        // The constant term favours small windows, so that senders on the same link approach equal shares.
+        let target = in_flight * gain + self.min / 4.0;
+        self.size = if target >= in_flight {
+            self.size.max(target)
+        } else {
+            // Each acknowledgement takes only its share of the excess, so one late heartbeat changes little.
+            (self.size - amount as f64 * (1.0 - target / in_flight)).max(self.min)
+        };
+    }
+
+    /// Shrinks the window to `max` if it is larger.
+    pub(super) fn limit(&mut self, max: usize) {
+        self.size = self.size.min(max as f64);
+    }
+
+    /// Shrinks the window after a failure, since the link may have become much slower.
+    pub(super) fn back_off(&mut self) {
+        self.size = (self.size / 2.0).clamp(self.min, self.initial);
     }
 }
 
@@ -67,33 +71,28 @@ impl NearbyLimit {
 mod tests {
     use super::*;
 
+    const ROUND_TRIP: Duration = Duration::from_millis(200);
+    const SLACK: Duration = Duration::from_millis(25);
+
     #[test]
-    fn messages_grow_only_while_changes_fill_them_and_replies_are_quick() {
-        let quick = Duration::from_millis(5);
-        let mut limit = NearbyLimit::default();
-        limit.record(1_000, quick);
-        assert_eq!(limit.bytes(), NEARBY_MESSAGE_BYTES);
-        (0..10).for_each(|_| limit.record(limit.bytes(), quick));
-        assert_eq!(limit.bytes(), REMOTE_MESSAGE_BYTES);
-        limit.record(REMOTE_MESSAGE_BYTES, QUICK_REPLY);
-        assert_eq!(limit.bytes(), REMOTE_MESSAGE_BYTES / 2);
-        (0..10).for_each(|_| limit.record(1_000, quick));
-        assert_eq!(limit.bytes(), NEARBY_MESSAGE_BYTES);
+    fn the_window_fills_a_changing_link_and_keeps_its_queue_short() {
+        let mut window = Window::new(32 << 10, 256 << 10, SLACK);
+        for bytes_per_second in [1.25e6, 100e6, 0.25e6, 10e6] {
+            let drain_time = |bytes: usize| Duration::from_secs_f64(bytes as f64 / bytes_per_second);
+            for _ in 0..12 {
+                let bytes = window.size();
+                window.record(bytes, bytes, drain_time(bytes).max(ROUND_TRIP), ROUND_TRIP);
+            }
+            assert!((ROUND_TRIP..2 * ROUND_TRIP).contains(&drain_time(window.size())), "{window:?}");
+        }
     }
 
     #[test]
-    fn a_small_message_does_not_reopen_the_window() {
-        for max_bytes in [NEARBY_MESSAGE_BYTES, REMOTE_MESSAGE_BYTES] {
-            let mut window = SendWindow::default();
-            window.record(max_bytes, max_bytes, false);
-            window.record(64, max_bytes, true);
-            assert_eq!(window.bytes(max_bytes), max_bytes / 2);
-            window.record(max_bytes / 2, max_bytes, true);
-            assert_eq!(window.bytes(max_bytes), max_bytes);
-            for _ in 0..40 {
-                window.record(0, max_bytes, false);
-            }
-            assert_eq!((window.bytes(max_bytes), window.bytes(1)), (MIN_MESSAGE_BYTES, 1));
+    fn heartbeats_say_nothing_about_the_bandwidth() {
+        let mut window = Window::new(32 << 10, 256 << 10, SLACK);
+        for latency in [ROUND_TRIP, 10 * ROUND_TRIP] {
+            window.record(100, 100, latency, ROUND_TRIP);
+            assert_eq!(window.size(), 256 << 10);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Converts replication messages between their protobuf form and the engine's types.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use predis_changes::Changes;
 use predis_engine::{Page, PartitionUpdate, ReplicaReply};
 use predis_link::Buffers;
@@ -9,11 +9,13 @@ use predis_replica::{Ack, Cursor, Entries, EntryStore, EpochEnd, PageHead, Part,
 use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica, Sequence, TenantId};
 use prost::{
     Message,
-    encoding::{WireType, encode_key, encode_varint},
+    encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len},
 };
 
-/// The protobuf field number of `ReplicateRequest.parts`.
+/// The protobuf field numbers of `ReplicateRequest.parts`, `ReplicateRequest.segment` and `Segment.data`.
 const PARTS_FIELD: u32 = 5;
+const SEGMENT_FIELD: u32 = 10;
+const SEGMENT_DATA_FIELD: u32 = 4;
 
 pub(super) fn encode_replica(replica: Replica) -> wire::Life {
     wire::Life { node_id: replica.node.0, incarnation: replica.incarnation.0 }
@@ -27,23 +29,29 @@ pub(super) fn decode_replica(replica: &wire::Life) -> Replica {
 pub(super) fn encode_parts(updates: Vec<PartitionUpdate>) -> Buffers {
     let mut parts = Buffers::default();
     for (head, changes) in updates.into_iter().map(split_update) {
-        begin_part(head.encoded_len() + changes.size_bytes(), &mut parts);
+        begin_field(PARTS_FIELD, head.encoded_len() + changes.size_bytes(), &mut parts);
         parts.push_message(&head);
         parts.extend(changes.into_pieces());
     }
     parts
 }
 
-/// Appends what precedes a part of `size_bytes` in an encoded request.
-pub(super) fn begin_part(size_bytes: usize, request: &mut Buffers) {
-    encode_key(PARTS_FIELD, WireType::LengthDelimited, request.tail());
-    encode_varint(size_bytes as u64, request.tail());
+/// Encodes the field `segment` of a request, without copying `data`.
+pub(super) fn encode_segment(head: &wire::Segment, data: Buffers) -> Buffers {
+    let data_bytes = data.remaining();
+    let data_field_bytes = key_len(SEGMENT_DATA_FIELD) + encoded_len_varint(data_bytes as u64) + data_bytes;
+    let mut segment = Buffers::default();
+    begin_field(SEGMENT_FIELD, head.encoded_len() + data_field_bytes, &mut segment);
+    segment.push_message(head);
+    begin_field(SEGMENT_DATA_FIELD, data_bytes, &mut segment);
+    segment.extend(data.into_pieces());
+    segment
 }
 
-/// Encodes one update as consecutive buffers, without copying its large values.
-pub(super) fn encode_long_part(update: PartitionUpdate) -> Vec<Bytes> {
-    let (head, changes) = split_update(update);
-    [head.encode_to_vec().into()].into_iter().chain(changes.into_pieces()).collect()
+/// Appends what precedes the `size_bytes` of a length-delimited field.
+fn begin_field(number: u32, size_bytes: usize, output: &mut Buffers) {
+    encode_key(number, WireType::LengthDelimited, output.tail());
+    encode_varint(size_bytes as u64, output.tail());
 }
 
 /// Splits an update into a protobuf part without entries, and the entries, which are already encoded.
@@ -187,7 +195,7 @@ mod tests {
         let decoded = received();
         assert_eq!(decoded.part.entries.runs(), [run(5, 2), run(7, 1)]);
         let changes: Vec<Vec<u8>> =
-            decoded.part.entries.payloads().iter().map(|change| change.to_vec()).collect();
+            decoded.part.entries.payloads().iter().map(|change| change.to_bytes().to_vec()).collect();
         assert_eq!(changes, [&b"a"[..], b"", b"c"]);
         let sent = Part {
             session: 3,

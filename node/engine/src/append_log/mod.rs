@@ -9,9 +9,11 @@
 mod status;
 mod stream;
 mod write_gate;
+mod writers;
 
 pub use status::{LoadProgress, LogFault, LogSettings, LogStatus, SyncPolicy};
 pub use write_gate::{ReadOnlyReason, WriteGate, WritePause};
+pub use writers::WriterCount;
 
 pub(crate) use stream::{LogStream, SnapshotProgress};
 
@@ -59,6 +61,8 @@ pub struct AppendLog {
     progress: Notify,
     /// Wakes the node's tasks.
     pub signals: LogSignals,
+    /// Counts the clients that have begun to wait for a sync under `appendfsync always`.
+    pub writers: WriterCount,
 }
 
 /// The events for which the node's log tasks wait. Each has one waiter.

@@ -197,6 +197,9 @@ impl Executor {
                 CommitStatus::Lost => drop(lost.insert(observation.partition)),
             }
         }
+        if !pending.is_empty() && self.partitions.log.syncs_before_commit() {
+            self.partitions.log.writers.add();
+        }
         if pending.len() > 1 {
             // The partitions are awaited one by one, and their replicas may be on different nodes. Sending to all of them now
             // makes the round trips overlap.

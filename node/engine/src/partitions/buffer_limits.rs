@@ -56,11 +56,6 @@ impl BufferLimits {
         self.share(64).clamp(2 * MIB, 16 * MIB)
     }
 
-    /// Returns the size to which messages to a nearby replica may grow. Both ends of a stream keep buffers of that size.
-    pub(crate) fn message_bytes(&self) -> usize {
-        self.window_bytes() / 4
-    }
-
     /// Returns how much may be in flight to a replica in another region, if the node sends to `replica_count` replicas.
     pub(crate) fn in_flight_bytes(&self, replica_count: usize) -> usize {
         (self.share(16) / replica_count.max(1)).clamp(2 * MIB, 64 * MIB)

@@ -26,7 +26,7 @@ pub use caller::Caller;
 pub use flushes::{Flush, Flushes};
 pub use lock_order::LockBan;
 pub use partition::LongScript;
-pub use queue::ReplicationQueue;
+pub use queue::{Batcher, Marks, ReplicationQueue};
 pub use table::Partitions;
 
 pub(super) use capture::{ChangeCapture, ReaderKind};

@@ -90,7 +90,7 @@ impl Sink for LogLoader<'_> {
         let now = partitions.now();
         changes.iter().try_for_each(|change| {
             self.rng = mix64(self.rng.wrapping_add(1));
-            self.replicas.apply(replica, &change, cursor, now, self.rng).map(drop)
+            self.replicas.apply(replica, change, cursor, now, self.rng).map(drop)
         })
     }
 

@@ -10,7 +10,7 @@ use crate::{
     replication::{PartitionUpdate, ReplicaReply},
     steady::SteadyTimestamp,
 };
-use predis_changes::{ChangeError, Changes, StoredChange, read};
+use predis_changes::{ChangeError, Changes, StoredChange};
 use predis_replica::{Cursor, EntryStore, Part, may_replicate};
 use predis_shard::{Discarded, Effect, Value};
 use predis_types::{
@@ -91,7 +91,7 @@ impl Replicas {
         let mut last_error = None;
         let mut effects = 0;
         for change in received.apply.iter() {
-            match self.apply(replica, &change, cursor, now, rng) {
+            match self.apply(replica, change, cursor, now, rng) {
                 Ok(applied) => {
                     effects += applied.effects;
                     if let Some(tenant) = applied.flushed {
@@ -110,7 +110,7 @@ impl Replicas {
             if !page.change.is_empty() {
                 // The page is stored in the message's buffer, so its values must be copied rather than shared.
                 let change = StoredChange::Borrowed(&page.change);
-                last_error = self.apply(replica, &change, None, now, rng).err().or(last_error);
+                last_error = self.apply(replica, change, None, now, rng).err().or(last_error);
             }
             if let Some(state) = replica.as_replica_mut() {
                 state.stream.page_loaded(header, page.next.is_none());
@@ -234,12 +234,13 @@ impl Replicas {
     pub(super) fn apply(
         &self,
         replica: &mut LocalReplica,
-        encoded: &StoredChange<'_>,
+        encoded: StoredChange<'_>,
         sync_cursor: Option<Cursor>,
         now: Timestamp,
         rng: u64,
     ) -> Result<Applied, ChangeError> {
-        let change = read(encoded, now.steady.steady_ms)?;
+        let change = encoded.read(now.steady.steady_ms)?;
+        let mut share = encoded.shared_strings();
         let table = self.memory.tenants.load();
         // This node's metadata is at least as new as the primary's, so an unknown tenant must have been removed.
         let Some(pool) = Memory::pool_of(replica, &table, change.tenant) else {
@@ -257,12 +258,12 @@ impl Replicas {
             if !sync_cursor.is_some_and(is_in_later_page)
                 && !shard.apply_renaming(&cx, &change.effects[index..])
             {
-                // A long string shares the buffer of the change where possible, instead of being copied.
+                // A long string shares its buffer with the change where possible, instead of being copied.
                 let shared_value = match effect {
-                    Effect::Set { value: Value::String(value), .. } => encoded.share(value),
+                    Effect::Set { value: Value::String(value), .. } => share(value),
                     _ => None,
                 };
-                shard.apply(&cx, effect, shared_value.as_ref());
+                shard.apply(&cx, effect, shared_value);
             }
         }
         change.miss_costs.iter().for_each(|(key, cost)| shard.set_miss_cost(&cx, key, *cost));

@@ -272,7 +272,7 @@ impl Replicas {
     ) {
         for change in changes.iter() {
             rng = mix64(rng);
-            if let Err(error) = self.apply(replica, &change, None, self.partitions.now(), rng) {
+            if let Err(error) = self.apply(replica, change, None, self.partitions.now(), rng) {
                 tracing::error!(partition = id.0, %error, "cannot apply a replicated change");
             }
         }

@@ -58,7 +58,7 @@ pub trait EffectSink: Send + Sync + 'static {
         0
     }
 
-    /// Returns true if so many messages are queued for another node that publishers should wait.
+    /// Returns true if another node's queue of messages has reached the size at which publishers wait.
     fn is_congested(&self) -> bool {
         false
     }

@@ -55,8 +55,8 @@ fn pending_bytes(primary: &PrimaryState, now_us: u64) -> usize {
     captures.fold(replicas.max(primary.snapshot_backlog_bytes), usize::max)
 }
 
-fn has_pipelined_replica(primary: &PrimaryState) -> bool {
-    primary.stream.replicas().any(|replica| primary.stream.is_pipelined(replica))
+fn has_remote_replica(primary: &PrimaryState) -> bool {
+    primary.stream.replicas().any(|replica| primary.stream.is_remote(replica))
 }
 
 impl Replication {
@@ -107,8 +107,8 @@ impl Replication {
         primary.log_usage.report(&self.log_totals, log_bytes, lag_bytes);
         // One value may be larger than the limit of all logs. It must not cost the replicas in other regions a full sync.
         let largest_bytes = primary.stream.largest_entry_bytes();
-        let is_exempt = largest_bytes > self.partitions.buffer_limits.all_logs_bytes() / 4
-            && has_pipelined_replica(primary);
+        let is_exempt =
+            largest_bytes > self.partitions.buffer_limits.all_logs_bytes() / 4 && has_remote_replica(primary);
         primary.log_usage.exempt(if is_exempt { largest_bytes } else { 0 });
         primary.flow_control_above_bytes = (log_bytes + REPORT_STEP_BYTES).min(ALWAYS_CHECKED_BYTES);
     }
@@ -117,7 +117,7 @@ impl Replication {
     #[inline]
     pub(super) fn report_shrunk_log(&self, primary: &mut PrimaryState, now_us: u64) {
         // A write cannot shed its own change. Once the nearby replicas have it, no timeout would free it either.
-        let must_shed = self.are_logs_full() && has_pipelined_replica(primary);
+        let must_shed = self.are_logs_full() && has_remote_replica(primary);
         if must_shed || primary.log_usage.has_lag_or_exceeds(primary.stream.log_bytes() + REPORT_STEP_BYTES) {
             // The next check is never postponed. Otherwise frequent replies would let a log grow without one.
             let due_bytes = primary.flow_control_above_bytes;
@@ -141,13 +141,13 @@ impl Replication {
         // A replica that is receiving a large value only seems to be absent. A transfer to another region can take minutes, so
         // the limit stays in force during it.
         for queue in primary.queues.iter().filter(|queue| queue.is_timeout_suspended(now_us)) {
-            if !primary.stream.is_pipelined(queue.to) {
+            if !primary.stream.is_remote(queue.to) {
                 return;
             }
             primary.stream.restart_ack_timer(queue.to, now_us);
         }
         // The backlog may be for a region that has long returned. Its unsent changes are given up only if that is not enough.
-        if primary.backlog_until_us.take().is_some() && has_pipelined_replica(primary) {
+        if primary.backlog_until_us.take().is_some() && has_remote_replica(primary) {
             primary.stream.keep_backlog(0, now_us);
             self.report_log(primary, now_us);
             if !self.are_logs_full() {

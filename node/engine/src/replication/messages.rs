@@ -34,6 +34,29 @@ const MAX_PAGE_KEYS: usize = 2_048;
 /// How long commits wait for a replica whose disk is busy, in microseconds. Its usual timeout then takes it out of the in-sync set.
 const MAX_DISK_WAIT_US: u64 = 10_000_000;
 
+/// A message to a replica, and what building it has shown about the load on the link.
+#[derive(Default)]
+pub struct Message {
+    /// The message's parts. In a message to another region, a partition may have one with changes, and a later one with a page.
+    pub updates: Vec<PartitionUpdate>,
+    /// How many of the due partitions were processed. The others are marked in the queue again.
+    pub processed: usize,
+    /// Whether changes were left for a later message.
+    pub is_behind: bool,
+    /// The size of the changes that were made since the last message, whether or not they are sent. It is measured only between
+    /// regions.
+    pub written_bytes: u64,
+    /// Whether a log has dropped changes before they could be sent to an asynchronous replica.
+    pub has_overrun: bool,
+}
+
+impl Message {
+    /// Returns the approximate encoded size, in bytes.
+    pub fn size_bytes(&self) -> usize {
+        self.updates.iter().map(PartitionUpdate::size_bytes).sum()
+    }
+}
+
 /// One partition's part of a replication message.
 pub struct PartitionUpdate {
     /// The partition that the part belongs to.
@@ -55,9 +78,12 @@ pub struct PartitionUpdate {
 impl PartitionUpdate {
     /// Returns the approximate encoded size, in bytes.
     pub fn size_bytes(&self) -> usize {
-        PART_OVERHEAD_BYTES
-            + self.part.entries.payloads().size_bytes()
-            + self.page.as_ref().map_or(0, |page| page.change.len())
+        PART_OVERHEAD_BYTES + self.part.entries.payloads().size_bytes() + self.page_bytes()
+    }
+
+    /// Returns the size of the page, or 0 if there is none.
+    pub fn page_bytes(&self) -> usize {
+        self.page.as_ref().map_or(0, |page| page.change.len())
     }
 }
 
@@ -122,49 +148,63 @@ pub(crate) fn page_size_bytes(page: &Effects) -> usize {
 }
 
 impl Replication {
-    /// Returns the size to which the node's memory budget lets messages to a nearby replica grow.
-    pub fn max_message_bytes(&self) -> usize {
-        self.partitions.buffer_limits.message_bytes()
+    /// Returns how many bytes the node's memory budget allows in flight to one replica.
+    pub fn max_in_flight_bytes(&self, is_remote: bool) -> usize {
+        let limits = &self.partitions.buffer_limits;
+        if is_remote { limits.in_flight_bytes(self.replica_count()) } else { limits.window_bytes() }
     }
 
-    /// Builds the next message, of about `max_bytes` at most, for the replica of `queue`.
+    /// Builds the next message, of about `max_bytes` at most, for the replica of `queue`. Earlier messages may still be in flight.
+    /// They must be delivered, and their outcomes reported, in order.
     ///
     /// `due` lists the partitions in the order in which to add them, each with whether to send a heartbeat if it has nothing
-    /// new. Returns the message's parts and the number of entries of `due` that were processed. The partitions that did not
-    /// fit are marked in the queue again.
+    /// new.
     pub fn build_message(
         &self,
         queue: &ReplicationQueue,
         due: &[(PartitionId, bool)],
         max_bytes: usize,
-    ) -> (Vec<PartitionUpdate>, usize) {
+    ) -> Message {
+        self.collect_updates(queue, due, max_bytes, true)
+    }
+
+    /// Like [`Replication::build_message`], but adds the pages of full syncs only if `with_pages`.
+    pub(super) fn collect_updates(
+        &self,
+        queue: &ReplicationQueue,
+        due: &[(PartitionId, bool)],
+        max_bytes: usize,
+        with_pages: bool,
+    ) -> Message {
+        let mut message = Message { updates: Vec::with_capacity(due.len()), ..Message::default() };
         let mut remaining_bytes = max_bytes;
-        let mut change_bytes = 0;
-        let mut processed = 0;
-        let mut updates = Vec::with_capacity(due.len());
+        let mut page_bytes = 0;
         // One lease check is enough. Every partition is read after the check, so its part reflects all changes that existed
         // when the lease was found valid.
         let lease_valid = self.partitions.lease.is_valid();
-        while let Some(&(id, heartbeat_due)) = due.get(processed).filter(|_| remaining_bytes > 0) {
-            processed += 1;
-            let Some(update) =
-                self.build_update(id, queue, remaining_bytes, heartbeat_due, lease_valid, true)
-            else {
-                continue;
-            };
+        while let Some(&(id, heartbeat_due)) = due.get(message.processed).filter(|_| remaining_bytes > 0) {
+            message.processed += 1;
+            let update =
+                self.build_update(id, queue, remaining_bytes, heartbeat_due, lease_valid, with_pages);
+            let Some(update) = update else { continue };
             remaining_bytes = remaining_bytes.saturating_sub(update.size_bytes());
-            if !update.is_heartbeat {
-                change_bytes += PART_OVERHEAD_BYTES + update.part.entries.payloads().size_bytes();
+            page_bytes += update.page_bytes();
+            let part = &update.part;
+            if !part.entries.is_empty() && part.first.0 + part.entries.len() as u64 <= part.last.0 {
+                queue.mark(id);
+                message.is_behind = true;
+                remaining_bytes = 0;
             }
-            updates.push(update);
+            message.updates.push(update);
         }
-        due[processed..].iter().for_each(|(id, _)| queue.mark(*id));
-        // When changes fill most of a message, batching has nothing more to gain, so the next message is not delayed. Pages
-        // are not counted, because a full sync can afford the delay.
-        if change_bytes > max_bytes / 2 {
+        due[message.processed..].iter().for_each(|(id, _)| queue.mark(*id));
+        // Pages that fill a message do not count, because a full sync can afford to wait.
+        message.is_behind |= message.processed < due.len() && page_bytes <= max_bytes / 2;
+        // Batching has nothing more to gain, so the next message is not delayed.
+        if message.is_behind {
             queue.request_flush();
         }
-        (updates, processed)
+        message
     }
 
     /// Builds one partition's part for the replica of `queue`, with about `max_bytes` of log entries at most. Returns `None`
@@ -187,7 +227,7 @@ impl Replication {
         let is_serving = matches!(decide(&local_state, &locked.owner), Decision::Serve { .. });
         let replica = locked.replica.as_mut()?;
         let stream = &mut replica.as_primary_mut()?.stream;
-        // A full sync that has to wait is retried no later than the queue's next tick.
+        // A full sync that has to wait is retried with the queue's marks of low priority.
         if !may_send_page && stream.full_syncs().any(|(syncing, _)| syncing == target) {
             queue.mark_lazily(id);
         }
@@ -285,6 +325,18 @@ impl Replication {
         }
     }
 
+    /// Records that the replica of `queue` is unreachable, so that commits stop waiting for it where it was only about to join the
+    /// in-sync set.
+    pub fn handle_link_failure(&self, queue: &ReplicationQueue) {
+        for partition in self.partitions.all() {
+            let locked = partition.lock();
+            let joining = locked.primary().filter(|primary| primary.stream.is_joining(queue.to));
+            let Some(epoch) = joining.map(|primary| primary.stream.epoch()) else { continue };
+            drop(locked);
+            self.handle_send_failure(queue, partition.id, epoch);
+        }
+    }
+
     /// Records a replica's reply to one part, or the lack of a reply if `reply` is `None`. Returns the partition if its
     /// commit position has advanced.
     fn record_reply(
@@ -307,8 +359,8 @@ impl Replication {
             // The partition is not marked again: the next heartbeat retries.
             Some(ReplicaReply::OutOfMemory) => {
                 primary.out_of_memory.insert(queue.to);
-                // A pipelined stream resends an ignored part only in a new session.
-                stream.is_pipelined(queue.to) && stream.handle_failure(queue.to, now_us)
+                // An ignored part is sent again only in a new session.
+                stream.handle_failure(queue.to, now_us)
             }
             Some(ReplicaReply::Ack(ack)) => {
                 primary.out_of_memory.remove(&queue.to);

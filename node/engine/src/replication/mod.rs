@@ -30,11 +30,10 @@ pub use durability::SyncCount;
 pub use effects::{EffectCounts, EffectSink};
 pub use heartbeats::{HeartbeatRound, Heartbeats};
 pub use in_sync::InSyncAction;
-pub use messages::{Page, PartitionUpdate, ReplicaReply};
+pub use messages::{Message, Page, PartitionUpdate, ReplicaReply};
 pub use primary::{
     AckCount, ChangePosition, FullSyncProgress, Replication, ReplicationCounts, ReplicationProgress,
 };
-pub use remote::RemoteMessage;
 pub use tentative::Outbox;
 pub(crate) use tentative::Tentative;
 

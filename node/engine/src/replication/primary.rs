@@ -333,6 +333,11 @@ impl Replication {
         lock(&self.queues).values().filter(|queue| queue.is_overloaded()).count()
     }
 
+    /// Returns the number of replicas that only gRPC reaches.
+    pub fn grpc_links(&self) -> usize {
+        lock(&self.queues).values().filter(|queue| queue.uses_grpc()).count()
+    }
+
     /// Has pending changes sent to all replicas without delay. Call it before waiting for their acknowledgements.
     pub fn request_flush(&self) {
         lock(&self.queues).values().for_each(|queue| queue.request_flush());

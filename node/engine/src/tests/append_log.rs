@@ -66,7 +66,8 @@ fn replicate(primary: &Rig, replica: &Rig, messages: usize) {
     let replication = &primary.engine.replication;
     let queue = replication.queue_to(replica.engine.partitions.identity).unwrap();
     for _ in 0..messages {
-        let Some(update) = replication.build_message(&queue, &[(PARTITION, false)], 1 << 20).0.pop() else {
+        let Some(update) = replication.build_message(&queue, &[(PARTITION, false)], 1 << 20).updates.pop()
+        else {
             return;
         };
         let epoch = update.part.epoch;
@@ -224,7 +225,7 @@ fn a_replica_with_a_slow_disk_joins_under_steady_writes_without_a_full_sync() {
     replicate(&primary, &replica, 1);
     for _ in 0..2 {
         write();
-        let (updates, _) = replication.build_message(&queue, &[(PARTITION, false)], usize::MAX);
+        let updates = replication.build_message(&queue, &[(PARTITION, false)], usize::MAX).updates;
         replica.engine.replicas.receive(ME, updates, None);
         primary.clock.advance_ms(2000);
         replication.handle_replies(&queue, [(PARTITION, Epoch(1), ReplicaReply::DiskBusy)]);

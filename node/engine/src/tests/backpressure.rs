@@ -20,8 +20,13 @@ fn node(identity: Replica, memory_bytes: u64) -> Rig {
 /// Tells `to` what is new in a partition, until nothing is, and hears how full it is.
 fn tell(partition: u16, from: (&Rig, Replica), to: (&Rig, Replica)) {
     let queue = from.0.engine.replication.queue_to(to.1).unwrap();
-    while let Some(told) =
-        from.0.engine.replication.build_message(&queue, &[(PartitionId(partition), false)], 100_000).0.pop()
+    while let Some(told) = from
+        .0
+        .engine
+        .replication
+        .build_message(&queue, &[(PartitionId(partition), false)], 100_000)
+        .updates
+        .pop()
     {
         let epoch = told.part.epoch;
         let heard = to.0.engine.replicas.receive(from.1, [told], None).remove(0);

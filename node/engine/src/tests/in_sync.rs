@@ -39,7 +39,7 @@ impl Three {
         for (to, rig) in ALL[1..].iter().zip(others) {
             let queue = first.engine.replication.queue_to(*to).unwrap();
             while let Some(told) =
-                first.engine.replication.build_message(&queue, &[(PARTITION, false)], 1000).0.pop()
+                first.engine.replication.build_message(&queue, &[(PARTITION, false)], 1000).updates.pop()
             {
                 let epoch = told.part.epoch;
                 if !answered {

@@ -39,8 +39,12 @@ impl Pair {
     pub(super) fn tell(&self, mut lost: impl FnMut() -> bool) -> usize {
         let mut calls = 0;
         loop {
-            let (told, _) =
-                self.first.engine.replication.build_message(&self.queue(), &[(PARTITION, false)], 1000);
+            let told = self
+                .first
+                .engine
+                .replication
+                .build_message(&self.queue(), &[(PARTITION, false)], 1000)
+                .updates;
             let Some(told) = told.into_iter().next() else { return calls };
             calls += 1;
             assert!(calls < 10_000, "it never ends");
@@ -182,18 +186,26 @@ fn no_long_value_is_copied_while_its_partition_is_locked() {
     };
     assert_eq!(stored(&pair.first).as_ptr(), value.as_ptr());
     // As a message brings it.
-    let mut told =
-        pair.first.engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
+    let mut told = pair
+        .first
+        .engine
+        .replication
+        .build_message(&pair.queue(), &[(PARTITION, false)], 1000)
+        .updates
+        .remove(0);
     let (runs, mut message) = (told.part.entries.runs().to_vec(), Vec::new());
     told.part.entries.payloads().encode_into(&mut message);
     let (changes, _) = Changes::extract(&message.into()).unwrap();
-    let Some(StoredChange::Owned(change)) = changes.iter().last() else { panic!("it is among others") };
+    let Some(StoredChange::Large([_, received])) = changes.iter().last() else {
+        panic!("it is among others")
+    };
+    let received = received.as_ptr();
     told.part.entries = Entries::new(runs, changes).unwrap();
     let heard = pair.second.engine.replicas.receive(ME, [told], None)[0];
     pair.first.engine.replication.handle_replies(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
     pair.tell(|| false);
     pair.fail_over();
-    assert!(change.as_ptr_range().contains(&stored(&pair.second).as_ptr()));
+    assert_eq!(stored(&pair.second).as_ptr(), received);
     assert_eq!(stored(&pair.second), value);
 }
 
@@ -212,7 +224,8 @@ fn pages_wait_for_the_copy_rate_and_entries_do_not() {
     let mut waited = 0;
     while engine.replication.progress().full_syncs > 0 {
         pair.first.ask(0, commands(&[&format!("SET key-{waited} new")]));
-        let told = engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
+        let told =
+            engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000).updates.remove(0);
         assert!(told.part.entries.len() == 1 && told.part.page.is_none());
         let heard = pair.second.engine.replicas.receive(ME, [told], None).remove(0);
         engine.replication.handle_replies(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
@@ -264,8 +277,13 @@ async fn under_quorum_replies_wait_for_everybody_in_sync_and_writes_for_enough_o
 fn who_is_not_the_primary_of_the_epoch_is_not_listened_to() {
     let pair = Pair::new();
     pair.first.ask(0, commands(&["SET k v"]));
-    let told =
-        pair.first.engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
+    let told = pair
+        .first
+        .engine
+        .replication
+        .build_message(&pair.queue(), &[(PARTITION, false)], 1000)
+        .updates
+        .remove(0);
     pair.second.hold(0, None, 3, Members { lost: 7, ..members(3, &[OTHER]) });
     assert_eq!(pair.second.engine.replicas.receive(ME, [told], None)[0], ReplicaReply::OtherEpoch(Epoch(3)));
 }
@@ -276,8 +294,8 @@ fn a_copy_that_cannot_read_a_change_leaves_the_set_and_is_made_anew() {
     pair.tell(|| false);
     pair.agree(ME, 2, members(2, &[ME, OTHER]));
     pair.first.ask(0, commands(&["SET a 1"]));
-    let (mut told, _) =
-        pair.first.engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000);
+    let mut told =
+        pair.first.engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000).updates;
     let (damaged, _) = Changes::extract(&Bytes::from_static(&[5 << 3 | 2, 1, 0xff])).unwrap();
     told[0].part.entries = Entries::new([Run { epoch: Epoch(2), count: 1 }], damaged).unwrap();
     let heard = pair.second.engine.replicas.receive(ME, told, None)[0];
@@ -387,7 +405,7 @@ fn small_node() -> Pair {
 fn replicate_all(pair: &Pair) {
     let replication = &pair.first.engine.replication;
     let due: Vec<_> = pair.first.count.iter().map(|id| (id, false)).collect();
-    for update in replication.build_message(&pair.queue(), &due, usize::MAX).0 {
+    for update in replication.build_message(&pair.queue(), &due, usize::MAX).updates {
         let id = update.partition;
         let reply = pair.second.engine.replicas.receive(ME, [update], None)[0];
         replication.handle_replies(&pair.queue(), [(id, Epoch(2), reply)]);
@@ -445,7 +463,8 @@ fn pages_grow_during_a_long_full_sync_and_with_concurrent_changes() {
         let write = commands(&[&format!("SET busy {}", "v".repeat(change_bytes))]);
         while replication.counts().pages.load(Relaxed) == 0 || replication.progress().full_syncs > 0 {
             pair.first.ask(0, write.clone());
-            let update = replication.build_message(&pair.queue(), &[(PARTITION, false)], 4 << 20).0.remove(0);
+            let update =
+                replication.build_message(&pair.queue(), &[(PARTITION, false)], 4 << 20).updates.remove(0);
             let epoch = update.part.epoch;
             let reply = pair.second.engine.replicas.receive(ME, [update], None)[0];
             replication.handle_replies(&pair.queue(), [(PARTITION, epoch, reply)]);

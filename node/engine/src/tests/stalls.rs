@@ -92,7 +92,7 @@ fn a_replica_times_out_by_the_silence_of_its_link_or_if_its_turn_never_comes() {
         let pair = in_sync_pair();
         pair.first.call("SET k v");
         pair.first.clock.advance_ms(waited_ms);
-        pair.queue().set_overdue(Some(Duration::from_millis(overdue_ms)));
+        pair.queue().set_overdue(Duration::from_millis(overdue_ms));
         let actions = pair.first.engine.replication.check_in_sync_sets(&[PARTITION], None);
         assert_eq!(!actions.is_empty(), is_dropped, "{waited_ms} {overdue_ms}");
     }
@@ -114,7 +114,7 @@ fn pair_in_full_sync(percent: u64) -> Pair {
     pair.agree(ME, 2, members(4, &[ME]));
     let replication = &pair.first.engine.replication;
     for _ in 0..3 {
-        let (updates, _) = replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000);
+        let updates = replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000).updates;
         let reply = pair.second.engine.replicas.receive(ME, updates, None)[0];
         replication.handle_replies(&pair.queue(), [(PARTITION, Epoch(2), reply)]);
     }

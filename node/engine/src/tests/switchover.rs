@@ -1,7 +1,7 @@
 //! Switchovers of a partition while requests arrive.
 
 use super::*;
-use crate::{ReplicaReply, ReplicationQueue, SwitchoverAction};
+use crate::{ReplicaReply, SwitchoverAction};
 use predis_replica::{Ack, Phase, Promotion, PromotionOutcome};
 use predis_types::Sequence;
 use std::time::Duration;
@@ -115,17 +115,20 @@ fn has(matched: u64) -> ReplicaReply {
 #[tokio::test(start_paused = true)]
 async fn how_much_is_committed_is_told_at_once_to_whoever_takes_over_and_in_a_while_else() {
     let rig = replicated(1, HOLD_US);
-    let (queue, mut ticks) = (rig.engine.replication.queue_to(OTHER).unwrap(), ReplicationQueue::ticks());
+    let queue = rig.engine.replication.queue_to(OTHER).unwrap();
+    let mut batcher = crate::Batcher::new(queue.clone());
+    let mut next =
+        async || batcher.next(Instant::now() + std::time::Duration::from_secs(1)).await.unwrap().partitions;
     for (sequence, is_moving) in [(1, false), (2, true)] {
         rig.ask(0, commands(&["SET k v"]));
         if is_moving {
             rig.engine.replicas.begin_switchover(PARTITION, OTHER.node);
         }
-        assert_eq!(queue.next(&mut ticks).await, Some(vec![PARTITION]), "the write");
+        assert_eq!(next().await, [PARTITION], "the write");
         rig.engine.replication.build_message(&queue, &[(PARTITION, false)], 1000);
         rig.engine.replication.handle_replies(&queue, [(PARTITION, Epoch(1), has(sequence))]);
         let begun = Instant::now();
-        assert_eq!(queue.next(&mut ticks).await, Some(vec![PARTITION]), "that it is committed");
+        assert_eq!(next().await, [PARTITION], "that it is committed");
         assert_eq!(begun.elapsed().is_zero(), is_moving);
     }
 }

@@ -103,7 +103,7 @@ fn any_input_in_any_reads_gives_the_frames_of_a_simple_parser() {
 }
 
 #[test]
-fn the_buffer_is_reused_and_a_long_part_has_its_own() {
+fn the_buffer_is_reused_and_a_huge_frame_has_its_own() {
     let mut decoder = Decoder::default();
     let mut receive = |kind, len| {
         let mut input = Buffers::default();
@@ -121,5 +121,5 @@ fn the_buffer_is_reused_and_a_long_part_has_its_own() {
     for len in [10, 90_000, 100_000] {
         assert_eq!(receive(Kind::Replicate, len).as_ptr(), start);
     }
-    assert!(receive(Kind::LongPart, 100_000).is_unique());
+    assert!(receive(Kind::Replicate, 9 << 20).is_unique());
 }

@@ -48,7 +48,11 @@ async fn echo(stream: BoxedStream) {
             let status = Status::with_metadata(Code::NotFound, "empty", Generation(9).to_headers());
             return link.reject(&status).await;
         }
-        link.reply(&frame.payload).await.unwrap();
+        if frame.kind == Kind::DeferredReplicate {
+            link.defer_reply(&frame.payload).await.unwrap();
+        } else {
+            link.reply(&frame.payload).await.unwrap();
+        }
     }
 }
 
@@ -70,6 +74,22 @@ async fn requests_that_exceed_the_connections_buffers_get_their_replies_in_order
         assert!(reply.unwrap() == payload);
     }
     assert!(!link.has_ended());
+}
+
+#[tokio::test(start_paused = true)]
+async fn deferred_replies_wait_for_another_reply_unless_they_pile_up() {
+    let mut link = open(Server(echo)).await.unwrap().unwrap();
+    let payload = Bytes::from(vec![1; 40_000]);
+    for last_kind in [Kind::Relay, Kind::DeferredReplicate] {
+        for _ in 0..2 {
+            link.send(Kind::DeferredReplicate, Buffers::from_iter([payload.clone()]));
+        }
+        tokio::time::timeout(Duration::from_secs(60), link.reply::<Bytes>()).await.unwrap_err();
+        link.send(last_kind, Buffers::from_iter([Bytes::from("last")]));
+        for expected in [&payload[..], &payload[..], b"last"] {
+            assert_eq!(link.reply::<Bytes>().await.unwrap(), expected);
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

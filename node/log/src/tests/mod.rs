@@ -7,7 +7,7 @@ mod fuzz;
 mod replay;
 
 use crate::*;
-use predis_changes::{ChangeEncoder, ChangeError, Changes, read};
+use predis_changes::{ChangeEncoder, ChangeError, Changes};
 use predis_io::{Directory, FileDirectory, MemoryDirectory, WriteError};
 use predis_replica::{Cursor, Entries, Run, StreamConfig};
 use predis_shard::{Effect, Value};
@@ -37,7 +37,7 @@ impl Keys {
 impl Sink for Keys {
     fn apply(&mut self, id: PartitionId, changes: &Changes, _: Option<Cursor>) -> Result<(), ChangeError> {
         for encoded in changes.iter() {
-            let change = read(&encoded, 0)?;
+            let change = encoded.read(0)?;
             for effect in change.effects {
                 if let Effect::Set { key, expire_at_ms, .. } = effect {
                     self.by_partition

@@ -16,6 +16,7 @@
 
 mod acknowledge;
 mod compaction;
+mod group_commit;
 mod load;
 mod registration;
 mod removal;

@@ -1,7 +1,7 @@
 //! The tasks that decide when the log is written and synced. They end only when a sync fails.
 
-use super::{POLL_INTERVAL, Shared, writer::count_sync};
-use predis_engine::{AppendLog, SyncPolicy};
+use super::{POLL_INTERVAL, Shared, group_commit::GroupCommit, writer::count_sync};
+use predis_engine::SyncPolicy;
 use predis_io::WriteError;
 use predis_types::planted::{self, Bug};
 use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
@@ -16,12 +16,10 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// The period of `appendfsync no`, which is how long Linux keeps a dirty page by default.
 const RARE_SYNC_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The maximum number of times that a group commit yields so that more clients' writes can join it.
-const MAX_GROUP_COMMIT_YIELDS: usize = 16;
-
 /// Writes records as they are queued. Under `appendfsync always`, each write includes a sync.
 pub(super) async fn write_records(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
     let log = &shared.log;
+    let mut group = GroupCommit::new(log);
     loop {
         let is_idle = tokio::select! {
             biased;
@@ -29,10 +27,11 @@ pub(super) async fn write_records(shared: Arc<Shared>) -> Result<Infallible, Wri
             () = shared.activity.sleep(POLL_INTERVAL) => true,
         };
         if log.syncs_before_commit() {
-            wait_for_group_commit(log).await;
+            group.gather().await;
         }
         match write_once(&shared, is_idle).await {
-            Ok(()) if log.syncs_before_commit() || log.is_congested() => {}
+            Ok(()) if log.syncs_before_commit() => group.record_sync(),
+            Ok(()) if log.is_congested() => {}
             Ok(()) => sleep(WRITE_INTERVAL).await,
             Err(WriteError::Retryable(_)) => sleep(POLL_INTERVAL).await,
             Err(error) => return Err(error),
@@ -44,17 +43,6 @@ async fn write_once(shared: &Shared, is_idle: bool) -> Result<(), WriteError> {
     let mut writer = shared.writer().await;
     writer.flush(&*shared.serving().await, false).await?;
     if is_idle { writer.files.confirm_sync().await } else { Ok(()) }
-}
-
-/// Lets the clients whose requests have already arrived join the next sync.
-async fn wait_for_group_commit(log: &AppendLog) {
-    for _ in 0..MAX_GROUP_COMMIT_YIELDS {
-        let before_bytes = log.queued_total_bytes();
-        tokio::task::yield_now().await;
-        if log.queued_total_bytes() == before_bytes {
-            return;
-        }
-    }
 }
 
 /// Syncs the log as `appendfsync` requires, and on request. Records continue to be written during a sync.

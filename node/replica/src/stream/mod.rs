@@ -11,9 +11,9 @@
 //! epoch. Replicas overwrite conflicting entries only once they have received the replacements. Commits wait for a joining
 //! replica from the moment that its admission to the in-sync set is proposed.
 //!
-//! A [`Part`] is one partition's share of a replication message. At most one is in flight to each replica, unless the caller
-//! [enables pipelining](PrimaryStream::poll_pipeline), and the caller reports the outcome of each.
-//! Parts may be lost, duplicated or delayed. Whenever the primary is unsure whether a part arrived, or
+//! A [`Part`] is one partition's share of a replication message. Several may be in flight to a replica, so an acknowledgement
+//! says nothing about later parts, and never causes a resend. The caller reports the outcome of each part in order, including
+//! every one that was lost or ignored. Parts may also be duplicated or delayed. Whenever the primary is unsure whether a part arrived, or
 //! whether the replica still has its data, it starts a new *session*. Both sides then ignore messages of earlier sessions.
 //!
 //! The caller provides the transport, and the storage for the entries' payloads ([`EntryStore`]).
@@ -30,7 +30,7 @@ mod tests;
 
 pub use entries::{Entries, Run};
 pub use freshness::Freshness;
-pub use primary::{PipelineStatus, PrimaryStream, ResponsiveLag, SetChange};
+pub use primary::{PrimaryStream, RemoteStatus, ResponsiveLag, SetChange};
 pub use replica::{Received, ReplicaStream};
 pub use store::EntryStore;
 

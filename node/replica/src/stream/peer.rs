@@ -52,15 +52,6 @@ impl FullSync {
     }
 }
 
-/// The additional state of a replica to which several parts may be in flight.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Pipeline {
-    /// Whether the replica's position in this session is known, so that everything sent beyond it is still on its way.
-    pub(super) is_flowing: bool,
-    /// The size of the entries that were appended since the last poll.
-    pub(super) written_bytes: u64,
-}
-
 /// A full sync's batch of keys that has been sent but not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct InFlightPage {
@@ -97,10 +88,14 @@ pub(super) struct Peer {
     pub(super) excused_until: u64,
     /// Whether the replica's last reply was no acknowledgement, so that the progress of the link does not help this partition.
     pub(super) is_rejecting: bool,
-    /// Whether the log has dropped entries that the replica needs, since the pipeline was last polled.
+    /// Whether the replica's position in this session is known, so that everything sent beyond it is still on its way.
+    pub(super) is_flowing: bool,
+    /// Whether the replica is in another region.
+    pub(super) is_remote: bool,
+    /// Whether the log has dropped entries that a remote replica needs, since it was last polled.
     pub(super) has_overrun: bool,
-    /// `None` if at most one part is in flight.
-    pub(super) pipeline: Option<Pipeline>,
+    /// The size of the entries that were appended since a remote replica was last polled.
+    pub(super) written_bytes: u64,
 }
 
 impl Peer {
@@ -119,8 +114,10 @@ impl Peer {
             awaiting_ack_since: Some(now),
             excused_until: 0,
             is_rejecting: false,
+            is_flowing: false,
+            is_remote: false,
             has_overrun: false,
-            pipeline: None,
+            written_bytes: 0,
         }
     }
 
@@ -133,7 +130,7 @@ impl Peer {
     pub(super) fn handle_ack(&mut self, ack: Ack, base: Sequence) -> bool {
         self.awaits_disk = false;
         self.is_rejecting = false;
-        let is_flowing = self.is_flowing();
+        let is_flowing = self.is_flowing;
         match (&mut self.stage, ack.full_sync) {
             (Stage::FullSync(sync), Some((id, pages))) if id == sync.id => {
                 if !sync.acknowledge(pages) {
@@ -154,7 +151,7 @@ impl Peer {
                 self.applied_early = Some(ack.matched);
             }
             // The log need not reach back to this acknowledgement, because the entries after it are in flight.
-            (Stage::Streaming, None) if is_flowing => {
+            (Stage::Streaming, None) => {
                 if ack.matched < self.matched {
                     return true;
                 }
@@ -180,26 +177,16 @@ impl Peer {
         Some(self.awaiting_ack_since?.max(self.excused_until))
     }
 
-    fn is_flowing(&self) -> bool {
-        self.pipeline.is_some_and(|pipeline| pipeline.is_flowing)
-    }
-
     /// Returns true if a full sync cannot continue until the replica has reported what it has received.
     pub(super) fn awaits_sync_position(&self) -> bool {
-        match &self.stage {
-            Stage::FullSync(sync) if self.pipeline.is_some() => sync.has_begun() && !self.is_flowing(),
-            Stage::FullSync(sync) => !sync.in_flight.is_empty(),
-            _ => false,
-        }
+        matches!(&self.stage, Stage::FullSync(sync) if sync.has_begun() && !self.is_flowing)
     }
 
     /// Continues after entry `matched`, with nothing in flight.
     pub(super) fn resume_from(&mut self, matched: Sequence) {
         self.matched = matched;
         self.sent = matched;
-        if let Some(pipeline) = &mut self.pipeline {
-            pipeline.is_flowing = true;
-        }
+        self.is_flowing = true;
     }
 
     /// Starts full sync `id` at log position `at`.
@@ -212,9 +199,7 @@ impl Peer {
     /// Restarts from the last acknowledged entry under a new session number, because the last message may have been lost.
     pub(super) fn start_session(&mut self, session: u64) {
         self.session = session;
-        if let Some(pipeline) = &mut self.pipeline {
-            pipeline.is_flowing = false;
-        }
+        self.is_flowing = false;
         self.sent_to_end = false;
         self.is_joining = false;
         self.awaits_disk = false;

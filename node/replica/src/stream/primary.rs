@@ -4,13 +4,13 @@
 mod backlog;
 mod disk;
 mod in_sync;
-mod pipeline;
 mod progress;
+mod remote;
 mod step_down;
 
 pub use in_sync::SetChange;
-pub use pipeline::PipelineStatus;
 pub use progress::ResponsiveLag;
+pub use remote::RemoteStatus;
 
 use super::{
     Ack, Cursor, Entries, EntryStore, Members, PageHead, Part, StreamConfig,
@@ -167,8 +167,8 @@ impl<R: EntryStore> PrimaryStream<R> {
             let before_bytes = self.log.size_bytes();
             self.log.push(self.epoch, write);
             for peer in self.peers.values_mut() {
-                if let Some(pipeline) = &mut peer.pipeline {
-                    pipeline.written_bytes += self.log.size_bytes().saturating_sub(before_bytes) as u64;
+                if peer.is_remote {
+                    peer.written_bytes += self.log.size_bytes().saturating_sub(before_bytes) as u64;
                 }
                 peer.awaiting_ack_since.get_or_insert(now);
             }
@@ -212,8 +212,8 @@ impl<R: EntryStore> PrimaryStream<R> {
     }
 
     /// Returns the next message for a replica, with up to `max_bytes` of entries; the first entry may exceed that. Returns `None`
-    /// if there is nothing to send or the replica is unknown. Report the outcome to [`PrimaryStream::handle_ack`] or
-    /// [`PrimaryStream::handle_failure`] before requesting another message, unless the replica is pipelined.
+    /// if there is nothing to send or the replica is unknown. Report the outcomes to [`PrimaryStream::handle_ack`] or
+    /// [`PrimaryStream::handle_failure`] in the order of the messages.
     pub fn next_part(&mut self, to: Replica, max_bytes: usize) -> Option<Part<R>> {
         self.next_part_throttled(to, max_bytes, true)
     }
@@ -228,9 +228,10 @@ impl<R: EntryStore> PrimaryStream<R> {
         let first = Sequence(0);
         let entries = Entries::default();
         let probe = Part { epoch, session, first, entries, committed, last, page: None, history: Vec::new() };
-        if peer.pipeline.is_some() && matches!(&peer.stage, Stage::FullSync(sync) if !sync.has_begun()) {
+        if matches!(&peer.stage, Stage::FullSync(sync) if !sync.has_begun()) {
+            // The replica accepts no entries until the first page has reset its log.
             // The caller must learn of an overrun before the first page erases the replica's data.
-            if !may_page || peer.has_overrun {
+            if !may_page || peer.is_remote && peer.has_overrun {
                 return None;
             }
             peer.resume_from(last);
@@ -243,12 +244,10 @@ impl<R: EntryStore> PrimaryStream<R> {
             Stage::Unknown => Some(Part { history: self.history(), ..probe }),
             Stage::Streaming | Stage::FullSync(_) if peer.sent < self.log.base() => {
                 // The next entry that the replica needs has been trimmed from the log.
-                peer.has_overrun = peer.pipeline.is_some();
+                peer.has_overrun = peer.is_remote;
                 self.require_full_sync(to);
                 self.next_part_throttled(to, max_bytes, may_page)
             }
-            // A replica cannot accept entries until the first batch of keys of its full sync has reset its log.
-            Stage::FullSync(sync) if !sync.has_begun() && !may_page => None,
             stage => {
                 let first = peer.sent.next();
                 let entries = self.log.copy(first, last, max_bytes);
@@ -271,11 +270,9 @@ impl<R: EntryStore> PrimaryStream<R> {
     fn require_full_sync(&mut self, replica: Replica) {
         let may_full_sync = !self.may_be_in_sync(replica);
         let Some(peer) = self.peers.get_mut(&replica) else { return };
-        if peer.pipeline.is_some() {
-            // The replies to the parts in flight must not be taken for replies to the full sync.
-            self.last_session += 1;
-            peer.start_session(self.last_session);
-        }
+        // The replies to the parts in flight must not be taken for replies to the full sync.
+        self.last_session += 1;
+        peer.start_session(self.last_session);
         if may_full_sync {
             self.last_sync_id += 1;
             peer.start_full_sync(self.last_sync_id, self.log.last());
@@ -326,7 +323,7 @@ impl<R: EntryStore> PrimaryStream<R> {
             return false;
         }
         if peer.handle_ack(ack, base) {
-            // A standby that returns from a cut also has data to lose. Its first reply arrives before it is pipelined.
+            // A standby that returns from a cut also has data to lose.
             let has_data = ack.full_sync.is_none() && ack.matched > Sequence(0);
             peer.has_overrun |= has_data && self.members.asynchronous.contains(&from);
             self.require_full_sync(from);
@@ -420,9 +417,10 @@ impl<R: EntryStore> PrimaryStream<R> {
         let needs_log = |(replica, peer): &(&Replica, &Peer)| {
             let is_receiving =
                 peer.awaits_disk || matches!(peer.stage, Stage::Streaming | Stage::FullSync(_));
-            let is_expected = match peer.pipeline {
-                Some(_) => self.may_continue_pipeline(peer, now),
-                None => is_receiving && !self.has_timed_out(peer, now),
+            let is_expected = if peer.is_remote {
+                self.may_catch_up_remotely(peer, now)
+            } else {
+                is_receiving && !self.has_timed_out(peer, now)
             };
             peer.stage != Stage::NeedsFullSync && (is_expected || self.may_be_in_sync(**replica))
         };

@@ -9,9 +9,9 @@ pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
 /// A buffer that has grown beyond this capacity is freed instead of pooled.
 const MAX_POOLED_BYTES: usize = 64 * 1024;
 
-/// The maximum number of buffers in each thread's pool. Clients that wait for a commit or for another node keep their buffers,
+/// The maximum number of buffers in each thread's pool. Clients that wait for a commit or for another node keep two buffers each,
 /// and return many at once.
-const MAX_POOLED_BUFFERS: usize = 64;
+const MAX_POOLED_BUFFERS: usize = 128;
 
 /// A buffer that has grown is pooled only while there are fewer buffers than this.
 const MAX_GROWN_BUFFERS: usize = 8;

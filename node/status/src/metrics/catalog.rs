@@ -177,6 +177,9 @@ catalog! {
              yet or may need them to catch up.";
         REPLICATION_OVERLOADED_LINKS = Gauge("predis_replication_overloaded_links", "links", [])
             "Links from this node to replicas in other regions that are too slow for its writes.";
+        REPLICATION_GRPC_LINKS = Gauge("predis_replication_grpc_links", "links", [])
+            "Links from this node to replicas that only gRPC reaches, which takes more CPU time. The replica is of an \
+             older release, or a proxy allows only HTTP.";
         REPLICATION_PAGES_TOTAL = Counter("predis_replication_pages_total", "pages", [])
             "Pages of keys sent to replicas in full syncs.";
         REPLICATION_PAGE_SECONDS_TOTAL = Counter("predis_replication_page_seconds_total", "seconds", [])

@@ -169,6 +169,7 @@ fn replication(page: &mut Page, running: &Running) {
     page.family(&catalog::REPLICATION_COPIES_BEING_MADE, &[(&[][..], progress.full_syncs)]);
     page.family(&catalog::REPLICATION_LOG_BYTES, &[(&[][..], progress.log_bytes)]);
     page.family(&catalog::REPLICATION_OVERLOADED_LINKS, &[(&[][..], engine.replication.overloaded_links())]);
+    page.family(&catalog::REPLICATION_GRPC_LINKS, &[(&[][..], engine.replication.grpc_links())]);
     let replicas = engine.executor.replica_readiness();
     page.family(
         &catalog::REPLICA_COPIES,

@@ -37,19 +37,20 @@ impl Link {
         count
     }
 
+    async fn take_marks(&self) {
+        crate::Batcher::new(self.queue.clone()).next(tokio::time::Instant::now()).await;
+    }
+
     /// Lets one interval pass, and exchanges one message.
     async fn round(&mut self) -> HeartbeatRound {
         let Pair { primary, replica, answered_us } = &self.pair;
         primary.clock.advance_ms(INTERVAL_MS);
         replica.clock.advance_ms(INTERVAL_MS);
         let (replication, replicas) = (&primary.engine.replication, &replica.engine.replicas);
-        // The second call ends at a tick, and takes the marks of low priority.
-        for _ in 0..2 {
-            self.queue.next(&mut ReplicationQueue::ticks()).await;
-        }
+        self.take_marks().await;
         let round = self.heartbeats.next_round(replication, &self.queue);
         let due = [(PARTITION, round != HeartbeatRound::Keepalive)];
-        let (mut updates, _) = replication.build_message(&self.queue, &due, 1000);
+        let mut updates = replication.build_message(&self.queue, &due, 1000).updates;
         let period = self.heartbeats.period_for(&round, &updates);
         self.period = period.unwrap_or(self.period);
         let echoed_us = answered_us.replace(replica.clock.mono_us());
@@ -86,7 +87,7 @@ async fn a_write_ends_the_period_whether_or_not_the_sender_has_taken_its_mark() 
         let mut link = Link::quiet().await;
         assert_eq!(link.pair.primary.call("SET k w"), ok());
         if takes_mark {
-            link.queue.next(&mut ReplicationQueue::ticks()).await;
+            link.take_marks().await;
         }
         for _ in 0..2 {
             let round = link.heartbeats.next_round(&link.pair.primary.engine.replication, &link.queue);

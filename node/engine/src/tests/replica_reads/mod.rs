@@ -41,7 +41,7 @@ impl Pair {
     /// One call, with a beat; false when there is nothing to tell.
     fn call(&self) -> bool {
         let due = [(PARTITION, true)];
-        let (told, _) = self.primary.engine.replication.build_message(&self.queue(), &due, 1000);
+        let told = self.primary.engine.replication.build_message(&self.queue(), &due, 1000).updates;
         let Some(told) = told.into_iter().next() else { return false };
         let epoch = told.part.epoch;
         let made_after = Some(self.answered_us.get()).filter(|at| *at > 0);

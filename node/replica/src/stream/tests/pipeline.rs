@@ -9,7 +9,7 @@ fn pipelined(entries: u64) -> (PrimaryStream<Vec<u64>>, ReplicaStream<Vec<u64>>)
     let mut b = replica(1);
     append(&mut primary, 1..=entries);
     replicate(&mut primary, B, &mut b);
-    primary.poll_pipeline(B);
+    primary.poll_remote(B);
     (primary, b)
 }
 
@@ -73,10 +73,10 @@ fn an_overrun_is_reported_before_the_full_sync_begins() {
     let (mut primary, b) = pipelined(0);
     append(&mut primary, 1..=200);
     assert_eq!(primary.next_part(B, MAX_BYTES), None);
-    let status = primary.poll_pipeline(B).unwrap();
+    let status = primary.poll_remote(B).unwrap();
     assert_eq!((status.written_bytes, status.has_overrun, status.next_page), (200, true, Some(0)));
     let first = primary.next_part(B, MAX_BYTES).unwrap();
     primary.record_page_end(B, first.page.unwrap(), at(1));
     primary.handle_ack(B, b.ack(), 0);
-    assert_eq!(primary.poll_pipeline(B).unwrap().next_page, Some(1), "an earlier reply restarts nothing");
+    assert_eq!(primary.poll_remote(B).unwrap().next_page, Some(1), "an earlier reply restarts nothing");
 }

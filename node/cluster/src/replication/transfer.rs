@@ -2,8 +2,9 @@
 //!
 //! The replica keeps a partial message apart from the stream that carried it, so a transfer survives a broken connection.
 
-use crate::replication::request::Request;
+use super::wire;
 use bytes::Bytes;
+use predis_link::Buffers;
 use predis_proto::replica::{ReplicateRequest, Segment};
 use predis_types::{Replica, limits::MAX_MESSAGE_BYTES, lock};
 use prost::Message;
@@ -14,46 +15,44 @@ use tonic::Status;
 /// How long a replica keeps a partial message without receiving a segment of it.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 
-/// An encoded message on its way to a replica.
+/// The newest metadata version of the first release that accepts segments.
+pub(super) const SEGMENTS_VERSION: u32 = 8;
+
+/// An encoded message that is sent in segments.
 pub(super) struct Transfer {
     id: u64,
-    /// The fields that accompany every segment.
-    envelope: ReplicateRequest,
+    /// The encoded fields that accompany every segment.
+    envelope: Bytes,
     buffers: Vec<Bytes>,
-    pub(super) total_bytes: usize,
-    pub(super) sent_bytes: usize,
-    pub(super) acknowledged_bytes: usize,
 }
 
 impl Transfer {
-    /// Encodes `request` without copying its parts.
-    pub(super) fn new(id: u64, request: Request) -> Transfer {
-        let ReplicateRequest { cluster, from, .. } = &request.head;
-        let envelope = ReplicateRequest { cluster: cluster.clone(), from: *from, ..Default::default() };
-        let buffers: Vec<Bytes> = request.encode().into_pieces().collect();
-        let total_bytes = buffers.iter().map(Bytes::len).sum();
-        Transfer { id, envelope, buffers, total_bytes, sent_bytes: 0, acknowledged_bytes: 0 }
+    pub(super) fn new(id: u64, envelope: &ReplicateRequest, message: Buffers) -> Transfer {
+        Transfer { id, envelope: envelope.encode_to_vec().into(), buffers: message.into_pieces().collect() }
     }
 
-    pub(super) fn unsent_bytes(&self) -> usize {
-        self.total_bytes - self.sent_bytes
+    pub(super) fn total_bytes(&self) -> usize {
+        self.buffers.iter().map(Bytes::len).sum()
     }
 
-    /// Returns a request with the next `size_bytes` of the message, or with all that are left.
-    pub(super) fn next_segment(&mut self, size_bytes: usize) -> ReplicateRequest {
-        let offset = self.sent_bytes as u64;
-        let mut data: Vec<u8> = Vec::with_capacity(size_bytes);
-        let mut skipped = self.sent_bytes;
+    /// Returns an encoded request with `size_bytes` of the message from `offset` on, or with all that are left. It shares them.
+    pub(super) fn segment(&self, offset: usize, size_bytes: usize) -> Buffers {
+        let mut data = Buffers::default();
+        let mut start = 0;
         for buffer in &self.buffers {
-            let rest = &buffer[skipped.min(buffer.len())..];
-            skipped = skipped.saturating_sub(buffer.len());
-            let len = rest.len().min(size_bytes - data.len());
-            data.extend_from_slice(&rest[..len]);
+            let within = |position: usize| position.saturating_sub(start).min(buffer.len());
+            data.push(buffer.slice(within(offset)..within(offset + size_bytes)));
+            start += buffer.len();
         }
-        self.sent_bytes += data.len();
-        let segment =
-            Segment { transfer: self.id, offset, total_bytes: self.total_bytes as u64, data: data.into() };
-        ReplicateRequest { segment: Some(segment), ..self.envelope.clone() }
+        let head = Segment {
+            transfer: self.id,
+            offset: offset as u64,
+            total_bytes: start as u64,
+            data: Bytes::new(),
+        };
+        let mut request = wire::encode_segment(&head, data);
+        request.push(self.envelope.clone());
+        request
     }
 }
 
@@ -104,9 +103,10 @@ impl IncomingTransfers {
             .map_err(|error| Status::invalid_argument(format!("segment.data: {error}")))
     }
 
-    /// Frees the partial messages whose primaries have stopped sending.
-    pub(crate) fn drop_abandoned(&self) {
-        lock(&self.0).retain(|_, partial| partial.extended_at.elapsed() < ABANDONED_AFTER);
+    /// Frees the partial messages whose primaries have stopped sending, or for which `is_live` is false.
+    pub(crate) fn drop_abandoned(&self, is_live: impl Fn(Replica) -> bool) {
+        lock(&self.0)
+            .retain(|from, partial| partial.extended_at.elapsed() < ABANDONED_AFTER && is_live(*from));
     }
 }
 
@@ -119,39 +119,43 @@ mod tests {
     const FROM: Replica = Replica { node: NodeId(1), incarnation: Incarnation(1) };
 
     fn transfer(id: u64) -> Transfer {
-        let request = ReplicateRequest { parts: vec!["first".into()], ..Default::default() };
-        Transfer::new(id, Request { long_part: vec!["a long ".into(), "part".into()], ..request.into() })
+        let parts = vec!["first".into(), vec![7; 5000].into()];
+        let encoded = Bytes::from(ReplicateRequest { parts, ..Default::default() }.encode_to_vec());
+        let envelope = ReplicateRequest { cluster: "ours".into(), ..Default::default() };
+        Transfer::new(id, &envelope, [encoded.slice(..9), encoded.slice(9..)].into_iter().collect())
     }
 
-    fn next(transfer: &mut Transfer, size_bytes: usize) -> Segment {
-        transfer.next_segment(size_bytes).segment.unwrap()
+    fn segment(id: u64, offset: usize, size_bytes: usize) -> Segment {
+        let request = ReplicateRequest::decode(transfer(id).segment(offset, size_bytes)).unwrap();
+        assert_eq!(request.cluster, "ours");
+        request.segment.unwrap()
     }
 
     #[test]
     fn repeated_and_outdated_segments_do_no_harm() {
         let incoming = IncomingTransfers::default();
-        let mut current = transfer(2);
-        assert_eq!(incoming.add(FROM, next(&mut current, 10)).unwrap(), None);
-        incoming.add(FROM, next(&mut transfer(1), 4)).unwrap_err();
-        current.sent_bytes = 3;
-        assert_eq!(incoming.add(FROM, next(&mut current, 2)).unwrap(), None);
-        let message = incoming.add(FROM, next(&mut current, 100)).unwrap().unwrap();
-        assert_eq!(message.parts, ["first", "a long part"]);
+        assert_eq!(incoming.add(FROM, segment(2, 0, 10)).unwrap(), None);
+        incoming.add(FROM, segment(1, 0, 4)).unwrap_err();
+        assert_eq!(incoming.add(FROM, segment(2, 3, 2)).unwrap(), None);
+        let message = incoming.add(FROM, segment(2, 5, 9000)).unwrap().unwrap();
+        assert_eq!(message.parts, [&b"first"[..], &[7; 5000]]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn gaps_wrong_lengths_and_abandoned_transfers_are_rejected() {
         let incoming = IncomingTransfers::default();
-        let mut current = transfer(1);
-        incoming.add(FROM, next(&mut current, 4)).unwrap();
-        let second = next(&mut current, 4);
+        incoming.add(FROM, segment(1, 0, 4)).unwrap();
+        let second = segment(1, 4, 4);
         let code = |segment| incoming.add(FROM, segment).unwrap_err().code();
-        assert_eq!(code(next(&mut current, 4)), Code::NotFound);
+        assert_eq!(code(segment(1, 8, 4)), Code::NotFound);
         for total_bytes in [7, u64::MAX] {
             assert_eq!(code(Segment { total_bytes, ..second.clone() }), Code::InvalidArgument);
         }
         tokio::time::advance(ABANDONED_AFTER).await;
-        incoming.drop_abandoned();
+        incoming.drop_abandoned(|_| true);
+        assert_eq!(code(second.clone()), Code::NotFound);
+        incoming.add(FROM, segment(1, 0, 4)).unwrap();
+        incoming.drop_abandoned(|from| from != FROM);
         assert_eq!(code(second), Code::NotFound);
     }
 }
