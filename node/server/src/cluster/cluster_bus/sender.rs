@@ -65,8 +65,7 @@ pub fn run(context: Arc<NodeContext>) -> Pending<'static, ()> {
                 .filter_map(|&node| Some(Replica { node, incarnation: state.node(node)?.incarnation }))
                 .collect();
             if *bus.peers.borrow() != peers {
-                // A member that has stopped cannot report the messages that were still in its queue.
-                if bus.peers.borrow().iter().any(|peer| !peers.contains(peer)) {
+                if may_have_lost_messages(&bus.peers.borrow(), &peers) {
                     context.channels.report_gap();
                 }
                 bus.peers.send_replace(peers);
@@ -78,6 +77,14 @@ pub fn run(context: Arc<NodeContext>) -> Pending<'static, ()> {
             }
         }
     })
+}
+
+/// Returns true if a change of the peers may have lost messages for this node. A member that has stopped cannot report those that
+/// were still in its queue. One that was cut off may have accepted more until it rejoined.
+fn may_have_lost_messages(previous: &[Replica], current: &[Replica]) -> bool {
+    let has_left = |peer: &Replica| !current.contains(peer);
+    let has_rejoined = |peer: &Replica| peer.incarnation.0 > 1 && !previous.contains(peer);
+    previous.iter().any(has_left) || current.iter().any(has_rejoined)
 }
 
 fn destination(context: &NodeContext, node: NodeId) -> Option<Destination> {
@@ -165,5 +172,20 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use predis_types::Incarnation;
+
+    #[test]
+    fn a_member_that_leaves_or_rejoins_causes_a_gap_but_a_new_one_does_not() {
+        let [first, second] =
+            [1, 2].map(|number| Replica { node: NodeId(7), incarnation: Incarnation(number) });
+        assert!(may_have_lost_messages(&[first], &[]));
+        assert!(may_have_lost_messages(&[], &[second]));
+        assert!(!may_have_lost_messages(&[], &[first]));
     }
 }
