@@ -246,7 +246,12 @@ impl Sender {
         now: Instant,
     ) {
         let sent = SentMessage::of(&updates);
-        let content = if padding_bytes > 0 { Content::Query } else { Content::of(&updates) };
+        let content = match Content::of(&updates) {
+            _ if padding_bytes > 0 => Content::Query,
+            // The reply also reports what the replica has synced since, which WAITAOF would otherwise learn from a heartbeat.
+            Content::CommitPositions if self.exchange.node.engine.log.is_active() => Content::Query,
+            content => content,
+        };
         let encoded = self.exchange.request(updates, padding_bytes);
         let size_bytes = encoded.remaining();
         let is_deferred =

@@ -343,6 +343,16 @@ impl Replication {
         lock(&self.queues).values().for_each(|queue| queue.request_flush());
     }
 
+    /// Has a partition's commit position sent to the replicas that lack it, without delay.
+    pub fn send_commit_position(&self, id: PartitionId) {
+        let Some(locked) = self.partitions.get(id).map(|partition| partition.lock()) else { return };
+        let Some(primary) = locked.primary() else { return };
+        for queue in primary.queues.iter().filter(|queue| primary.stream.has_unsent_commit(queue.to)) {
+            queue.mark(id);
+            queue.request_flush();
+        }
+    }
+
     /// Returns the replication counters.
     pub fn counts(&self) -> &ReplicationCounts {
         &self.counts

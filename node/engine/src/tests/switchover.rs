@@ -133,6 +133,23 @@ async fn how_much_is_committed_is_told_at_once_to_whoever_takes_over_and_in_a_wh
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_commit_position_is_sent_at_once_on_request_but_only_once() {
+    let rig = replicated(1, HOLD_US);
+    let replication = &rig.engine.replication;
+    let queue = replication.queue_to(OTHER).unwrap();
+    let mut batcher = crate::Batcher::new(queue.clone());
+    rig.ask(0, commands(&["SET k v"]));
+    batcher.next(Instant::now()).await;
+    replication.build_message(&queue, &[(PARTITION, false)], 1000);
+    replication.handle_replies(&queue, [(PARTITION, Epoch(1), has(1))]);
+    for is_sent in [true, false] {
+        replication.send_commit_position(PARTITION);
+        assert_eq!(batcher.next(Instant::now()).await.unwrap().is_flush, is_sent);
+        replication.build_message(&queue, &[(PARTITION, false)], 1000);
+    }
+}
+
 #[test]
 fn only_what_is_served_is_handed_over_and_not_to_oneself() {
     let rig = Rig::new(2);

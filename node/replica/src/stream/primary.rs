@@ -305,6 +305,11 @@ impl<R: EntryStore> PrimaryStream<R> {
         })
     }
 
+    /// Returns true if the commit position has advanced since it was last sent to a replica.
+    pub fn has_unsent_commit(&self, to: Replica) -> bool {
+        self.peers.get(&to).is_some_and(|peer| peer.sent_commit < self.committed)
+    }
+
     /// Records where a full sync's scan continues after the batch of keys that is being sent. `next` is `None` at the end.
     pub fn record_page_end(&mut self, to: Replica, head: PageHead, next: Option<Cursor>) {
         if let Some(Peer { stage: Stage::FullSync(sync), .. }) = self.peers.get_mut(&to) {

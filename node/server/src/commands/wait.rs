@@ -41,7 +41,14 @@ fn parse_condition(request: &Request<'_>) -> Result<Condition, Error> {
 fn holders_of(engine: &Engine, goal: Goal, id: PartitionId, position: ChangePosition) -> Option<Holders> {
     let ChangePosition { epoch, sequence } = position;
     let (has_primary, acks) = match goal {
-        Goal::Replicated => (true, engine.replication.ack_count(id, epoch, sequence)?),
+        Goal::Replicated => {
+            let acks = engine.replication.ack_count(id, epoch, sequence)?;
+            // Applications read from a replica right after WAIT, and a replica shows only what it knows to be committed.
+            if acks.count > 0 {
+                engine.replication.send_commit_position(id);
+            }
+            (true, acks)
+        }
         Goal::Synced => {
             let synced = engine.replication.sync_count(id, epoch, sequence)?;
             (synced.is_local, synced.replicas)
