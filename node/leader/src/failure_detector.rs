@@ -24,6 +24,9 @@ use predis_types::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The most that an election counts towards the previous leader's timeout, in lease periods.
+const MAX_ELECTION_LEASES: u64 = 2;
+
 /// One member's failure detector. It is idle unless the member is the leader.
 #[derive(Debug, Default)]
 pub struct FailureDetector {
@@ -85,7 +88,7 @@ impl FailureDetector {
     /// timeout. Any time beyond a usual election does not, because this member may have been the one that was paused.
     pub fn record_predecessor(&mut self, node: NodeId, silent_us: u64, now: u64) {
         if let Some(member) = self.grantor.as_ref().and_then(|grantor| grantor.member(node)) {
-            let since_us = now.saturating_sub(silent_us.min(2 * self.config.lease_us));
+            let since_us = now.saturating_sub(silent_us.min(MAX_ELECTION_LEASES * self.config.lease_us));
             self.silences.insert(node, Silence { renewed_at: member.renewed_at, since_us });
         }
     }
@@ -241,8 +244,15 @@ impl FailureDetector {
                 && !has_timed_out(node, &member)
                 && !has_crashed(node, &member)
         });
+        // The previous leader's timeout began before the election, and would otherwise end before that of the silent primary.
+        let extended_timeout_us = timeout_us + MAX_ELECTION_LEASES * self.config.lease_us;
         grantor.declare_dead_if(now, |node, member| {
-            has_timed_out(node, member) || has_crashed(node, member) && !is_primary_silent
+            if has_crashed(node, member) {
+                !is_primary_silent
+                    || now >= silent_since_us(self.silences.get(&node), member) + extended_timeout_us
+            } else {
+                has_timed_out(node, member)
+            }
         })
     }
 

@@ -77,6 +77,17 @@ fn a_restarted_replica_with_a_log_is_not_declared_dead_before_its_silent_primary
 }
 
 #[test]
+fn a_restarted_previous_leader_with_a_log_is_not_declared_dead_before_its_silent_primary() {
+    let (fixture, mut detector) = elected();
+    detector.set_term(Some(2), 60_000_000);
+    detector.observe(&fixture.state, LEASE_US, 60_000_000);
+    detector.record_predecessor(NodeId(2), 50_000_000, 60_000_000);
+    detector.record_starting(NodeId(2), 60_000_010);
+    let mut dead_at = |now| detector.declare_dead(&BTreeSet::new(), &[NodeId(3)].into(), now).len();
+    assert_eq!([dead_at(65_499_999), dead_at(65_500_000)], [0, 3]);
+}
+
+#[test]
 fn a_renewal_cancels_a_refusal_and_the_node_timeout_can_change() {
     let (mut fixture, mut detector) = elected();
     detector.record_refusal(NodeId(2), 10);
