@@ -5,7 +5,7 @@
 //! The model is frozen, so the nodes cannot correct it, and only a rollback helps.
 
 use predis_model::{Draft, miniature::Miniature};
-use predis_policy::{Lesson, Model, PolicyKind};
+use predis_policy::{Model, PolicyKind, TrainingStats};
 use predis_proto::admin::Tenant;
 use predis_types::mix64;
 
@@ -82,11 +82,11 @@ pub(crate) fn hash_key(key: &str, seed: u64) -> u64 {
 /// Trains a frozen model by replaying [`Workload::Jobs`] in a simulated cache. The draft has no date yet.
 pub fn train() -> (Model, Draft) {
     let mut cache = Miniature::new(PolicyKind::Learned, CACHE_ENTRIES);
-    cache.pool().study();
+    cache.pool().begin_training();
     for read in 0..TRAINING_READS {
         cache.read(hash_key(&Workload::Jobs.key(read), 0), 1);
     }
-    let Lesson { model, intervals, .. } = cache.pool().lesson();
+    let TrainingStats { model, intervals, .. } = cache.pool().training_stats();
     let model = model.expect("the workload is fixed, and reuses thousands of keys").frozen();
     let source = "the job workload of the rollback drill".to_owned();
     (model, Draft { source, intervals: intervals as u64, ..Draft::default() })

@@ -3,7 +3,7 @@
 //! ```text
 //!   trainer     the nodes' shadow caches --> plan (pure) --> steps --> the admin API
 //!   retraining  the nodes' traffic samples --> a search among candidates --> a model
-//!   lessons     the nodes' training statistics --> a model, for operators who ask for one without a sample
+//!   merging     the nodes' training statistics --> a model, for operators who ask for one without a sample
 //!   publisher   the trainer's reports on experiments --> every node --> evidence, for `ctl` and the console
 //!   drill       the workloads and the model with which `predis drill rollback` provokes a rollback
 //!   export      sampled commands of all nodes --> encrypted files
@@ -14,8 +14,8 @@ pub mod drill;
 mod error;
 pub mod evidence;
 pub mod export;
-mod lessons;
 mod members;
+mod merging;
 mod plan;
 mod publisher;
 mod retraining;
@@ -23,8 +23,8 @@ mod time;
 mod trainer;
 
 pub use error::LearnError;
-pub use lessons::lessons;
 pub use members::{Members, Nodes, Reach};
+pub use merging::merge_training_stats;
 pub use plan::{Step, Terms};
 pub use retraining::{NoReplay, Trained, train_now};
 pub use trainer::Trainer;

@@ -19,8 +19,8 @@ use predis_policy::Model;
 use predis_proto::admin::{self, ListModelsRequest, ModelStatus, SearchReport, SearchRow};
 use serde::Serialize;
 
-use crate::lessons::lessons;
 use crate::members::{Nodes, answer};
+use crate::merging::merge_training_stats;
 use crate::{LearnError, Terms};
 use archive::Archive;
 use samples::Survey;
@@ -75,7 +75,7 @@ impl Trained {
     }
 
     async fn from_statistics(nodes: &Nodes, tenant: &str, reason: NoReplay) -> Result<Trained, LearnError> {
-        let (model, draft) = lessons(nodes, tenant).await?;
+        let (model, draft) = merge_training_stats(nodes, tenant).await?;
         Ok(Trained { model, draft, replay: Err(reason) })
     }
 }

@@ -166,7 +166,8 @@ async fn add(session: &Session, tenant: &str, document: String) -> Result<String
 async fn learn(session: &Session, args: &LearnArgs) -> Result<String, Failure> {
     let key = args.key.read()?;
     let nodes = members::members(session.target.clone()).find().await.map_err(Failure::failed)?;
-    let (model, draft) = predis_learn::lessons(&nodes, &args.tenant).await.map_err(Failure::failed)?;
+    let (model, draft) =
+        predis_learn::merge_training_stats(&nodes, &args.tenant).await.map_err(Failure::failed)?;
     sign(&Draft { made_at_ms: now_ms(), ..draft }, &model, &key).map_err(Failure::usage)
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use predis_model::shadows::Shadows;
-use predis_policy::{Lesson, MissCost, Model, PolicyKind, Pool};
+use predis_policy::{MissCost, Model, PolicyKind, Pool, TrainingStats};
 use predis_resp::{CommandSpec, Protocol, find};
 use predis_shard::{Context, Cost, Evicted, KeyHasher, NoJournal, ReplyWriter, Shard};
 use predis_types::limits::MAX_BULK_BYTES;
@@ -119,8 +119,8 @@ impl Cache {
     }
 
     /// Has its policy begin with a model, and go by that alone if it is `fixed`.
-    pub(crate) fn begin_with(&self, model: Arc<Model>, fixed: bool) {
-        self.pool.begin_with(model, fixed);
+    pub(crate) fn reset_to_model(&self, model: Arc<Model>, fixed: bool) {
+        self.pool.reset_to_model(model, fixed);
     }
 
     /// Has shadow caches run beside it, and their guard change its policy, as on a node.
@@ -153,11 +153,11 @@ impl Cache {
         };
         shadows.follow(&self.pool, usize::MAX, now_ms);
         drifts.resize(shadows.drift().1 as usize, self.tally.requests);
-        let kind = shadows.stand_in().unwrap_or(shadows.policy());
+        let kind = shadows.fallback().unwrap_or(shadows.policy());
         if kind != self.pool.kind() {
             let next = Pool::new(kind, self.shards.len(), self.pool.budget());
-            if let Some(model) = shadows.pool().lesson().model {
-                next.lean_on(Arc::new(model));
+            if let Some(model) = shadows.pool().training_stats().model {
+                next.set_prior(Arc::new(model));
             }
             let before = std::mem::replace(&mut self.pool, next);
             let cx = context(&self.pool, now_ms, self.tally.requests);
@@ -166,14 +166,14 @@ impl Cache {
         }
     }
 
-    /// Has its policy count everything that comes, for [`Cache::lesson`].
-    pub(crate) fn study(&self) {
-        self.pool.study();
+    /// Has its policy count everything that comes, for [`Cache::training_stats`].
+    pub(crate) fn begin_training(&self) {
+        self.pool.begin_training();
     }
 
     /// What the requests have taught.
-    pub(crate) fn lesson(&self) -> Lesson {
-        self.pool.lesson()
+    pub(crate) fn training_stats(&self) -> TrainingStats {
+        self.pool.training_stats()
     }
 
     /// Returns the counters for all requests so far.

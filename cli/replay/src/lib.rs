@@ -154,7 +154,7 @@ impl<'a> Run<'a> {
                     cache.add_shadows();
                 }
                 if let Some(model) = &survey.model {
-                    cache.begin_with(model.clone(), args.model.is_some() && !args.online);
+                    cache.reset_to_model(model.clone(), args.model.is_some() && !args.online);
                 }
                 Judge::Policy(Box::new(cache))
             }

@@ -124,7 +124,7 @@ impl PolicyReport {
             hit_ratios: shadows
                 .scores()
                 .iter()
-                .map(|score| (score.who.name(), ratio(score.more_hits)))
+                .map(|score| (score.kind.name(), ratio(score.more_hits)))
                 .collect(),
             drifts: drifts.clone(),
             takeovers: takeovers.clone(),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use indicatif::HumanCount;
 use predis_model::document::{Document, Draft, short, sign};
-use predis_policy::{Lesson, PolicyKind};
+use predis_policy::{PolicyKind, TrainingStats};
 use predis_types::PartitionCount;
 use serde_json::json;
 
@@ -77,12 +77,12 @@ pub fn train(args: &TrainArgs) -> Result<(), Failure> {
     };
     let size = absolute(&replay, args.cache_size, &survey(&replay)?)?;
     let mut cache = Cache::new(PolicyKind::Learned, args.by.cost(), size, replay.partitions);
-    cache.study();
+    cache.begin_training();
     let requests = for_each_batch(&replay, "training", |batch| {
         batch.iter().for_each(|request| cache.request(request));
     })?;
     let name = args.trace.file_name().unwrap_or(args.trace.as_os_str()).to_string_lossy().into_owned();
-    let Lesson { model, intervals, .. } = cache.lesson();
+    let TrainingStats { model, intervals, .. } = cache.training_stats();
     let model = model.ok_or_else(|| ReplayError::TeachesNothing(name.clone()))?;
     // Without a date the same trace gives the same bytes.
     let draft = Draft { source: name, made_at_ms: 0, intervals: intervals as u64, parent: None };

@@ -7,7 +7,7 @@
 //!   spread² = variance between keys - variance between two measurements of one key        (of the logarithms)
 //! ```
 
-use predis_policy::{Deed, MissCost, Seen};
+use predis_policy::{AccessKind, MissCost, SampledAccess};
 use predis_types::mix64;
 
 /// The number of keys whose costs are remembered. A key displaces another that has the same slot.
@@ -108,7 +108,7 @@ impl SampledCosts {
     }
 
     /// Adds an access, and returns its key's cost.
-    pub(crate) fn see(&mut self, seen: &Seen) -> MissCost {
+    pub(crate) fn see(&mut self, seen: &SampledAccess) -> MissCost {
         if self.slots.is_empty() {
             if !seen.miss_cost.is_known() {
                 return MissCost::UNKNOWN;
@@ -126,10 +126,10 @@ impl SampledCosts {
             *slot = Slot { fingerprint, window: self.window_number.wrapping_sub(1), ..Slot::default() };
         }
 
-        let is_stated = seen.deed == Deed::CostStated;
-        let is_overruled = seen.deed == Deed::Entered && slot.is_stated;
+        let is_stated = seen.kind == AccessKind::CostStated;
+        let is_overruled = seen.kind == AccessKind::Inserted && slot.is_stated;
         if seen.miss_cost.is_known() && !is_overruled {
-            let is_repeat = seen.deed == Deed::Entered || is_stated && slot.is_stated;
+            let is_repeat = seen.kind == AccessKind::Inserted || is_stated && slot.is_stated;
             if is_repeat && slot.cost.is_known() {
                 self.repeats += 1.0;
                 self.squared_differences += (octaves(seen.miss_cost) - octaves(slot.cost)).powi(2);
@@ -138,7 +138,7 @@ impl SampledCosts {
             slot.cost = seen.miss_cost;
         }
 
-        if matches!(seen.deed, Deed::Hit | Deed::Missed) {
+        if matches!(seen.kind, AccessKind::Hit | AccessKind::Missed) {
             self.window.reads += 1;
             if std::mem::replace(&mut slot.window, self.window_number) != self.window_number {
                 self.window.keys += 1.0;
@@ -209,11 +209,11 @@ mod tests {
     ) -> usize {
         let read = |_: &u32| {
             let key = rng.below(3_000);
-            costs.see(&Seen::new(key, Deed::Missed, 0, None));
+            costs.see(&SampledAccess::new(key, AccessKind::Missed, 0, None));
             if rng.below(2) == 0 {
                 let noise = (rng.below(1_000) as f64 / 500.0 - 1.0) * 3f64.log2();
                 let measured = MissCost::from_micros((micros_of(key) as f64 * noise.exp2()) as u64);
-                costs.see(&Seen::new(key, Deed::Entered, 1, None).with_miss_cost(measured));
+                costs.see(&SampledAccess::new(key, AccessKind::Inserted, 1, None).with_miss_cost(measured));
             }
             costs.has_drifted(0.5)
         };
@@ -250,13 +250,13 @@ mod tests {
     fn a_stated_cost_overrules_later_measurements_and_outlives_an_eviction() {
         let mut costs = SampledCosts::default();
         let [measured, stated] = [100, 90_000].map(MissCost::from_micros);
-        let mut see = |deed, cost| costs.see(&Seen::new(7, deed, 1, None).with_miss_cost(cost));
-        assert_eq!(see(Deed::Missed, MissCost::UNKNOWN), MissCost::UNKNOWN);
-        assert_eq!(see(Deed::Entered, measured), measured);
-        assert_eq!(see(Deed::CostStated, stated), stated);
-        assert_eq!(see(Deed::Missed, MissCost::UNKNOWN), stated);
-        assert_eq!(see(Deed::Entered, measured), stated);
-        assert_eq!(see(Deed::Hit, measured), measured, "the application has stopped stating it");
+        let mut see = |kind, cost| costs.see(&SampledAccess::new(7, kind, 1, None).with_miss_cost(cost));
+        assert_eq!(see(AccessKind::Missed, MissCost::UNKNOWN), MissCost::UNKNOWN);
+        assert_eq!(see(AccessKind::Inserted, measured), measured);
+        assert_eq!(see(AccessKind::CostStated, stated), stated);
+        assert_eq!(see(AccessKind::Missed, MissCost::UNKNOWN), stated);
+        assert_eq!(see(AccessKind::Inserted, measured), stated);
+        assert_eq!(see(AccessKind::Hit, measured), measured, "the application has stopped stating it");
         assert_eq!(costs.repeats, 0.0);
     }
 }

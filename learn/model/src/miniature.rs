@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use predis_policy::{Deed, Entries, Eviction, Evictor, Key, MissCost, PolicyKind, Pool, Rank, Seen, Shown};
+use predis_policy::{
+    AccessKind, Entries, EntryInfo, Eviction, Evictor, Key, MissCost, PolicyKind, Pool, Rank, SampledAccess,
+};
 
 /// The number of entries that one call of [`Entries::walk`] returns.
 const STRIDE: usize = 64;
@@ -25,7 +27,7 @@ struct Table(BTreeMap<u64, Resident>);
 
 struct Entry<'a>(u64, &'a Resident);
 
-impl Shown for Entry<'_> {
+impl EntryInfo for Entry<'_> {
     fn hash(&self) -> u64 {
         self.0
     }
@@ -52,7 +54,7 @@ impl Entries for Table {
         }
     }
 
-    fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl Shown)>, Option<u64>) {
+    fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl EntryInfo)>, Option<u64>) {
         let some =
             self.0.range(from..).take(STRIDE).map(|(hash, resident)| (resident.rank, Entry(*hash, resident)));
         (some, self.0.range(from..).nth(STRIDE).map(|(hash, _)| *hash))
@@ -124,48 +126,50 @@ impl Miniature {
 
     /// Reads a key, and stores it after a miss, as an application would. Returns true if it was a hit.
     pub fn read(&mut self, hash: u64, cost: u64) -> bool {
-        self.see(hash, &Seen::new(hash, Deed::Hit, cost, None), 0).is_some()
+        self.see(hash, &SampledAccess::new(hash, AccessKind::Hit, cost, None), 0).is_some()
     }
 
     /// Replays an access to the real cache. Returns the key's rank if it was found.
     ///
     /// An application stores what it misses. A key that only the real cache had is therefore inserted at once, and the write
     /// that follows a miss of the real cache does not count as a second access.
-    pub fn see(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> Option<Rank> {
+    pub fn see(&mut self, hash: u64, seen: &SampledAccess, now_ms: u64) -> Option<Rank> {
         self.pool.learn();
         let found = self.apply(hash, seen, now_ms);
-        if self.evictor.has_news() {
+        if self.evictor.take_changed() {
             self.pool.publish(0, &mut self.evictor);
         }
         self.evict_to_fit(0);
         found
     }
 
-    fn apply(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> Option<Rank> {
+    fn apply(&mut self, hash: u64, seen: &SampledAccess, now_ms: u64) -> Option<Rank> {
         let Some(resident) = self.table.0.get_mut(&hash) else {
             self.insert(hash, seen);
             return None;
         };
         resident.miss_cost = seen.miss_cost.or(resident.miss_cost);
-        if seen.deed == Deed::CostStated {
+        if seen.kind == AccessKind::CostStated {
             self.pool.note_stated_cost(hash, seen.miss_cost);
             return None;
         }
         // If the real cache still has the key, its expiration time was extended.
         let has_expired = resident.expire_at_ms.take_if(|end| *end <= now_ms).is_some();
-        if seen.deed == Deed::Left || has_expired && matches!(seen.deed, Deed::Missed | Deed::Entered) {
+        if seen.kind == AccessKind::Removed
+            || has_expired && matches!(seen.kind, AccessKind::Missed | AccessKind::Inserted)
+        {
             self.evictor.remove(&self.pool, hash, resident.rank, resident.cost);
             self.table.0.remove(&hash);
             self.pool.publish(0, &mut self.evictor);
             self.insert(hash, seen);
             return None;
         }
-        if seen.deed != Deed::Missed && resident.cost != seen.cost {
+        if seen.kind != AccessKind::Missed && resident.cost != seen.cost {
             self.evictor.resize(&self.pool, resident.rank, (resident.cost, seen.cost));
             resident.cost = seen.cost;
         }
-        let was_missed = std::mem::replace(&mut resident.was_missed, seen.deed == Deed::Missed);
-        if seen.deed == Deed::Entered {
+        let was_missed = std::mem::replace(&mut resident.was_missed, seen.kind == AccessKind::Missed);
+        if seen.kind == AccessKind::Inserted {
             resident.expire_at_ms = seen.expire_at_ms;
             if was_missed {
                 return None;
@@ -182,8 +186,14 @@ impl Miniature {
         Some(resident.rank)
     }
 
-    fn insert(&mut self, hash: u64, &Seen { deed, cost, expire_at_ms, miss_cost, .. }: &Seen) {
-        if matches!(deed, Deed::Left | Deed::Missed | Deed::CostStated) || cost > self.pool.budget() {
+    fn insert(
+        &mut self,
+        hash: u64,
+        &SampledAccess { kind, cost, expire_at_ms, miss_cost, .. }: &SampledAccess,
+    ) {
+        if matches!(kind, AccessKind::Removed | AccessKind::Missed | AccessKind::CostStated)
+            || cost > self.pool.budget()
+        {
             return;
         }
         self.now += 1;
@@ -212,12 +222,19 @@ mod tests {
     #[test]
     fn it_holds_what_the_application_would_have_stored() {
         let mut cache = Miniature::new(PolicyKind::Lru, 10);
-        let mut finds = |deed, expiry, now_ms| cache.see(1, &Seen::new(1, deed, 1, expiry), now_ms).is_some();
-        assert!(!finds(Deed::Missed, None, 0) && !finds(Deed::Missed, None, 0), "nobody stored it");
-        assert!(!finds(Deed::Hit, None, 0) && finds(Deed::Missed, None, 0));
-        assert!(!finds(Deed::Entered, Some(5), 0), "the write after a miss is the same use");
-        assert!(finds(Deed::Missed, None, 4) && !finds(Deed::Missed, None, 5), "it has expired");
-        assert!(!finds(Deed::Entered, Some(7), 6) && finds(Deed::Hit, None, 9), "it was given more time");
-        assert!(!finds(Deed::Left, None, 9) && !finds(Deed::Missed, None, 9));
+        let mut finds =
+            |kind, expiry, now_ms| cache.see(1, &SampledAccess::new(1, kind, 1, expiry), now_ms).is_some();
+        assert!(
+            !finds(AccessKind::Missed, None, 0) && !finds(AccessKind::Missed, None, 0),
+            "nobody stored it"
+        );
+        assert!(!finds(AccessKind::Hit, None, 0) && finds(AccessKind::Missed, None, 0));
+        assert!(!finds(AccessKind::Inserted, Some(5), 0), "the write after a miss is the same use");
+        assert!(finds(AccessKind::Missed, None, 4) && !finds(AccessKind::Missed, None, 5), "it has expired");
+        assert!(
+            !finds(AccessKind::Inserted, Some(7), 6) && finds(AccessKind::Hit, None, 9),
+            "it was given more time"
+        );
+        assert!(!finds(AccessKind::Removed, None, 9) && !finds(AccessKind::Missed, None, 9));
     }
 }

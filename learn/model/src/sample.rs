@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use predis_policy::{Deed, MissCost, Model, PolicyKind, Pool, Seen, Settings};
+use predis_policy::{AccessKind, MissCost, Model, PolicyKind, Pool, SampledAccess, Settings};
 
 use crate::miniature::Miniature;
 
@@ -31,15 +31,16 @@ const SPARE_SEGMENTS: usize = 2;
 const AMENDED_ACCESSES: usize = 256;
 
 /// The kinds of access, in the order of their numbers in the admin API.
-pub const DEEDS: [Deed; 5] = [Deed::Hit, Deed::Missed, Deed::Written, Deed::Entered, Deed::Left];
+pub const ACCESS_KINDS: [AccessKind; 5] =
+    [AccessKind::Hit, AccessKind::Missed, AccessKind::Written, AccessKind::Inserted, AccessKind::Removed];
 
-/// The bits of [`Record::deed_and_cost`] that hold the cost. Higher costs are rounded down to 512 MiB.
+/// The bits of [`Record::kind_and_cost`] that hold the cost. Higher costs are rounded down to 512 MiB.
 const COST_BITS: u32 = 29;
 const MAX_COST: u32 = (1 << COST_BITS) - 1;
 
-/// Returns the position of `deed` in [`DEEDS`].
-pub fn deed_number(deed: Deed) -> u32 {
-    DEEDS.iter().position(|known| *known == deed).unwrap_or_default() as u32
+/// Returns the position of `kind` in [`ACCESS_KINDS`].
+pub fn kind_number(kind: AccessKind) -> u32 {
+    ACCESS_KINDS.iter().position(|known| *known == kind).unwrap_or_default() as u32
 }
 
 /// One access to a sampled key.
@@ -48,7 +49,7 @@ pub struct Access {
     /// The hash by which the shadow caches know the key.
     pub hash: u64,
     /// What happened to the key.
-    pub deed: Deed,
+    pub kind: AccessKind,
     /// The part of the budget that the entry used.
     pub cost: u32,
     /// The cost of missing the key.
@@ -87,7 +88,7 @@ pub struct Sample {
 #[repr(C, packed)]
 struct Record {
     hash: u64,
-    deed_and_cost: u32,
+    kind_and_cost: u32,
     miss_cost: MissCost,
     /// The time since the segment began.
     offset_s: u16,
@@ -149,7 +150,7 @@ impl Default for Recorder {
 
 impl Recorder {
     /// Records an access before `cache`, the shadow cache of the tenant's policy, sees it.
-    pub(crate) fn record(&mut self, hash: u64, seen: &Seen, now_ms: u64, cache: &Miniature) {
+    pub(crate) fn record(&mut self, hash: u64, seen: &SampledAccess, now_ms: u64, cache: &Miniature) {
         // Only `learned` takes models, and no model makes a difference to a cache that has never been full.
         if cache.pool().kind() != PolicyKind::Learned || self.total_accesses == 0 && cache.evictions() == 0 {
             return;
@@ -164,7 +165,7 @@ impl Recorder {
         let ttl_s = seen.expire_at_ms.map_or(0, |at_ms| at_ms.div_ceil(1_000).saturating_sub(now_s).max(1));
         segment.records.push(Record {
             hash,
-            deed_and_cost: deed_number(seen.deed) << COST_BITS | seen.cost.min(MAX_COST.into()) as u32,
+            kind_and_cost: kind_number(seen.kind) << COST_BITS | seen.cost.min(MAX_COST.into()) as u32,
             miss_cost: seen.miss_cost,
             offset_s: now_s.saturating_sub(segment.began_s) as u16,
             ttl_s: u16::try_from(ttl_s).unwrap_or(0),
@@ -256,8 +257,8 @@ impl Recorder {
             let began_s = u32::try_from(segment.began_s.saturating_sub(oldest.began_s)).unwrap_or(u32::MAX);
             accesses.extend(segment.records.iter().map(|record| Access {
                 hash: record.hash,
-                deed: DEEDS[(record.deed_and_cost >> COST_BITS) as usize],
-                cost: record.deed_and_cost & MAX_COST,
+                kind: ACCESS_KINDS[(record.kind_and_cost >> COST_BITS) as usize],
+                cost: record.kind_and_cost & MAX_COST,
                 miss_cost: record.miss_cost,
                 at_s: began_s.saturating_add(record.offset_s.into()),
                 ttl_s: record.ttl_s,
@@ -277,8 +278,8 @@ mod tests {
 
     use super::*;
 
-    fn hit(hash: u64) -> Seen {
-        Seen::new(hash, Deed::Hit, 1, None)
+    fn hit(hash: u64) -> SampledAccess {
+        SampledAccess::new(hash, AccessKind::Hit, 1, None)
     }
 
     /// Returns a cache of `entries` that has seen `keys` different keys.
@@ -308,16 +309,21 @@ mod tests {
     fn an_access_keeps_its_kind_cost_and_times() {
         let cache = cache(PolicyKind::Learned, 10, 20);
         let mut recorder = Recorder::default();
-        recorder.record(1, &Seen::new(1, Deed::Entered, 300, Some(9_500)), 5_000, &cache);
-        recorder.record(2, &Seen::new(2, Deed::Left, u64::MAX, None), 7_900, &cache);
-        recorder.record(3, &Seen::new(3, Deed::Entered, 1, Some(u64::MAX)), 100_005_000, &cache);
+        recorder.record(1, &SampledAccess::new(1, AccessKind::Inserted, 300, Some(9_500)), 5_000, &cache);
+        recorder.record(2, &SampledAccess::new(2, AccessKind::Removed, u64::MAX, None), 7_900, &cache);
+        recorder.record(
+            3,
+            &SampledAccess::new(3, AccessKind::Inserted, 1, Some(u64::MAX)),
+            100_005_000,
+            &cache,
+        );
         let stated = MissCost::from_micros(700);
         recorder.amend_cost(1, stated);
         let expected = [
-            Access { hash: 1, deed: Deed::Entered, cost: 300, miss_cost: stated, at_s: 0, ttl_s: 5 },
+            Access { hash: 1, kind: AccessKind::Inserted, cost: 300, miss_cost: stated, at_s: 0, ttl_s: 5 },
             Access {
                 hash: 2,
-                deed: Deed::Left,
+                kind: AccessKind::Removed,
                 cost: MAX_COST,
                 miss_cost: MissCost::UNKNOWN,
                 at_s: 2,
@@ -325,7 +331,7 @@ mod tests {
             },
             Access {
                 hash: 3,
-                deed: Deed::Entered,
+                kind: AccessKind::Inserted,
                 cost: 1,
                 miss_cost: MissCost::UNKNOWN,
                 at_s: 100_000,
@@ -374,7 +380,7 @@ mod tests {
         let is_frozen =
             |recorder: &Recorder| recorder.to_sample().unwrap().snapshot.unwrap().settings().is_frozen;
         assert!(!is_frozen(&recorder));
-        cache.pool().begin_with(Arc::new(Model::lru()), false);
+        cache.pool().reset_to_model(Arc::new(Model::lru()), false);
         recorder.rebase(cache.pool());
         assert!(is_frozen(&recorder));
     }

@@ -18,7 +18,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use predis_policy::{Deed, MissCost, Model, PolicyKind, Pool, Seen};
+use predis_policy::{AccessKind, MissCost, Model, PolicyKind, Pool, SampledAccess};
 
 use crate::baselines::{BaselineReport, Baselines, Hits};
 use crate::comparison::{Objective, Reads};
@@ -30,7 +30,7 @@ use crate::sample::Recorder;
 use probation::Probation;
 pub use probation::{PROBATION_SHADOW_MS, ProbationScore};
 use runner::Runner;
-pub use runner::{Score, Who};
+pub use runner::{Score, ShadowKind};
 
 /// The conventional policies that are always simulated. LRU is first, because its size stands for that of all caches.
 const CONVENTIONAL: [PolicyKind; 3] = [PolicyKind::Lru, PolicyKind::Lfu, PolicyKind::S3fifo];
@@ -99,7 +99,7 @@ impl Shadows {
     /// Creates the shadow caches of a tenant that has this policy, and whose keys are in `pool`.
     pub fn new(policy: PolicyKind, pool: &Pool) -> Shadows {
         let kinds = CONVENTIONAL.into_iter().chain((!CONVENTIONAL.contains(&policy)).then_some(policy));
-        let runner = |kind| Runner::new(Who::Policy(kind), Miniature::new(kind, pool.room()), 0);
+        let runner = |kind| Runner::new(ShadowKind::Policy(kind), Miniature::new(kind, pool.room()), 0);
         Shadows {
             policy,
             budget: pool.room(),
@@ -172,7 +172,7 @@ impl Shadows {
     }
 
     /// Returns the fallback policy that should evict instead of `learned`, because it does better.
-    pub fn stand_in(&self) -> Option<PolicyKind> {
+    pub fn fallback(&self) -> Option<PolicyKind> {
         self.guard.fallback()
     }
 
@@ -209,22 +209,22 @@ impl Shadows {
 
     /// Starts comparing a model with the tenant's policy as it is, and ends the previous comparison.
     pub fn set_candidate(&mut self, model: Option<&Arc<Model>>) {
-        self.runners.retain(|runner| matches!(runner.who, Who::Policy(_)));
+        self.runners.retain(|runner| matches!(runner.kind, ShadowKind::Policy(_)));
         let Some(model) = model else { return };
         let own = &self.runners[self.own()].cache;
-        let [control, candidate] = [Who::Control, Who::Candidate]
-            .map(|who| Runner::new(who, own.fork(), WARM_UP_READS_PER_ENTRY * own.len() as u64));
-        candidate.cache.pool().begin_with(model.clone(), false);
+        let [control, candidate] = [ShadowKind::Control, ShadowKind::Candidate]
+            .map(|kind| Runner::new(kind, own.fork(), WARM_UP_READS_PER_ENTRY * own.len() as u64));
+        candidate.cache.pool().reset_to_model(model.clone(), false);
         self.runners.extend([control, candidate]);
     }
 
     /// Makes the candidate, with what it has learned, the tenant's model. Its control keeps running for the probation.
     pub fn promote_candidate(&mut self) {
-        if let Some(candidate) = self.runners.pop_if(|runner| runner.who == Who::Candidate) {
+        if let Some(candidate) = self.runners.pop_if(|runner| runner.kind == ShadowKind::Candidate) {
             let own = self.own();
             self.runners[own].cache = candidate.cache;
         }
-        let control = self.runners.pop_if(|runner| runner.who == Who::Control);
+        let control = self.runners.pop_if(|runner| runner.kind == ShadowKind::Control);
         self.probation = control.map(|control| Probation::new(control.cache, self.followed_at_ms));
     }
 
@@ -266,7 +266,7 @@ impl Shadows {
             self.warm_up();
         }
         self.pace(count, allowance);
-        pool.ask_to_see(self.share);
+        pool.set_shadow_share(self.share);
     }
 
     fn caches_mut(&mut self) -> impl Iterator<Item = &mut Miniature> {
@@ -284,7 +284,10 @@ impl Shadows {
     }
 
     fn own(&self) -> usize {
-        self.runners.iter().position(|runner| runner.who == Who::Policy(self.policy)).unwrap_or_default()
+        self.runners
+            .iter()
+            .position(|runner| runner.kind == ShadowKind::Policy(self.policy))
+            .unwrap_or_default()
     }
 
     /// Returns the end of the range of sampled hashes. They are inverted, because the sample has the highest ones.
@@ -301,7 +304,7 @@ impl Shadows {
     }
 
     /// Replays the accesses to sampled keys, and returns their number.
-    fn see(&mut self, seen: &[Seen], allowance: usize, now_ms: u64) -> usize {
+    fn see(&mut self, seen: &[SampledAccess], allowance: usize, now_ms: u64) -> usize {
         let (mut count, mut end) = (0, self.end());
         for access in seen {
             if !access.hash >= end {
@@ -356,9 +359,9 @@ impl Shadows {
     }
 
     /// Returns the miss cost of the key of an access. The real cache does not know that of a key that it has evicted.
-    fn miss_cost(&mut self, access: &Seen) -> MissCost {
+    fn miss_cost(&mut self, access: &SampledAccess) -> MissCost {
         let remembered = self.costs.see(access);
-        if remembered.is_known() || access.deed != Deed::Missed || self.costs.is_empty() {
+        if remembered.is_known() || access.kind != AccessKind::Missed || self.costs.is_empty() {
             return remembered;
         }
         // A cache that keeps expensive keys holds them for longer than they are remembered.
@@ -372,9 +375,9 @@ impl Shadows {
         self.detected_scores = Some(self.drift().0);
     }
 
-    fn see_one(&mut self, access: &Seen, now_ms: u64) {
+    fn see_one(&mut self, access: &SampledAccess, now_ms: u64) {
         let access = &access.with_miss_cost(self.miss_cost(access));
-        if access.deed == Deed::CostStated {
+        if access.kind == AccessKind::CostStated {
             self.sample.amend_cost(!access.hash, access.miss_cost);
             for cache in self.caches_mut() {
                 cache.see(!access.hash, access, now_ms);
@@ -397,9 +400,9 @@ impl Shadows {
         self.sample.record(!access.hash, access, now_ms, &self.runners[own].cache);
         let evictions = self.lru().evictions();
         self.warm_after.take_if(|after| evictions > *after);
-        let counts = matches!(access.deed, Deed::Hit | Deed::Missed) && self.warm_after.is_none();
-        let hit = access.deed == Deed::Hit;
-        if access.deed != Deed::Missed {
+        let counts = matches!(access.kind, AccessKind::Hit | AccessKind::Missed) && self.warm_after.is_none();
+        let hit = access.kind == AccessKind::Hit;
+        if access.kind != AccessKind::Missed {
             self.size = access.cost;
         }
         let mut prediction = None;
@@ -409,7 +412,7 @@ impl Shadows {
             if counts {
                 runner.count(found.is_some(), hit, cost_us, self.share);
             }
-            if runner.who == Who::Policy(PolicyKind::Learned) {
+            if runner.kind == ShadowKind::Policy(PolicyKind::Learned) {
                 is_learned_hit = found.is_some();
                 prediction = found.and_then(|rank| runner.cache.pool().prediction(rank));
             }
@@ -441,8 +444,8 @@ impl Shadows {
 
     fn end_block(&mut self) {
         let reads = std::mem::take(&mut self.block_reads);
-        let hits = self.runners.iter_mut().filter_map(|runner| match (runner.end_block(), runner.who) {
-            (hits, Who::Policy(kind)) => Some((kind, hits)),
+        let hits = self.runners.iter_mut().filter_map(|runner| match (runner.end_block(), runner.kind) {
+            (hits, ShadowKind::Policy(kind)) => Some((kind, hits)),
             _ => None,
         });
         let hits: Vec<(PolicyKind, Reads)> = hits.collect();

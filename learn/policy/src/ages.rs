@@ -1,25 +1,23 @@
-//! When counts of uses are to be halved, for all partitions of a pool at once.
-//!
-//! Does not know who counts what.
+//! Tells all partitions of a pool when to halve their access counts.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Below the age lie the uses since it began.
+/// The low bits count the accesses in the current age.
 const USE_BITS: u32 = 40;
 
-/// How often all counts were halved.
+/// The number of times that all counts have been halved.
 #[derive(Debug, Default)]
 pub(crate) struct Ages(AtomicU64);
 
 impl Ages {
-    /// Counts some more uses; the age that it is now. A new one begins after `most` uses.
+    /// Adds `uses` accesses, and returns the current age. An age ends after `most` accesses.
     pub(crate) fn count(&self, uses: u64, most: u64) -> u64 {
         let now = self.0.fetch_add(uses, Relaxed).wrapping_add(uses);
         let age = now >> USE_BITS;
         if now & ((1 << USE_BITS) - 1) < most {
             return age;
         }
-        // Of several that see the end of an age one begins the next.
+        // If several threads see the end of an age, only one of them begins the next.
         let next = (age + 1) << USE_BITS;
         match self.0.compare_exchange(now, next, Relaxed, Relaxed) {
             Ok(_) => age + 1,

@@ -1,7 +1,7 @@
 //! ARC (Megiddo, Modha: "ARC: a self-tuning, low overhead replacement cache", FAST 2003).
 //!
-//! Keys used once since they came are in one queue, those used more often in another, both by last use. Of either it is
-//! remembered who left lately, and who comes back says which queue was too short: the aim is how much the first may have.
+//! One LRU queue holds the keys that were used once, and another those that were used again. Each has a ghost list, and a
+//! key that returns shows which queue was too short. The pool's shared word is the target size of the first queue.
 
 use crate::ghost::Ghost;
 use crate::policy::{Key, Policy, Verdict};
@@ -11,12 +11,12 @@ use crate::rank::{Rank, Stamps};
 const ONCE: usize = 0;
 const OFTEN: usize = 1;
 
-/// The queue that gives way.
+/// Returns the queue to evict from.
 pub(crate) fn class(pool: &Pool, usage: &Usage) -> usize {
-    if usage.used[ONCE] > pool.aim() { ONCE } else { OFTEN }
+    if usage.used[ONCE] > pool.shared_word() { ONCE } else { OFTEN }
 }
 
-/// Ranks are the time of the last use.
+/// A rank is the time of the last access.
 #[derive(Debug, Default)]
 pub(crate) struct Arc {
     stamps: Stamps<8, 0>,
@@ -24,24 +24,26 @@ pub(crate) struct Arc {
     often: Ghost<1>,
 }
 
-/// How far one key that came back moves the aim: the further, the less is remembered of its queue.
+/// Returns how far a returning key moves the target. The step is larger if its own ghost list is the shorter one.
 fn step(key: Key, own: u64, other: u64) -> u64 {
     key.cost.max(1).saturating_mul((other / own.max(1)).max(1))
 }
 
 impl Policy for Arc {
-    fn holds(&mut self, entries: usize) {
-        self.once.holds(entries);
-        self.often.holds(entries);
+    fn set_entries(&mut self, entries: usize) {
+        self.once.set_entries(entries);
+        self.often.set_entries(entries);
     }
 
-    fn enters(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
+    fn on_insert(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
         let (once, often) = (pool.remembered(ONCE), pool.remembered(OFTEN));
         let class = if self.once.take(pool, key.hash) {
-            pool.set_aim(pool.aim().saturating_add(step(key, once, often)).min(pool.budget()));
+            pool.set_shared_word(
+                pool.shared_word().saturating_add(step(key, once, often)).min(pool.budget()),
+            );
             OFTEN
         } else if self.often.take(pool, key.hash) {
-            pool.set_aim(pool.aim().saturating_sub(step(key, often, once)));
+            pool.set_shared_word(pool.shared_word().saturating_sub(step(key, often, once)));
             OFTEN
         } else {
             ONCE
@@ -49,18 +51,18 @@ impl Policy for Arc {
         Rank::new(class, self.stamps.next(tick))
     }
 
-    fn used(&mut self, _: &Pool, _: &dyn Fn() -> u64, _: Rank, tick: u64) -> Rank {
+    fn on_access(&mut self, _: &Pool, _: &dyn Fn() -> u64, _: Rank, tick: u64) -> Rank {
         Rank::new(OFTEN, self.stamps.next(tick))
     }
 
-    fn judge(&mut self, pool: &Pool, key: Key, rank: Rank, _: u64) -> Verdict {
+    fn on_candidate(&mut self, pool: &Pool, key: Key, rank: Rank, _: u64) -> Verdict {
         let usage = pool.usage();
         if rank.class() == ONCE {
-            // Those used once that are here and those that left come to one budget's worth together.
+            // The first queue and its ghost list together hold one budget.
             self.once.remember(pool, key, usage.budget.saturating_sub(usage.used[ONCE]));
         } else {
             self.often.remember(pool, key, usage.budget.saturating_sub(pool.remembered(ONCE)));
         }
-        Verdict::Goes
+        Verdict::Evict
     }
 }

@@ -1,25 +1,25 @@
-//! The eviction state of one partition of one tenant: a policy, who is next by it, and what is counted in the pool.
+//! The eviction state of one partition of one tenant: the policy, its candidates, and the partition's share of the pool's
+//! usage.
 //!
-//! The owner keeps a [`Rank`] with each entry and hands it in; what comes back is to be kept instead. Does not know
-//! what an entry is.
+//! The owner stores a [`Rank`] with each entry, passes it to these methods, and stores the rank that they return.
 
 use std::ops::Range;
 
+use crate::candidates::Candidates;
 use crate::kind::PolicyKind;
-use crate::learned::{self, Hint, Look, Unheeded};
-use crate::lineup::Lineup;
+use crate::learned::{self, Hint, HintError, Samples};
 use crate::miss_cost::MissCost;
 use crate::policy::{CLASSES, History, Key, Policy, Verdict};
 use crate::pool::Pool;
 use crate::rank::Rank;
-use crate::seen::{Deed, Seen};
+use crate::sample::{AccessKind, SampledAccess};
 
-/// An entry that [`Entries::walk`] shows: what takes time to find out is found out when asked for.
-pub trait Shown {
-    /// The whole hash of its key.
+/// An entry that [`Entries::walk`] visits. Its properties are computed on demand, because they may cause cache misses.
+pub trait EntryInfo {
+    /// Returns the full hash of its key.
     fn hash(&self) -> u64;
 
-    /// What it takes of the budget.
+    /// Returns its share of the budget.
     fn cost(&self) -> u64;
 
     /// Returns the cost of missing it.
@@ -28,69 +28,69 @@ pub trait Shown {
     }
 }
 
-/// The entries, as their owner has them.
+/// The owner's table of entries.
 pub trait Entries {
-    /// How an entry is found again, for as long as nothing else is done to them.
+    /// Identifies an entry until the table changes.
     type Handle: Copy;
 
-    /// The entry whose key has this hash and that stands here, with its cost; `None`: it is gone, or has moved on.
+    /// Returns the entry with this hash and rank, and its cost. Returns `None` if it was removed or has another rank.
     fn find(&self, hash: u64, rank: Rank) -> Option<(Self::Handle, u64)>;
 
-    /// Keeps another rank with an entry.
+    /// Stores an entry's new rank.
     fn set_rank(&mut self, entry: Self::Handle, rank: Rank);
 
-    /// Some entries in the order of their hashes, from a hash on, each with its rank; and from where to go on, `None` at the
-    /// end. An entry that is there throughout is shown, whatever else comes and goes between two calls.
-    fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl Shown)>, Option<u64>);
+    /// Returns a batch of entries in hash order, beginning at `from`, and the position of the next batch if there is one. A
+    /// full pass visits every entry that exists throughout it.
+    fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl EntryInfo)>, Option<u64>);
 }
 
 /// What [`Evictor::evict`] did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Eviction<H> {
-    /// This entry is the victim. It is taken off the pool already: its owner removes it, without [`Evictor::remove`].
+    /// This entry is evicted. The pool no longer counts it, so its owner must remove it without calling [`Evictor::remove`].
     Victim(H),
-    /// Another one may be better now: publish and choose again. Only finitely many of these follow each other without
-    /// a use between them.
+    /// Another partition may have a better candidate now, so the owner must publish and choose again. This happens only a
+    /// finite number of times between two accesses.
     Again,
-    /// The class has no entry here: publish and choose again.
+    /// The class is empty in this partition, so the owner must publish and choose again.
     Empty,
 }
 
-/// How it is found who is next.
+/// How eviction candidates are found.
 enum Order {
-    /// The ranks say it.
-    Ranks(Box<Lineup>),
-    /// What entries are worth changes with time, and is looked up for some.
-    Worth {
+    /// Ranks are compared directly.
+    Ranks(Box<Candidates>),
+    /// Priorities change with time, so they are computed for a sample of the entries.
+    HitDensity {
         /// The partition's number in its pool.
         partition: u32,
         /// It is allocated at the first eviction or hint.
-        look: Option<Box<Look>>,
+        samples: Option<Box<Samples>>,
     },
 }
 
-/// One partition's.
+/// The eviction state of one partition.
 pub struct Evictor {
     policy: Box<dyn Policy>,
     order: Order,
     items: [usize; CLASSES],
     used: [u64; CLASSES],
-    has_news: bool,
+    has_changed: bool,
 }
 
 impl Evictor {
-    /// Of no entries, by this policy.
+    /// Creates the state of an empty partition.
     pub fn new(kind: PolicyKind) -> Evictor {
         Evictor {
             policy: kind.build(),
             order: if kind == PolicyKind::Learned {
-                Order::Worth { partition: 0, look: None }
+                Order::HitDensity { partition: 0, samples: None }
             } else {
                 Order::Ranks(Box::default())
             },
             items: [0; CLASSES],
             used: [0; CLASSES],
-            has_news: true,
+            has_changed: true,
         }
     }
 
@@ -100,8 +100,8 @@ impl Evictor {
     }
 
     fn add(&mut self, pool: &Pool, class: usize, cost: u64) {
-        // An empty class was published as such, whoever is still lined up there.
-        self.has_news |= self.items[class] == 0;
+        // An empty class was published as empty, even if its queue still has stale candidates.
+        self.has_changed |= self.items[class] == 0;
         self.items[class] += 1;
         self.used[class] += cost;
         pool.charge(class, 1, cost);
@@ -113,51 +113,58 @@ impl Evictor {
         pool.discharge(class, 1, cost);
     }
 
-    /// Whether it has to be published since this was last asked: another one may be next, and rank lower than who was.
+    /// Returns true if the partition must be published again, because it may have a lower candidate. Clears that flag.
     #[inline]
-    pub fn has_news(&mut self) -> bool {
-        std::mem::take(&mut self.has_news)
+    pub fn take_changed(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
     }
 
     /// Asks to be published again, after the pool has withdrawn this partition's candidates.
     pub fn republish(&mut self) {
-        self.has_news = true;
+        self.has_changed = true;
     }
 
-    /// A key entered.
+    /// Records a new key, and returns its rank.
     pub fn insert(&mut self, pool: &Pool, key: Key, miss_cost: MissCost, tick: u64) -> Rank {
         pool.note_miss_cost(miss_cost);
-        self.policy.holds(self.entries() + 1);
-        let rank = self.policy.enters(pool, key, tick);
+        self.policy.set_entries(self.entries() + 1);
+        let rank = self.policy.on_insert(pool, key, tick);
         let rank = self.in_arm(pool, key.hash, rank);
         if pool.sample().has(key.hash) {
             let Key { hash, cost, expire_at_ms } = key;
-            pool.sample().see(Seen { hash, deed: Deed::Entered, cost, expire_at_ms, miss_cost, rank });
+            pool.sample().record(SampledAccess {
+                hash,
+                kind: AccessKind::Inserted,
+                cost,
+                expire_at_ms,
+                miss_cost,
+                rank,
+            });
         }
         self.entered(pool, key, rank)
     }
 
-    /// A key that was there before comes under this policy; where that goes by ticks, as if it entered at this one.
+    /// Records an existing key that comes from another policy, as if it had been inserted at `tick`. Returns its rank.
     pub fn adopt(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
-        self.policy.holds(self.entries() + 1);
-        let rank = self.policy.adopts(pool, key, tick);
+        self.policy.set_entries(self.entries() + 1);
+        let rank = self.policy.on_adopt(pool, key, tick);
         let rank = self.in_arm(pool, key.hash, rank);
         self.entered(pool, key, rank)
     }
 
-    /// An entry that stands so in the pool that this one was forked from.
+    /// Records an entry that keeps its rank from the pool that `pool` was forked from.
     pub fn resume(&mut self, pool: &Pool, hash: u64, rank: Rank, cost: u64) {
-        self.policy.holds(self.entries() + 1);
+        self.policy.set_entries(self.entries() + 1);
         self.add(pool, rank.class(), cost);
         self.note(rank, hash);
     }
 
-    /// Where a policy learns, an entry's class is the arm of the trial that its key is in.
+    /// Under `learned`, sets the rank's class to the key's experiment arm.
     #[inline]
     fn in_arm(&self, pool: &Pool, hash: u64, rank: Rank) -> Rank {
         match self.order {
             Order::Ranks(_) => rank,
-            Order::Worth { .. } => pool.learning().in_arm(hash, rank),
+            Order::HitDensity { .. } => pool.learning().in_arm(hash, rank),
         }
     }
 
@@ -177,13 +184,13 @@ impl Evictor {
         miss_cost: impl FnOnce() -> MissCost,
         tick: u64,
     ) -> Rank {
-        self.used(pool, entry, rank, miss_cost, tick, Deed::Hit)
+        self.used(pool, entry, rank, miss_cost, tick, AccessKind::Hit)
     }
 
-    /// The same for a key that was changed: a use, but no hit.
+    /// Like [`Evictor::hit`], for a write. That is an access, but not a hit.
     #[inline(always)]
     pub fn written(&mut self, pool: &Pool, entry: (u64, &dyn Fn() -> u64), rank: Rank, tick: u64) -> Rank {
-        self.used(pool, entry, rank, || MissCost::UNKNOWN, tick, Deed::Written)
+        self.used(pool, entry, rank, || MissCost::UNKNOWN, tick, AccessKind::Written)
     }
 
     #[inline(always)]
@@ -194,9 +201,9 @@ impl Evictor {
         rank: Rank,
         miss_cost: impl FnOnce() -> MissCost,
         tick: u64,
-        deed: Deed,
+        kind: AccessKind,
     ) -> Rank {
-        let now = self.policy.used(pool, cost, rank, tick);
+        let now = self.policy.on_access(pool, cost, rank, tick);
         let now = self.in_arm(pool, hash, now);
         if now != rank {
             self.moved(pool, (hash, cost), (rank, now));
@@ -204,7 +211,14 @@ impl Evictor {
         if pool.sample().has(hash) {
             let cost = cost();
             let miss_cost = miss_cost();
-            pool.sample().see(Seen { hash, deed, cost, expire_at_ms: None, miss_cost, rank: now });
+            pool.sample().record(SampledAccess {
+                hash,
+                kind,
+                cost,
+                expire_at_ms: None,
+                miss_cost,
+                rank: now,
+            });
         }
         now
     }
@@ -217,24 +231,24 @@ impl Evictor {
         self.note(now, hash);
     }
 
-    /// The entry stands there from now on.
+    /// Tells the candidate queue of an entry's new rank.
     #[inline]
     fn note(&mut self, rank: Rank, hash: u64) {
         let items = &self.items;
-        if let Order::Ranks(lineup) = &mut self.order {
-            self.has_news |= lineup.note(rank, hash, || items.iter().sum());
+        if let Order::Ranks(candidates) = &mut self.order {
+            self.has_changed |= candidates.note(rank, hash, || items.iter().sum());
         }
     }
 
     fn changed_class(&mut self, pool: &Pool, cost: u64, (before, now): (usize, usize)) {
-        // Added first: the pool is not empty in between.
+        // The entry is added first, so that the pool never appears to be empty.
         self.add(pool, now, cost);
         self.take(pool, before, cost);
     }
 
-    /// The key expires at another time than before, or no more.
-    pub fn expires(&mut self, pool: &Pool, key: Key, rank: Rank, tick: u64) -> Rank {
-        let now = self.policy.expires(pool, key, rank, tick);
+    /// Returns an entry's rank after its expiry time was changed or removed.
+    pub fn on_expiry_change(&mut self, pool: &Pool, key: Key, rank: Rank, tick: u64) -> Rank {
+        let now = self.policy.on_expiry_change(pool, key, rank, tick);
         if now != rank {
             self.moved(pool, (key.hash, &|| key.cost), (rank, now));
         }
@@ -250,57 +264,60 @@ impl Evictor {
         now
     }
 
-    /// The entry's cost changed.
+    /// Records a change in an entry's cost.
     pub fn resize(&mut self, pool: &Pool, rank: Rank, (before, now): (u64, u64)) {
         self.used[rank.class()] = self.used[rank.class()] - before + now;
         pool.recharge(rank.class(), before, now);
     }
 
-    /// The key with this hash was deleted or expired.
+    /// Records that the key with this hash was deleted or has expired.
     pub fn remove(&mut self, pool: &Pool, hash: u64, rank: Rank, cost: u64) {
         if pool.sample().has(hash) {
-            pool.sample().see(Seen { rank, ..Seen::new(hash, Deed::Left, cost, None) });
+            pool.sample()
+                .record(SampledAccess { rank, ..SampledAccess::new(hash, AccessKind::Removed, cost, None) });
         }
-        if let Order::Worth { look: Some(look), .. } = &mut self.order {
-            look.hints.forget(hash);
+        if let Order::HitDensity { samples: Some(samples), .. } = &mut self.order {
+            samples.hints.forget(hash);
         }
         self.take(pool, rank.class(), cost);
     }
 
-    /// Takes a hint for the entry with this hash and rank, from one tick until another.
+    /// Records a hint for the entry with this hash and rank. It is valid during `ticks`.
     ///
     /// # Errors
-    /// Why it is of no effect.
-    pub fn hint(&mut self, entry: (u64, Rank), hint: Hint, ticks: Range<u64>) -> Result<(), Unheeded> {
+    /// Returns the reason if the hint has no effect.
+    pub fn hint(&mut self, entry: (u64, Rank), hint: Hint, ticks: Range<u64>) -> Result<(), HintError> {
         let entries = self.entries();
-        let Order::Worth { look, .. } = &mut self.order else { return Err(Unheeded::Policy) };
-        let look = look.get_or_insert_default();
-        look.hints.expire(ticks.start);
-        look.hints.give(entry, hint, ticks.end, entries)
+        let Order::HitDensity { samples, .. } = &mut self.order else { return Err(HintError::Policy) };
+        let samples = samples.get_or_insert_default();
+        samples.hints.expire(ticks.start);
+        samples.hints.give(entry, hint, ticks.end, entries)
     }
 
-    /// No entry of the class ranks below this; `None`: there is none, or no such class.
+    /// Returns a lower bound on the orders in `class`, or `None` if the class is empty.
     pub(crate) fn floor(&self, class: usize) -> Option<u64> {
         match &self.order {
-            Order::Ranks(lineup) => (*self.items.get(class)? > 0).then(|| lineup.floor(class).order()),
-            // Which are next is for the sweep to say; here it counts whether there are any.
-            Order::Worth { .. } => (class == 0 && self.entries() > 0).then_some(0),
+            Order::Ranks(candidates) => {
+                (*self.items.get(class)? > 0).then(|| candidates.floor(class).order())
+            }
+            // The sampler holds the candidates, so the pool only needs to know whether the partition has entries.
+            Order::HitDensity { .. } => (class == 0 && self.entries() > 0).then_some(0),
         }
     }
 
-    /// What the pool has not heard of yet, where it keeps who is next; this is the partition's number there.
+    /// Returns the samples that have not been published yet, and records the partition's number in its pool.
     #[inline]
-    pub(crate) fn look(&mut self, partition: usize) -> Option<&mut Look> {
+    pub(crate) fn samples(&mut self, partition: usize) -> Option<&mut Samples> {
         match &mut self.order {
-            Order::Worth { partition: own, look } => {
+            Order::HitDensity { partition: own, samples } => {
                 *own = partition as u32;
-                look.as_deref_mut().filter(|look| look.has_samples())
+                samples.as_deref_mut().filter(|samples| samples.has_samples())
             }
             Order::Ranks(_) => None,
         }
     }
 
-    /// Judges the class's next candidate.
+    /// Evaluates the next candidate of `class`.
     pub fn evict<E: Entries>(
         &mut self,
         pool: &Pool,
@@ -308,38 +325,38 @@ impl Evictor {
         tick: u64,
         entries: &mut E,
     ) -> Eviction<E::Handle> {
-        self.has_news = true;
+        self.has_changed = true;
         let count = self.entries();
-        let lineup = match &mut self.order {
-            Order::Ranks(lineup) => lineup,
-            Order::Worth { .. } => return self.evict_least(pool, class, tick, entries),
+        let candidates = match &mut self.order {
+            Order::Ranks(candidates) => candidates,
+            Order::HitDensity { .. } => return self.evict_least(pool, class, tick, entries),
         };
         if self.items.get(class).is_none_or(|items| *items == 0) {
             return Eviction::Empty;
         }
         pool.note_eviction();
-        // By this it was compared with other partitions: another one may be better than whoever is next instead.
-        let compared = lineup.floor(class);
-        if lineup.runs_out(class, count) {
-            lineup.look(count, entries);
+        // The pool chose this partition for this rank. If that candidate is stale, another partition may have a better one.
+        let compared = candidates.floor(class);
+        if candidates.runs_out(class, count) {
+            candidates.scan(count, entries);
         }
-        while let Some((rank, hash)) = lineup.first(class) {
+        while let Some((rank, hash)) = candidates.first(class) {
             let Some((entry, cost)) = entries.find(hash, rank) else {
-                lineup.pass(class);
+                candidates.pass(class);
                 continue;
             };
             if rank != compared {
                 break;
             }
-            lineup.pass(class);
-            // When it expires counts no more.
+            candidates.pass(class);
+            // The expiry time plays no part in the verdict.
             let key = Key { hash, cost, expire_at_ms: None };
-            return match self.policy.judge(pool, key, rank, tick) {
-                Verdict::Goes => {
+            return match self.policy.on_candidate(pool, key, rank, tick) {
+                Verdict::Evict => {
                     self.take(pool, class, cost);
                     Eviction::Victim(entry)
                 }
-                Verdict::Stays(now) => {
+                Verdict::Keep(now) => {
                     entries.set_rank(entry, now);
                     self.moved(pool, (hash, &|| cost), (rank, now));
                     Eviction::Again
@@ -349,7 +366,7 @@ impl Evictor {
         Eviction::Again
     }
 
-    /// Takes who is worth least of those that were looked at, or looks at some more.
+    /// Evicts the best sampled candidate, or samples more entries.
     fn evict_least<E: Entries>(
         &mut self,
         pool: &Pool,
@@ -357,33 +374,32 @@ impl Evictor {
         tick: u64,
         entries: &E,
     ) -> Eviction<E::Handle> {
-        let Order::Worth { partition, look } = &mut self.order else { return Eviction::Again };
-        if class > learned::NEXT || self.items.iter().all(|items| *items == 0) {
+        let Order::HitDensity { partition, samples } = &mut self.order else { return Eviction::Again };
+        if class > learned::SAMPLE || self.items.iter().all(|items| *items == 0) {
             return Eviction::Empty;
         }
         pool.note_eviction();
         let learning = pool.learning();
-        let look = look.get_or_insert_default();
-        look.hints.expire(tick);
-        if class == learned::NEXT {
-            look.go_on(&learning.places(), entries);
+        let samples = samples.get_or_insert_default();
+        samples.hints.expire(tick);
+        if class == learned::SAMPLE {
+            samples.sample(&learning.priorities(), entries);
             return Eviction::Again;
         }
         let arms = learning.over(&pool.usage());
-        let taken = learning.sweep().take(*partition as usize, &learning.places(), arms);
-        let taken = taken.filter(|next| next.hint == look.hints.of(|| next.hash, next.rank));
+        let taken = learning.sweep().take(*partition as usize, &learning.priorities(), arms);
+        let taken = taken.filter(|next| next.hint == samples.hints.of(|| next.hash, next.rank));
         let found = taken.and_then(|next| Some((next, entries.find(next.hash, next.rank)?)));
         let Some((next, (entry, cost))) = found else { return Eviction::Again };
-        look.hints.forget(next.hash);
-        learning.sweep().gone(pool.items());
-        self.policy.judge(pool, Key { hash: next.hash, cost, expire_at_ms: None }, next.rank, tick);
+        samples.hints.forget(next.hash);
+        learning.sweep().note_eviction(pool.items());
+        self.policy.on_candidate(pool, Key { hash: next.hash, cost, expire_at_ms: None }, next.rank, tick);
         self.take(pool, next.rank.class(), cost);
         Eviction::Victim(entry)
     }
 
-    /// Has every entry counted in another pool from now on, and keeps their order; what left is remembered no more. Whether
-    /// it did: nothing is changed where the pools have different policies, or ranks that say something else in each. Takes no
-    /// longer for many entries than for few.
+    /// Moves all entries to another pool in constant time. They keep their order, but the ghost lists are dropped. Returns
+    /// false, and changes nothing, if ranks have another meaning in that pool.
     pub fn move_to(&mut self, pool: &Pool, from: &Pool) -> bool {
         if !pool.shares_ranks_with(from) {
             return false;
@@ -394,13 +410,13 @@ impl Evictor {
             from.discharge(class, count, cost);
         }
         self.policy = pool.kind().build();
-        self.policy.holds(self.entries());
-        self.has_news = true;
+        self.policy.set_entries(self.entries());
+        self.has_changed = true;
         true
     }
 
-    /// Forgets every entry and what was remembered of earlier ones, and takes their cost off the pool. To be called
-    /// before it is dropped, too, when the pool lives on.
+    /// Removes all entries and ghosts, and releases their cost. It must be called before the evictor is dropped, unless the
+    /// pool is dropped too.
     pub fn clear(&mut self, pool: &Pool) {
         for class in 0..CLASSES {
             pool.discharge(class, self.items[class] as u64, self.used[class]);

@@ -1,23 +1,23 @@
-//! FIFO: the entry that was inserted longest ago goes first, however often it was used.
+//! FIFO: evicts the oldest entry, however often it was used.
 
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::Pool;
 use crate::rank::{Rank, Stamps};
 
-/// Ranks are the time of insertion.
+/// A rank is the time of insertion.
 #[derive(Debug, Default)]
 pub(crate) struct Fifo(Stamps<8, 0>);
 
 impl Policy for Fifo {
-    fn enters(&mut self, _: &Pool, _: Key, tick: u64) -> Rank {
+    fn on_insert(&mut self, _: &Pool, _: Key, tick: u64) -> Rank {
         Rank::new(0, self.0.next(tick))
     }
 
-    fn used(&mut self, _: &Pool, _: &dyn Fn() -> u64, rank: Rank, _: u64) -> Rank {
+    fn on_access(&mut self, _: &Pool, _: &dyn Fn() -> u64, rank: Rank, _: u64) -> Rank {
         rank
     }
 
-    fn judge(&mut self, _: &Pool, _: Key, _: Rank, _: u64) -> Verdict {
-        Verdict::Goes
+    fn on_candidate(&mut self, _: &Pool, _: Key, _: Rank, _: u64) -> Verdict {
+        Verdict::Evict
     }
 }

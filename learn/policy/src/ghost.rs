@@ -1,11 +1,11 @@
-//! A ghost list: which keys left a queue a short while ago, in about five bytes for each.
+//! A ghost list: the keys that were recently evicted from a queue, in about five bytes each.
 //!
 //! ```text
-//!   line, one of a cache's:  16 x  | fingerprint 14 | bucket of the window 10 | cost 8 |
+//!   one cache line:  16 x  | fingerprint 14 | bucket of the window 10 | cost 8 |
 //! ```
-//! A key belongs to two lines and is in the emptier one. How long it is remembered is judged by the pool's window, common to
-//! all partitions, so that many lists forget in the order one would; what that has forgotten is free to be written over. Of
-//! the keys asked for about one in 700 is wrongly taken for remembered. Does not know entries that are in the cache.
+//! A key hashes to two lines, and is stored in the emptier one. The pool's window decides when a key is forgotten, so that
+//! the lists of all partitions behave as one. The slot of a forgotten key is free. About one lookup in 700 is a false
+//! positive.
 
 use crate::policy::Key;
 use crate::pool::Pool;
@@ -14,23 +14,23 @@ use predis_types::mix64;
 
 const WAYS: usize = 16;
 
-/// How many keys a line has to remember, on average, when the list is made.
+/// The mean number of keys in a line that the list is sized for.
 const FILL: usize = 12;
 
-/// How many lines there are besides: of few entries more may be remembered, as they may be smaller.
-const LEAST: usize = 8;
+/// The number of extra lines. A small partition may evict more keys than it set_entries, because they may be smaller.
+const EXTRA_LINES: usize = 8;
 
-/// Up to so many lines are kept when the budget shrinks: they take less than it costs to forget.
-const FEW: usize = 4 * LEAST;
+/// A list with at most this many lines is kept when the budget shrinks, because its memory is negligible.
+const SMALL_LIST_LINES: usize = 4 * EXTRA_LINES;
 
-/// A bucket's number is remembered up to here; then it comes again.
+/// A slot stores its bucket's number modulo this.
 const BUCKETS: u64 = 1 << 10;
 
-/// After so many buckets everything that is forgotten is cleared away, before that.
+/// Forgotten slots are cleared after this many buckets, before their numbers can repeat.
 const SWEPT: u64 = 64;
 const _: () = assert!(MAX_BUCKETS as u64 + SWEPT < BUCKETS);
 
-/// Where the fingerprint begins in a slot, and where the bucket.
+/// The offsets of the fingerprint and of the bucket in a slot.
 const FINGERPRINT: u32 = 18;
 const BUCKET: u32 = 8;
 
@@ -42,16 +42,16 @@ struct Line([u32; WAYS]);
 #[derive(Debug, Default)]
 pub(crate) struct Ghost<const WINDOW: usize> {
     lines: Box<[Line]>,
-    /// How many entries there are in the partition: about as many keys are to be remembered.
+    /// The number of entries in the partition. The list is sized for about as many keys.
     entries: usize,
     /// The budget that the lines were made for.
     budget: u64,
-    /// The newest bucket when the list was last looked at: all that it has is of that one or of those shortly before.
+    /// The newest bucket at the last use of the list. Every slot refers to it or to one shortly before.
     seen: u64,
     swept: u64,
 }
 
-/// A cost as it is remembered: three bits behind the first one, and where that was. Exact below 16.
+/// Encodes a cost as a float with three bits of mantissa. Costs below 16 are exact.
 fn to_bits(cost: u64) -> u32 {
     let cost = cost.clamp(1, u64::from(u32::MAX));
     let shift = cost.ilog2().saturating_sub(3);
@@ -64,20 +64,20 @@ fn from_bits(bits: u32) -> u64 {
 }
 
 impl<const WINDOW: usize> Ghost<WINDOW> {
-    /// The two lines of a key, and its fingerprint.
+    /// Returns the two lines of a key, and its fingerprint.
     fn home(&self, hash: u64) -> ([usize; 2], u32) {
         let mixed = mix64(hash);
         let line = |part: u32| ((u64::from(part) * self.lines.len() as u64) >> 32) as usize;
         ([line((mixed >> 32) as u32), line(mixed as u32)], (mix64(mixed) >> (64 - 32 + FINGERPRINT)) as u32)
     }
 
-    /// Which bucket of the window a slot means.
+    /// Returns the window's bucket that a slot refers to.
     fn bucket(&self, slot: u32) -> u64 {
         self.seen.saturating_sub(self.seen.wrapping_sub(u64::from(slot >> BUCKET)) % BUCKETS)
     }
 
-    /// Takes note of how far the window has come; the oldest bucket that it remembers.
-    fn look(&mut self, pool: &Pool) -> u64 {
+    /// Catches up with the window, and returns its oldest bucket.
+    fn catch_up(&mut self, pool: &Pool) -> u64 {
         let (oldest, newest) = pool.ghosts(WINDOW).span();
         if newest >= self.swept + SWEPT {
             for line in 0..self.lines.len() {
@@ -94,43 +94,43 @@ impl<const WINDOW: usize> Ghost<WINDOW> {
         oldest
     }
 
-    /// There are so many entries in the partition. When the list has become much too small for that, it begins anew.
-    pub(crate) fn holds(&mut self, entries: usize) {
+    /// Sets the number of entries in the partition. A list that has become far too small is discarded.
+    pub(crate) fn set_entries(&mut self, entries: usize) {
         self.entries = entries;
         if !self.lines.is_empty() && entries > self.lines.len() * WAYS * 2 {
             self.lines = Box::default();
         }
     }
 
-    /// Remembers a key that left with its cost (counted as at least 1, so that the list stays bounded); all lists together
-    /// remember keys of at most `capacity`.
+    /// Adds an evicted key. All lists together hold keys that cost at most `capacity`. A key costs at least 1, so that the
+    /// list stays bounded.
     pub(crate) fn remember(&mut self, pool: &Pool, key: Key, capacity: u64) {
-        let has_shrunk = self.lines.len() > FEW && pool.budget() < self.budget - self.budget / 4;
+        let has_shrunk = self.lines.len() > SMALL_LIST_LINES && pool.budget() < self.budget - self.budget / 4;
         if self.lines.is_empty() || has_shrunk {
             self.make_lines(pool);
         }
         let cost = to_bits(key.cost);
         let entered = pool.ghosts(WINDOW).enter(from_bits(cost), capacity, 0);
-        let oldest = self.look(pool);
+        let oldest = self.catch_up(pool);
         let (lines, fingerprint) = self.home(key.hash);
         let [one, other] = lines.map(|line| self.lives(line, oldest));
         let free = |lives: &[u32; WAYS]| lives.iter().map(|life| u32::from(*life == 0)).sum::<u32>();
         let (line, lives) = if free(&other) > free(&one) { (lines[1], other) } else { (lines[0], one) };
-        // One minimum finds the way too, and needs no branch.
+        // The way is encoded in the value, so that a branchless minimum finds it.
         let shortest = (0..).zip(lives).map(|(way, life)| (life * WAYS as u32 + way) as i16).min();
         let way = shortest.unwrap_or_default() as usize % WAYS;
         self.lines[line].0[way] =
             fingerprint << FINGERPRINT | ((entered.bucket % BUCKETS) as u32) << BUCKET | cost;
     }
 
-    /// Begins anew, for as many entries as stay: under a budget that has shrunk many are about to go.
+    /// Allocates an empty list. It is sized for the entries that will remain, because the budget may have shrunk.
     #[cold]
     fn make_lines(&mut self, pool: &Pool) {
         self.budget = pool.budget();
-        self.lines = vec![Line::default(); pool.entries_that_stay(self.entries) / FILL + LEAST].into();
+        self.lines = vec![Line::default(); pool.entries_that_stay(self.entries) / FILL + EXTRA_LINES].into();
     }
 
-    /// For how many more buckets each key of a line is remembered; 0 where there is none, or it is forgotten.
+    /// Returns the remaining lifetime of each slot of a line, in buckets. That of a free slot is 0.
     #[inline]
     fn lives(&self, line: usize, oldest: u64) -> [u32; WAYS] {
         let (seen, newest_life) =
@@ -144,9 +144,9 @@ impl<const WINDOW: usize> Ghost<WINDOW> {
         if self.lines.is_empty() {
             return false;
         }
-        let oldest = self.look(pool);
+        let oldest = self.catch_up(pool);
         let (lines, fingerprint) = self.home(hash);
-        // Most keys are not there, which all ways of a line tell at once.
+        // Most lookups fail, so all ways of a line are compared at once first.
         let has =
             |line: &Line| line.0.iter().fold(false, |has, slot| has | (slot >> FINGERPRINT == fingerprint));
         for line in lines {
@@ -188,7 +188,7 @@ mod tests {
         for budget in [100u64, 20_000] {
             let pool = Pool::new(PolicyKind::S3fifo, 1, budget);
             let mut ghost = Ghost::<0>::default();
-            ghost.holds(budget as usize);
+            ghost.set_entries(budget as usize);
             let count = 10 * budget;
             for number in 0..count {
                 let key = Key { hash: mix64(number), cost: 1, expire_at_ms: None };
@@ -210,11 +210,11 @@ mod tests {
     fn under_a_smaller_budget_it_is_made_for_those_that_stay() {
         let (pool, mut ghost) = (Pool::new(PolicyKind::S3fifo, 1, 12_000), Ghost::<0>::default());
         pool.charge(0, 12_000, 12_000);
-        ghost.holds(12_000);
+        ghost.set_entries(12_000);
         for (budget, lines) in [(12_000, 1_000), (11_000, 1_000), (3_000, 250)] {
             pool.set_budget(budget);
             ghost.remember(&pool, Key { hash: budget, cost: 1, expire_at_ms: None }, budget);
-            assert_eq!(ghost.lines.len(), lines + LEAST, "{budget}");
+            assert_eq!(ghost.lines.len(), lines + EXTRA_LINES, "{budget}");
         }
     }
 
@@ -223,9 +223,9 @@ mod tests {
         let pool = Pool::new(PolicyKind::S3fifo, 2, 64);
         let (mut still, mut busy) = (Ghost::<0>::default(), Ghost::<0>::default());
         let key = |hash| Key { hash, cost: 1, expire_at_ms: None };
-        busy.holds(100);
+        busy.set_entries(100);
         still.remember(&pool, key(1), 64);
-        // Its bucket's number comes again.
+        // The number of its bucket repeats.
         for round in 0..4 {
             (0..1_010).for_each(|number| busy.remember(&pool, key(mix64(number + 10_000 * round)), 64));
             assert!(!still.take(&pool, 1), "after round {round}");

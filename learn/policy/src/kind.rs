@@ -1,6 +1,4 @@
-//! The policies by name: parsing, building, and which queue gives way at a given use of the budget.
-//!
-//! Does not know how a policy keeps its order.
+//! The policies by name: parses a name, builds the policy, and selects the queue to evict from.
 
 use std::fmt;
 use std::str::FromStr;
@@ -24,8 +22,8 @@ use crate::two_queues::{self, TwoQueues};
 use crate::volatile::{KEPT, Volatile};
 use crate::wtinylfu::{self, Wtinylfu};
 
-/// Which policy a tenant uses. Written in lower case: `lru`, `s3fifo`, `2q`, `volatile-ttl`. Read in any case, with hyphens or
-/// underscores, and by Redis's name where that is another one.
+/// An eviction policy. Names are written in lower case, such as `s3fifo` or `volatile-ttl`. Parsing ignores case, and
+/// accepts underscores and Redis's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PolicyKind {
     /// Least recently used.
@@ -48,29 +46,29 @@ pub enum PolicyKind {
     Lirs,
     /// W-TinyLFU (Einziger, Friedman and Manes, TOS 2017).
     Wtinylfu,
-    /// Least hits for its room, as learned from the traffic.
+    /// The fewest expected hits per byte, as learned from the traffic.
     Learned,
-    /// Any entry, all alike.
+    /// A random entry.
     Random,
-    /// Of the entries that expire the least recently used; the others stay.
+    /// The least recently used entry that has an expiry time.
     VolatileLru,
-    /// Of the entries that expire the least frequently used; the others stay.
+    /// The least frequently used entry that has an expiry time.
     VolatileLfu,
-    /// Of the entries that expire any, all alike; the others stay.
+    /// A random entry that has an expiry time.
     VolatileRandom,
-    /// Of the entries that expire the one that does next; the others stay.
+    /// The entry that expires next.
     VolatileTtl,
-    /// Nothing goes, and who writes beyond the budget is refused.
+    /// Nothing is evicted, and writes beyond the budget are rejected.
     Noeviction,
 }
 
-/// The name is of no policy.
+/// No policy has this name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown policy '{0}': expected one of {names}", names = PolicyKind::names())]
 pub struct UnknownPolicy(pub String);
 
 impl PolicyKind {
-    /// Those that Redis has and that are there for whoever knows them from it.
+    /// The policies that exist for compatibility with Redis.
     pub const REDIS: [PolicyKind; 6] = [
         PolicyKind::Random,
         PolicyKind::VolatileLru,
@@ -80,7 +78,7 @@ impl PolicyKind {
         PolicyKind::Noeviction,
     ];
 
-    /// Those that choose among all entries by their use, in the order they are listed to people.
+    /// The policies that choose among all entries by their accesses, in the order of the documentation.
     pub const ALL: [PolicyKind; 11] = [
         PolicyKind::Lru,
         PolicyKind::Fifo,
@@ -95,7 +93,7 @@ impl PolicyKind {
         PolicyKind::Learned,
     ];
 
-    /// The name used in configuration, on the command line and in reports.
+    /// Returns the name that is used in configuration, on the command line and in reports.
     pub const fn name(self) -> &'static str {
         match self {
             PolicyKind::Lru => "lru",
@@ -118,7 +116,7 @@ impl PolicyKind {
         }
     }
 
-    /// The name by which Redis's clients know it, if it has another one there.
+    /// Returns the name that Redis uses, or [`PolicyKind::name`] if Redis has no other.
     pub const fn redis_name(self) -> &'static str {
         match self {
             PolicyKind::Lru => "allkeys-lru",
@@ -128,37 +126,37 @@ impl PolicyKind {
         }
     }
 
-    /// Every kind.
+    /// Returns all policies.
     pub fn every() -> impl Iterator<Item = PolicyKind> + Clone {
         PolicyKind::ALL.into_iter().chain(PolicyKind::REDIS)
     }
 
-    /// Every name that is read: each kind's own, then Redis's where that is another one.
+    /// Returns all names that can be parsed: the policies' own, and then Redis's.
     pub fn known_names() -> impl Iterator<Item = &'static str> {
         let others = PolicyKind::every().filter(|kind| kind.redis_name() != kind.name());
         PolicyKind::every().map(PolicyKind::name).chain(others.map(PolicyKind::redis_name))
     }
 
-    /// All of them, as a sentence lists them.
+    /// Returns [`PolicyKind::known_names`], separated by commas.
     pub fn names() -> String {
         PolicyKind::known_names().collect::<Vec<_>>().join(", ")
     }
 
-    /// Whether it matters when entries expire: then [`crate::Evictor::expires`] is to be told.
-    pub fn heeds_expiry(self) -> bool {
+    /// Returns true if [`crate::Evictor::on_expiry_change`] must be called.
+    pub fn depends_on_expiry(self) -> bool {
         use PolicyKind::{VolatileLfu, VolatileLru, VolatileRandom, VolatileTtl};
         matches!(self, VolatileLru | VolatileLfu | VolatileRandom | VolatileTtl)
     }
 
-    /// Whether a rank says the same in every pool, whatever that steers by: then entries keep their order in another one.
-    pub(crate) fn ranks_travel(self) -> bool {
+    /// Returns true if ranks do not depend on a pool's state, so that entries keep their order in another pool.
+    pub(crate) fn has_portable_ranks(self) -> bool {
         use PolicyKind::{Gdsf, Learned, Lirs, Random, Sieve, VolatileRandom, Wtinylfu};
         !matches!(self, Learned | Sieve | Gdsf | Lirs | Wtinylfu | Random | VolatileRandom)
     }
 
-    /// Whether entries of a class may have to go.
+    /// Returns true if entries of `class` may be evicted.
     pub(crate) fn evicts(self, class: usize) -> bool {
-        class != KEPT || !(self.heeds_expiry() || self == PolicyKind::Noeviction)
+        class != KEPT || !(self.depends_on_expiry() || self == PolicyKind::Noeviction)
     }
 
     /// The tick at which an entry was last used; `None` where that is not kept.
@@ -193,7 +191,7 @@ impl PolicyKind {
         }
     }
 
-    /// The empty state for one partition.
+    /// Creates the state of an empty partition.
     pub(crate) fn build(self) -> Box<dyn Policy> {
         match self {
             PolicyKind::Lru => Box::new(Lru::default()),
@@ -216,7 +214,7 @@ impl PolicyKind {
         }
     }
 
-    /// The class to evict from, given what all partitions use together.
+    /// Returns the class to evict from, given the usage of all partitions.
     pub(crate) fn class(self, pool: &Pool, usage: &Usage) -> usize {
         match self {
             PolicyKind::S3fifo => s3fifo::class(usage),
@@ -225,7 +223,7 @@ impl PolicyKind {
             PolicyKind::Arc => arc::class(pool, usage),
             PolicyKind::Lirs => lirs::class(pool, usage),
             PolicyKind::Wtinylfu => wtinylfu::class(pool, usage),
-            // They have one queue.
+            // The other policies have one queue.
             _ => 0,
         }
     }

@@ -2,7 +2,7 @@
 //! intervals of keys with a similar access history.
 //!
 //! ```text
-//!   every access --> the entry's history (its rank) --> for one key in ten: Learner --> Worth, a table
+//!   every access --> the entry's history (its rank) --> for one key in ten: Learner --> HitDensity, a table
 //!                                                                                         |
 //!   memory is needed: Sweep --the entries that it samples--> expected hits per byte <-----+
 //! ```
@@ -12,18 +12,18 @@
 //! (`weighting.rs`).
 
 mod counts;
+mod density;
 mod ghosts;
 mod hints;
 mod learner;
 mod model;
-mod past;
 mod plain;
+mod reuse;
 mod shift;
 mod split;
 mod start;
 mod sweep;
 mod weighting;
-mod worth;
 
 use predis_types::lock;
 use std::ops::Range;
@@ -34,29 +34,29 @@ use crate::miss_cost::MissCost;
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
 use crate::rank::Rank;
-use crate::seen::{Deed, Seen};
+use crate::sample::{AccessKind, SampledAccess};
+use density::HitDensity;
 use ghosts::Ghosts;
-pub use hints::{Hint, Unheeded};
+pub use hints::{Hint, HintError};
 use learner::Learner;
-pub use model::{Lesson, Model, Settings};
-use past::Past;
-pub(crate) use past::uses;
+pub use model::{Model, Settings, TrainingStats};
+use reuse::Reuse;
+pub(crate) use reuse::uses;
 use shift::Change;
-use split::{ARMS, CONTROL, Split, TRIAL};
-pub(crate) use sweep::{Look, Places, Sweep};
+use split::{ARMS, CONTROL, Split, TREATMENT};
+pub(crate) use sweep::{Priorities, Samples, Sweep};
 use weighting::TypicalCost;
-use worth::Worth;
 
-/// Of the candidates for eviction: those that were looked at.
-pub(crate) const KNOWN: usize = 0;
-/// Those that are to be looked at next.
-pub(crate) const NEXT: usize = 1;
+/// The class that tells an evictor to evict a sampled candidate.
+pub(crate) const EVICT: usize = 0;
+/// The class that tells an evictor to sample more entries.
+pub(crate) const SAMPLE: usize = 1;
 
-/// Uses that follow each other within this share of the entries, in requests, count as one.
+/// Accesses count as one if fewer requests lie between them than this percentage of the entries.
 const BURST_PERCENT: u64 = 3;
 
-/// Partitions tell of their requests so that the clock is behind by at most one part in so many of the entries; and after
-/// so many at the latest.
+/// A partition adds its requests to the clock in batches. The clock lags by at most one part in `CLOCK_PARTS` of the
+/// entries, and a batch has at most `CLOCK_STEP` requests.
 const CLOCK_PARTS: u64 = 32;
 const CLOCK_STEP: u64 = 64;
 
@@ -64,52 +64,52 @@ const CLOCK_STEP: u64 = 64;
 /// but in their own order, so that a retracted shift has cost only the least valuable ones.
 const STALE_DISCOUNT: f32 = 0.001;
 
-/// What one model says, and what is learned on top of it.
+/// One arm of an experiment: a model, and the statistics that have been collected since it was applied.
 #[derive(Debug)]
 struct Arm {
-    worth: Worth,
+    density: HitDensity,
     /// A copy of the learner's setting, for readers that take no lock.
     cost_exponent_percent: AtomicU8,
     learner: Mutex<Learner>,
 }
 
 impl Arm {
-    /// One that has counted nothing yet.
+    /// Creates an arm without statistics.
     fn new() -> Arm {
-        let worth = Worth::default();
-        worth.learn(&counts::Counts::default());
-        Arm { worth, cost_exponent_percent: AtomicU8::new(0), learner: Mutex::default() }
+        let density = HitDensity::default();
+        density.learn(&counts::Counts::default());
+        Arm { density, cost_exponent_percent: AtomicU8::new(0), learner: Mutex::default() }
     }
 
     fn learner(&self) -> MutexGuard<'_, Learner> {
         lock(&self.learner)
     }
 
-    /// Changes its learner; the table follows at once.
+    /// Changes the learner, and updates the table.
     fn change(&self, now: u64, entries: u64, change: impl FnOnce(&mut Learner)) {
         let mut learner = self.learner();
         change(&mut learner);
         self.cost_exponent_percent.store(learner.cost_exponent_percent(), Relaxed);
-        learner.update_table(&self.worth, now, entries);
+        learner.update_table(&self.density, now, entries);
     }
 }
 
-/// What all partitions of a pool share.
+/// The state that all partitions of a pool share.
 #[derive(Debug)]
 pub(crate) struct Learning {
-    /// The requests until now.
+    /// The number of requests so far.
     clock: AtomicU64,
-    /// When to learn next.
+    /// The time of the next table update.
     due: AtomicU64,
     /// The time of the last workload shift, or 0 if there is none.
     shifted_at: AtomicU64,
     /// The number of workload shifts that have been detected.
     shifts: AtomicU64,
-    /// Of all keys; and of those that another model is tried on. Each is made at its first use: its tables are large, and many
-    /// tenants never evict or have a trial.
+    /// The control arm and the treatment arm. Each is allocated at its first use, because its tables are large, and many
+    /// tenants never evict or run an experiment.
     arms: [OnceLock<Arm>; ARMS],
     split: Split,
-    /// Whether recency alone decides for now.
+    /// Whether models are suspended, so that recency alone decides.
     is_suspended: AtomicBool,
     /// Whether the models' cost exponents have no effect for now.
     ignores_costs: AtomicBool,
@@ -148,23 +148,23 @@ impl Learning {
     }
 
     fn arms_in_use(&self) -> impl Iterator<Item = &Arm> {
-        (0..if self.split.is_on() { ARMS } else { TRIAL }).map(|arm| self.arm(arm))
+        (0..if self.split.is_on() { ARMS } else { TREATMENT }).map(|arm| self.arm(arm))
     }
 
     pub(crate) fn sweep(&self) -> MutexGuard<'_, Sweep> {
         lock(&self.sweep)
     }
 
-    /// Where entries stand now.
-    pub(crate) fn places(&self) -> Now<'_> {
-        // Entries keep the class of a trial that has ended until their next use.
-        let tried = if self.split.is_on() { TRIAL } else { CONTROL };
+    /// Returns the current eviction order.
+    pub(crate) fn priorities(&self) -> Now<'_> {
+        // After an experiment has ended, entries keep its class until their next access.
+        let treatment = if self.split.is_on() { TREATMENT } else { CONTROL };
         let now = self.now();
-        let arms = [CONTROL, tried].map(|arm| self.arm(arm));
+        let arms = [CONTROL, treatment].map(|arm| self.arm(arm));
         let cost_exponents = arms.map(|arm| arm.cost_exponent_percent.load(Relaxed));
         let weighs_costs = cost_exponents != [0; ARMS] && !self.ignores_costs.load(Relaxed);
         Now {
-            tables: arms.map(|arm| &arm.worth),
+            tables: arms.map(|arm| &arm.density),
             cost_exponents,
             typical_cost: weighs_costs.then(|| self.typical_cost.get()),
             now,
@@ -193,42 +193,43 @@ impl Learning {
         self.split.get()
     }
 
-    pub(crate) fn is_on_trial(&self, hash: u64) -> bool {
-        self.split.arm_of(hash) == TRIAL
+    pub(crate) fn is_in_treatment(&self, hash: u64) -> bool {
+        self.split.arm_of(hash) == TREATMENT
     }
 
-    /// The same place in the arm that the key with this hash is in.
+    /// Sets the rank's class to the arm of the key with this hash.
     #[inline]
     pub(crate) fn in_arm(&self, hash: u64, rank: Rank) -> Rank {
         Rank::new(self.split.arm_of(hash), rank.order())
     }
 
-    /// From which arms an entry has to go.
+    /// Returns the arms to evict from.
     pub(crate) fn over(&self, usage: &Usage) -> Range<usize> {
         self.split.over(usage)
     }
 
-    /// Keys with a hash up to this are to be seen.
-    pub(crate) fn most_hash(&self) -> u64 {
+    /// Returns the highest hash that must be sampled.
+    pub(crate) fn max_hash(&self) -> u64 {
         self.arms[CONTROL].get().map_or(learner::INITIAL_MAX_HASH, |arm| arm.learner().max_hash())
     }
 
-    /// Whether it is time to draw conclusions.
+    /// Returns true if the tables are due for an update.
     pub(crate) fn is_due(&self) -> bool {
         self.now() >= self.due.load(Relaxed)
     }
 
     /// Counts the sampled accesses of a cache of `entries`, and updates the tables if that is due.
-    pub(crate) fn learn(&self, seen: &[Seen], entries: u64, is_full: bool) {
+    pub(crate) fn learn(&self, seen: &[SampledAccess], entries: u64, is_full: bool) {
         let now = self.now();
         let is_due = self.is_due();
         for (number, arm) in self.arms_in_use().enumerate() {
             let mut learner = arm.learner();
-            let accesses =
-                seen.iter().filter(|seen| matches!(seen.deed, Deed::Hit | Deed::Written | Deed::Entered));
+            let accesses = seen.iter().filter(|seen| {
+                matches!(seen.kind, AccessKind::Hit | AccessKind::Written | AccessKind::Inserted)
+            });
             let change = accesses.filter_map(|seen| learner.note(seen, now, entries, is_full)).last();
             if is_due || change.is_some() {
-                let pause = learner.learn(&arm.worth, now, entries, is_full);
+                let pause = learner.learn(&arm.density, now, entries, is_full);
                 self.due.store(now + pause, Relaxed);
             }
             // Both arms see the same accesses, so they detect the same shifts.
@@ -244,7 +245,7 @@ impl Learning {
         self.shifts.load(Relaxed)
     }
 
-    /// One that goes on from here by itself, by what the control arm knows.
+    /// Returns an independent copy of the control arm.
     pub(crate) fn fork(&self) -> Learning {
         let fork = Learning::default();
         fork.clock.store(self.now(), Relaxed);
@@ -258,46 +259,47 @@ impl Learning {
         fork
     }
 
-    /// Knows nothing from now on, and counts every key for good.
-    pub(crate) fn study(&self) {
+    /// Discards the model and the statistics. From now on every key is counted, and nothing fades.
+    pub(crate) fn begin_training(&self) {
         *self.learner() = Learner::thorough();
         self.arm(CONTROL).cost_exponent_percent.store(0, Relaxed);
     }
 
-    /// Begins anew with a model, in a cache of so many entries.
-    pub(crate) fn begin_with(&self, model: Arc<Model>, is_fixed: bool, entries: u64) {
+    /// Replaces the statistics with a model, in a cache of `entries`.
+    pub(crate) fn reset_to_model(&self, model: Arc<Model>, is_fixed: bool, entries: u64) {
         self.arm(CONTROL)
-            .change(self.now(), entries, |learner| learner.begin_with(model, is_fixed, self.now()));
+            .change(self.now(), entries, |learner| learner.reset_to_model(model, is_fixed, self.now()));
     }
 
-    /// Goes on with another model behind what was counted.
-    pub(crate) fn lean_on(&self, model: Arc<Model>, entries: u64) {
-        self.arm(CONTROL).change(self.now(), entries, |learner| learner.lean_on(model));
+    /// Replaces the model behind the statistics.
+    pub(crate) fn set_prior(&self, model: Arc<Model>, entries: u64) {
+        self.arm(CONTROL).change(self.now(), entries, |learner| learner.set_prior(model));
     }
 
-    /// Has another model decide for some keys.
-    pub(crate) fn begin_trial(&self, model: Arc<Model>, (share, salt): (u16, u64), entries: u64) {
-        let mut tried = self.learner().clone();
-        tried.begin_with(model, false, self.now());
-        self.arm(TRIAL).change(self.now(), entries, |learner| *learner = tried);
+    /// Starts an experiment in which `model` decides for a share of the keys.
+    pub(crate) fn begin_experiment(&self, model: Arc<Model>, (share, salt): (u16, u64), entries: u64) {
+        let mut treatment = self.learner().clone();
+        treatment.reset_to_model(model, false, self.now());
+        self.arm(TREATMENT).change(self.now(), entries, |learner| *learner = treatment);
         self.split.set(share, salt);
     }
 
-    /// Has it decide for another share of the keys.
+    /// Changes the share of the treatment arm.
     pub(crate) fn set_share(&self, (share, salt): (u16, u64)) {
         self.split.set(share, salt);
     }
 
-    /// Ends the trial. What was tried decides for all keys, with what it has learned since, or for none.
-    pub(crate) fn end_trial(&self, is_promoted: bool, entries: u64) {
-        let tried = std::mem::take(&mut *self.arm(TRIAL).learner());
+    /// Ends the experiment. If the treatment arm is promoted, it replaces the control arm, with the statistics that it has
+    /// collected.
+    pub(crate) fn end_experiment(&self, is_promoted: bool, entries: u64) {
+        let treatment = std::mem::take(&mut *self.arm(TREATMENT).learner());
         if is_promoted {
-            self.arm(CONTROL).change(self.now(), entries, |learner| *learner = tried);
+            self.arm(CONTROL).change(self.now(), entries, |learner| *learner = treatment);
         }
         self.split.set(0, 0);
     }
 
-    /// The traffic has changed: the next lesson is of what comes from now on.
+    /// Records drift, so that the next training statistics cover only the traffic that follows.
     pub(crate) fn note_change(&self) {
         self.arms_in_use().for_each(|arm| arm.learner().note_change(self.now()));
     }
@@ -307,15 +309,15 @@ impl Learning {
         self.learner().snapshot(self.now(), entries)
     }
 
-    /// What the traffic has taught in a cache of so many entries.
-    pub(crate) fn lesson(&self, entries: u64) -> Lesson {
-        self.learner().lesson(self.now(), entries)
+    /// Returns the training statistics of a cache of `entries`.
+    pub(crate) fn training_stats(&self, entries: u64) -> TrainingStats {
+        self.learner().training_stats(self.now(), entries)
     }
 }
 
-/// The order at a time: by what entries are worth for their room; of equals, who was not used for longest.
+/// The eviction order at one time: by expected hits per byte, and then by idle time.
 pub(crate) struct Now<'a> {
-    tables: [&'a Worth; ARMS],
+    tables: [&'a HitDensity; ARMS],
     cost_exponents: [u8; ARMS],
     /// `None` while miss costs play no part.
     typical_cost: Option<MissCost>,
@@ -326,86 +328,87 @@ pub(crate) struct Now<'a> {
 }
 
 impl Now<'_> {
-    /// What an entry is worth, whatever its size.
+    /// Returns an entry's hit density, regardless of its size.
     #[inline]
-    pub(crate) fn worth(&self, rank: Rank) -> f32 {
-        self.tables[rank.class().min(TRIAL)].of(Past::of(rank), self.now)
+    pub(crate) fn density(&self, rank: Rank) -> f32 {
+        self.tables[rank.class().min(TREATMENT)].of(Reuse::of(rank), self.now)
     }
 }
 
-impl Places for Now<'_> {
+impl Priorities for Now<'_> {
     #[inline(always)]
-    fn place(&self, rank: Rank, cost: u64, miss_cost: impl FnOnce() -> MissCost) -> u64 {
-        let mut worth = if self.is_suspended { 0.0 } else { self.worth(rank) / cost.max(1) as f32 };
+    fn priority(&self, rank: Rank, cost: u64, miss_cost: impl FnOnce() -> MissCost) -> u64 {
+        let mut density = if self.is_suspended { 0.0 } else { self.density(rank) / cost.max(1) as f32 };
         if let Some(typical) = self.typical_cost {
-            worth *= weighting::factor(miss_cost(), typical, self.cost_exponents[rank.class().min(TRIAL)]);
+            density *=
+                weighting::factor(miss_cost(), typical, self.cost_exponents[rank.class().min(TREATMENT)]);
         }
-        let age = Past::of(rank).age(self.now);
-        let worth = if age > self.max_fresh_age { worth * STALE_DISCOUNT } else { worth };
+        let age = Reuse::of(rank).age(self.now);
+        let density = if age > self.max_fresh_age { density * STALE_DISCOUNT } else { density };
         let idle = age.min(u64::from(u32::MAX)) as u32;
-        u64::from(worth.to_bits()) << 32 | u64::from(!idle)
+        u64::from(density.to_bits()) << 32 | u64::from(!idle)
     }
 }
 
-/// Ranks are what is kept of an entry's uses.
+/// The policy's state in one partition. A rank holds the entry's [`Reuse`].
 #[derive(Debug, Default)]
 pub(crate) struct Learned {
     ghosts: Ghosts,
-    /// Requests that the clock does not count yet, and how many there may be.
-    untold: u64,
-    most_untold: u64,
+    /// The requests that have not been added to the clock yet, and their maximum.
+    pending: u64,
+    max_pending: u64,
     burst: u64,
 }
 
 impl Learned {
-    /// Counts a request; how many there were.
+    /// Counts a request, and returns the current time.
     #[inline]
     fn tick(&mut self, pool: &Pool) -> u64 {
         let clock = &pool.learning().clock;
-        self.untold += 1;
-        if self.untold <= self.most_untold {
-            return clock.load(Relaxed) + self.untold;
+        self.pending += 1;
+        if self.pending <= self.max_pending {
+            return clock.load(Relaxed) + self.pending;
         }
-        self.tell(pool)
+        self.advance_clock(pool)
     }
 
-    /// Adds what was counted to the clock; how far that is.
+    /// Adds the pending requests to the clock, and returns the current time.
     #[inline(never)]
-    fn tell(&mut self, pool: &Pool) -> u64 {
-        let (clock, told) = (&pool.learning().clock, std::mem::take(&mut self.untold));
-        if pool.is_of_copies() {
+    fn advance_clock(&mut self, pool: &Pool) -> u64 {
+        let (clock, requests) = (&pool.learning().clock, std::mem::take(&mut self.pending));
+        if pool.is_for_replicas() {
             return clock.load(Relaxed);
         }
         let entries = pool.items();
         self.burst = entries * BURST_PERCENT / 100;
-        self.most_untold = (entries / (pool.partitions() as u64 * CLOCK_PARTS)).min(CLOCK_STEP);
-        clock.fetch_add(told, Relaxed) + told
+        self.max_pending = (entries / (pool.partitions() as u64 * CLOCK_PARTS)).min(CLOCK_STEP);
+        clock.fetch_add(requests, Relaxed) + requests
     }
 }
 
 impl Policy for Learned {
-    fn holds(&mut self, entries: usize) {
+    fn set_entries(&mut self, entries: usize) {
         self.ghosts.set_entries(entries);
     }
 
-    fn enters(&mut self, pool: &Pool, key: Key, _: u64) -> Rank {
+    fn on_insert(&mut self, pool: &Pool, key: Key, _: u64) -> Rank {
         let now = self.tick(pool);
-        let past = self.ghosts.take(key.hash).map(|past| past.used(now, self.burst));
-        past.unwrap_or(Past::first(now)).rank()
+        let reuse = self.ghosts.take(key.hash).map(|reuse| reuse.used(now, self.burst));
+        reuse.unwrap_or(Reuse::first(now)).rank()
     }
 
-    /// No request: all are alike, in every partition.
-    fn adopts(&mut self, pool: &Pool, _: Key, _: u64) -> Rank {
-        Past::first(pool.learning().now()).rank()
+    /// This is not a request, so the clock stands still, and all adopted entries are equally old.
+    fn on_adopt(&mut self, pool: &Pool, _: Key, _: u64) -> Rank {
+        Reuse::first(pool.learning().now()).rank()
     }
 
-    fn used(&mut self, pool: &Pool, _: &dyn Fn() -> u64, rank: Rank, _: u64) -> Rank {
+    fn on_access(&mut self, pool: &Pool, _: &dyn Fn() -> u64, rank: Rank, _: u64) -> Rank {
         let now = self.tick(pool);
-        Past::of(rank).used(now, self.burst).rank()
+        Reuse::of(rank).used(now, self.burst).rank()
     }
 
-    fn judge(&mut self, pool: &Pool, key: Key, rank: Rank, _: u64) -> Verdict {
-        self.ghosts.insert(pool, key.hash, Past::of(rank), pool.learning().now() + self.untold);
-        Verdict::Goes
+    fn on_candidate(&mut self, pool: &Pool, key: Key, rank: Rank, _: u64) -> Verdict {
+        self.ghosts.insert(pool, key.hash, Reuse::of(rank), pool.learning().now() + self.pending);
+        Verdict::Evict
     }
 }

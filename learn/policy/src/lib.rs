@@ -1,29 +1,26 @@
-//! Eviction policies; pure.
+//! Eviction policies. This crate is pure: it knows nothing of values, storage, tenants or clocks.
 //!
-//! A policy's *state* is per (tenant, partition): a [`Rank`] with each entry, and an [`Evictor`], which are touched
-//! under the shard's lock. Its *decisions* are per (node, tenant): all the partitions of a tenant on a node share a
-//! [`Pool`], which adds up what they use and compares who is next in each. So a budget is never cut into pieces, and 256
-//! partitions evict as one would.
+//! A policy keeps its *state* for each tenant and partition: a [`Rank`] in each entry, and an [`Evictor`]. The shard's lock
+//! guards both. Its *decisions* cover a tenant's whole node: all partitions share a [`Pool`], which adds up their usage and
+//! compares their eviction candidates. So the budget is not divided, and 256 partitions evict as one cache would.
 //!
 //! ```text
-//!   shard 0: Evictor --who is next--+                         over()?   budget against the sum of all costs
-//!   shard 1: Evictor --who is next--+--> Pool (atomics) --->  victim(): the class by total use, then the partition
-//!   shard P: Evictor --who is next--+                                   whose next one ranks lowest
+//!   shard 0: Evictor --candidates--+                         over():   compares the total cost with the budget
+//!   shard 1: Evictor --candidates--+--> Pool (atomics) --->  victim(): selects a class by the total usage, and then
+//!   shard P: Evictor --candidates--+                                   the partition with the lowest candidate
 //! ```
 //!
-//! The owner of the shards drives it: after every change to a partition [`Pool::publish`]; and to make room, `while
-//! pool.over_with(incoming)`, take [`Pool::victim`], lock that partition, [`Evictor::evict`], publish.
-//! [`Eviction::Again`] and [`Eviction::Empty`] mean: look again. What costs more than the whole budget never fits and is
-//! to be refused before.
+//! The owner of the shards drives eviction. It calls [`Pool::publish`] after every change to a partition. While
+//! [`Pool::over_with`] is true, it locks the partition that [`Pool::victim`] names, calls [`Evictor::evict`], and publishes
+//! again. An entry that costs more than the whole budget can never fit, so the owner must reject it first.
 //!
-//! The policy `learned` finds who is next in another way ([`Pool::learn`]): what an entry is worth changes with time.
+//! Under `learned`, an entry's priority changes with time, so candidates are found by sampling.
 //!
 //! A pool's [`CostMeter`] measures what misses cost, and `learned` can weigh keys by that.
-//!
-//! This crate does not know values, storage, tenants or clocks.
 
 mod ages;
 mod arc;
+mod candidates;
 mod evictor;
 mod fifo;
 mod gdsf;
@@ -31,7 +28,6 @@ mod ghost;
 mod kind;
 mod learned;
 mod lfu;
-mod lineup;
 mod lirs;
 mod lru;
 mod miss_cost;
@@ -42,7 +38,7 @@ mod pool;
 mod random;
 mod rank;
 mod s3fifo;
-mod seen;
+mod sample;
 mod sieve;
 mod sketch;
 mod ttl;
@@ -51,11 +47,11 @@ mod volatile;
 mod window;
 mod wtinylfu;
 
-pub use evictor::{Entries, Eviction, Evictor, Shown};
+pub use evictor::{Entries, EntryInfo, Eviction, Evictor};
 pub use kind::{PolicyKind, UnknownPolicy};
-pub use learned::{Hint, Lesson, Model, Settings, Unheeded};
+pub use learned::{Hint, HintError, Model, Settings, TrainingStats};
 pub use miss_cost::{CostMeter, MissCost, OriginTime, PatternTime};
 pub use policy::{CLASSES, History, Key};
 pub use pool::{Pool, Usage};
 pub use rank::Rank;
-pub use seen::{Deed, Seen};
+pub use sample::{AccessKind, SampledAccess};

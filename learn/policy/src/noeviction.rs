@@ -1,4 +1,4 @@
-//! Noeviction: every entry is kept, and who writes beyond the budget is refused.
+//! Redis's `noeviction`: keeps every entry, so that writes beyond the budget are rejected.
 
 use crate::lru::TIES;
 use crate::policy::{Key, Policy, Verdict};
@@ -6,20 +6,20 @@ use crate::pool::Pool;
 use crate::rank::Rank;
 use crate::volatile::KEPT;
 
-/// Ranks are the time of the last use, for OBJECT IDLETIME.
+/// A rank is the time of the last access, for OBJECT IDLETIME.
 #[derive(Debug, Default)]
 pub(crate) struct Noeviction;
 
 impl Policy for Noeviction {
-    fn enters(&mut self, _: &Pool, _: Key, tick: u64) -> Rank {
+    fn on_insert(&mut self, _: &Pool, _: Key, tick: u64) -> Rank {
         Rank::new(KEPT, tick << TIES)
     }
 
-    fn used(&mut self, _: &Pool, _: &dyn Fn() -> u64, _: Rank, tick: u64) -> Rank {
+    fn on_access(&mut self, _: &Pool, _: &dyn Fn() -> u64, _: Rank, tick: u64) -> Rank {
         Rank::new(KEPT, tick << TIES)
     }
 
-    fn judge(&mut self, _: &Pool, _: Key, rank: Rank, _: u64) -> Verdict {
-        Verdict::Stays(rank)
+    fn on_candidate(&mut self, _: &Pool, _: Key, rank: Rank, _: u64) -> Verdict {
+        Verdict::Keep(rank)
     }
 }

@@ -1,9 +1,8 @@
-//! A ghost list that knows of each key when it was used last, as LIRS asks for it.
+//! A ghost list that also stores each key's last access time, as LIRS requires.
 //!
-//! A ring in order of leaving and a hash index over it: 16 bytes a remembered key plus about 8 for the index.
-//! How long a key is remembered is judged by the pool's window, common to all partitions, so that many lists
-//! forget in the order one would. A fingerprint has 32 bits, as in the paper: of `n` keys asked for, about `n
-//! * len / 2^32` are wrongly taken for remembered. Does not know entries that are in the cache.
+//! It is a ring in eviction order with a hash index, and takes about 24 bytes for each key. The pool's window decides when a
+//! key is forgotten, so that the lists of all partitions behave as one. A fingerprint has 32 bits, as in the paper, so a
+//! lookup has a false positive with a probability of `len / 2^32`.
 
 use std::collections::VecDeque;
 
@@ -13,7 +12,7 @@ use predis_types::mix64;
 use crate::policy::Key;
 use crate::pool::Pool;
 
-/// A key that left: its fingerprint, its cost, and its number in the pool's window.
+/// An evicted key: its fingerprint, its cost, and its number in the pool's window.
 #[derive(Clone, Copy, Debug)]
 struct Departed {
     fingerprint: u32,
@@ -25,25 +24,25 @@ struct Departed {
 #[derive(Debug, Default)]
 pub(crate) struct Numbered {
     ring: VecDeque<Departed>,
-    /// The position of the ring's first entry; positions count up as entries come, wrapping.
+    /// The position of the ring's first entry. Positions increase with each entry, and wrap around.
     first: u32,
-    /// Positions of ring entries. One that came back stays in the ring, not indexed, until it is dropped.
+    /// The positions of the ring's entries. A key that has returned leaves the index, but stays in the ring.
     index: HashTable<u32>,
 }
 
-/// The part of a key's hash that is remembered.
+/// Returns the part of a key's hash that is stored.
 fn fingerprint(key_hash: u64) -> u32 {
     (mix64(key_hash) >> 32) as u32
 }
 
-/// The index's hash of a fingerprint.
+/// Returns the index's hash of a fingerprint.
 fn index_hash(fingerprint: u32) -> u64 {
     mix64(u64::from(fingerprint))
 }
 
 impl Numbered {
-    /// Remembers a key that left with its cost (counted as at least 1, so that the list stays bounded), by a number that is
-    /// no less than this one, and greater than all before; all lists together remember keys of at most `capacity`.
+    /// Adds an evicted key with a number of at least `least`. All lists together hold keys that cost at most `capacity`. A
+    /// key costs at least 1, so that the list stays bounded.
     pub(crate) fn remember(&mut self, pool: &Pool, key: Key, capacity: u64, least: u64) {
         let cost = u32::try_from(key.cost.max(1)).unwrap_or(u32::MAX);
         let number = pool.ghosts(0).enter(u64::from(cost), capacity, least).number;
@@ -57,7 +56,7 @@ impl Numbered {
         });
     }
 
-    /// Takes a key back out if it was still remembered; the number that it had.
+    /// Removes a key, and returns its number if it was still remembered.
     pub(crate) fn take(&mut self, pool: &Pool, key_hash: u64) -> Option<u64> {
         self.drop_forgotten(pool);
         let fingerprint = fingerprint(key_hash);
@@ -69,7 +68,7 @@ impl Numbered {
         pool.ghosts(0).take(departed.number, u64::from(departed.cost)).then_some(departed.number)
     }
 
-    /// Drops from the front what the window has forgotten. Amortised O(1), as each entry is dropped once.
+    /// Drops the keys that the window has forgotten. This takes amortised constant time, because each key is dropped once.
     fn drop_forgotten(&mut self, pool: &Pool) {
         let floor = pool.ghosts(0).floor();
         while let Some(front) = self.ring.front().filter(|front| front.number < floor) {

@@ -1,22 +1,23 @@
-//! What a policy decides: where an entry stands when it comes, when it is used, and whether it goes when its turn is.
+//! The interface of a policy: it ranks an entry when that is inserted or accessed, and decides whether a candidate is
+//! evicted.
 //!
-//! A policy is arithmetic on one word for each entry. Who is next, over all of them, is found by
-//! [`crate::Evictor`], and over all partitions by [`crate::Pool`]. Does not know which policies there are.
+//! A policy computes one word for each entry. [`crate::Evictor`] finds the candidates within a partition, and
+//! [`crate::Pool`] compares the partitions.
 
 use crate::pool::Pool;
 use crate::rank::Rank;
 
-/// How many queues of one policy there may be, whose heads are compared across partitions.
+/// The maximum number of queues that a policy may have.
 pub const CLASSES: usize = 3;
 
 /// An entry as a policy sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Key {
-    /// The whole hash of the key, by which it is known again after it has left.
+    /// The full hash of the key, which identifies it even after its eviction.
     pub hash: u64,
-    /// What it takes of the budget: bytes on a node, 1 in a replay that counts objects.
+    /// Its share of the budget: bytes on a node, or 1 in a replay that counts objects.
     pub cost: u64,
-    /// When it expires, in milliseconds since the Unix epoch; `None`: never.
+    /// Its expiry time in milliseconds since the Unix epoch, if it has one.
     pub expire_at_ms: Option<u64>,
 }
 
@@ -29,40 +30,39 @@ pub enum History {
     Uses(u64),
 }
 
-/// What is to become of the entry whose turn it is.
+/// A policy's decision about an eviction candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It goes.
-    Goes,
-    /// It stays, and stands here from now on. Only finitely many of these follow each other without a use between
-    /// them.
-    Stays(Rank),
+    /// The entry is evicted.
+    Evict,
+    /// The entry is kept with this rank. A policy may only keep a finite number of candidates between two accesses.
+    Keep(Rank),
 }
 
-/// The state that a policy has in one partition of one tenant, besides what lies with the entries.
+/// A policy's state in one partition of one tenant, apart from the ranks.
 ///
-/// `tick` orders events across partitions: a node gives monotonic microseconds, a replay the request's number. One that
-/// goes back a little, as concurrent threads may produce, costs a little order and nothing else.
+/// `tick` orders events across partitions. A node passes monotonic microseconds, and a replay passes the request's number.
+/// Concurrent threads may pass ticks slightly out of order, which only makes the eviction order less exact.
 pub(crate) trait Policy: Send {
-    /// So many entries are in the partition, one of them about to enter.
-    fn holds(&mut self, _entries: usize) {}
+    /// Sets the number of entries in the partition, including one that is about to be inserted.
+    fn set_entries(&mut self, _entries: usize) {}
 
-    /// A key enters.
-    fn enters(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank;
+    /// Returns the rank of a new key.
+    fn on_insert(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank;
 
-    /// A key that was there before comes under this policy.
-    fn adopts(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
-        self.enters(pool, key, tick)
+    /// Returns the rank of an existing key that comes from another policy.
+    fn on_adopt(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
+        self.on_insert(pool, key, tick)
     }
 
-    /// It was read or overwritten. What it costs is to be asked for only where that counts.
-    fn used(&mut self, pool: &Pool, cost: &dyn Fn() -> u64, rank: Rank, tick: u64) -> Rank;
+    /// Returns an entry's rank after a read or an overwrite. `cost` may cause a cache miss, so it is called only if needed.
+    fn on_access(&mut self, pool: &Pool, cost: &dyn Fn() -> u64, rank: Rank, tick: u64) -> Rank;
 
-    /// It expires at another time than before, or no more.
-    fn expires(&mut self, _pool: &Pool, _key: Key, rank: Rank, _tick: u64) -> Rank {
+    /// Returns an entry's rank after its expiry time was changed or removed.
+    fn on_expiry_change(&mut self, _pool: &Pool, _key: Key, rank: Rank, _tick: u64) -> Rank {
         rank
     }
 
-    /// Its turn has come.
-    fn judge(&mut self, pool: &Pool, key: Key, rank: Rank, tick: u64) -> Verdict;
+    /// Decides about the entry with the lowest rank of its class.
+    fn on_candidate(&mut self, pool: &Pool, key: Key, rank: Rank, tick: u64) -> Verdict;
 }

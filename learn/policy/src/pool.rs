@@ -1,9 +1,8 @@
-//! What all partitions of one tenant on one node share: the budget, what is used of it, and the stamps of the
-//! queues' tails, from which the next victim is chosen.
+//! The state that all partitions of one tenant on one node share: the budget, its usage, and each partition's best eviction
+//! candidate.
 //!
-//! Everything but the ghost window is an atomic read and written with relaxed ordering: a decision made on a
-//! value that is a moment old is a slightly worse decision, never a wrong state, because each entry is judged
-//! again under its shard's lock. Does not know entries, keys or what a policy's classes mean.
+//! Most fields are relaxed atomics. A stale value can only make a decision slightly worse, because each candidate is checked
+//! again under its shard's lock.
 
 mod learning;
 mod tails;
@@ -18,17 +17,17 @@ use crate::kind::PolicyKind;
 use crate::learned::{self, Learning};
 use crate::miss_cost::CostMeter;
 use crate::policy::CLASSES;
-use crate::seen::{Sample, Seen};
+use crate::sample::{Sample, SampledAccess};
 use crate::window::GhostWindow;
 use tails::{EMPTY, Tails};
 
-/// How many ghost lists a policy may have.
+/// The maximum number of ghost lists that a policy may have.
 const GHOSTS: usize = 2;
 
-/// How much of a budget is used, by class.
+/// The usage of a budget, by class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Usage {
-    /// The most the entries may cost together; `u64::MAX` is no limit.
+    /// The maximum total cost of the entries, or `u64::MAX` for no limit.
     pub budget: u64,
     /// The summed cost of the entries of each class.
     pub used: [u64; CLASSES],
@@ -37,13 +36,13 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// The summed cost of all entries.
+    /// Returns the total cost of all entries.
     pub fn total(&self) -> u64 {
         self.used.iter().fold(0, |sum, used| sum.saturating_add(*used))
     }
 }
 
-/// The shared side of a tenant's policies on a node. A tenant that changes policy gets a new pool.
+/// The eviction state of a tenant on a node. A tenant that changes its policy gets a new pool.
 #[derive(Debug)]
 pub struct Pool {
     kind: PolicyKind,
@@ -51,48 +50,50 @@ pub struct Pool {
     budget: AtomicU64,
     used: [AtomicU64; CLASSES],
     items: [AtomicU64; CLASSES],
-    /// What is used besides entries, which no eviction of single ones gives back.
-    standing: AtomicU64,
-    /// The pool that it replaces, until the last entries have left that: they count against this budget.
+    /// The cost that belongs to no entry, so that evicting one does not release it.
+    overhead: AtomicU64,
+    /// The pool that this one replaces. Entries that have yet to move from there count against this budget.
     before: Weak<Pool>,
     ghosts: [GhostWindow; GHOSTS],
-    /// When counts of uses are halved.
+    /// Tells W-TinyLFU when to halve its counts.
     ages: Ages,
-    /// What the policy steers by, over all partitions; its own affair.
-    aim: AtomicU64,
-    /// What there is to learn from, and what follows; only where the policy learns.
+    /// A word of policy state that all partitions share. Each policy defines its meaning.
+    shared_word: AtomicU64,
+    /// The statistics and models of the policy `learned`.
     learning: Option<Arc<Learning>>,
-    /// Whether its entries are copies for other primaries, whose traffic teaches nothing here.
-    is_of_copies: bool,
+    /// Whether the entries are replicas. Their traffic is not learned from.
+    is_for_replicas: bool,
     /// It outlives the pool, because a pool that replaces this one takes it over.
     meter: Arc<CostMeter>,
-    /// What is done with a share of the keys.
+    /// The accesses to a sample of the keys.
     sample: Sample,
-    /// So many of the highest hashes are in it for shadows.
+    /// The number of the highest hashes that are sampled for the shadow caches.
     shadowed: AtomicU64,
-    /// Where the sample is written next, while somebody looks at what it has; held by that one.
-    spare: Mutex<Vec<Seen>>,
-    /// Whether something was evicted since the pool was last empty.
+    /// The sample's second buffer. The thread that consumes the sample holds this lock.
+    spare: Mutex<Vec<SampledAccess>>,
+    /// Whether an entry has been evicted since the pool was last empty.
     evicted: AtomicBool,
-    /// The partition that is asked first for the next victim.
+    /// The partition that wins the next tie between candidates.
     turn: AtomicUsize,
     tails: [Tails; CLASSES],
 }
 
 impl Pool {
-    /// A pool for policies of `kind` in `partitions` partitions, with room for `budget` (`u64::MAX`: no
-    /// limit).
+    /// Creates a pool for `partitions` partitions. A `budget` of `u64::MAX` means no limit.
     pub fn new(kind: PolicyKind, partitions: usize, budget: u64) -> Self {
         Pool::with(kind, partitions, budget, (kind == PolicyKind::Learned).then(Arc::default))
     }
 
-    /// The pool of the same tenant's copies for other primaries, without a limit. It goes by this one's clock and table, so a
-    /// copy that becomes the primary's keeps its ranks.
-    pub fn for_copies(&self) -> Pool {
-        Pool { is_of_copies: true, ..Pool::with(self.kind, self.partitions, u64::MAX, self.learning.clone()) }
+    /// Creates the pool for the same tenant's replicas, which has no limit. It shares this pool's clock and model, so that
+    /// entries keep their ranks when a replica is promoted.
+    pub fn for_replicas(&self) -> Pool {
+        Pool {
+            is_for_replicas: true,
+            ..Pool::with(self.kind, self.partitions, u64::MAX, self.learning.clone())
+        }
     }
 
-    /// The same in the place of another, whose entries come over bit by bit.
+    /// Makes this pool the successor of `before`, whose entries move over one partition at a time.
     #[must_use]
     pub fn replacing(self, before: Weak<Pool>) -> Pool {
         let meter = before.upgrade().map_or_else(|| self.meter.clone(), |before| before.meter.clone());
@@ -106,13 +107,13 @@ impl Pool {
             budget: AtomicU64::new(budget),
             used: Default::default(),
             items: Default::default(),
-            standing: AtomicU64::new(0),
+            overhead: AtomicU64::new(0),
             before: Weak::new(),
             ghosts: Default::default(),
             ages: Ages::default(),
-            aim: AtomicU64::new(0),
+            shared_word: AtomicU64::new(0),
             learning,
-            is_of_copies: false,
+            is_for_replicas: false,
             turn: AtomicUsize::new(0),
             evicted: AtomicBool::new(false),
             // The learned policy reads only the first table. The others would cost each tenant 9 KB.
@@ -124,11 +125,11 @@ impl Pool {
             shadowed: AtomicU64::new(0),
             spare: Mutex::default(),
         };
-        pool.aim_sample();
+        pool.update_sample_range();
         pool
     }
 
-    /// The kind of policy whose partitions share this pool.
+    /// Returns the policy.
     pub fn kind(&self) -> PolicyKind {
         self.kind
     }
@@ -139,41 +140,41 @@ impl Pool {
         &self.meter
     }
 
-    /// Whether a rank says the same in both: then entries move from one to the other at once, however many they are.
+    /// Returns true if ranks mean the same in both pools, so that entries can move between them in constant time.
     pub(crate) fn shares_ranks_with(&self, other: &Pool) -> bool {
         match (&self.learning, &other.learning) {
             (Some(one), Some(other)) => Arc::ptr_eq(one, other),
-            _ => self.kind == other.kind && self.kind.ranks_travel(),
+            _ => self.kind == other.kind && self.kind.has_portable_ranks(),
         }
     }
 
-    /// How many partitions the table of tails has room for.
+    /// Returns the number of partitions.
     pub fn partitions(&self) -> usize {
         self.partitions
     }
 
-    /// The budget; `u64::MAX` is no limit.
+    /// Returns the budget, or `u64::MAX` for no limit.
     pub fn budget(&self) -> u64 {
         self.budget.load(Relaxed)
     }
 
-    /// What of the budget is there for entries.
+    /// Returns the part of the budget that is available for entries.
     pub fn room(&self) -> u64 {
         match self.budget() {
             u64::MAX => u64::MAX,
-            budget => budget.saturating_sub(self.standing.load(Relaxed)),
+            budget => budget.saturating_sub(self.overhead.load(Relaxed)),
         }
     }
 
-    /// Changes the budget. A smaller one takes effect as the owner evicts while [`Pool::over`].
+    /// Changes the budget. A smaller one takes effect when the owner evicts.
     pub fn set_budget(&self, budget: u64) {
         let before = self.budget.swap(budget, Relaxed);
         if (before == u64::MAX) != (budget == u64::MAX) {
-            self.aim_sample();
+            self.update_sample_range();
         }
     }
 
-    /// What is used now. The parts are read one after another, so they may differ by what changes meanwhile.
+    /// Returns the usage. It is not an atomic snapshot.
     pub fn usage(&self) -> Usage {
         Usage {
             budget: self.budget(),
@@ -182,29 +183,29 @@ impl Pool {
         }
     }
 
-    /// All that is used: the summed cost of all entries, and what is taken besides.
+    /// Returns the total cost of the entries and the overhead.
     #[inline]
     pub fn used(&self) -> u64 {
         let own = |pool: &Pool| {
             pool.used
                 .iter()
-                .fold(pool.standing.load(Relaxed), |sum, used| sum.saturating_add(used.load(Relaxed)))
+                .fold(pool.overhead.load(Relaxed), |sum, used| sum.saturating_add(used.load(Relaxed)))
         };
         own(self).saturating_add(self.before.upgrade().map_or(0, |before| own(&before)))
     }
 
-    /// Accounts for what is used whatever entries there are, as long as there are some.
+    /// Charges overhead that belongs to no entry.
     pub fn hold(&self, cost: u64) {
-        self.standing.fetch_add(cost, Relaxed);
+        self.overhead.fetch_add(cost, Relaxed);
     }
 
-    /// The other way.
+    /// Reverses [`Pool::hold`].
     pub fn release(&self, cost: u64) {
-        let before = self.standing.fetch_sub(cost, Relaxed);
+        let before = self.overhead.fetch_sub(cost, Relaxed);
         debug_assert!(before >= cost, "what was held is released once");
     }
 
-    /// The number of entries.
+    /// Returns the number of entries.
     pub fn items(&self) -> u64 {
         self.usage().items.iter().sum()
     }
@@ -216,23 +217,22 @@ impl Pool {
         (entries as f64 * share) as usize
     }
 
-    /// Whether entries must go until the budget is kept.
+    /// Returns true if the budget is exceeded.
     #[inline]
     pub fn over(&self) -> bool {
         self.over_with(0)
     }
 
-    /// Whether entries must go before one of cost `incoming` fits.
+    /// Returns true if an entry that costs `incoming` would exceed the budget.
     #[inline]
     pub fn over_with(&self, incoming: u64) -> bool {
         self.used().saturating_add(incoming) > self.budget()
     }
 
-    /// Where the next victim is to be sought: (partition index, class). `None`: every published tail is
-    /// empty.
+    /// Returns the partition and the class to evict from, or `None` if no partition has published a candidate.
     ///
-    /// The kind names the class from what all partitions use together; of its tails the lowest is taken. If that class
-    /// is empty everywhere, the others are tried, but what the kind never evicts.
+    /// The policy selects a class from the total usage, and the partition with the lowest candidate in that class is chosen.
+    /// If the class is empty, the other classes that the policy may evict from are tried.
     pub fn victim(&self) -> Option<(usize, usize)> {
         if let Some(learning) = &self.learning {
             return self.least(learning);
@@ -245,38 +245,38 @@ impl Pool {
             .next()
     }
 
-    /// Where who is worth least was seen, or where to look at more.
+    /// Returns the partition of the best sampled candidate, or the one to sample next.
     fn least(&self, learning: &Learning) -> Option<(usize, usize)> {
         let mut sweep = learning.sweep();
         let has_entries = |partition: usize| self.tails[0].get(partition) != EMPTY;
         let arms = learning.over(&self.usage());
-        match sweep.next(&learning.places(), arms).filter(|partition| has_entries(*partition)) {
-            Some(partition) => Some((partition, learned::KNOWN)),
-            None => Some((sweep.look_at(self.partitions, has_entries)?, learned::NEXT)),
+        match sweep.next(&learning.priorities(), arms).filter(|partition| has_entries(*partition)) {
+            Some(partition) => Some((partition, learned::EVICT)),
+            None => Some((sweep.advance(self.partitions, has_entries)?, learned::SAMPLE)),
         }
     }
 
-    /// The partition whose next one ranks lowest in `class`; of several that rank alike, each has its turn.
+    /// Returns the partition with the lowest candidate in `class`. Ties are broken round-robin.
     fn lowest(&self, class: usize) -> Option<usize> {
         self.tails[class]
             .lowest(self.turn.load(Relaxed))
             .inspect(|partition| self.turn.store(partition + 1, Relaxed))
     }
 
-    /// Whether anything could be evicted.
+    /// Returns true if any entry can be evicted.
     pub fn has_victims(&self) -> bool {
         (0..CLASSES).any(|class| self.kind.evicts(class) && self.items[class].load(Relaxed) > 0)
             || self.before.upgrade().is_some_and(|before| before.has_victims())
     }
 
-    /// Writes into the table who is next in a partition. To be called after each change there, while its shard is
-    /// still locked; an index outside the pool is ignored.
+    /// Publishes a partition's candidates. Call it after each change, while the shard is still locked. A partition outside
+    /// the pool is ignored.
     pub fn publish(&self, partition: usize, evictor: &mut Evictor) {
         if partition >= self.partitions {
             return;
         }
-        if let (Some(look), Some(learning)) = (evictor.look(partition), &self.learning) {
-            learning.sweep().publish(partition, look, &learning.places());
+        if let (Some(samples), Some(learning)) = (evictor.samples(partition), &self.learning) {
+            learning.sweep().publish(partition, samples, &learning.priorities());
         }
         for class in 0..CLASSES {
             let stamp = evictor.floor(class).unwrap_or(EMPTY);
@@ -289,7 +289,7 @@ impl Pool {
         }
     }
 
-    /// Takes a partition that has no entries any more out of the table.
+    /// Withdraws the candidates of a partition that has become empty.
     pub fn withdraw(&self, partition: usize) {
         for tails in self.tails.iter().filter(|_| partition < self.partitions) {
             tails.set(partition, EMPTY);
@@ -299,13 +299,13 @@ impl Pool {
         }
     }
 
-    /// Accounts for entries that joined `class`, by what they cost together.
+    /// Adds `count` entries with a total of `cost` to `class`.
     pub(crate) fn charge(&self, class: usize, count: u64, cost: u64) {
         self.used[class].fetch_add(cost, Relaxed);
         self.items[class].fetch_add(count, Relaxed);
     }
 
-    /// Accounts for entries that left `class`, with the cost that they were charged last, together.
+    /// Removes `count` entries from `class`. `cost` must be the total that they were last charged.
     pub(crate) fn discharge(&self, class: usize, count: u64, cost: u64) {
         if count == 0 {
             return;
@@ -321,7 +321,7 @@ impl Pool {
         }
     }
 
-    /// Accounts for an entry of `class` whose cost changed.
+    /// Records that the cost of an entry in `class` has changed.
     pub(crate) fn recharge(&self, class: usize, old_cost: u64, new_cost: u64) {
         if new_cost >= old_cost {
             self.used[class].fetch_add(new_cost - old_cost, Relaxed);
@@ -330,50 +330,50 @@ impl Pool {
         }
     }
 
-    /// Whether something was evicted since the pool was last empty: until then the cache is filling up.
+    /// Returns true if an entry has been evicted since the pool was last empty. Until then, the cache is still filling.
     pub fn has_evicted(&self) -> bool {
         self.evicted.load(Relaxed)
     }
 
-    /// Says that the cache is full.
+    /// Records that the cache is full.
     pub(crate) fn note_eviction(&self) {
         if !self.has_evicted() {
             self.evicted.store(true, Relaxed);
         }
     }
 
-    /// What all partitions learn together.
+    /// Returns the shared state of the policy `learned`.
     ///
     /// # Panics
     ///
-    /// Where the policy does not learn.
+    /// Panics under any other policy.
     #[inline]
     pub(crate) fn learning(&self) -> &Learning {
         self.learning.as_deref().expect("the pool of a policy that learns")
     }
 
-    /// The order in which ghost lists forget.
+    /// Returns the window that bounds one ghost list across all partitions.
     pub(crate) fn ghosts(&self, window: usize) -> &GhostWindow {
         &self.ghosts[window]
     }
 
-    /// What is remembered in ghost lists, by its cost.
+    /// Returns the total cost of the keys in one ghost list.
     pub(crate) fn remembered(&self, window: usize) -> u64 {
         self.ghosts[window].remembered()
     }
 
-    /// When counts of uses are halved.
+    /// Returns the clock by which W-TinyLFU halves its counts.
     pub(crate) fn ages(&self) -> &Ages {
         &self.ages
     }
 
-    /// What the policy steers by.
-    pub(crate) fn aim(&self) -> u64 {
-        self.aim.load(Relaxed)
+    /// Returns the policy's shared word.
+    pub(crate) fn shared_word(&self) -> u64 {
+        self.shared_word.load(Relaxed)
     }
 
-    /// Steers by something else from now on.
-    pub(crate) fn set_aim(&self, aim: u64) {
-        self.aim.store(aim, Relaxed);
+    /// Sets the policy's shared word.
+    pub(crate) fn set_shared_word(&self, shared_word: u64) {
+        self.shared_word.store(shared_word, Relaxed);
     }
 }

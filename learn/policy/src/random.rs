@@ -1,8 +1,8 @@
-//! Random: whoever goes is any of the entries, all alike.
+//! Random eviction: every entry is equally likely to be evicted.
 //!
-//! An entry gets a lifetime that is distributed exponentially, and who ends first goes. What is left of such a lifetime is
-//! distributed as the whole (it has no memory), so at each eviction the chances are equal, however long an entry has been
-//! there. Time is what the last victim's life came to.
+//! Each entry draws an exponentially distributed lifetime, and the one that ends first is evicted. That distribution is
+//! memoryless, so all entries have the same chance at each eviction, whatever their age. The pool's shared word is the end
+//! of the last victim's lifetime, and serves as the clock.
 
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::Pool;
@@ -12,23 +12,23 @@ use predis_types::mix64;
 /// The mean lifetime.
 const MEAN: f64 = (1u64 << 32) as f64;
 
-/// Ranks are the ends of lives.
+/// A rank is the end of the entry's lifetime.
 #[derive(Debug, Default)]
 pub(crate) struct Random;
 
 impl Policy for Random {
-    fn enters(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
-        // In (0, 1], so that there is a logarithm.
+    fn on_insert(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
+        // The number is in (0, 1], so that its logarithm is finite.
         let drawn = ((mix64(key.hash.wrapping_add(tick)) >> 11) + 1) as f64 / (1u64 << 53) as f64;
-        Rank::new(0, pool.aim().saturating_add((-drawn.ln() * MEAN) as u64))
+        Rank::new(0, pool.shared_word().saturating_add((-drawn.ln() * MEAN) as u64))
     }
 
-    fn used(&mut self, _: &Pool, _: &dyn Fn() -> u64, rank: Rank, _: u64) -> Rank {
+    fn on_access(&mut self, _: &Pool, _: &dyn Fn() -> u64, rank: Rank, _: u64) -> Rank {
         rank
     }
 
-    fn judge(&mut self, pool: &Pool, _: Key, rank: Rank, _: u64) -> Verdict {
-        pool.set_aim(pool.aim().max(rank.order()));
-        Verdict::Goes
+    fn on_candidate(&mut self, pool: &Pool, _: Key, rank: Rank, _: u64) -> Verdict {
+        pool.set_shared_word(pool.shared_word().max(rank.order()));
+        Verdict::Evict
     }
 }

@@ -1,63 +1,63 @@
-//! Where an entry stands among those that may have to go: one word, kept with the entry.
+//! An entry's position in the eviction order, in one word that is stored with the entry.
 //!
 //! ```text
-//!   | class 2 | the order within the class, and whatever else its policy notes 62 |
+//!   | class 2 | order within the class 62 |
 //! ```
-//! Within a class the smallest goes first. What the lower bits mean is the policy's own.
+//! Within a class, the lowest order is evicted first. Each policy defines the meaning of those bits.
 
 use crate::policy::CLASSES;
 
-/// How many bits are left for the order.
+/// The number of bits of the order.
 const ORDER_BITS: u32 = 62;
 
 /// The largest order.
 const MAX_ORDER: u64 = (1 << ORDER_BITS) - 1;
 
-/// An entry's place.
+/// An entry's position in the eviction order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Rank(u64);
 
 impl Rank {
-    /// In `class`, by this order; beyond 62 bits all are last.
+    /// Creates a rank. An order that exceeds 62 bits saturates.
     #[inline]
     pub(crate) fn new(class: usize, order: u64) -> Rank {
         Rank((class as u64) << ORDER_BITS | order.min(MAX_ORDER))
     }
 
-    /// As it is kept with the entry.
+    /// Returns the word that is stored with the entry.
     #[inline]
     pub fn bits(self) -> u64 {
         self.0
     }
 
-    /// As it was kept.
+    /// Reverses [`Rank::bits`].
     #[inline]
     pub fn from_bits(bits: u64) -> Rank {
         Rank(bits)
     }
 
-    /// Which of its policy's queues it is in.
+    /// Returns the policy's queue that the entry is in.
     #[inline]
     pub fn class(self) -> usize {
         ((self.0 >> ORDER_BITS) as usize).min(CLASSES - 1)
     }
 
-    /// Its place there.
+    /// Returns the entry's position in its queue.
     #[inline]
     pub(crate) fn order(self) -> u64 {
         self.0 & MAX_ORDER
     }
 }
 
-/// Turns ticks into numbers that rise: ticks of one partition may be equal, or go back a little. They leave `BELOW` bits
-/// of an order for what else its policy notes.
+/// Turns ticks, which may repeat or fall slightly, into strictly increasing stamps. A stamp leaves `BELOW` bits of an order
+/// free for the policy's own use.
 #[derive(Debug, Default)]
 pub(crate) struct Stamps<const TIES: u32, const BELOW: u32> {
     last: u64,
 }
 
 impl<const TIES: u32, const BELOW: u32> Stamps<TIES, BELOW> {
-    /// A stamp beyond all before, up to the largest; stamps of different ticks are `2^TIES` apart for each.
+    /// Returns a stamp above all earlier ones, until it saturates. Consecutive ticks are `2^TIES` apart.
     pub(crate) fn next(&mut self, tick: u64) -> u64 {
         let next = tick.saturating_mul(1 << TIES).max(self.last.saturating_add(1));
         self.last = next.min(MAX_ORDER >> BELOW);

@@ -8,8 +8,9 @@
 //!                        | its turn, used: to the end with one use less; unused: out
 //! ```
 //!
-//! Uses are counted up to 3, in the lowest bits of a rank. The ghost list remembers as much cost as fits main. While the
-//! cache first fills up, keys go to main once small has its share, as in the authors' current reference implementation.
+//! The lowest bits of a rank count up to 3 accesses. The ghost list remembers as much cost as fits into the main queue.
+//! While the cache first fills, keys enter the main queue once the small one has its share, as in the authors' reference
+//! implementation.
 
 use crate::ghost::Ghost;
 use crate::policy::{Key, Policy, Verdict};
@@ -21,9 +22,9 @@ pub(crate) const SMALL: usize = 0;
 /// The class of the main queue.
 pub(crate) const MAIN: usize = 1;
 
-/// How many bits the count of uses takes.
+/// The number of bits of the access count.
 const USE_BITS: u32 = 2;
-/// Uses are counted up to here.
+/// The access count saturates here.
 const MAX_USES: u64 = (1 << USE_BITS) - 1;
 /// An entry of the small queue used this often moves to main.
 const MOVE_TO_MAIN_USES: u64 = 2;
@@ -38,13 +39,13 @@ fn main_target(budget: u64) -> u64 {
     budget - small_target(budget)
 }
 
-/// The queue that gives way.
+/// Returns the queue to evict from.
 pub(crate) fn class(usage: &Usage) -> usize {
     let main_is_over = usage.used[MAIN] > main_target(usage.budget);
     if main_is_over || usage.items[SMALL] == 0 { MAIN } else { SMALL }
 }
 
-/// Ranks are the time of entering the queue, then the uses since.
+/// A rank is the time of entering the queue, followed by the accesses since.
 #[derive(Debug, Default)]
 pub(crate) struct S3fifo {
     stamps: Stamps<6, USE_BITS>,
@@ -62,11 +63,11 @@ pub(crate) fn uses(rank: Rank) -> u64 {
 }
 
 impl Policy for S3fifo {
-    fn holds(&mut self, entries: usize) {
-        self.ghost.holds(entries);
+    fn set_entries(&mut self, entries: usize) {
+        self.ghost.set_entries(entries);
     }
 
-    fn enters(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
+    fn on_insert(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
         let class = if self.ghost.take(pool, key.hash) {
             MAIN
         } else {
@@ -77,19 +78,19 @@ impl Policy for S3fifo {
         self.at_the_end(class, 0, tick)
     }
 
-    fn used(&mut self, _: &Pool, _: &dyn Fn() -> u64, rank: Rank, _: u64) -> Rank {
+    fn on_access(&mut self, _: &Pool, _: &dyn Fn() -> u64, rank: Rank, _: u64) -> Rank {
         if uses(rank) < MAX_USES { Rank::from_bits(rank.bits() + 1) } else { rank }
     }
 
-    fn judge(&mut self, pool: &Pool, key: Key, rank: Rank, tick: u64) -> Verdict {
+    fn on_candidate(&mut self, pool: &Pool, key: Key, rank: Rank, tick: u64) -> Verdict {
         match (rank.class(), uses(rank)) {
-            (SMALL, MOVE_TO_MAIN_USES..) => Verdict::Stays(self.at_the_end(MAIN, 0, tick)),
+            (SMALL, MOVE_TO_MAIN_USES..) => Verdict::Keep(self.at_the_end(MAIN, 0, tick)),
             (SMALL, _) => {
                 self.ghost.remember(pool, key, main_target(pool.budget()));
-                Verdict::Goes
+                Verdict::Evict
             }
-            (_, 0) => Verdict::Goes,
-            (_, uses) => Verdict::Stays(self.at_the_end(MAIN, uses - 1, tick)),
+            (_, 0) => Verdict::Evict,
+            (_, uses) => Verdict::Keep(self.at_the_end(MAIN, uses - 1, tick)),
         }
     }
 }

@@ -1,28 +1,27 @@
-//! About how often keys were used that are not there any more: a count-min sketch (Cormode, Muthukrishnan, 2005) with
-//! counters of four bits.
+//! Estimates the access counts of evicted keys with a count-min sketch of four-bit counters (Cormode, Muthukrishnan, 2005).
 //!
-//! One of a partition's own; does not know when its counts are to be halved.
+//! Each partition has its own sketch.
 
 use predis_types::mix64;
 
-/// Uses are counted up to here.
+/// Counts saturate here.
 pub(crate) const MAX_USES: u64 = 15;
 
-/// How many counters a key has. The lowest one counts: others may have it too.
+/// The number of counters for each key. Other keys may share them, so the lowest is the estimate.
 const ROWS: u64 = 4;
 
-/// How many counters share a word.
+/// The number of counters in a word.
 const PER_WORD: u64 = 16;
 
-/// So many words there are at least, once something is remembered.
+/// The minimum number of words in a sketch that is not empty.
 const LEAST_WORDS: usize = 64;
 
-/// The counters, a power of two of words; empty until something is remembered.
+/// The counters. The number of words is a power of two, or zero before the first key.
 #[derive(Debug, Default)]
 pub(crate) struct Sketch(Vec<u64>);
 
 impl Sketch {
-    /// The places of a key's counters: the word, and how far to shift it.
+    /// Returns the word and the bit offset of each of a key's counters.
     fn places(&self, hash: u64) -> impl Iterator<Item = (usize, u64)> + use<> {
         let (first, step) = (mix64(hash), mix64(!hash) | 1);
         let mask = self.0.len() as u64 * PER_WORD - 1;
@@ -32,18 +31,18 @@ impl Sketch {
         })
     }
 
-    /// Makes room for what so many entries leave behind: a word for each.
+    /// Grows the sketch to at least one word for each entry.
     pub(crate) fn fit(&mut self, entries: usize) {
         if self.0.is_empty() {
             self.0.resize(LEAST_WORDS, 0);
         }
         while self.0.len() < entries {
-            // Either half has what was counted: a longer mask finds it in one of them.
+            // Both halves get the old counters, so the longer mask finds them in either.
             self.0.extend_from_within(..);
         }
     }
 
-    /// How often the key was used, or more.
+    /// Returns an upper bound on the key's access count.
     pub(crate) fn uses(&self, hash: u64) -> u64 {
         if self.0.is_empty() {
             return 0;
@@ -52,7 +51,7 @@ impl Sketch {
         counted.min().unwrap_or(0)
     }
 
-    /// The key was used so often, at least.
+    /// Raises the key's count to at least `uses`.
     pub(crate) fn remember(&mut self, hash: u64, uses: u64) {
         self.fit(1);
         for (word, shift) in self.places(hash) {

@@ -1,10 +1,10 @@
-//! TTL: the entry that expires next goes first.
+//! Evicts the entry that expires next.
 
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::Pool;
 use crate::rank::Rank;
 
-/// Ranks are the times of expiry.
+/// A rank is the expiry time.
 #[derive(Debug, Default)]
 pub(crate) struct Ttl;
 
@@ -13,19 +13,19 @@ fn rank(key: Key) -> Rank {
 }
 
 impl Policy for Ttl {
-    fn enters(&mut self, _: &Pool, key: Key, _: u64) -> Rank {
+    fn on_insert(&mut self, _: &Pool, key: Key, _: u64) -> Rank {
         rank(key)
     }
 
-    fn used(&mut self, _: &Pool, _: &dyn Fn() -> u64, rank: Rank, _: u64) -> Rank {
+    fn on_access(&mut self, _: &Pool, _: &dyn Fn() -> u64, rank: Rank, _: u64) -> Rank {
         rank
     }
 
-    fn expires(&mut self, _: &Pool, key: Key, _: Rank, _: u64) -> Rank {
+    fn on_expiry_change(&mut self, _: &Pool, key: Key, _: Rank, _: u64) -> Rank {
         rank(key)
     }
 
-    fn judge(&mut self, _: &Pool, _: Key, _: Rank, _: u64) -> Verdict {
-        Verdict::Goes
+    fn on_candidate(&mut self, _: &Pool, _: Key, _: Rank, _: u64) -> Verdict {
+        Verdict::Evict
     }
 }

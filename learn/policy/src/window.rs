@@ -1,23 +1,20 @@
-//! How far back ghost lists remember: one first-in-first-out window over the keys that left, shared by all
-//! partitions.
+//! Bounds a ghost list with one first-in, first-out window over the evicted keys of all partitions.
 //!
-//! The lists themselves lie with the partitions; this keeps their common order and length. Keys are numbered
-//! as they leave. Neighbouring numbers share a bucket that adds up the cost of those still remembered; when
-//! the buckets hold more than the capacity the oldest is dropped, and every number below the new floor is
-//! forgotten. Room left by a key that came back is thus used again, as in one list with removal, which a
-//! plain age limit does not do (on the trace P6 of Megiddo and Modha that moves the miss ratio by 1.8
-//! points). Does not know keys or partitions.
+//! Each partition stores its own part of the list, and the window keeps their common order and length. Keys are numbered as
+//! they are evicted. Consecutive numbers share a bucket, which adds up the cost of the keys that are still remembered. When
+//! the total exceeds the capacity, the oldest bucket is dropped, and its keys are forgotten. So a returning key frees its
+//! space, as in a single list. A plain age limit would not, and changes the miss ratio by 1.8 points on the trace P6 of
+//! Megiddo and Modha.
 
 use predis_types::lock;
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// A bucket is closed when this fraction of the capacity has entered it: the window is exact to that
-/// fraction.
+/// A bucket is closed when it has received this fraction of the capacity, which is the window's precision.
 const BUCKETS_PER_CAPACITY: u64 = 256;
-/// At most this many buckets; beyond, the oldest is dropped though it may hold remembered keys. Reached only when over 70 %
-/// of the keys that left have come back.
+/// The maximum number of buckets. Beyond it, the oldest is dropped early. That happens only if over 70 % of the evicted keys
+/// return.
 pub(crate) const MAX_BUCKETS: usize = 900;
 
 /// A run of numbers.
@@ -30,18 +27,18 @@ struct Bucket {
 #[derive(Debug, Default)]
 struct Buckets {
     runs: VecDeque<Bucket>,
-    /// How many were dropped.
+    /// The number of buckets that have been dropped.
     dropped: u64,
     /// The number the next key gets.
     next: u64,
     /// The summed cost of what is remembered.
     remembered_cost: u64,
-    /// The cost that entered the newest bucket, taken back or not.
+    /// The cost that was added to the newest bucket, including keys that have returned.
     entered_cost: u64,
 }
 
 impl Buckets {
-    /// Takes a cost out of the bucket at this place; `false` if there is none.
+    /// Subtracts a cost from the bucket at this index. Returns false if there is no such bucket.
     fn take(&mut self, at: usize, cost: u64) -> bool {
         let Some(run) = self.runs.get_mut(at) else { return false };
         run.remembered_cost -= cost;
@@ -50,16 +47,16 @@ impl Buckets {
     }
 }
 
-/// Where a key that left stands.
+/// The position of an evicted key in the window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entered {
     /// Its number.
     pub(crate) number: u64,
-    /// Its bucket, counted from the first that there was.
+    /// Its bucket, counted from the window's creation.
     pub(crate) bucket: u64,
 }
 
-/// The window of one pool. The lock is held for a few steps and nothing else is locked within.
+/// The window of one pool. Its lock is held briefly, and no other lock is taken under it.
 #[derive(Debug, Default)]
 pub(crate) struct GhostWindow {
     buckets: Mutex<Buckets>,
@@ -69,12 +66,12 @@ pub(crate) struct GhostWindow {
 }
 
 impl GhostWindow {
-    /// Numbers below this one are forgotten.
+    /// Returns the lowest number that is still remembered.
     pub(crate) fn floor(&self) -> u64 {
         self.floor.load(Relaxed)
     }
 
-    /// The oldest bucket that is remembered, and the newest.
+    /// Returns the oldest and the newest bucket.
     pub(crate) fn span(&self) -> (u64, u64) {
         (self.oldest.load(Relaxed), self.newest.load(Relaxed))
     }
@@ -84,7 +81,7 @@ impl GhostWindow {
         lock(&self.buckets).remembered_cost
     }
 
-    /// Numbers a key that left, by `least` or more, and forgets the oldest until what is remembered costs at most
+    /// Gives an evicted key a number of at least `least`, and forgets the oldest keys until the rest cost at most
     /// `capacity`.
     pub(crate) fn enter(&self, cost: u64, capacity: u64, least: u64) -> Entered {
         let mut guard = lock(&self.buckets);
@@ -115,8 +112,8 @@ impl GhostWindow {
         Entered { number, bucket }
     }
 
-    /// Takes a key that came back out of the sum; `false` if it was forgotten meanwhile. Once per number,
-    /// with the cost it entered with.
+    /// Subtracts the cost of a key that has returned. Returns false if it was already forgotten. Call it once for each
+    /// number, with the cost that was entered.
     pub(crate) fn take(&self, number: u64, cost: u64) -> bool {
         let mut guard = lock(&self.buckets);
         let buckets = &mut *guard;
@@ -124,7 +121,7 @@ impl GhostWindow {
         after.checked_sub(1).is_some_and(|at| buckets.take(at, cost))
     }
 
-    /// The same for whoever knows the key's bucket.
+    /// Like [`GhostWindow::take`], for a caller that knows the key's bucket.
     pub(crate) fn take_from(&self, bucket: u64, cost: u64) -> bool {
         let mut buckets = lock(&self.buckets);
         let at = bucket.checked_sub(buckets.dropped).and_then(|at| usize::try_from(at).ok());

@@ -1,16 +1,16 @@
 //! W-TinyLFU (Einziger, Friedman, Manes: "TinyLFU: a highly efficient cache admission policy", ACM TOS 2017).
 //!
 //! ```text
-//!   new key --> window, by last use (1 % of the budget) --its turn--> who was used more often,
-//!                                                                      it or the next of probation? the other goes
+//!   new key --> window, LRU (1 % of the budget) --candidate--> competes with probation's candidate:
+//!                                                               the one with fewer accesses is evicted
 //!                                                                        |
-//!   protected, by last use (80 % of the rest) <--used--  probation <-----+
-//!        '------------ too many: the first of them ----------^
+//!   protected, LRU (80 % of the rest) <----accessed----  probation <-----+
+//!        '------------ over its share: the oldest  ----------^
 //! ```
 //!
-//! Uses are counted up to 15 and halved after ten for each entry. The paper counts those of all keys in one sketch; here
-//! those of an entry lie with it, so that a use writes nothing else, and a sketch has those of keys that left. The two
-//! that are compared may lie in two partitions: the pool keeps what is known of the one while the other is asked.
+//! Access counts saturate at 15, and are halved after ten accesses for each entry. The paper counts all keys in one sketch.
+//! Here an entry's count is in its rank, so that an access writes nothing else, and the sketch only counts evicted keys. The
+//! two candidates may be in different partitions, so the pool's shared word holds the state of their comparison.
 
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
@@ -21,50 +21,50 @@ const WINDOW: usize = 0;
 const PROBATION: usize = 1;
 const PROTECTED: usize = 2;
 
-/// The pool's aim: nothing is known of the next of probation.
+/// The shared word while the probation candidate's count is unknown.
 const UNKNOWN: u64 = 0;
-/// It has to go: one from the window was used more often.
+/// The probation candidate must be evicted, because a window entry has a higher count.
 const BEATEN: u64 = 1;
-/// It was used this often, and more by the rest of the number.
+/// Any higher word is this plus the probation candidate's count.
 const KNOWN: u64 = 2;
 
-/// Counts are halved after so many uses for each entry.
+/// Counts are halved after this many accesses for each entry.
 const USES_PER_ENTRY: u64 = 10;
 
-/// Below the time of an entry's last move lie the count of its uses and the age in which it was counted.
+/// The low bits of a rank hold the access count, and the age in which it was last updated.
 const USE_BITS: u32 = 4;
 const AGE_BITS: u32 = 8;
 
-/// Whether an entry of the window has to stand against one of probation.
+/// Returns true if the window is full, so that its candidate must compete with that of probation.
 fn contested(usage: &Usage) -> bool {
     usage.used[WINDOW] > usage.budget / 100
 }
 
-/// The queue that gives way.
+/// Returns the queue to evict from.
 pub(crate) fn class(pool: &Pool, usage: &Usage) -> usize {
     if usage.used[PROTECTED] > main_share(usage.budget) / 5 * 4 {
         PROTECTED
-    } else if contested(usage) && pool.aim() >= KNOWN {
+    } else if contested(usage) && pool.shared_word() >= KNOWN {
         WINDOW
     } else {
         PROBATION
     }
 }
 
-/// What is not the window's.
+/// Returns the part of the budget outside the window.
 fn main_share(budget: u64) -> u64 {
     budget - budget / 100
 }
 
-/// Ranks are the time of the last use, or of moving to probation.
+/// A rank is the time of the last access, or of the move to probation.
 #[derive(Debug, Default)]
 pub(crate) struct Wtinylfu {
     stamps: Stamps<2, { USE_BITS + AGE_BITS }>,
-    left: Sketch,
-    /// How often all counts were halved, as far as this partition has followed.
+    evicted: Sketch,
+    /// The last age that this partition has applied.
     age: u64,
-    /// The uses since the pool was last told of them.
-    untold: u64,
+    /// The accesses that have not been reported to the pool yet.
+    pending: u64,
 }
 
 impl Wtinylfu {
@@ -80,54 +80,54 @@ impl Wtinylfu {
         (rank.order() & MAX_USES) >> halved
     }
 
-    /// Tells the pool of the uses here, and halves what is counted here as often as it is to be.
+    /// Reports the pending accesses, and halves the sketch once for each age that has ended.
     fn follow(&mut self, pool: &Pool) {
-        let uses = std::mem::take(&mut self.untold);
+        let uses = std::mem::take(&mut self.pending);
         let age = pool.ages().count(uses, USES_PER_ENTRY * pool.items().max(1));
         for _ in 0..(age - self.age).min(u64::from(USE_BITS)) {
-            self.left.halve();
+            self.evicted.halve();
         }
         self.age = age;
     }
 }
 
 impl Policy for Wtinylfu {
-    fn holds(&mut self, entries: usize) {
-        self.left.fit(entries);
+    fn set_entries(&mut self, entries: usize) {
+        self.evicted.fit(entries);
     }
 
-    fn enters(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
-        self.untold += 1;
+    fn on_insert(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
+        self.pending += 1;
         self.follow(pool);
         let usage = pool.usage();
-        // While there is room, what would have left the window by now begins where it would be.
+        // While the cache fills, an entry that would overflow the window starts in probation.
         let is_early = contested(&usage) && usage.total().saturating_add(key.cost) <= usage.budget;
-        let uses = self.left.uses(key.hash) + 1;
+        let uses = self.evicted.uses(key.hash) + 1;
         self.rank(if is_early { PROBATION } else { WINDOW }, uses, tick)
     }
 
-    fn used(&mut self, _: &Pool, _: &dyn Fn() -> u64, rank: Rank, tick: u64) -> Rank {
-        self.untold += 1;
+    fn on_access(&mut self, _: &Pool, _: &dyn Fn() -> u64, rank: Rank, tick: u64) -> Rank {
+        self.pending += 1;
         let class = if rank.class() == WINDOW { WINDOW } else { PROTECTED };
         self.rank(class, self.uses(rank) + 1, tick)
     }
 
-    fn judge(&mut self, pool: &Pool, key: Key, rank: Rank, tick: u64) -> Verdict {
+    fn on_candidate(&mut self, pool: &Pool, key: Key, rank: Rank, tick: u64) -> Verdict {
         self.follow(pool);
         let (uses, usage) = (self.uses(rank), pool.usage());
-        match (rank.class(), pool.aim()) {
-            (PROTECTED, _) => return Verdict::Stays(self.rank(PROBATION, uses, tick)),
+        match (rank.class(), pool.shared_word()) {
+            (PROTECTED, _) => return Verdict::Keep(self.rank(PROBATION, uses, tick)),
             (PROBATION, UNKNOWN) if contested(&usage) => {
-                pool.set_aim(KNOWN + uses);
-                return Verdict::Stays(rank);
+                pool.set_shared_word(KNOWN + uses);
+                return Verdict::Keep(rank);
             }
-            (WINDOW, aim) if aim >= KNOWN && uses > aim - KNOWN => {
-                pool.set_aim(BEATEN);
-                return Verdict::Stays(self.rank(PROBATION, uses, tick));
+            (WINDOW, word) if word >= KNOWN && uses > word - KNOWN => {
+                pool.set_shared_word(BEATEN);
+                return Verdict::Keep(self.rank(PROBATION, uses, tick));
             }
-            _ => pool.set_aim(UNKNOWN),
+            _ => pool.set_shared_word(UNKNOWN),
         }
-        self.left.remember(key.hash, uses);
-        Verdict::Goes
+        self.evicted.remember(key.hash, uses);
+        Verdict::Evict
     }
 }

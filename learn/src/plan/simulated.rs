@@ -31,7 +31,7 @@ impl Simulation {
     /// Adds a candidate to a tenant that has this cache.
     fn new(cache: &Miniature, candidate: Arc<Model>) -> Simulation {
         let treatment = cache.fork();
-        treatment.pool().begin_with(candidate, false);
+        treatment.pool().reset_to_model(candidate, false);
         Simulation {
             plan: Plan::new(Terms::default()),
             control: cache.fork(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use predis_client::AdminChannel;
 use predis_model::comparison::Objective;
-use predis_model::sample::{Access, DEEDS, Sample, Summary};
+use predis_model::sample::{ACCESS_KINDS, Access, Sample, Summary};
 use predis_model::search::{EarlierModel, Outcome, Recording, Search, Window};
 use predis_policy::{MissCost, Model, Settings};
 use predis_proto::admin::{
@@ -145,7 +145,7 @@ fn decode(traffic: &SampledTraffic) -> Option<Sample> {
     let access = |at: usize| {
         Some(Access {
             hash: key_hashes[at],
-            deed: *DEEDS.get(kinds[at] as usize)?,
+            kind: *ACCESS_KINDS.get(kinds[at] as usize)?,
             cost: sizes_bytes[at],
             miss_cost: miss_costs.get(at).copied().map_or(MissCost::UNKNOWN, MissCost::from_level),
             at_s: times_s[at],
@@ -173,7 +173,7 @@ fn decode(traffic: &SampledTraffic) -> Option<Sample> {
 
 #[cfg(test)]
 mod tests {
-    use predis_policy::Deed;
+    use predis_policy::AccessKind;
 
     use super::*;
 
@@ -200,10 +200,17 @@ mod tests {
     fn a_sample_is_decoded_as_the_admin_api_describes_it() {
         let sample = decode(&traffic()).unwrap();
         let expected = [
-            Access { hash: 5, deed: Deed::Missed, cost: 0, miss_cost: MissCost::UNKNOWN, at_s: 0, ttl_s: 0 },
             Access {
                 hash: 5,
-                deed: Deed::Entered,
+                kind: AccessKind::Missed,
+                cost: 0,
+                miss_cost: MissCost::UNKNOWN,
+                at_s: 0,
+                ttl_s: 0,
+            },
+            Access {
+                hash: 5,
+                kind: AccessKind::Inserted,
                 cost: 40,
                 miss_cost: MissCost::from_micros(8_192),
                 at_s: 2,

@@ -11,7 +11,7 @@ use predis_meta::{
     limits::{MAX_SHARE, MAX_SOURCE_CHARS},
 };
 use predis_model::{Document, document::version_of};
-use predis_policy::{Lesson, PolicyKind, Settings};
+use predis_policy::{PolicyKind, Settings, TrainingStats};
 use predis_proto::admin::{
     self, AccessEvent, AddModelReply, AddModelRequest, CollectReply, CollectRequest, JudgeModelsReply,
     JudgeModelsRequest, LessonReply, LessonRequest, ListExperimentsReply, ListExperimentsRequest,
@@ -148,7 +148,8 @@ impl models_server::Models for Models {
         let running = self.admin.running()?;
         let state = self.admin.shared.meta.published().state;
         let tenant = tenants::find(&state, &request.get_ref().tenant)?.id;
-        let Lesson { model, intervals, since_change } = running.serving.engine.memory.training_stats(tenant);
+        let TrainingStats { model, intervals, since_change } =
+            running.serving.engine.memory.training_stats(tenant);
         let table = model.map(|model| model.to_bytes()).unwrap_or_default().into();
         Ok(Response::new(LessonReply { table, intervals: intervals.into(), since_change }))
     }

@@ -11,7 +11,7 @@ pub(crate) use tiered::Tiered;
 use std::mem::take;
 
 use bytes::Bytes;
-use predis_policy::{Entries, MissCost, Rank, Shown};
+use predis_policy::{Entries, EntryInfo, MissCost, Rank};
 
 use crate::arena::{Arena, Place};
 use crate::cost::{self, Cost, INLINE_BYTES};
@@ -360,7 +360,7 @@ const PREFETCH_DISTANCE: usize = 8;
 /// An entry as an eviction policy sees it. The hash and the cost are computed only on demand.
 struct EntryView<'a>(&'a Data, Place);
 
-impl Shown for EntryView<'_> {
+impl EntryInfo for EntryView<'_> {
     fn hash(&self) -> u64 {
         self.0.hasher.hash(self.0.arena.record(self.1).key())
     }
@@ -394,7 +394,7 @@ impl Entries for Data {
         record::set_rank(self.arena.bytes_mut(at), rank);
     }
 
-    fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl Shown)>, Option<u64>) {
+    fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl EntryInfo)>, Option<u64>) {
         let (places, next) = self.index.walk(from);
         let entries = (0..places.len()).map(move |number| {
             // The records are scattered over the arena, so each one is likely to be a cache miss.

@@ -20,7 +20,7 @@ pub use sweep::Met;
 
 use bytes::Bytes;
 use predis_policy::{
-    Entries as _, Eviction, Evictor, Hint, History, Key, MissCost, PolicyKind, Pool, Rank, Unheeded,
+    Entries as _, Eviction, Evictor, Hint, HintError, History, Key, MissCost, PolicyKind, Pool, Rank,
 };
 
 use crate::arena::Place;
@@ -275,7 +275,7 @@ impl Keyspace {
         (hash, at): (u64, Place),
         hint: Hint,
         ticks: u64,
-    ) -> Result<(), Unheeded> {
+    ) -> Result<(), HintError> {
         self.evictor.hint((hash, self.data.arena.rank(at)), hint, cx.tick..cx.tick.saturating_add(ticks))
     }
 
@@ -364,7 +364,7 @@ impl Keyspace {
         if let Some(tiered) = &mut self.data.tiered {
             tiered.end_step();
         }
-        if self.evictor.has_news() {
+        if self.evictor.take_changed() {
             pool.publish(partition, &mut self.evictor);
         }
         // The keyspace has gained its first key or lost its last one.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use predis_model::comparison::{Contest, Objective, Reads, Verdict};
 use predis_model::sample::Summary;
 use predis_model::search::{EarlierModel, Kind, Readiness, Recording, Search, Wait, Window};
-use predis_model::shadows::{Shadows, Who};
+use predis_model::shadows::{ShadowKind, Shadows};
 use predis_policy::Model;
 use serde::Serialize;
 
@@ -201,7 +201,9 @@ impl Test {
         self.add_block(nodes);
         match (self.contest.verdict(MIN_GAIN), &self.trial) {
             (Verdict::Better, None) => {
-                nodes.iter().for_each(|node| node.pool().begin_trial(self.model.clone(), TRIAL_SHARE, 0));
+                nodes
+                    .iter()
+                    .for_each(|node| node.pool().begin_experiment(self.model.clone(), TRIAL_SHARE, 0));
                 self.trial = Some(Trial::default());
                 TestResult::Open
             }
@@ -215,14 +217,15 @@ impl Test {
     }
 
     fn add_block(&mut self, nodes: &[Cache]) {
-        let scores = |who| shadows(nodes).flat_map(Shadows::scores).filter(move |score| score.who == who);
-        let hits = |who| scores(who).map(|score| Reads { count: score.hits, cost_us: score.saved_us }).sum();
+        let scores = |kind| shadows(nodes).flat_map(Shadows::scores).filter(move |score| score.kind == kind);
+        let hits =
+            |kind| scores(kind).map(|score| Reads { count: score.hits, cost_us: score.saved_us }).sum();
         let totals = Totals {
-            reads: scores(Who::Candidate)
+            reads: scores(ShadowKind::Candidate)
                 .map(|score| Reads { count: score.requests, cost_us: score.cost_us })
                 .sum(),
-            control_hits: hits(Who::Control),
-            candidate_hits: hits(Who::Candidate),
+            control_hits: hits(ShadowKind::Control),
+            candidate_hits: hits(ShadowKind::Candidate),
         };
         if totals.reads.count - self.counted.reads.count < MIN_BLOCK_READS {
             return;
@@ -241,10 +244,10 @@ impl Test {
     fn end(&self, nodes: &mut [Cache], is_promoted: bool) {
         for node in nodes {
             if node.pool().split().is_some() {
-                node.pool().end_trial(is_promoted);
+                node.pool().end_experiment(is_promoted);
             } else if is_promoted {
                 // The guard has replaced the pool during the experiment.
-                node.pool().begin_with(self.model.clone(), false);
+                node.pool().reset_to_model(self.model.clone(), false);
             }
             let Some(shadows) = node.shadows_mut() else { continue };
             if is_promoted {

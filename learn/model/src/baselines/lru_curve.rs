@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use predis_policy::{Deed, Seen};
+use predis_policy::{AccessKind, SampledAccess};
 
 use super::{MEMORY_MULTIPLES, SAME_SIZE, SIZES};
 
@@ -105,9 +105,9 @@ impl LruCurve {
     /// Applies an access that the real cache had, and returns which caches had the key.
     ///
     /// An application stores what it missed, so a key that only the real cache had enters at once.
-    pub(super) fn see(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> [bool; SIZES] {
+    pub(super) fn see(&mut self, hash: u64, seen: &SampledAccess, now_ms: u64) -> [bool; SIZES] {
         self.expire(now_ms);
-        let is_in_real_cache = matches!(seen.deed, Deed::Hit | Deed::Written);
+        let is_in_real_cache = matches!(seen.kind, AccessKind::Hit | AccessKind::Written);
         let stamp = self.stamps.get(&hash).copied();
         let entry = stamp
             .and_then(|stamp| self.remove(stamp))
@@ -117,15 +117,15 @@ impl LruCurve {
         let found = self.caches.map(|cache| {
             stamp.is_some_and(|stamp| stamp >= cache.oldest) || (is_in_real_cache && cache.evicted == 0)
         });
-        let expiry = match (seen.deed, entry.map(|entry| entry.expiry)) {
-            (Deed::Entered, _) => seen.expire_at_ms.map_or(Expiry::Never, Expiry::AtMs),
-            (Deed::Hit | Deed::Missed, Some(expiry @ Expiry::AtMs(_))) => expiry,
+        let expiry = match (seen.kind, entry.map(|entry| entry.expiry)) {
+            (AccessKind::Inserted, _) => seen.expire_at_ms.map_or(Expiry::Never, Expiry::AtMs),
+            (AccessKind::Hit | AccessKind::Missed, Some(expiry @ Expiry::AtMs(_))) => expiry,
             _ => Expiry::Never,
         };
-        let cost = match seen.deed {
-            Deed::Left => None,
-            Deed::Missed | Deed::CostStated => entry.map(|entry| entry.cost),
-            Deed::Hit | Deed::Written | Deed::Entered => Some(seen.cost),
+        let cost = match seen.kind {
+            AccessKind::Removed => None,
+            AccessKind::Missed | AccessKind::CostStated => entry.map(|entry| entry.cost),
+            AccessKind::Hit | AccessKind::Written | AccessKind::Inserted => Some(seen.cost),
         };
         if let Some(cost) = cost.filter(|cost| *cost <= self.caches[SAME_SIZE].budget) {
             self.insert(Entry { hash, cost, expiry });

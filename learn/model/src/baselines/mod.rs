@@ -14,7 +14,7 @@ mod redis_lfu;
 #[cfg(test)]
 mod tests;
 
-use predis_policy::{Deed, Seen};
+use predis_policy::{AccessKind, SampledAccess};
 
 use lru_curve::LruCurve;
 use redis_lfu::RedisLfu;
@@ -261,16 +261,16 @@ impl Baselines {
     }
 
     /// Applies an access to the key whose position in the sample is `hash`.
-    pub(crate) fn see(&mut self, hash: u64, seen: &Seen, now_ms: u64) {
+    pub(crate) fn see(&mut self, hash: u64, seen: &SampledAccess, now_ms: u64) {
         if hash >= self.end_hash() {
             return;
         }
-        let actual = seen.deed == Deed::Hit;
+        let actual = seen.kind == AccessKind::Hit;
         let lru = self.lru.see(hash, seen, now_ms);
         let redis_lfu = self.lfu.see(hash, seen, now_ms);
         if self.is_warming_up {
             self.is_warming_up = self.lru.turnovers() < WARM_UP_TURNOVERS;
-        } else if matches!(seen.deed, Deed::Hit | Deed::Missed) {
+        } else if matches!(seen.kind, AccessKind::Hit | AccessKind::Missed) {
             self.count(&Outcome { actual, lru, redis_lfu, cost_s: seen.miss_cost.micros() as f64 / 1e6 });
         }
         if self.lru.len() > MAX_ENTRIES || self.lfu.len() > MAX_ENTRIES {

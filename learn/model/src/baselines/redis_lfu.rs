@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use predis_policy::{Deed, Seen};
+use predis_policy::{AccessKind, SampledAccess};
 use predis_types::{Rng, SplitMix64};
 
 /// The counter of a new key.
@@ -102,9 +102,9 @@ impl RedisLfu {
     /// Applies an access that the real cache had, and returns true if this cache had the key.
     ///
     /// An application stores what it missed, so a key that only the real cache had enters at once.
-    pub(super) fn see(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> bool {
+    pub(super) fn see(&mut self, hash: u64, seen: &SampledAccess, now_ms: u64) -> bool {
         self.period = now_ms / DECAY_MS;
-        let is_in_real_cache = matches!(seen.deed, Deed::Hit | Deed::Written);
+        let is_in_real_cache = matches!(seen.kind, AccessKind::Hit | AccessKind::Written);
         let entry = self.remove(hash).and_then(|entry| match entry.expire_at_ms {
             // A key that the real cache still has was given more time.
             Some(at_ms) if at_ms <= now_ms => {
@@ -114,8 +114,8 @@ impl RedisLfu {
         });
         // A cache that has evicted nothing lacks a key of the real cache only because the key entered unseen.
         let found = entry.is_some() || (is_in_real_cache && !self.has_evicted);
-        let updated = match (entry, seen.deed) {
-            (_, Deed::Left) | (None, Deed::Missed) => None,
+        let updated = match (entry, seen.kind) {
+            (_, AccessKind::Removed) | (None, AccessKind::Missed) => None,
             (Some(entry), _) => Some(self.after_use(entry, seen)),
             (None, _) => Some(Entry {
                 hash,
@@ -134,13 +134,13 @@ impl RedisLfu {
         found
     }
 
-    fn after_use(&mut self, mut entry: Entry, seen: &Seen) -> Entry {
-        let is_refill = entry.was_missed && seen.deed == Deed::Entered;
-        entry.was_missed = seen.deed == Deed::Missed;
-        if seen.deed != Deed::Missed {
+    fn after_use(&mut self, mut entry: Entry, seen: &SampledAccess) -> Entry {
+        let is_refill = entry.was_missed && seen.kind == AccessKind::Inserted;
+        entry.was_missed = seen.kind == AccessKind::Missed;
+        if seen.kind != AccessKind::Missed {
             entry.cost = seen.cost;
         }
-        if matches!(seen.deed, Deed::Entered | Deed::Written) {
+        if matches!(seen.kind, AccessKind::Inserted | AccessKind::Written) {
             entry.expire_at_ms = seen.expire_at_ms;
         }
         if !is_refill {

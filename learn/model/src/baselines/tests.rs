@@ -24,10 +24,13 @@ impl Rig {
     /// Reads keys, and stores those that are missed.
     fn read(&mut self, keys: impl Iterator<Item = u64>) {
         for hash in keys.map(mix64) {
-            let is_hit = self.cache.see(hash, &Seen::new(hash, Deed::Hit, 1, None), 0).is_some();
+            let is_hit =
+                self.cache.see(hash, &SampledAccess::new(hash, AccessKind::Hit, 1, None), 0).is_some();
             self.hits += u64::from(is_hit);
-            for deed in if is_hit { &[Deed::Hit][..] } else { &[Deed::Missed, Deed::Entered] } {
-                self.baselines.see(hash, &Seen::new(hash, *deed, 1, None), self.now_ms);
+            for kind in
+                if is_hit { &[AccessKind::Hit][..] } else { &[AccessKind::Missed, AccessKind::Inserted] }
+            {
+                self.baselines.see(hash, &SampledAccess::new(hash, *kind, 1, None), self.now_ms);
             }
         }
     }
@@ -53,15 +56,15 @@ proptest! {
         let mut curve = LruCurve::new(budget);
         let mut lists: [Vec<u64>; SIZES] = Default::default();
         for (key, is_delete) in requests {
-            let see = |curve: &mut LruCurve, deed| curve.see(key, &Seen::new(key, deed, cost(&key), None), 0);
+            let see = |curve: &mut LruCurve, kind| curve.see(key, &SampledAccess::new(key, kind, cost(&key), None), 0);
             let expected = lists.each_ref().map(|list| list.contains(&key));
             lists.iter_mut().for_each(|list| list.retain(|held| *held != key));
             if is_delete {
-                see(&mut curve, Deed::Left);
+                see(&mut curve, AccessKind::Removed);
                 continue;
             }
-            prop_assert_eq!(see(&mut curve, Deed::Missed), expected);
-            see(&mut curve, Deed::Entered);
+            prop_assert_eq!(see(&mut curve, AccessKind::Missed), expected);
+            see(&mut curve, AccessKind::Inserted);
             for (list, multiple) in lists.iter_mut().zip(MEMORY_MULTIPLES) {
                 list.push(key);
                 while list.iter().map(cost).sum::<u64>() as f64 > budget as f64 * multiple.factor {
@@ -117,7 +120,7 @@ fn there_is_no_difference_while_the_cache_is_not_full() {
     let mut rig = Rig::new(PolicyKind::S3fifo, 1_000);
     // These keys enter unseen, as when a replica is promoted.
     for hash in (0..300).map(mix64) {
-        rig.cache.see(hash, &Seen::new(hash, Deed::Entered, 1, None), 0);
+        rig.cache.see(hash, &SampledAccess::new(hash, AccessKind::Inserted, 1, None), 0);
     }
     rig.read((0..9_000).map(|request| request % 900));
     let hits = rig.hits();
@@ -141,18 +144,18 @@ fn nothing_counts_until_the_caches_have_warmed_up() {
 fn an_expired_key_frees_its_memory_and_is_missed_unless_it_was_given_more_time() {
     let mut lru = LruCurve::new(2);
     let mut lfu = RedisLfu::new(2);
-    let mut finds = |hash, deed, expire_at_ms, now_ms| {
-        let seen = Seen::new(hash, deed, 1, expire_at_ms);
+    let mut finds = |hash, kind, expire_at_ms, now_ms| {
+        let seen = SampledAccess::new(hash, kind, 1, expire_at_ms);
         [lru.see(hash, &seen, now_ms)[SAME_SIZE], lfu.see(hash, &seen, now_ms)]
     };
-    finds(1, Deed::Entered, None, 0);
-    finds(2, Deed::Entered, Some(5), 0);
-    assert_eq!(finds(2, Deed::Missed, None, 4), [true; 2]);
-    finds(3, Deed::Entered, Some(9), 5);
-    assert_eq!(finds(1, Deed::Missed, None, 5), [true; 2], "the expired key made room");
-    assert_eq!(finds(2, Deed::Missed, None, 5), [false; 2]);
-    assert_eq!(finds(3, Deed::Hit, None, 10), [true; 2]);
-    assert_eq!(finds(3, Deed::Missed, None, 11), [true; 2]);
+    finds(1, AccessKind::Inserted, None, 0);
+    finds(2, AccessKind::Inserted, Some(5), 0);
+    assert_eq!(finds(2, AccessKind::Missed, None, 4), [true; 2]);
+    finds(3, AccessKind::Inserted, Some(9), 5);
+    assert_eq!(finds(1, AccessKind::Missed, None, 5), [true; 2], "the expired key made room");
+    assert_eq!(finds(2, AccessKind::Missed, None, 5), [false; 2]);
+    assert_eq!(finds(3, AccessKind::Hit, None, 10), [true; 2]);
+    assert_eq!(finds(3, AccessKind::Missed, None, 11), [true; 2]);
 }
 
 #[test]
@@ -160,7 +163,7 @@ fn expired_keys_do_not_shrink_the_sample() {
     let mut baselines = Baselines::new(1_000, false);
     for now_ms in 0..3 * MAX_ENTRIES as u64 {
         let hash = mix64(now_ms);
-        baselines.see(hash, &Seen::new(hash, Deed::Entered, 1, Some(now_ms + 10)), now_ms);
+        baselines.see(hash, &SampledAccess::new(hash, AccessKind::Inserted, 1, Some(now_ms + 10)), now_ms);
     }
     assert!(baselines.share == 1.0 && baselines.lru.len() <= MAX_ENTRIES);
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use predis_policy::{Deed, Model, PolicyKind, Seen};
+use predis_policy::{AccessKind, Model, PolicyKind, SampledAccess};
 
 use super::Recording;
 use crate::comparison::{Objective, Reads};
@@ -42,14 +42,14 @@ pub(super) struct Replay<'a> {
 }
 
 fn is_read(access: &Access) -> bool {
-    matches!(access.deed, Deed::Hit | Deed::Missed)
+    matches!(access.kind, AccessKind::Hit | AccessKind::Missed)
 }
 
 /// Sends an access to a cache, and returns true if it is a read that hits.
 fn send(cache: &mut Miniature, access: &Access) -> bool {
     let now_ms = u64::from(access.at_s) * 1_000;
     let expire_at_ms = (access.ttl_s > 0).then(|| now_ms + u64::from(access.ttl_s) * 1_000);
-    let seen = Seen::new(access.hash, access.deed, access.cost.into(), expire_at_ms)
+    let seen = SampledAccess::new(access.hash, access.kind, access.cost.into(), expire_at_ms)
         .with_miss_cost(access.miss_cost);
     cache.see(access.hash, &seen, now_ms).is_some() && is_read(access)
 }
@@ -76,8 +76,8 @@ fn score(cache: &mut Miniature, accesses: &[Access], typical_cost_us: u64) -> Re
 
 /// Returns what `cache` has counted, without the model that it started from.
 fn counted(cache: &Miniature) -> Option<Statistics> {
-    let lesson = cache.pool().lesson();
-    Some(Statistics { model: lesson.model?, intervals: lesson.intervals as u64 })
+    let stats = cache.pool().training_stats();
+    Some(Statistics { model: stats.model?, intervals: stats.intervals as u64 })
 }
 
 /// Returns all that `cache` has learned, unless its model is frozen.
@@ -99,12 +99,12 @@ impl Replay<'_> {
         // Nodes that compare hits ignore the exponent of their model, and so must the control.
         cache.pool().ignore_costs(objective == Objective::Hits);
         if let Some(snapshot) = &sample.snapshot {
-            cache.pool().begin_with(Arc::new(snapshot.clone()), false);
+            cache.pool().reset_to_model(Arc::new(snapshot.clone()), false);
         }
         play(&mut cache, warm_up);
 
         let mut counter = cache.fork();
-        counter.pool().study();
+        counter.pool().begin_training();
         play(&mut counter, training);
         let fresh_at_split = counted(&counter);
         play(&mut counter, later);
@@ -116,7 +116,8 @@ impl Replay<'_> {
         play(&mut control, settling);
         let reads = || scored.iter().filter(|access| is_read(access));
         // A read without a cost is the first of its key, so it is like the other misses and not like the popular keys.
-        let known = total(reads().filter(|read| read.deed == Deed::Missed && read.miss_cost.is_known()), 0);
+        let known =
+            total(reads().filter(|read| read.kind == AccessKind::Missed && read.miss_cost.is_known()), 0);
         let typical_cost_us = known.cost_us / known.count.max(1);
         let control_hits = score(&mut control, scored, typical_cost_us);
 
@@ -136,7 +137,7 @@ impl Replay<'_> {
     /// Returns the hits in the scored part if `model` takes over at the split.
     pub(super) fn hits_with(&self, model: &Arc<Model>) -> Reads {
         let mut cache = self.cache.fork();
-        cache.pool().begin_with(model.clone(), false);
+        cache.pool().reset_to_model(model.clone(), false);
         play(&mut cache, self.settling);
         score(&mut cache, self.scored, self.typical_cost_us)
     }

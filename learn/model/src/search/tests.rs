@@ -1,6 +1,6 @@
 //! Searches on generated workloads whose best candidate is known.
 
-use predis_policy::{Deed, MissCost};
+use predis_policy::{AccessKind, MissCost};
 use predis_types::{Rng, SplitMix64, mix64};
 
 use super::*;
@@ -12,7 +12,7 @@ const ENTRIES: u64 = 1_000;
 fn recording(keys: impl Iterator<Item = u64>, snapshot: Option<Model>) -> Recording {
     let access = |key| Access {
         hash: mix64(key),
-        deed: Deed::Hit,
+        kind: AccessKind::Hit,
         cost: 1,
         miss_cost: MissCost::UNKNOWN,
         at_s: 0,
@@ -176,9 +176,9 @@ fn the_same_samples_give_the_same_result_and_a_trained_winner() {
 
 #[test]
 fn an_expired_key_is_no_hit() {
-    let access = |deed, at_s| Access { hash: 1, deed, cost: 1, miss_cost: MissCost::UNKNOWN, at_s, ttl_s: 5 };
+    let access = |kind, at_s| Access { hash: 1, kind, cost: 1, miss_cost: MissCost::UNKNOWN, at_s, ttl_s: 5 };
     let hits = |read_at_s| {
-        let accesses = vec![access(Deed::Entered, 0), access(Deed::Missed, read_at_s)];
+        let accesses = vec![access(AccessKind::Inserted, 0), access(AccessKind::Missed, read_at_s)];
         Replay::prepare(
             &Recording { sample: Sample { budget: 10, snapshot: None, accesses }, window: 2 },
             Objective::Hits,
@@ -192,7 +192,7 @@ fn an_expired_key_is_no_hit() {
 #[test]
 fn samples_without_enough_reads_give_no_result() {
     let mut writes = recording(skewed(20_000), None);
-    writes.sample.accesses.iter_mut().for_each(|access| access.deed = Deed::Entered);
+    writes.sample.accesses.iter_mut().for_each(|access| access.kind = AccessKind::Inserted);
     let too_long = Recording { window: u64::MAX, ..recording(0..10, None) };
     for recording in [writes, too_long, recording(0..0, None)] {
         assert!(search(recording).run().is_none());

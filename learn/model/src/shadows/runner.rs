@@ -15,7 +15,7 @@ const RECENT_DECAY: f64 = 0.95;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Score {
     /// What the cache simulates.
-    pub who: Who,
+    pub kind: ShadowKind,
     /// The sampled reads.
     pub requests: u64,
     /// The sampled reads that hit.
@@ -36,7 +36,7 @@ pub struct Score {
 
 /// What a shadow cache simulates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum ShadowKind {
     /// A conventional policy, or the tenant's own.
     Policy(PolicyKind),
     /// A fork of the tenant's policy, made when the experiment began.
@@ -45,20 +45,20 @@ pub enum Who {
     Candidate,
 }
 
-impl Who {
+impl ShadowKind {
     /// Returns the name that metrics and tables use.
     pub fn name(self) -> &'static str {
         match self {
-            Who::Policy(kind) => kind.name(),
-            Who::Control => "control",
-            Who::Candidate => "candidate",
+            ShadowKind::Policy(kind) => kind.name(),
+            ShadowKind::Control => "control",
+            ShadowKind::Candidate => "candidate",
         }
     }
 }
 
 /// A shadow cache with its counters.
 pub(super) struct Runner {
-    pub(super) who: Who,
+    pub(super) kind: ShadowKind,
     pub(super) cache: Miniature,
     /// The number of reads that remain of the warm-up, during which none counts.
     warm_up_reads: u64,
@@ -74,9 +74,9 @@ pub(super) struct Runner {
 }
 
 impl Runner {
-    pub(super) fn new(who: Who, cache: Miniature, warm_up_reads: u64) -> Runner {
+    pub(super) fn new(kind: ShadowKind, cache: Miniature, warm_up_reads: u64) -> Runner {
         Runner {
-            who,
+            kind,
             cache,
             warm_up_reads,
             reads: Reads::default(),
@@ -117,9 +117,9 @@ impl Runner {
     }
 
     pub(super) fn score(&self) -> Score {
-        let &Runner { who, reads, hits, more_hits, gained_hits, lost_hits, .. } = self;
+        let &Runner { kind, reads, hits, more_hits, gained_hits, lost_hits, .. } = self;
         Score {
-            who,
+            kind,
             requests: reads.count,
             hits: hits.count,
             cost_us: reads.cost_us,

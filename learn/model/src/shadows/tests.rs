@@ -29,11 +29,15 @@ impl Rig {
     fn ask(&mut self, keys: impl Iterator<Item = u64>) {
         let mut seen = Vec::new();
         for hash in keys.map(mix64) {
-            let hit = self.cache.see(hash, &Seen::new(hash, Deed::Hit, 1, None), 0).is_some();
+            let hit = self.cache.see(hash, &SampledAccess::new(hash, AccessKind::Hit, 1, None), 0).is_some();
             self.hits += u64::from(hit);
-            let deeds = if hit { &[Deed::Hit][..] } else { &[Deed::Missed, Deed::Entered] };
-            let cost = |deed| if deed == Deed::Missed { MissCost::UNKNOWN } else { (self.cost_of)(hash) };
-            seen.extend(deeds.iter().map(|deed| Seen::new(hash, *deed, 1, None).with_miss_cost(cost(*deed))));
+            let kinds =
+                if hit { &[AccessKind::Hit][..] } else { &[AccessKind::Missed, AccessKind::Inserted] };
+            let cost =
+                |kind| if kind == AccessKind::Missed { MissCost::UNKNOWN } else { (self.cost_of)(hash) };
+            seen.extend(
+                kinds.iter().map(|kind| SampledAccess::new(hash, *kind, 1, None).with_miss_cost(cost(*kind))),
+            );
         }
         for seen in seen.chunks(100) {
             let count = self.shadows.see(seen, self.allowance, 0);
@@ -41,8 +45,8 @@ impl Rig {
         }
     }
 
-    fn score(&self, who: Who) -> Score {
-        self.shadows.scores().into_iter().find(|score| score.who == who).unwrap()
+    fn score(&self, kind: ShadowKind) -> Score {
+        self.shadows.scores().into_iter().find(|score| score.kind == kind).unwrap()
     }
 }
 
@@ -56,9 +60,9 @@ fn skewed(count: u64, bound: u64) -> impl Iterator<Item = u64> {
 fn a_scan_that_repeats_is_nothing_for_lru() {
     let mut rig = Rig::new(PolicyKind::Learned, 1_000);
     rig.ask((0..60_000).map(|request| request % 1_500));
-    assert_eq!(rig.score(Who::Policy(PolicyKind::Lru)).hits, 0);
-    assert!(rig.score(Who::Policy(PolicyKind::Learned)).hits > 18_000);
-    assert_eq!((rig.shadows.stand_in(), rig.shadows.share()), (None, 1.0));
+    assert_eq!(rig.score(ShadowKind::Policy(PolicyKind::Lru)).hits, 0);
+    assert!(rig.score(ShadowKind::Policy(PolicyKind::Learned)).hits > 18_000);
+    assert_eq!((rig.shadows.fallback(), rig.shadows.share()), (None, 1.0));
 }
 
 #[test]
@@ -75,26 +79,26 @@ fn a_share_of_the_keys_says_what_a_whole_cache_would_have_scored() {
     [&mut runs, &mut other].into_iter().for_each(|rig| rig.ask(skewed(READS, 200_000)));
     assert_eq!(runs.shadows.share(), 0.125);
     let more = other.hits as f64 - runs.hits as f64;
-    let off = runs.score(Who::Policy(PolicyKind::Lru)).more_hits - more;
+    let off = runs.score(ShadowKind::Policy(PolicyKind::Lru)).more_hits - more;
     assert!(more.abs() > 0.015 * READS as f64 && off.abs() < 0.005 * READS as f64, "{more} {off}");
 }
 
 #[test]
 fn writes_are_no_hits() {
     let mut rig = Rig::new(PolicyKind::Lru, 10);
-    let seen =
-        [Deed::Entered, Deed::Written, Deed::Written, Deed::Hit].map(|deed| Seen::new(7, deed, 1, None));
+    let seen = [AccessKind::Inserted, AccessKind::Written, AccessKind::Written, AccessKind::Hit]
+        .map(|kind| SampledAccess::new(7, kind, 1, None));
     rig.shadows.see(&seen, 100, 0);
-    let score = rig.score(Who::Policy(PolicyKind::Lru));
+    let score = rig.score(ShadowKind::Policy(PolicyKind::Lru));
     assert_eq!((score.requests, score.hits), (1, 1));
 }
 
 #[test]
 fn a_plain_policy_takes_over_from_a_model_that_is_wrong() {
     let mut rig = Rig::new(PolicyKind::Learned, 1_000);
-    rig.shadows.pool().begin_with(Arc::new(Model::wrong()), true);
+    rig.shadows.pool().reset_to_model(Arc::new(Model::wrong()), true);
     rig.ask(skewed(40_000, 5_000));
-    assert!(rig.shadows.stand_in().is_some());
+    assert!(rig.shadows.fallback().is_some());
 }
 
 #[test]
@@ -104,11 +108,11 @@ fn a_trial_begins_with_equals() {
     rig.ask((0..20_000).map(|_| rng.below(2_000)));
     rig.shadows.set_candidate(Some(&Model::start()));
     rig.ask((0..22_000).map(|_| rng.below(2_000)));
-    let [control, candidate] = [Who::Control, Who::Candidate].map(|who| rig.score(who));
+    let [control, candidate] = [ShadowKind::Control, ShadowKind::Candidate].map(|kind| rig.score(kind));
     assert_eq!((control.requests, candidate.requests), (20_000, 20_000), "both settle first");
     assert!(control.hits > 9_000 && control.hits.abs_diff(candidate.hits) < 400, "{control:?} {candidate:?}");
     rig.shadows.promote_candidate();
-    let names: Vec<&str> = rig.shadows.scores().iter().map(|score| score.who.name()).collect();
+    let names: Vec<&str> = rig.shadows.scores().iter().map(|score| score.kind.name()).collect();
     assert_eq!(names, ["lru", "lfu", "s3fifo", "learned"]);
 }
 
@@ -120,15 +124,15 @@ fn the_replaced_model_is_simulated_until_the_probation_ends() {
     assert_eq!(rig.shadows.probation_score(), None);
     rig.shadows.follow(rig.cache.pool(), 1_000, 1_000);
     rig.shadows.promote_candidate();
-    rig.shadows.pool().begin_with(Arc::new(Model::wrong()), true);
+    rig.shadows.pool().reset_to_model(Arc::new(Model::wrong()), true);
 
     // The next experiment must not disturb the probation.
     rig.shadows.set_candidate(Some(&Model::start()));
-    let before = rig.score(Who::Policy(PolicyKind::Learned));
+    let before = rig.score(ShadowKind::Policy(PolicyKind::Learned));
     rig.ask(skewed(10_000, 5_000));
     let score = rig.shadows.probation_score().unwrap();
     assert_eq!(score.reads.count, 10_000);
-    assert_eq!(score.hits.count, rig.score(Who::Policy(PolicyKind::Learned)).hits - before.hits);
+    assert_eq!(score.hits.count, rig.score(ShadowKind::Policy(PolicyKind::Learned)).hits - before.hits);
     assert!(score.previous_hits.count > score.hits.count + 500, "{score:?}");
 
     rig.shadows.set_share(0.25);
@@ -149,7 +153,7 @@ fn the_share_shrinks_under_load_and_comes_back() {
     rig.allowance = 1_000;
     rig.ask(skewed(150_000, 5_000));
     assert_eq!(rig.shadows.share(), 1.0);
-    assert!(rig.score(Who::Policy(PolicyKind::Lru)).recent_gain.abs() < 0.01);
+    assert!(rig.score(ShadowKind::Policy(PolicyKind::Lru)).recent_gain.abs() < 0.01);
 }
 
 #[test]
@@ -159,7 +163,7 @@ fn what_was_flushed_is_no_hit_in_a_shadow() {
     rig.cache.resize(0, 1_000);
     rig.shadows.follow(rig.cache.pool(), 1_000, 0);
     rig.ask(0..500);
-    assert_eq!(rig.score(Who::Policy(PolicyKind::Lru)).more_hits, 0.0);
+    assert_eq!(rig.score(ShadowKind::Policy(PolicyKind::Lru)).more_hits, 0.0);
 }
 
 #[test]
@@ -183,7 +187,7 @@ fn a_model_that_weighs_costs_saves_time_unless_costs_are_equal_or_unwanted() {
         rig.shadows.follow(&Pool::new(PolicyKind::Learned, 1, 1_000), 1_000, 0);
         rig.ask(skewed(40_000, 8_000).skip(20_000));
         rig.ask(skewed(80_000, 8_000).skip(40_000));
-        let [control, candidate] = [Who::Control, Who::Candidate].map(|who| rig.score(who));
+        let [control, candidate] = [ShadowKind::Control, ShadowKind::Candidate].map(|kind| rig.score(kind));
         let spent = |score: Score| (score.cost_us - score.saved_us) as f64;
         let ratio = spent(candidate) / spent(control);
         let is_as_expected =

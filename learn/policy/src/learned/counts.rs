@@ -1,16 +1,14 @@
-//! How long keys stay away, counted: for each class of pasts and each age, how many came back then and how many did not.
-//!
-//! Does not know which keys are watched, or what follows from the counts.
+//! Counts reuse intervals: for each reuse class and age, how many ended at that age and how many lasted longer.
 
-use super::past::{CLASSES, OCTAVES, class_of, parts_of};
+use super::reuse::{CLASSES, OCTAVES, class_of, parts_of};
 
-/// Ages are told apart by half octaves.
+/// The number of age buckets. Each spans half an octave.
 pub(super) const AGES: usize = 60;
 
 /// One cell for each class and age.
 pub(super) const CELLS: usize = CLASSES * AGES;
 
-/// The number of an age.
+/// Returns the bucket of an age.
 #[inline]
 pub(super) fn age_number(age: u64) -> usize {
     if age < 2 {
@@ -21,7 +19,7 @@ pub(super) fn age_number(age: u64) -> usize {
     (2 * octave as usize + half as usize).min(AGES - 1)
 }
 
-/// Where the age of this number begins.
+/// Returns the lowest age in a bucket.
 pub(super) fn age_begins(number: usize) -> f64 {
     if number < 2 { number as f64 } else { ((2 + number as u64 % 2) << (number / 2 - 1)) as f64 }
 }
@@ -29,9 +27,9 @@ pub(super) fn age_begins(number: usize) -> f64 {
 /// The counts.
 #[derive(Clone, Debug)]
 pub(super) struct Counts {
-    /// Intervals between two uses that ended at this age.
+    /// The intervals that ended at this age.
     pub(super) ended: Box<[f32]>,
-    /// Those that lasted longer.
+    /// The intervals that lasted longer.
     pub(super) passed: Box<[f32]>,
 }
 
@@ -42,7 +40,7 @@ impl Default for Counts {
 }
 
 impl Counts {
-    /// An interval that began with this class has passed the ages from one number up to another.
+    /// Counts an interval of `class` that has outlasted the buckets `from..to`.
     pub(super) fn pass(&mut self, class: usize, from: usize, to: usize) {
         if from < to {
             let first = class * AGES;
@@ -50,17 +48,17 @@ impl Counts {
         }
     }
 
-    /// It ended at this age.
+    /// Counts an interval of `class` that ended in the bucket `at`.
     pub(super) fn end(&mut self, class: usize, at: usize) {
         self.ended[class * AGES + at] += 1.0;
     }
 
-    /// Older counts weigh less from now on.
+    /// Multiplies all counts by `kept`.
     pub(super) fn fade(&mut self, kept: f32) {
         self.ended.iter_mut().chain(self.passed.iter_mut()).for_each(|count| *count *= kept);
     }
 
-    /// How many intervals ended.
+    /// Returns the number of intervals that ended.
     pub(super) fn intervals(&self) -> f32 {
         self.ended.iter().sum()
     }
@@ -79,18 +77,18 @@ impl Counts {
         has_ended
     }
 
-    /// Takes off what had been counted before.
+    /// Subtracts an earlier copy of the counts.
     pub(super) fn less(&mut self, before: &Counts) {
         let cells = self.ended.iter_mut().chain(self.passed.iter_mut());
         let before = before.ended.iter().chain(before.passed.iter());
         cells.zip(before).for_each(|(count, before)| *count = (*count - before).max(0.0));
     }
 
-    /// Adds what was counted in a cache of another size, all times longer by so many octaves, at this weight.
+    /// Adds the counts of a cache of another size with this weight, after multiplying their times by `2^octaves`.
     pub(super) fn add(&mut self, other: &Counts, octaves: i32, weight: f32) {
         for class in 0..CLASSES {
             let (octave, level) = parts_of(class);
-            // Who was used once has no gap yet.
+            // A key that was used once has no gap to scale.
             let moved = if octave == 0 { 0 } else { octave as i32 + octaves };
             if octave != 0 && !(1..OCTAVES as i32).contains(&moved) {
                 continue;
@@ -123,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_size_taught_is_shifted() {
+    fn counts_from_another_cache_size_are_rescaled() {
         let (mut small, mut large) = (Counts::default(), Counts::default());
         small.pass(class_of(3, 2), 4, 7);
         small.end(class_of(3, 2), 7);

@@ -8,7 +8,7 @@
 
 use predis_types::mix64;
 
-use super::past::Past;
+use super::reuse::Reuse;
 use crate::pool::Pool;
 
 const WAYS: usize = 14;
@@ -75,7 +75,7 @@ struct Line {
 
 impl Line {
     /// Inserts a ghost. If no way is free, the oldest ghost is dropped.
-    fn insert(&mut self, fingerprint: u16, past: Past, now: u64) {
+    fn insert(&mut self, fingerprint: u16, reuse: Reuse, now: u64) {
         let now = now.max(self.inserted_at);
         for age in &mut self.ages {
             *age = Age::new(age.earliest(self.inserted_at), now);
@@ -86,8 +86,8 @@ impl Line {
         self.classes.copy_within(..free, 1);
         self.ages.copy_within(..free, 1);
         self.fingerprints[0] = fingerprint;
-        self.classes[0] = past.class() as u8;
-        self.ages[0] = Age::new(now.saturating_sub(past.age(now)), now);
+        self.classes[0] = reuse.class() as u8;
+        self.ages[0] = Age::new(now.saturating_sub(reuse.age(now)), now);
     }
 
     fn find(&self, fingerprint: u16) -> Option<usize> {
@@ -124,13 +124,13 @@ impl Ghosts {
     }
 
     /// Remembers the history of an evicted key.
-    pub(super) fn insert(&mut self, pool: &Pool, hash: u64, past: Past, now: u64) {
+    pub(super) fn insert(&mut self, pool: &Pool, hash: u64, reuse: Reuse, now: u64) {
         let has_shrunk = self.lines.len() > FEW_LINES && pool.budget() < self.budget - self.budget / 4;
         if self.lines.is_empty() || has_shrunk {
             self.allocate(pool);
         }
         let (line, fingerprint) = self.home(hash);
-        self.lines[line].insert(fingerprint, past, now);
+        self.lines[line].insert(fingerprint, reuse, now);
     }
 
     /// Allocates an empty table for the entries that fit into the budget.
@@ -142,12 +142,12 @@ impl Ghosts {
     }
 
     /// Removes a key's ghost, and returns the approximate history that the key had when it was evicted.
-    pub(super) fn take(&mut self, hash: u64) -> Option<Past> {
+    pub(super) fn take(&mut self, hash: u64) -> Option<Reuse> {
         let (line, fingerprint) = self.home(hash);
         let line = self.lines.get_mut(line)?;
         let way = line.find(fingerprint)?;
         line.fingerprints[way] = FREE;
-        Some(Past::typical(line.classes[way].into(), line.ages[way].accessed_at(line.inserted_at)))
+        Some(Reuse::typical(line.classes[way].into(), line.ages[way].accessed_at(line.inserted_at)))
     }
 }
 
@@ -198,11 +198,11 @@ mod tests {
     fn a_key_returns_once_with_its_history() {
         let (pool, mut ghosts) = ghosts_for(1_000);
         assert_eq!(ghosts.take(7), None);
-        let past = Past::first(1_000).used(3_000, 0).used(5_000, 0);
-        ghosts.insert(&pool, 7, past, 6_000);
-        (100..600).for_each(|hash| ghosts.insert(&pool, hash, Past::first(6_000), 6_000 + hash));
+        let reuse = Reuse::first(1_000).used(3_000, 0).used(5_000, 0);
+        ghosts.insert(&pool, 7, reuse, 6_000);
+        (100..600).for_each(|hash| ghosts.insert(&pool, hash, Reuse::first(6_000), 6_000 + hash));
         let restored = ghosts.take(7).unwrap();
-        assert_eq!(restored.class(), past.class());
+        assert_eq!(restored.class(), reuse.class());
         assert!(restored.last().abs_diff(5_000) <= 100, "{restored:?}");
         assert_eq!(ghosts.take(7), None);
     }
@@ -211,7 +211,7 @@ mod tests {
     fn eleven_bytes_for_each_entry_remember_the_latest_evictions() {
         const ENTRIES: u64 = 20_000;
         let (pool, mut ghosts) = ghosts_for(ENTRIES as usize);
-        (0..10 * ENTRIES).for_each(|hash| ghosts.insert(&pool, hash, Past::first(hash), hash));
+        (0..10 * ENTRIES).for_each(|hash| ghosts.insert(&pool, hash, Reuse::first(hash), hash));
         assert!(size_of_val(&*ghosts.lines) <= 11 * ENTRIES as usize);
         let mut known =
             |from, to| (from * ENTRIES..to * ENTRIES).filter(|hash| ghosts.take(*hash).is_some()).count();
@@ -226,12 +226,12 @@ mod tests {
         pool.charge(0, 6_000, 6_000);
         for (budget, lines) in [(6_000, 1_000), (5_500, 1_000), (1_500, 250)] {
             pool.set_budget(budget);
-            ghosts.insert(&pool, budget, Past::first(0), 0);
+            ghosts.insert(&pool, budget, Reuse::first(0), 0);
             assert_eq!(ghosts.lines.len(), lines + SPARE_LINES, "{budget}");
         }
         pool.set_budget(6_000);
         ghosts.set_entries(6_000);
-        ghosts.insert(&pool, 1, Past::first(0), 0);
+        ghosts.insert(&pool, 1, Reuse::first(0), 0);
         assert_eq!(ghosts.lines.len(), 1_000 + SPARE_LINES);
     }
 }

@@ -1,47 +1,46 @@
-//! What applications know better than any count: keys that are to go last, or first, for a while.
+//! Hints, with which an application has a key evicted first or last for a while.
 //!
-//! A hint changes the order and never the budget: where all that is looked at is to be kept, one of those goes. Does not know
-//! what an entry is worth without one.
+//! A hint changes the order, but never the budget. If all sampled entries are to be kept, one of them is still evicted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::rank::Rank;
 
-/// A partition takes so many hints, and one more for every so many entries.
-const LEAST: usize = 16;
+/// A partition accepts `MIN_HINTS`, and one more for every `ENTRIES_PER_HINT` entries.
+const MIN_HINTS: usize = 16;
 const ENTRIES_PER_HINT: usize = 32;
 
-/// What an application says of a key.
+/// An application's hint about a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hint {
-    /// It goes last.
+    /// The key is evicted last.
     Keep,
-    /// It goes last until its next use.
+    /// The key is evicted last until its next access.
     Soon,
-    /// It goes first, unless it is used again.
+    /// The key is evicted first, unless it is accessed again.
     Drop,
 }
 
 impl Hint {
-    /// Where an entry with this hint stands in the order of who goes first.
-    pub(super) fn place(self) -> u64 {
+    /// Returns the eviction priority of an entry with this hint.
+    pub(super) fn priority(self) -> u64 {
         if self == Hint::Drop { 0 } else { u64::MAX - 1 }
     }
 }
 
-/// Why a hint is of no effect.
+/// The reason why a hint has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unheeded {
-    /// The policy that runs takes no hints.
+pub enum HintError {
+    /// The current policy does not support hints.
     Policy,
-    /// The partition has as many as it takes.
+    /// The partition has reached its limit of hints.
     Full,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Given {
     hint: Hint,
-    /// The entry's rank then: every use changes it.
+    /// The entry's rank when the hint was given. Every access changes it.
     rank: Rank,
     until: u64,
 }
@@ -54,16 +53,16 @@ pub(crate) struct Hints {
 }
 
 impl Hints {
-    /// Takes a hint in the place of the key's last one, in a partition of so many entries.
+    /// Records a hint in a partition of `entries`. It replaces any earlier hint for the key.
     pub(crate) fn give(
         &mut self,
         (hash, rank): (u64, Rank),
         hint: Hint,
         until: u64,
         entries: usize,
-    ) -> Result<(), Unheeded> {
-        if !self.given.contains_key(&hash) && self.given.len() >= LEAST + entries / ENTRIES_PER_HINT {
-            return Err(Unheeded::Full);
+    ) -> Result<(), HintError> {
+        if !self.given.contains_key(&hash) && self.given.len() >= MIN_HINTS + entries / ENTRIES_PER_HINT {
+            return Err(HintError::Full);
         }
         self.forget(hash);
         self.given.insert(hash, Given { hint, rank, until });
@@ -78,14 +77,14 @@ impl Hints {
         }
     }
 
-    /// Forgets those whose time is over.
+    /// Removes the hints that have expired.
     pub(crate) fn expire(&mut self, tick: u64) {
         while let Some(&(_, hash)) = self.ends.first().filter(|(until, _)| *until <= tick) {
             self.forget(hash);
         }
     }
 
-    /// The hint that holds for an entry; its hash is asked for only where there are any.
+    /// Returns the hint that applies to an entry. `hash` is called only if there are any hints.
     #[inline]
     pub(crate) fn of(&self, hash: impl FnOnce() -> u64, rank: Rank) -> Option<Hint> {
         if self.given.is_empty() {

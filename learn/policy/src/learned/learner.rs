@@ -8,12 +8,12 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 
 use super::counts::{AGES, Counts, age_number};
-use super::model::{Lesson, Model, Settings};
-use super::past::Past;
+use super::density::HitDensity;
+use super::model::{Model, Settings, TrainingStats};
+use super::reuse::Reuse;
 use super::shift::{Access, Change, ShiftDetector};
-use super::worth::Worth;
 use crate::rank::Rank;
-use crate::seen::{Deed, Seen};
+use crate::sample::{AccessKind, SampledAccess};
 
 /// The maximum number of watched keys. When it is reached, the sample is halved. They fit into a hash table of 2^16
 /// slots, which takes 1.1 MB.
@@ -132,7 +132,7 @@ impl Learner {
     }
 
     /// Replaces the statistics with a model. It alone decides if it is frozen or `is_fixed` is true.
-    pub(super) fn begin_with(&mut self, model: Arc<Model>, is_fixed: bool, now: u64) {
+    pub(super) fn reset_to_model(&mut self, model: Arc<Model>, is_fixed: bool, now: u64) {
         self.catch_up(now);
         let mut watched = std::mem::take(&mut self.watched);
         if self.before_shift.is_some() {
@@ -153,7 +153,7 @@ impl Learner {
     }
 
     /// Replaces the table behind the counts, unless that table is fixed. The settings stay as they are.
-    pub(super) fn lean_on(&mut self, model: Arc<Model>) {
+    pub(super) fn set_prior(&mut self, model: Arc<Model>) {
         if !self.is_fixed {
             self.before_shift.iter_mut().for_each(|before| before.model = model.clone());
             self.current.model = model;
@@ -176,14 +176,20 @@ impl Learner {
     }
 
     /// Counts an access in a cache of `entries`. If it reveals or retracts a workload shift, the table is due for an update.
-    pub(super) fn note(&mut self, seen: &Seen, now: u64, entries: u64, is_full: bool) -> Option<Change> {
+    pub(super) fn note(
+        &mut self,
+        seen: &SampledAccess,
+        now: u64,
+        entries: u64,
+        is_full: bool,
+    ) -> Option<Change> {
         if seen.hash > self.max_hash {
             return None;
         }
         let watched = Watched { hash_and_counted: seen.hash & !COUNTED_MASK, rank: seen.rank };
         let at = watched.accessed_at(now);
         let access =
-            Access { at, previous_at: self.watch(watched, now), is_miss: seen.deed == Deed::Entered };
+            Access { at, previous_at: self.watch(watched, now), is_miss: seen.kind == AccessKind::Inserted };
         let detector = self.detector.as_mut()?;
         if !is_full {
             detector.skip(&access);
@@ -205,8 +211,8 @@ impl Learner {
         {
             let previous_at = watched.accessed_at(now);
             let counts = counts_for(previous_at, &mut self.current, &mut self.before_shift);
-            let age = watched.count_until(counts, Past::of(next.rank).last());
-            counts.end(Past::of(watched.rank).class(), age);
+            let age = watched.count_until(counts, Reuse::of(next.rank).last());
+            counts.end(Reuse::of(watched.rank).class(), age);
             *watched = next;
             return Some(previous_at);
         }
@@ -257,8 +263,8 @@ impl Learner {
 
     /// Updates the table for a cache of `entries`, and lets the statistics fade. Returns the number of requests until the next
     /// update.
-    pub(super) fn learn(&mut self, worth: &Worth, now: u64, entries: u64, is_full: bool) -> u64 {
-        self.update_table(worth, now, entries);
+    pub(super) fn learn(&mut self, density: &HitDensity, now: u64, entries: u64, is_full: bool) -> u64 {
+        self.update_table(density, now, entries);
         self.forget_before(now.saturating_sub(MAX_IDLE * entries), now);
 
         let epoch = (entries * EPOCH_PER_ENTRY).clamp(MIN_EPOCH, MAX_EPOCH);
@@ -286,15 +292,15 @@ impl Learner {
     }
 
     /// Writes the table for a cache of `entries`.
-    pub(super) fn update_table(&mut self, worth: &Worth, now: u64, entries: u64) {
+    pub(super) fn update_table(&mut self, density: &HitDensity, now: u64, entries: u64) {
         self.catch_up(now);
         let Statistics { counts, model, model_weight, .. } = &self.current;
         if *model_weight < 1.0 {
-            return worth.learn(counts);
+            return density.learn(counts);
         }
         let mut all = if self.is_fixed { Counts::default() } else { counts.clone() };
         model.add_to(&mut all, entries, *model_weight);
-        worth.learn(&all);
+        density.learn(&all);
     }
 
     /// Counts the open intervals up to now. The ended ones alone would suggest that every key returns.
@@ -323,14 +329,14 @@ impl Learner {
         Some(Model::of([(&all, entries, 1.0)].into_iter())?.with_settings(settings))
     }
 
-    /// Records that drift was detected, so that [`Learner::lesson`] leaves out what has been counted until now.
+    /// Records that drift was detected, so that [`Learner::training_stats`] leaves out what has been counted until now.
     pub(super) fn note_change(&mut self, now: u64) {
         self.catch_up(now);
         self.before_drift = Some(self.current.counts.clone());
     }
 
     /// Returns the training statistics of a cache of `entries`; after a recent drift, only those since.
-    pub(super) fn lesson(&mut self, now: u64, entries: u64) -> Lesson {
+    pub(super) fn training_stats(&mut self, now: u64, entries: u64) -> TrainingStats {
         self.catch_up(now);
         let mut recent = self.current.counts.clone();
         if let Some(before) = &self.before_drift {
@@ -339,7 +345,7 @@ impl Learner {
         let intervals = recent.intervals();
 
         let model = Model::of([(&recent, entries, 1.0)].into_iter()).filter(|_| intervals >= MIN_INTERVALS);
-        Lesson { model, intervals, since_change: self.before_drift.is_some() }
+        TrainingStats { model, intervals, since_change: self.before_drift.is_some() }
     }
 }
 
@@ -373,14 +379,14 @@ impl Watched {
 
     /// Returns the time of the last access. A rank holds only its low bits, so `now` supplies the rest.
     fn accessed_at(&self, now: u64) -> u64 {
-        now.saturating_sub(Past::of(self.rank).age(now))
+        now.saturating_sub(Reuse::of(self.rank).age(now))
     }
 
     /// Counts the age buckets that the open interval has passed since the last call, and returns the one it is in at `now`.
     fn count_until(&mut self, counts: &mut Counts, now: u64) -> usize {
-        let past = Past::of(self.rank);
-        let age = age_number(past.age(now));
-        counts.pass(past.class(), self.counted(), age);
+        let reuse = Reuse::of(self.rank);
+        let age = age_number(reuse.age(now));
+        counts.pass(reuse.class(), self.counted(), age);
         self.hash_and_counted = self.hash() | self.counted().max(age) as u64;
         age
     }
@@ -397,9 +403,9 @@ mod tests {
         let mut learner = Learner::default();
         let mut max_bytes = 0;
         for now in 0..600_000 {
-            let rank = Past::first(now).rank();
+            let rank = Reuse::first(now).rank();
             learner.note(
-                &Seen { rank, ..Seen::new(mix64(now) / 10, Deed::Entered, 1, None) },
+                &SampledAccess { rank, ..SampledAccess::new(mix64(now) / 10, AccessKind::Inserted, 1, None) },
                 now,
                 1_000,
                 false,

@@ -23,7 +23,7 @@ const STEPS: f32 = 8.0;
 /// How a cache combines a model's table with its own training statistics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// The number of observed reuse intervals that the table is worth, within [`Settings::WEIGHTS`].
+    /// The table's weight in observed reuse intervals, within [`Settings::WEIGHTS`].
     pub weight: u32,
     /// The percentage by which the table and the statistics fade in each epoch, within [`Settings::FADE_PERCENTS`].
     pub fade_percent: u8,
@@ -76,7 +76,7 @@ pub struct Model {
 
 /// The training statistics that one cache has collected from its traffic.
 #[derive(Clone, Debug, Default)]
-pub struct Lesson {
+pub struct TrainingStats {
     /// The statistics as a model, or `None` if there are too few.
     pub model: Option<Model>,
     /// The number of reuse intervals that they are based on.
@@ -190,7 +190,7 @@ impl Model {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::learned::past::class_of;
+    use crate::learned::reuse::class_of;
 
     #[test]
     fn a_model_comes_back_from_its_bytes() {

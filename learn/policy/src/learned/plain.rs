@@ -1,11 +1,11 @@
 //! LRU and LFU as frozen tables. Tests use them as models whose behaviour is known.
 //!
-//! `learned` divides an entry's worth by its size. These tables therefore behave like the policies that they are named after
+//! `learned` divides an entry's density by its size. These tables therefore behave like the policies that they are named after
 //! if all entries have the same size, and otherwise also prefer to evict large entries.
 
 use super::counts::{AGES, Counts, age_begins};
 use super::model::Model;
-use super::past::parts_of;
+use super::reuse::parts_of;
 
 /// Returns a frozen model. `hazard` gives the probability that a key is reused within the next request, from its
 /// frequency level and its age in requests.
@@ -38,33 +38,33 @@ impl Model {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::learned::past::Past;
-    use crate::learned::worth::Worth;
+    use crate::learned::density::HitDensity;
+    use crate::learned::reuse::Reuse;
 
     const NOW: u64 = 1 << 40;
 
     /// Returns the table that a cache of `entries` derives from a model that was stored as bytes.
-    fn worth(model: &Model, entries: u64) -> Worth {
+    fn density(model: &Model, entries: u64) -> HitDensity {
         let mut counts = Counts::default();
         Model::from_bytes(&model.to_bytes()).unwrap().add_to(&mut counts, entries, 5_000.0);
-        let worth = Worth::default();
-        worth.learn(&counts);
-        worth
+        let density = HitDensity::default();
+        density.learn(&counts);
+        density
     }
 
     /// Returns the history of a key that was used `uses` times, `gap` requests apart, and last `idle` requests ago.
-    fn history(uses: u64, gap: u64, idle: u64) -> Past {
+    fn history(uses: u64, gap: u64, idle: u64) -> Reuse {
         let first = NOW - idle - (uses - 1) * gap;
-        (1..uses).fold(Past::first(first), |past, number| past.used(first + number * gap, 0))
+        (1..uses).fold(Reuse::first(first), |reuse, number| reuse.used(first + number * gap, 0))
     }
 
     #[test]
     fn lru_keeps_the_recent_key_however_often_the_other_was_used() {
         for entries in [500, 65_536, 4_000_000] {
-            let worth = worth(&Model::lru(), entries);
+            let density = density(&Model::lru(), entries);
             for idle in [entries / 4, entries, entries * 4] {
-                let recent = worth.of(history(1, entries, idle), NOW);
-                let frequent = worth.of(history(50, entries, 2 * idle), NOW);
+                let recent = density.of(history(1, entries, idle), NOW);
+                let frequent = density.of(history(50, entries, 2 * idle), NOW);
                 assert!(recent > 1.5 * frequent, "{entries} entries, idle for {idle}");
             }
         }
@@ -73,8 +73,8 @@ mod tests {
     #[test]
     fn lfu_keeps_the_frequent_key_and_otherwise_the_recent_one() {
         for entries in [500, 65_536, 4_000_000] {
-            let worth = worth(&Model::lfu(), entries);
-            let of = |uses, idle| worth.of(history(uses, entries, idle), NOW);
+            let density = density(&Model::lfu(), entries);
+            let of = |uses, idle| density.of(history(uses, entries, idle), NOW);
             assert!(of(5, 4 * entries) > of(1, entries / 4), "{entries} entries");
             assert!(of(2, entries) > of(2, 4 * entries), "{entries} entries");
         }

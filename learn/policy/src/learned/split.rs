@@ -1,6 +1,7 @@
-//! Which keys a model on trial decides for: a share of them, drawn by their hashes, the same on every node.
+//! Splits the keys between the arms of an experiment. The split depends only on their hashes, so it is the same on every
+//! node.
 //!
-//! An entry's class says which arm it is in. Does not know models.
+//! An entry's class is its arm.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -9,41 +10,41 @@ use predis_types::mix64;
 
 use crate::pool::Usage;
 
-/// The arm of all keys but those of the trial, and that of these.
+/// The arms of an experiment. Without one, all keys are in the control arm.
 pub(super) const CONTROL: usize = 0;
-pub(super) const TRIAL: usize = 1;
+pub(super) const TREATMENT: usize = 1;
 pub(super) const ARMS: usize = 2;
 
-/// A share of 1.
+/// The share that stands for all keys.
 const WHOLE: u64 = 10_000;
 
-/// How the keys are split; at first they are not.
+/// The split of the keys. By default there is no experiment.
 #[derive(Debug, Default)]
 pub(super) struct Split {
-    /// For how many of 10,000 keys the trial decides.
+    /// The number of keys in 10,000 that are in the treatment arm.
     share: AtomicU64,
     salt: AtomicU64,
 }
 
 impl Split {
-    /// Has the trial decide for so many of 10,000 keys.
+    /// Puts `share` of every 10,000 keys into the treatment arm.
     pub(super) fn set(&self, share: u16, salt: u64) {
         self.salt.store(salt, Relaxed);
         self.share.store(u64::from(share).min(WHOLE), Relaxed);
     }
 
-    /// The share and the salt, while there is a trial.
+    /// Returns the share and the salt of the running experiment.
     pub(super) fn get(&self) -> Option<(u16, u64)> {
         self.is_on().then(|| (self.share.load(Relaxed) as u16, self.salt.load(Relaxed)))
     }
 
-    /// Whether there is a trial.
+    /// Returns true if an experiment is running.
     #[inline]
     pub(super) fn is_on(&self) -> bool {
         self.share.load(Relaxed) > 0
     }
 
-    /// The arm of the key with this hash.
+    /// Returns the arm of the key with this hash.
     #[inline]
     pub(super) fn arm_of(&self, hash: u64) -> usize {
         let share = self.share.load(Relaxed);
@@ -54,15 +55,16 @@ impl Split {
         usize::from(((drawn >> 64) as u64) < share)
     }
 
-    /// Whose entries have to go: those of the arm that uses more of its share of the budget; all alike without a trial.
+    /// Returns the arm that uses more of its share of the budget, or both arms if there is no experiment.
     pub(super) fn over(&self, usage: &Usage) -> Range<usize> {
         let share = self.share.load(Relaxed);
         if share == 0 {
             return CONTROL..ARMS;
         }
         let used = |arm: usize, share: u64| u128::from(usage.used[arm]) * u128::from(share);
-        let is_trial = used(TRIAL, WHOLE - share) > used(CONTROL, share) || usage.items[CONTROL] == 0;
-        if is_trial && usage.items[TRIAL] > 0 { TRIAL..ARMS } else { CONTROL..TRIAL }
+        let is_treatment_over =
+            used(TREATMENT, WHOLE - share) > used(CONTROL, share) || usage.items[CONTROL] == 0;
+        if is_treatment_over && usage.items[TREATMENT] > 0 { TREATMENT..ARMS } else { CONTROL..TREATMENT }
     }
 }
 
@@ -72,12 +74,12 @@ mod tests {
     use crate::policy::CLASSES;
 
     #[test]
-    fn a_share_of_the_keys_is_on_trial_and_the_same_ones_stay() {
+    fn a_larger_share_keeps_the_keys_of_a_smaller_one() {
         let split = Split::default();
         assert!(!split.is_on() && (0..1_000).all(|key| split.arm_of(mix64(key)) == CONTROL));
         let drawn = |share, salt| {
             split.set(share, salt);
-            (0..100_000u64).filter(|key| split.arm_of(mix64(*key)) == TRIAL).collect::<Vec<u64>>()
+            (0..100_000u64).filter(|key| split.arm_of(mix64(*key)) == TREATMENT).collect::<Vec<u64>>()
         };
         let (few, more, others) = (drawn(1_000, 7), drawn(2_000, 7), drawn(1_000, 8));
         assert!(few.len().abs_diff(10_000) < 400 && more.len().abs_diff(20_000) < 600, "{}", few.len());

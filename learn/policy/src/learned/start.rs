@@ -1,6 +1,6 @@
-//! What a cache begins with: a model that a made-up trace has taught.
+//! The built-in model, which is trained on a synthetic trace.
 //!
-//! `PREDIS_BLESS=1 cargo test -p predis-policy` makes its file again.
+//! `PREDIS_BLESS=1 cargo test -p predis-policy` regenerates its file.
 
 use std::sync::{Arc, LazyLock};
 
@@ -11,7 +11,7 @@ static START: LazyLock<Arc<Model>> = LazyLock::new(|| {
 });
 
 impl Model {
-    /// The one that every cache begins with unless it is given another.
+    /// Returns the model that a cache starts with unless it is given another.
     pub fn start() -> Arc<Model> {
         START.clone()
     }
@@ -24,7 +24,7 @@ mod tests {
     use predis_types::{Rng, SplitMix64, mix64};
 
     use super::*;
-    use crate::evictor::{Entries, Eviction, Evictor, Shown};
+    use crate::evictor::{Entries, EntryInfo, Eviction, Evictor};
     use crate::kind::PolicyKind;
     use crate::learned::model::ENTRIES;
     use crate::miss_cost::MissCost;
@@ -32,8 +32,8 @@ mod tests {
     use crate::pool::Pool;
     use crate::rank::Rank;
 
-    /// Keys of drifting popularity, others that were asked for a while ago, a loop, and keys that come once.
-    fn made_up() -> Vec<u64> {
+    /// Returns a trace that mixes drifting popularity, repeats of earlier requests, a loop, and keys that are used once.
+    fn synthetic_trace() -> Vec<u64> {
         const POPULAR: u64 = 200_000;
         const LOOP: u64 = 60_000;
         let mut rng = SplitMix64::new(7);
@@ -44,7 +44,7 @@ mod tests {
             let chance = (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64;
             let key = match rng.below(100) {
                 0..55 => {
-                    // By Zipf's law with an exponent of 0.9, nearly.
+                    // This approximates a Zipf distribution with an exponent of 0.9.
                     let rank = (1.0 + chance * ((POPULAR as f64).powf(0.1) - 1.0)).powf(10.0) as usize - 1;
                     let key = &mut popular[rank.min(POPULAR as usize - 1)];
                     if rng.below(100) == 0 {
@@ -64,7 +64,7 @@ mod tests {
     /// An entry that costs one.
     struct One(u64);
 
-    impl Shown for One {
+    impl EntryInfo for One {
         fn hash(&self) -> u64 {
             self.0
         }
@@ -88,16 +88,16 @@ mod tests {
             self.0.insert(hash, rank);
         }
 
-        fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl Shown)>, Option<u64>) {
+        fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl EntryInfo)>, Option<u64>) {
             let some = self.0.range(from..).take(64).map(|(hash, rank)| (*rank, One(*hash)));
             (some, self.0.range(from..).nth(64).map(|(hash, _)| *hash))
         }
     }
 
-    /// What the trace teaches in a cache of so many entries.
-    fn taught(trace: &[u64], entries: u64) -> Model {
+    /// Trains a model on the trace in a cache of `entries`.
+    fn trained(trace: &[u64], entries: u64) -> Model {
         let pool = Pool::new(PolicyKind::Learned, 1, entries);
-        pool.study();
+        pool.begin_training();
         let (mut evictor, mut table) = (Evictor::new(PolicyKind::Learned), Table::default());
         for key in trace {
             let hash = mix64(*key);
@@ -117,21 +117,21 @@ mod tests {
             pool.publish(0, &mut evictor);
             pool.learn();
         }
-        pool.lesson().model.expect("the trace teaches something")
+        pool.training_stats().model.expect("the trace teaches something")
     }
 
     #[test]
-    fn the_table_is_what_the_made_up_trace_teaches() {
-        let trace = made_up();
+    fn the_built_in_model_matches_the_synthetic_trace() {
+        let trace = synthetic_trace();
         let caches = [0, 3].map(|octaves| ENTRIES >> octaves);
-        let taught = caches.map(|entries| taught(&trace, entries));
-        let made = Model::mean(taught.iter().map(|model| (model, 1.0))).expect("there are some").to_bytes();
+        let trained = caches.map(|entries| trained(&trace, entries));
+        let made = Model::mean(trained.iter().map(|model| (model, 1.0))).expect("there are some").to_bytes();
         if std::env::var_os("PREDIS_BLESS").is_some() {
             let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/learned/start.bin");
             std::fs::write(path, &made).expect("the file can be written");
             return;
         }
-        // Mathematical libraries round differently, and one request more or less changes all that follows a little.
+        // Math libraries round differently, and one different eviction changes all later counts slightly.
         let kept = Model::start().to_bytes();
         let differ: u32 = made.iter().zip(&kept).map(|(made, kept)| u32::from(made.abs_diff(*kept))).sum();
         let sum: u32 = kept.iter().map(|kept| u32::from(*kept)).sum();

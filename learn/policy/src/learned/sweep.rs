@@ -1,30 +1,30 @@
-//! Who is next, where what entries are worth changes with time: a hand goes over all partitions, and of those that it comes
-//! by the ones worth least are remembered until their turn comes.
+//! Finds eviction candidates when priorities change with time. A hand moves over the entries of all partitions, and the
+//! sampled entries with the lowest priority become candidates.
 //!
 //! ```text
-//!   a partition looks at its next entries --> Look --publish--> Sweep: those worth least of all --> the next victim
+//!   a partition samples its next entries --> Samples --publish--> Sweep: the best candidates of all --> the next victim
 //! ```
-//! For each that goes, some more are looked at. Does not know what makes an entry worth anything.
+//! Each eviction pays for a fixed number of samples.
 
 use std::cmp::Reverse;
 use std::ops::Range;
 
 use super::hints::{Hint, Hints};
 use super::split::ARMS;
-use crate::evictor::{Entries, Shown};
+use crate::evictor::{Entries, EntryInfo};
 use crate::miss_cost::MissCost;
 use crate::rank::Rank;
 
-/// So many are looked at for each that goes.
-const LOOKS: i64 = 16;
+/// The number of entries that are sampled for each eviction.
+const SAMPLES_PER_EVICTION: i64 = 16;
 
-/// So many are remembered, besides those that will go before the next look.
-const KEPT: usize = 8;
+/// The number of candidates that are kept beyond those that will be evicted before the next batch of samples.
+const SPARE_CANDIDATES: usize = 8;
 
-/// Of those that were worth least when they were looked at, so many are compared as they are now.
+/// The number of candidates whose priority is computed again before each eviction.
 const COMPARED: usize = 8;
 
-/// An entry that may be next.
+/// An eviction candidate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Candidate {
     pub(crate) rank: Rank,
@@ -36,61 +36,63 @@ pub(crate) struct Candidate {
 
 impl Candidate {
     #[inline(always)]
-    fn place(&self, places: &impl Places) -> u64 {
-        self.hint.map_or_else(|| places.place(self.rank, self.cost, || self.miss_cost), Hint::place)
+    fn priority(&self, priorities: &impl Priorities) -> u64 {
+        self.hint.map_or_else(|| priorities.priority(self.rank, self.cost, || self.miss_cost), Hint::priority)
     }
 }
 
-/// A place in the order of who goes first; the lowest does.
-pub(crate) trait Places {
+/// Computes eviction priorities. The lowest is evicted first.
+pub(crate) trait Priorities {
     /// `miss_cost` is called only if it counts, because reading it may cause a cache miss.
-    fn place(&self, rank: Rank, cost: u64, miss_cost: impl FnOnce() -> MissCost) -> u64;
+    fn priority(&self, rank: Rank, cost: u64, miss_cost: impl FnOnce() -> MissCost) -> u64;
 }
 
-/// How many of so many that were looked at are remembered.
+/// Returns how many candidates to keep out of `seen` samples.
 fn wanted(seen: usize) -> usize {
-    KEPT + seen / LOOKS as usize
+    SPARE_CANDIDATES + seen / SAMPLES_PER_EVICTION as usize
 }
 
-/// Keeps those that stand lowest.
+/// Keeps only the `keep` candidates with the lowest priority.
 fn shorten<T>(candidates: &mut Vec<(u64, T)>, keep: usize) {
     if keep < candidates.len() {
-        candidates.select_nth_unstable_by_key(keep, |(place, _)| *place);
+        candidates.select_nth_unstable_by_key(keep, |(priority, _)| *priority);
         candidates.truncate(keep);
     }
 }
 
-/// What one partition has looked at, until it is published.
+/// The samples of one partition that have not been published yet.
 #[derive(Debug, Default)]
-pub(crate) struct Look {
-    /// Where to go on, by the hash.
+pub(crate) struct Samples {
+    /// The hash at which sampling continues.
     from: u64,
     seen: usize,
-    /// Those that stand lowest, by the arm that they are in.
+    /// The samples with the lowest priority in each arm.
     lowest: [Vec<(u64, Candidate)>; ARMS],
     pub(crate) hints: Hints,
 }
 
-impl Look {
-    /// Looks at some more entries.
-    pub(crate) fn go_on(&mut self, places: &impl Places, entries: &impl Entries) {
+impl Samples {
+    /// Samples the next batch of entries.
+    pub(crate) fn sample(&mut self, priorities: &impl Priorities, entries: &impl Entries) {
         let (some, next) = entries.walk(self.from);
-        let mut looked: [Vec<_>; ARMS] = [Vec::with_capacity(some.size_hint().0), Vec::new()];
-        for (rank, shown) in some {
-            let hint = self.hints.of(|| shown.hash(), rank);
-            let place =
-                hint.map_or_else(|| places.place(rank, shown.cost(), || shown.miss_cost()), Hint::place);
-            looked[rank.class().min(ARMS - 1)].push((place, (rank, shown)));
+        let mut batch: [Vec<_>; ARMS] = [Vec::with_capacity(some.size_hint().0), Vec::new()];
+        for (rank, entry) in some {
+            let hint = self.hints.of(|| entry.hash(), rank);
+            let priority = hint.map_or_else(
+                || priorities.priority(rank, entry.cost(), || entry.miss_cost()),
+                Hint::priority,
+            );
+            batch[rank.class().min(ARMS - 1)].push((priority, (rank, entry)));
         }
         self.from = next.unwrap_or_default();
-        self.seen += looked.iter().map(Vec::len).sum::<usize>();
-        for (lowest, mut looked) in self.lowest.iter_mut().zip(looked) {
-            // A hash takes longer than all the rest, so only those that stay get one.
-            shorten(&mut looked, wanted(self.seen));
-            lowest.extend(looked.into_iter().map(|(place, (rank, shown))| {
-                let hash = shown.hash();
+        self.seen += batch.iter().map(Vec::len).sum::<usize>();
+        for (lowest, mut batch) in self.lowest.iter_mut().zip(batch) {
+            // Hashing a key is the most expensive step, so it is done only for the entries that are kept.
+            shorten(&mut batch, wanted(self.seen));
+            lowest.extend(batch.into_iter().map(|(priority, (rank, entry))| {
+                let hash = entry.hash();
                 let hint = self.hints.of(|| hash, rank);
-                (place, Candidate { rank, hash, cost: shown.cost(), miss_cost: shown.miss_cost(), hint })
+                (priority, Candidate { rank, hash, cost: entry.cost(), miss_cost: entry.miss_cost(), hint })
             }));
             shorten(lowest, wanted(self.seen));
         }
@@ -103,52 +105,53 @@ impl Look {
     }
 }
 
-/// One pool's.
+/// The hand and the candidates of one pool.
 #[derive(Debug, Default)]
 pub(crate) struct Sweep {
     /// The partition that the hand is at.
     hand: usize,
-    /// So many more are to be looked at.
+    /// The number of samples that are due before the next eviction. A negative number is a credit.
     owed: i64,
-    /// Those worth least when a partition last looked, the first to go at the end; each with its partition, by arm.
+    /// The candidates of each arm with their partitions. The next victim is last.
     least: [Vec<(usize, Candidate)>; ARMS],
 }
 
 impl Sweep {
-    /// Takes in what a partition has looked at.
-    pub(crate) fn publish(&mut self, partition: usize, look: &mut Look, places: &impl Places) {
-        let seen = std::mem::take(&mut look.seen);
-        // What was looked at in vain does not count for later.
+    /// Merges a partition's samples into the candidates.
+    pub(crate) fn publish(&mut self, partition: usize, samples: &mut Samples, priorities: &impl Priorities) {
+        let seen = std::mem::take(&mut samples.seen);
+        // Credit from earlier batches does not accumulate.
         self.owed = (self.owed - seen as i64).max(-(seen as i64));
-        if look.from == 0 && self.hand == partition {
+        if samples.from == 0 && self.hand == partition {
             self.hand += 1;
         }
-        for (least, lowest) in self.least.iter_mut().zip(&mut look.lowest) {
-            let mut all: Vec<_> = least.drain(..).map(|known| (known.1.place(places), known)).collect();
-            for (place, candidate) in std::mem::take(lowest) {
+        for (least, lowest) in self.least.iter_mut().zip(&mut samples.lowest) {
+            let mut all: Vec<_> =
+                least.drain(..).map(|known| (known.1.priority(priorities), known)).collect();
+            for (priority, candidate) in std::mem::take(lowest) {
                 if !all.iter().any(|(_, (_, known))| known.hash == candidate.hash) {
-                    all.push((place, (partition, candidate)));
+                    all.push((priority, (partition, candidate)));
                 }
             }
             shorten(&mut all, wanted(seen));
-            all.sort_unstable_by_key(|(place, _)| Reverse(*place));
+            all.sort_unstable_by_key(|(priority, _)| Reverse(*priority));
             least.extend(all.into_iter().map(|(_, candidate)| candidate));
         }
     }
 
-    /// The partition of who stands lowest now in these arms; `None`: more are to be looked at before.
-    pub(crate) fn next(&mut self, places: &impl Places, arms: Range<usize>) -> Option<usize> {
+    /// Returns the partition of the best candidate in these arms, or `None` if more entries must be sampled first.
+    pub(crate) fn next(&mut self, priorities: &impl Priorities, arms: Range<usize>) -> Option<usize> {
         if self.owed >= 0 {
             return None;
         }
-        let (arm, at) = self.first(places, arms, |_| true)?;
+        let (arm, at) = self.first(priorities, arms, |_| true)?;
         Some(self.least[arm][at].0)
     }
 
-    /// Of the last ones, who stands lowest now.
+    /// Returns the arm and the index of the best candidate whose partition `counts` accepts.
     fn first(
         &self,
-        places: &impl Places,
+        priorities: &impl Priorities,
         arms: Range<usize>,
         counts: impl Fn(usize) -> bool,
     ) -> Option<(usize, usize)> {
@@ -159,34 +162,34 @@ impl Sweep {
                 least.iter().enumerate().skip(least.len().saturating_sub(COMPARED))
             {
                 if counts(*partition)
-                    && let place = known.place(places)
-                    && first.is_none_or(|(lowest, _)| place < lowest)
+                    && let priority = known.priority(priorities)
+                    && first.is_none_or(|(lowest, _)| priority < lowest)
                 {
-                    first = Some((place, (arm, at)));
+                    first = Some((priority, (arm, at)));
                 }
             }
         }
         first.map(|(_, found)| found)
     }
 
-    /// Takes out who stands lowest in a partition, in these arms.
+    /// Removes and returns a partition's best candidate in these arms.
     pub(crate) fn take(
         &mut self,
         partition: usize,
-        places: &impl Places,
+        priorities: &impl Priorities,
         arms: Range<usize>,
     ) -> Option<Candidate> {
-        let (arm, at) = self.first(places, arms, |at| at == partition)?;
+        let (arm, at) = self.first(priorities, arms, |at| at == partition)?;
         Some(self.least[arm].remove(at).1)
     }
 
-    /// One of so many entries has gone.
-    pub(crate) fn gone(&mut self, entries: u64) {
-        self.owed = (self.owed + LOOKS).min(entries as i64);
+    /// Records an eviction from a pool of `entries`.
+    pub(crate) fn note_eviction(&mut self, entries: u64) {
+        self.owed = (self.owed + SAMPLES_PER_EVICTION).min(entries as i64);
     }
 
-    /// The partition where the next ones are to be looked at: of those that have any, the hand's or one after it.
-    pub(crate) fn look_at(
+    /// Moves the hand to the next partition that has entries, and returns that partition.
+    pub(crate) fn advance(
         &mut self,
         partitions: usize,
         has_entries: impl Fn(usize) -> bool,
@@ -197,7 +200,7 @@ impl Sweep {
         Some(found)
     }
 
-    /// Forgets who was seen in a partition.
+    /// Drops a partition's candidates.
     pub(crate) fn withdraw(&mut self, partition: usize) {
         self.least.iter_mut().for_each(|least| least.retain(|(at, _)| *at != partition));
     }

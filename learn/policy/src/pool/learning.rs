@@ -1,44 +1,44 @@
-//! What a pool sees of its traffic, and what a policy that learns makes of it.
+//! A pool's traffic sample, and the methods that control the policy `learned`.
 //!
-//! Where the policy does not learn, models and trials are nothing to it.
+//! Under other policies, models and experiments have no effect.
 
 use predis_types::lock;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::Pool;
-use crate::learned::{Learning, Lesson, Model};
+use crate::learned::{Learning, Model, TrainingStats};
 use crate::miss_cost::MissCost;
 use crate::rank::Rank;
-use crate::seen::{Deed, Sample, Seen};
+use crate::sample::{AccessKind, Sample, SampledAccess};
 
 impl Pool {
-    /// Has this share of the keys seen for shadows, those with the highest hashes.
-    pub fn ask_to_see(&self, share: f64) {
+    /// Samples this share of the keys for the shadow caches. They are the keys with the highest hashes.
+    pub fn set_shadow_share(&self, share: f64) {
         let shadowed = (share * u64::MAX as f64) as u64;
         if self.shadowed.swap(shadowed, Relaxed) != shadowed {
-            self.aim_sample();
+            self.update_sample_range();
         }
     }
 
-    pub(super) fn aim_sample(&self) {
-        self.sample.aim(self.learner().map_or(0, Learning::most_hash), self.shadowed.load(Relaxed));
+    pub(super) fn update_sample_range(&self) {
+        self.sample.set_range(self.learner().map_or(0, Learning::max_hash), self.shadowed.load(Relaxed));
     }
 
-    /// Who learns from the traffic: nobody where nothing ever has to go.
+    /// Returns the learning state, unless the pool has no limit and so never evicts.
     fn learner(&self) -> Option<&Learning> {
         self.learning.as_deref().filter(|_| self.budget() != u64::MAX)
     }
 
-    /// Whether its entries are copies for other primaries.
-    pub(crate) fn is_of_copies(&self) -> bool {
-        self.is_of_copies
+    /// Returns true if the entries are replicas.
+    pub(crate) fn is_for_replicas(&self) -> bool {
+        self.is_for_replicas
     }
 
     /// Starts measuring the cost of a miss. A replica's misses are not measured, because the write goes to the primary.
     #[inline]
     pub fn time_miss(&self, hash: u64, now_us: u64) {
-        if !self.is_of_copies {
+        if !self.is_for_replicas {
             self.meter.note_miss(hash, now_us);
         }
     }
@@ -56,8 +56,9 @@ impl Pool {
     /// Records that an existing key has been given a miss cost.
     pub fn note_stated_cost(&self, hash: u64, cost: MissCost) {
         self.note_miss_cost(cost);
-        if self.sample.has(hash) && !self.is_of_copies {
-            self.sample.see(Seen::new(hash, Deed::CostStated, 0, None).with_miss_cost(cost));
+        if self.sample.has(hash) && !self.is_for_replicas {
+            self.sample
+                .record(SampledAccess::new(hash, AccessKind::CostStated, 0, None).with_miss_cost(cost));
         }
     }
 
@@ -66,80 +67,80 @@ impl Pool {
         self.learning.iter().for_each(|learning| learning.ignore_costs(ignores_costs));
     }
 
-    /// The key with this hash was asked for, and is not there.
+    /// Records that a read did not find the key with this hash.
     #[inline]
     pub fn miss(&self, hash: u64) {
         if self.sample.has(hash) {
-            self.sample.see(Seen::new(hash, Deed::Missed, 0, None));
+            self.sample.record(SampledAccess::new(hash, AccessKind::Missed, 0, None));
         }
     }
 
-    /// The sample of what is done with the entries.
+    /// Returns the traffic sample.
     #[inline]
     pub(crate) fn sample(&self) -> &Sample {
         &self.sample
     }
 
-    /// How much was not seen of what should have been.
+    /// Returns the number of sampled accesses that were dropped.
     pub fn dropped(&self) -> u64 {
         self.sample.dropped()
     }
 
-    /// Draws conclusions from the traffic, if the policy learns and it is time to; takes some milliseconds then. To be
-    /// called now and then, with no shard locked.
+    /// Updates the statistics from the sampled traffic if that is due, which takes a few milliseconds. Call it periodically,
+    /// with no shard locked.
     pub fn learn(&self) {
         self.learn_with(|_| {});
     }
 
-    /// The same, and shows what was seen since, in order, if there is enough of it.
-    pub fn learn_with(&self, show: impl FnOnce(&[Seen])) {
+    /// Like [`Pool::learn`], but also passes the consumed accesses to `show`, in order.
+    pub fn learn_with(&self, show: impl FnOnce(&[SampledAccess])) {
         let is_due = self.learner().is_some_and(Learning::is_due);
-        if !is_due && !self.sample.is_worth_a_look() {
+        if !is_due && !self.sample.has_batch() {
             return;
         }
         let mut spare = lock(&self.spare);
         let mut seen = self.sample.take(std::mem::take(&mut spare));
         if let Some(learning) = self.learner() {
             learning.learn(&seen, self.items(), self.has_evicted());
-            self.aim_sample();
+            self.update_sample_range();
         }
         show(&seen);
         seen.clear();
         *spare = seen;
     }
 
-    /// Has another model decide for `share` of 10,000 keys, which are drawn by `salt` and have that share of the budget. Nothing
-    /// happens where the policy does not learn.
-    pub fn begin_trial(&self, model: Arc<Model>, share: u16, salt: u64) {
+    /// Starts an experiment: `model` decides for `share` of every 10,000 keys, which get that share of the budget. `salt`
+    /// selects the keys.
+    pub fn begin_experiment(&self, model: Arc<Model>, share: u16, salt: u64) {
         if let Some(learning) = &self.learning {
-            learning.begin_trial(model, (share, salt), self.items());
+            learning.begin_experiment(model, (share, salt), self.items());
         }
     }
 
-    /// Has it decide for another share of the keys.
+    /// Changes the share of the keys that are in the treatment arm.
     pub fn set_share(&self, share: u16, salt: u64) {
         self.learning.iter().for_each(|learning| learning.set_share((share, salt)));
     }
 
-    /// Ends the trial: what was tried decides for all keys from now on, if it is promoted, or for none.
-    pub fn end_trial(&self, is_promoted: bool) {
+    /// Ends the experiment. If its model is promoted, it decides for all keys.
+    pub fn end_experiment(&self, is_promoted: bool) {
         if let Some(learning) = &self.learning {
-            learning.end_trial(is_promoted, self.items());
+            learning.end_experiment(is_promoted, self.items());
         }
     }
 
-    /// The traffic has changed: [`Pool::lesson`] is of what comes from now on.
+    /// Records drift, so that [`Pool::training_stats`] covers only the traffic that follows.
     pub fn note_change(&self) {
         self.learning.iter().for_each(|learning| learning.note_change());
     }
 
     /// Returns how often the policy has reacted to a workload shift, including shifts that it retracted later.
-    pub fn resets(&self) -> u64 {
+    pub fn shifts(&self) -> u64 {
         self.learning.as_deref().map_or(0, Learning::shifts)
     }
 
-    /// An empty pool of one partition, with the same budget, that goes on learning from what this one knows. Ranks say the same
-    /// in both: see [`Evictor::resume`].
+    /// Creates an empty pool with one partition, the same budget and a copy of the statistics. Ranks mean the same in both
+    /// pools; see [`Evictor::resume`].
     pub fn fork(&self) -> Pool {
         Pool::with(
             self.kind,
@@ -151,49 +152,49 @@ impl Pool {
 
     /// Replaces the policy's statistics with a model, and applies the model's settings. The model alone decides if it is
     /// frozen or `fixed` is true; otherwise new statistics gradually outweigh it.
-    pub fn begin_with(&self, model: Arc<Model>, fixed: bool) {
+    pub fn reset_to_model(&self, model: Arc<Model>, fixed: bool) {
         if let Some(learning) = &self.learning {
-            learning.begin_with(model, fixed, self.items());
+            learning.reset_to_model(model, fixed, self.items());
         }
     }
 
-    /// Has the policy lean on another model where it has counted little, and keep what it has counted.
-    pub fn lean_on(&self, model: Arc<Model>) {
+    /// Replaces the model that fills the gaps in the statistics, and keeps the statistics.
+    pub fn set_prior(&self, model: Arc<Model>) {
         if let Some(learning) = &self.learning {
-            learning.lean_on(model, self.items());
+            learning.set_prior(model, self.items());
         }
     }
 
-    /// Has no model decide, or models again: meanwhile the entry goes first that was not used for longest.
+    /// Suspends or resumes all models. While they are suspended, the least recently used entry is evicted.
     pub fn suspend_models(&self, is_suspended: bool) {
         self.learning.iter().for_each(|learning| learning.suspend(is_suspended));
     }
 
-    /// Whether a model decides what goes.
-    pub fn goes_by_models(&self) -> bool {
+    /// Returns true if a model decides what is evicted.
+    pub fn uses_models(&self) -> bool {
         self.learning.as_ref().is_some_and(|learning| !learning.is_suspended())
     }
 
-    /// The share and the salt by which keys are drawn for a trial, while there is one.
+    /// Returns the share and the salt of the running experiment.
     pub fn split(&self) -> Option<(u16, u64)> {
         self.learning.as_ref()?.split()
     }
 
-    /// Whether a model on trial decides for the key with this hash.
-    pub fn is_on_trial(&self, hash: u64) -> bool {
-        self.learning.as_ref().is_some_and(|learning| learning.is_on_trial(hash))
+    /// Returns true if the key with this hash is in an experiment's treatment arm.
+    pub fn is_in_treatment(&self, hash: u64) -> bool {
+        self.learning.as_ref().is_some_and(|learning| learning.is_in_treatment(hash))
     }
 
-    /// The hits that are expected of an entry for each request that it stays, where the policy learns.
+    /// Returns an entry's expected hits for each request that it stays in the cache, under `learned`.
     pub fn prediction(&self, rank: Rank) -> Option<f32> {
-        self.learning.as_ref().map(|learning| learning.places().worth(rank))
+        self.learning.as_ref().map(|learning| learning.priorities().density(rank))
     }
 
-    /// Has the policy learn from every key, and from nothing but what comes: for whoever makes a model of it.
-    pub fn study(&self) {
+    /// Makes the policy learn from every key and without a prior, for training a model.
+    pub fn begin_training(&self) {
         if let Some(learning) = &self.learning {
-            learning.study();
-            self.aim_sample();
+            learning.begin_training();
+            self.update_sample_range();
         }
     }
 
@@ -203,8 +204,8 @@ impl Pool {
         self.learning.as_ref()?.snapshot(self.items())
     }
 
-    /// What the traffic has taught; nothing where the policy does not learn.
-    pub fn lesson(&self) -> Lesson {
-        self.learning.as_ref().map(|learning| learning.lesson(self.items())).unwrap_or_default()
+    /// Returns the training statistics, which are empty unless the policy is `learned`.
+    pub fn training_stats(&self) -> TrainingStats {
+        self.learning.as_ref().map(|learning| learning.training_stats(self.items())).unwrap_or_default()
     }
 }

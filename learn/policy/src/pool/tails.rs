@@ -1,14 +1,14 @@
-//! The stamp of each partition's next victim in one class, and finding the lowest without reading them all.
+//! Holds the stamp of each partition's next candidate in one class, and finds the lowest without reading all of them.
 //!
-//! Partitions are in groups of about the root of their number. A group's floor is at most its lowest stamp: who lowers a stamp
-//! lowers the floor, and who seeks raises one that has fallen behind.
+//! The partitions form groups of about the square root of their number. Each group has a floor, which is at most its lowest
+//! stamp. A writer lowers the floor with a stamp, and a search raises a floor that has become too low.
 
 use std::sync::atomic::{
     AtomicU64,
     Ordering::{Relaxed, SeqCst},
 };
 
-/// Nothing to evict here.
+/// The stamp of a partition that has no candidate.
 pub(super) const EMPTY: u64 = u64::MAX;
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Tails {
         true
     }
 
-    /// The partition with the lowest stamp; of several the first from `turn` on, going round.
+    /// Returns the partition with the lowest stamp. A tie goes to the first partition from `turn` on, wrapping around.
     pub(super) fn lowest(&self, turn: usize) -> Option<usize> {
         let group =
             |index: usize| index * self.group_len..self.stamps.len().min((index + 1) * self.group_len);
@@ -65,7 +65,7 @@ impl Tails {
                         return found;
                     }
                 } else {
-                    // The second look finds a stamp that was lowered during the first.
+                    // The second pass finds a stamp that was lowered during the first.
                     self.floors[index].swap(least(&self.stamps[group(index)]), SeqCst);
                     self.floors[index].fetch_min(least(&self.stamps[group(index)]), SeqCst);
                 }

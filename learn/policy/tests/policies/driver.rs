@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use predis_policy::{Entries, Eviction, Evictor, Key, MissCost, PolicyKind, Pool, Rank, Shown};
+use predis_policy::{Entries, EntryInfo, Eviction, Evictor, Key, MissCost, PolicyKind, Pool, Rank};
 use predis_types::mix64;
 
 /// How many entries a walk shows at a time: few, so that much happens in between.
@@ -19,7 +19,7 @@ pub(crate) struct Held {
 /// A hash and a cost.
 struct Entry(u64, u64);
 
-impl Shown for Entry {
+impl EntryInfo for Entry {
     fn hash(&self) -> u64 {
         self.0
     }
@@ -44,7 +44,7 @@ impl Entries for Table {
         self.0.get_mut(&hash).expect("an entry that was found").rank = rank;
     }
 
-    fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl Shown)>, Option<u64>) {
+    fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl EntryInfo)>, Option<u64>) {
         let some = self.0.range(from..).take(STRIDE).map(|(hash, held)| (held.rank, Entry(*hash, held.cost)));
         (some, self.0.range(from..).nth(STRIDE).map(|(hash, _)| *hash))
     }
@@ -87,7 +87,7 @@ impl Partition {
         let hash = mix64(key);
         if let Some(held) = self.table.0.get_mut(&hash) {
             let key = Key { hash, cost: held.cost, expire_at_ms };
-            held.rank = self.evictor.expires(pool, key, held.rank, tick);
+            held.rank = self.evictor.on_expiry_change(pool, key, held.rank, tick);
         }
     }
 

@@ -174,7 +174,7 @@ fn entries_keep_their_order_in_another_pool() {
 #[test]
 fn a_copy_under_learned_becomes_the_primarys_at_once() {
     let pool = Pool::new(PolicyKind::Learned, 1, 100);
-    let (copies, mut partition) = (pool.for_copies(), Partition::new(PolicyKind::Learned));
+    let (copies, mut partition) = (pool.for_replicas(), Partition::new(PolicyKind::Learned));
     (0..100).for_each(|key| partition.touch(&copies, key, 1, key));
     assert!(partition.move_to(&pool, &copies));
     assert_eq!((pool.items(), copies.items()), (100, 0));
@@ -194,11 +194,11 @@ fn while_models_are_suspended_recency_decides() {
 #[test]
 fn a_lesson_counts_the_keys_that_have_not_come_back() {
     let mut cache = Cache::new(PolicyKind::Learned, 1, 10_000);
-    cache.pool.study();
+    cache.pool.begin_training();
     // One key in four comes twice, all before the first conclusions are drawn.
     (0..3_200).chain(0..800).for_each(|key| cache.insert(key, 1, 0));
     cache.pool.learn();
-    let model = cache.pool.lesson().model.unwrap();
+    let model = cache.pool.training_stats().model.unwrap();
     let came_back: f32 = model.cells().take(predis_policy::Model::BYTES / 2).sum();
     assert!((came_back - 0.25).abs() < 0.01, "{came_back}");
 }

@@ -54,7 +54,7 @@ impl Workload {
 
     /// The shift is dated by a sample, so the last few old keys may count as new.
     fn assert_shifted(&self) {
-        assert_eq!(self.cache.pool.resets(), 1);
+        assert_eq!(self.cache.pool.shifts(), 1);
         assert!(self.old_residents() < self.entries as usize / 100, "{}", self.old_residents());
     }
 }
@@ -64,7 +64,7 @@ fn after_a_shift_the_old_keys_leave_and_the_hit_ratio_keeps_up_with_lru() {
     for seed in 0..3 {
         let mut learned = Workload::warm_with(LARGE_ENTRIES, PolicyKind::Learned, seed);
         let mut lru = Workload::warm_with(LARGE_ENTRIES, PolicyKind::Lru, seed);
-        assert_eq!(learned.cache.pool.resets(), 0, "steady traffic is no shift");
+        assert_eq!(learned.cache.pool.shifts(), 0, "steady traffic is no shift");
 
         let behind = lru.popular(1, 50_000) - learned.popular(1, 50_000);
         assert!(behind < 0.02, "seed {seed}: {behind} behind LRU");
@@ -78,7 +78,7 @@ fn a_scan_does_not_flush_the_cache() {
     for key in 0..2 * ENTRIES {
         workload.request(2 << 32 | key);
     }
-    assert_eq!(workload.cache.pool.resets(), 0);
+    assert_eq!(workload.cache.pool.shifts(), 0);
     assert!(workload.old_residents() > ENTRIES as usize / 2, "{}", workload.old_residents());
 }
 
@@ -90,7 +90,7 @@ fn a_retracted_shift_restores_the_statistics() {
     let before = weight(&workload);
 
     workload.popular(1, 3_000);
-    assert_eq!(workload.cache.pool.resets(), 1);
+    assert_eq!(workload.cache.pool.shifts(), 1);
     assert!(weight(&workload) < before * 2 / 3, "{} of {before}", weight(&workload));
     workload.popular(0, 1_000);
     assert!(weight(&workload) > before * 9 / 10, "{} of {before}", weight(&workload));
@@ -99,7 +99,7 @@ fn a_retracted_shift_restores_the_statistics() {
 #[test]
 fn a_frozen_model_outlasts_a_shift() {
     let mut workload = Workload::warm(PolicyKind::Learned, 1);
-    workload.cache.pool.begin_with(Model::lfu().into(), false);
+    workload.cache.pool.reset_to_model(Model::lfu().into(), false);
     workload.popular(1, 10_000);
     workload.assert_shifted();
     assert_eq!(workload.cache.pool.snapshot().unwrap().to_bytes(), Model::lfu().to_bytes());

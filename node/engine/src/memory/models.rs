@@ -58,9 +58,9 @@ impl Models {
         let model = next.production.as_ref().map_or_else(Model::start, |named| named.model.clone());
         let has_own_model = |models: &Models| models.production.is_some() && !models.is_shared;
         if has_own_model(self) || has_own_model(next) {
-            pool.begin_with(model, false)
+            pool.reset_to_model(model, false)
         } else {
-            pool.lean_on(model)
+            pool.set_prior(model)
         }
     }
 
@@ -73,7 +73,7 @@ impl Models {
         let is_promoted =
             old_treatment.is_some() && old_treatment == next.production && self.production != next.production;
         if old_treatment.is_some() && old_treatment != new_treatment {
-            pool.end_trial(is_promoted);
+            pool.end_experiment(is_promoted);
         }
         // Ending an experiment with a promotion already makes its model the pool's production model.
         if self.production != next.production && !is_promoted {
@@ -81,7 +81,7 @@ impl Models {
         }
         match &next.experiment {
             Some(running) if old_treatment != new_treatment => {
-                pool.begin_trial(running.treatment.model.clone(), running.share, running.salt)
+                pool.begin_experiment(running.treatment.model.clone(), running.share, running.salt)
             }
             Some(_) if planted::active(Bug::ShareNotFollowed) => {}
             Some(running) => pool.set_share(running.share, running.salt),

@@ -13,7 +13,7 @@ use predis_model::{
     drift::{Scores, Thresholds},
     shadows::{ProbationScore, Score, Shadows},
 };
-use predis_policy::{Lesson, PolicyKind};
+use predis_policy::{PolicyKind, TrainingStats};
 use predis_types::{TenantId, lock};
 use std::{
     collections::BTreeMap,
@@ -127,7 +127,7 @@ impl Memory {
             let pool = &tenant.primary_pool;
             let Some(tenant_shadows) = shadows.get_mut(&id) else {
                 // Without shadow caches, the pool need not sample, and nothing could ever end a fallback, so it ends now.
-                pool.ask_to_see(0.0);
+                pool.set_shadow_share(0.0);
                 pool.ignore_costs(tenant.objective == Objective::Hits);
                 pool.learn();
                 if tenant.fallback.is_some() {
@@ -147,8 +147,8 @@ impl Memory {
             if drifts != drifts_before {
                 tracing::debug!(tenant = %id, ?scores, "detected drift in the tenant's traffic");
             }
-            if tenant.fallback != caches.stand_in() {
-                fallback_changes.push((id, caches.stand_in()));
+            if tenant.fallback != caches.fallback() {
+                fallback_changes.push((id, caches.fallback()));
             }
         }
         // `set_fallback` may lock the shadow caches again.
@@ -165,7 +165,7 @@ impl Memory {
         let _update_guard = self.tenants.lock_for_update();
         if self.tenants.set_fallback(tenant, fallback) {
             if let Some((pool, model)) = self.tenants.load().pool(tenant).zip(learned_model) {
-                pool.lean_on(Arc::new(model));
+                pool.set_prior(Arc::new(model));
             }
             let policy = fallback.unwrap_or(PolicyKind::Learned).name();
             tracing::info!(%tenant, policy, "switched to an eviction policy that performs better on the tenant's traffic");
@@ -198,27 +198,24 @@ impl Memory {
         let table = self.tenants.load();
         let tenant = table.tenants.get(&tenant).filter(|tenant| tenant.policy == PolicyKind::Learned)?;
         let pool = &tenant.primary_pool;
-        let policy = if pool.goes_by_models() {
-            PolicyKind::Learned
-        } else {
-            tenant.fallback.unwrap_or(PolicyKind::Lru)
-        };
+        let policy =
+            if pool.uses_models() { PolicyKind::Learned } else { tenant.fallback.unwrap_or(PolicyKind::Lru) };
         Some(ActiveModels { models: tenant.models.clone(), split: pool.split(), policy })
     }
 
     /// Returns true if the tenant's key with this hash is in the treatment arm of an experiment.
     pub fn is_in_treatment(&self, tenant: TenantId, hash: u64) -> bool {
-        self.tenants.load().pool(tenant).is_some_and(|pool| pool.is_on_trial(hash))
+        self.tenants.load().pool(tenant).is_some_and(|pool| pool.is_in_treatment(hash))
     }
 
     /// Returns the training statistics that this node has gathered from a tenant's traffic. While another policy evicts,
     /// they come from the shadow cache of `learned`.
-    pub fn training_stats(&self, tenant: TenantId) -> Lesson {
+    pub fn training_stats(&self, tenant: TenantId) -> TrainingStats {
         match self.tenants.load().pool(tenant).filter(|pool| pool.kind() == PolicyKind::Learned) {
-            Some(pool) => pool.lesson(),
+            Some(pool) => pool.training_stats(),
             None => lock(&self.shadows)
                 .get(&tenant)
-                .map(|shadows| shadows.caches.pool().lesson())
+                .map(|shadows| shadows.caches.pool().training_stats())
                 .unwrap_or_default(),
         }
     }
@@ -254,7 +251,7 @@ impl Memory {
             probation: caches
                 .probation_score()
                 .and_then(|score| Some((models.production.as_ref()?.id.clone(), score))),
-            fallback: caches.stand_in(),
+            fallback: caches.fallback(),
             drift: caches.drift(),
             detected_scores: caches.detected_scores(),
             share: caches.share(),

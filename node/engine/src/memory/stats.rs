@@ -26,7 +26,7 @@ impl Memory {
     /// Returns how often the tenant's policy has reacted to a workload shift. The count starts again when the tenant's pool is
     /// replaced.
     pub fn policy_resets(&self, tenant: TenantId) -> u64 {
-        self.tenants.load().pool(tenant).map_or(0, |pool| pool.resets())
+        self.tenants.load().pool(tenant).map_or(0, |pool| pool.shifts())
     }
 
     /// Returns the time that a tenant's misses on this node have cost, or `None` if the tenant does not exist.

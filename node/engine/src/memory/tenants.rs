@@ -188,7 +188,7 @@ impl TenantRegistry {
         let old_replica = previous.map(|tenant| Arc::downgrade(&tenant.replica_pool)).unwrap_or_default();
         let limit = previous.map_or(0, |tenant| tenant.primary_pool.budget());
         let primary = Pool::new(policy, self.partition_count, limit).replacing(old_primary);
-        let replica = primary.for_copies().replacing(old_replica);
+        let replica = primary.for_replicas().replacing(old_replica);
         TenantPools { primary: Arc::new(primary), replica: Arc::new(replica) }
     }
 

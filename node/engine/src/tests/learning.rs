@@ -21,7 +21,7 @@ fn shadows_say_what_others_would_have_scored() {
     }
     let judged = memory.shadow_report(TENANT).unwrap();
     assert_eq!((judged.fallback, judged.dropped), (None, 0));
-    let names: Vec<&str> = judged.scores.iter().map(|(score, _)| score.who.name()).collect();
+    let names: Vec<&str> = judged.scores.iter().map(|(score, _)| score.kind.name()).collect();
     assert_eq!(names, ["lru", "lfu", "s3fifo", "learned"]);
     // All keys are alike: nobody does much better than another.
     for (score, ratio) in &judged.scores {

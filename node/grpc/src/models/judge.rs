@@ -39,7 +39,7 @@ pub(super) fn reply(running: &Running) -> JudgeModelsReply {
 
 fn shadow_results(tenant: &str, report: ShadowReport) -> Judgement {
     let scores = report.scores.iter().map(|(score, ratio)| ShadowScore {
-        name: score.who.name().to_owned(),
+        name: score.kind.name().to_owned(),
         requests: score.requests,
         hits: score.hits,
         gain: ratio - report.hit_ratio,

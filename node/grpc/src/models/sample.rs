@@ -6,7 +6,7 @@ use predis_cluster::Running;
 use predis_meta::{ClusterState, MISS_COST_VERSION};
 use predis_model::{
     comparison::Objective,
-    sample::{Sample, deed_number},
+    sample::{Sample, kind_number},
     shadows::Shadows,
 };
 use predis_policy::Model;
@@ -56,7 +56,7 @@ fn encode(sample: &Sample) -> SampledTraffic {
             cost_exponent_percent: settings.cost_exponent_percent.into(),
         }),
         key_hashes: accesses().map(|access| access.hash).collect(),
-        kinds: accesses().map(|access| deed_number(access.deed)).collect(),
+        kinds: accesses().map(|access| kind_number(access.kind)).collect(),
         sizes_bytes: accesses().map(|access| access.cost).collect(),
         times_s: accesses().map(|access| access.at_s).collect(),
         ttls_s: accesses().map(|access| access.ttl_s.into()).collect(),

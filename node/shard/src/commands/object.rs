@@ -2,7 +2,7 @@
 //!
 //! Looking at a key this way is not a use of it.
 
-use predis_policy::{Hint, MissCost, Unheeded};
+use predis_policy::{Hint, HintError, MissCost};
 use predis_resp::{Reply, parse_integer};
 
 use super::integer;
@@ -129,8 +129,8 @@ pub(crate) fn hint(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     Ok(Reply::text(
         match store.keyspace.hint(&store.cx, (key.hash, at), hint, seconds as u64 * TICKS_PER_SECOND) {
             Ok(()) => heeded,
-            Err(Unheeded::Policy) => "ignored",
-            Err(Unheeded::Full) => "full",
+            Err(HintError::Policy) => "ignored",
+            Err(HintError::Full) => "full",
         },
     ))
 }

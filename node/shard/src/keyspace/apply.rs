@@ -1,6 +1,6 @@
-//! How effects change a keyspace: the one place where data does.
+//! Applies effects to a keyspace. No other code changes its data.
 //!
-//! Whatever changes an entry's cost is told to the evictor here.
+//! Every change in an entry's cost is reported to the evictor here.
 
 use super::{Found, Keyspace};
 use bytes::Bytes;
@@ -21,8 +21,8 @@ use crate::types::Kind;
 use crate::value::Value;
 
 impl Keyspace {
-    /// Carries out one effect, on a key with this hash. `owned` is the value of a set, if that has memory of its own. Equal
-    /// keyspaces stay equal.
+    /// Applies one effect to the key with this hash. `owned` is the value of a set, if that has its own allocation. The
+    /// result is deterministic, so replicas stay equal.
     pub(crate) fn apply(
         &mut self,
         cx: &Context<'_>,
@@ -54,7 +54,8 @@ impl Keyspace {
         }
     }
 
-    /// Carries out an edit as [`Keyspace::apply`] does; by how many fields the collection has grown, and whether it has none.
+    /// Like [`Keyspace::apply`], for an edit. Returns the change in the number of fields, and whether the collection is now
+    /// empty.
     pub(crate) fn apply_edit(
         &mut self,
         cx: &Context<'_>,
@@ -131,7 +132,7 @@ impl Keyspace {
         self.changed(cx, key.hash, key.bytes);
     }
 
-    /// Has a key hold this, in place of the entry that was found.
+    /// Stores `content` under a key, replacing the entry `found` if there is one.
     #[inline(always)]
     fn put(
         &mut self,
@@ -161,7 +162,7 @@ impl Keyspace {
         let found = self.locate(hash, key).inspect(|at| self.touch(cx, hash, *at));
         let (mut edited, len) = collection::edit(&mut [], fields, kind.order(), self.data.hasher);
         if let Edited::Leaf(bytes) = &mut edited {
-            // What is set whole is mostly left as it is.
+            // A collection that is set whole is rarely edited, so it gets no spare capacity.
             bytes.truncate(Leaf(bytes).size_bytes());
         }
         self.put(
@@ -184,7 +185,7 @@ impl Keyspace {
         Some(table)
     }
 
-    /// Has the second key hold the table of the first, which is left with an empty one.
+    /// Moves the first key's table to the second key, and leaves the first with an empty one.
     pub(crate) fn move_table(
         &mut self,
         cx: &Context<'_>,
@@ -205,7 +206,7 @@ impl Keyspace {
         self.changed(cx, to.hash, to.bytes);
     }
 
-    /// Changes a collection where it is, unless it outgrows that place or has shrunk much.
+    /// Edits a collection in place, unless it outgrows its record or has shrunk a lot.
     #[inline(never)]
     fn edit(
         &mut self,
@@ -252,7 +253,7 @@ impl Keyspace {
         (grown, len == 0)
     }
 
-    /// Puts another value in place of one, where it fits so well that the entry costs what it did; whether it does.
+    /// Overwrites a value in place if that leaves the entry's cost unchanged. Returns true if it did.
     fn overwrite(
         &mut self,
         cx: &Context<'_>,
@@ -270,7 +271,7 @@ impl Keyspace {
         fits
     }
 
-    /// Writes into a string. What no command produces, a string beyond the longest bulk, is left undone.
+    /// Writes into a string. A write beyond the maximum length is ignored, because no command produces one.
     fn write(&mut self, cx: &Context<'_>, (hash, key): (u64, &[u8]), offset: u64, patch: &[u8]) {
         let Ok(offset) = usize::try_from(offset) else { return };
         let end = offset.saturating_add(patch.len());
@@ -281,7 +282,7 @@ impl Keyspace {
         if let Some(at) = found {
             self.touch(cx, hash, at);
         }
-        // A string on a device that has failed stays unreadable, so nobody sees that this is left undone.
+        // A string on a failed device stays unreadable, so skipping the write is not observable.
         if self.data.bring(found.as_slice()).is_err() {
             return;
         }
@@ -327,7 +328,7 @@ impl Keyspace {
         cx.pool.note_stated_cost(hash, miss_cost);
     }
 
-    /// Puts another value into an entry that cost so much `before`: over the old one where it fits exactly.
+    /// Replaces the value of an entry that cost `before`. The record is reused if its size stays the same.
     pub(super) fn rewrite(
         &mut self,
         cx: &Context<'_>,
@@ -378,7 +379,7 @@ impl Keyspace {
             self.expires(cx, (hash, at), before, expire_at_ms);
             return;
         }
-        // There is no room for it yet.
+        // The record has no field for an expiry time, so it must move.
         let (rank, old_cost) = (self.data.entry(at).rank(), self.data.cost_of(at));
         let now_at = self.data.arena.add_changed(at, |parts| parts.expire_at_ms = expire_at_ms);
         self.relocate(hash, at, now_at);
@@ -387,7 +388,7 @@ impl Keyspace {
         self.expires(cx, (hash, now_at), before, expire_at_ms);
     }
 
-    /// An entry expires at another time than before, or no more: whoever goes by that is told.
+    /// Reports a change of an entry's expiry time to the counters and the policy.
     fn expires(
         &mut self,
         cx: &Context<'_>,
@@ -397,14 +398,14 @@ impl Keyspace {
     ) {
         self.expiring.change(before, expire_at_ms);
         self.databases.change_expiry(|| self.data.entry(at).key(), before, expire_at_ms);
-        if before != expire_at_ms && cx.pool.kind().heeds_expiry() {
+        if before != expire_at_ms && cx.pool.kind().depends_on_expiry() {
             let key = Key { hash, cost: self.data.cost_of(at), expire_at_ms };
-            let rank = self.evictor.expires(cx.pool, key, self.data.arena.rank(at), cx.tick);
+            let rank = self.evictor.on_expiry_change(cx.pool, key, self.data.arena.rank(at), cx.tick);
             self.data.set_rank(at, rank);
         }
     }
 
-    /// An entry may cost something else than before.
+    /// Reports an entry's cost to the evictor if it differs from `before`.
     fn recount(&mut self, cx: &Context<'_>, rank: Rank, before: u64, at: Place) {
         let now = self.data.cost_of(at);
         if now != before {
@@ -426,7 +427,7 @@ impl Keyspace {
         self.counters.count_delete(reason);
     }
 
-    /// Takes an entry out of everything but the evictor.
+    /// Removes an entry from everything but the evictor.
     pub(super) fn forget(&mut self, hash: u64, at: Place) {
         self.used -= self.data.cost_of(at);
         let entry = self.data.entry(at);

@@ -51,7 +51,7 @@ fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut C
             continued.next(&catalog::SHADOW_DROPPED_TOTAL, tenant, &[], report.dropped as f64),
         ));
         for (score, _) in &report.scores {
-            let policy = score.who.name();
+            let policy = score.kind.name();
             let total =
                 continued.next(&catalog::SHADOW_REQUESTS_TOTAL, tenant, &[policy], score.requests as f64);
             requests.push(([label, ("policy", policy)], total));
@@ -135,7 +135,7 @@ fn scores(page: &mut Page, reports: &[(&str, ShadowReport)]) {
             .flat_map(|(tenant, report)| report.scores.iter().map(move |score| (*tenant, score)));
         scores
             .map(|(tenant, (score, ratio))| {
-                ([("tenant", tenant), ("policy", score.who.name())], value(score, *ratio))
+                ([("tenant", tenant), ("policy", score.kind.name())], value(score, *ratio))
             })
             .collect()
     };

@@ -173,7 +173,7 @@ impl Recencies {
         let all = (0..self.blocks.len()).filter(|at| self.blocks[*at].lasts == lasts);
         all.min_by_key(|at| self.blocks[*at].since)
     }
-    fn enters(&mut self, entry: Entry, lasts: bool) {
+    fn on_insert(&mut self, entry: Entry, lasts: bool) {
         self.time += 1;
         self.blocks.push(Block { entry, lasts, since: self.time, is_used: true });
     }
@@ -186,13 +186,13 @@ impl Model for Recencies {
     fn insert(&mut self, key: u64, cost: u64, budget: u64) {
         let known = self.left.iter().position(|(left, _)| left.0 == key).map(|at| self.left.remove(at).1);
         let fits = self.lasting() + cost <= budget.saturating_sub(1);
-        self.enters((key, cost), fits || known.is_some_and(|since| since > self.stalest));
+        self.on_insert((key, cost), fits || known.is_some_and(|since| since > self.stalest));
     }
     fn hit(&mut self, key: u64) {
         if let Some(at) = self.blocks.iter().position(|block| block.entry.0 == key) {
             let block = self.blocks.remove(at);
             let is_recent = block.is_used && block.since > self.stalest;
-            self.enters(block.entry, block.lasts || is_recent);
+            self.on_insert(block.entry, block.lasts || is_recent);
         }
     }
     fn resize(&mut self, key: u64, cost: u64) {

@@ -15,7 +15,7 @@ pub(super) fn write(request: &Request<'_>, fields: &mut Fields) {
         let recent_gain = score.recent_gain;
         let requests = score.requests;
         fields.put(
-            &format!("shadow_{}", score.who.name()),
+            &format!("shadow_{}", score.kind.name()),
             format_args!(
                 "hit_ratio={hit_ratio:.4},gain={gain:.4},recent_gain={recent_gain:.4},requests={requests}"
             ),

@@ -19,19 +19,22 @@ const RECENT: f32 = 0.8;
 ///
 /// # Errors
 /// See [`LearnError`].
-pub fn lessons<'a>(nodes: &'a Nodes, tenant: &'a str) -> BoxFuture<'a, Result<(Model, Draft), LearnError>> {
+pub fn merge_training_stats<'a>(
+    nodes: &'a Nodes,
+    tenant: &'a str,
+) -> BoxFuture<'a, Result<(Model, Draft), LearnError>> {
     Box::pin(async move {
         let asked = nodes
             .ask(|mut node| async move { node.lesson(LessonRequest { tenant: tenant.to_owned() }).await });
-        let (mut lessons, mut failed) = (Vec::new(), None);
-        for lesson in asked.await.into_values() {
-            match lesson {
-                Ok(lesson) => lessons.push(lesson),
+        let (mut replies, mut failed) = (Vec::new(), None);
+        for reply in asked.await.into_values() {
+            match reply {
+                Ok(reply) => replies.push(reply),
                 Err(error) => failed = Some(error),
             }
         }
-        let since_change = lessons.iter().any(|lesson| lesson.since_change);
-        lessons.retain(|lesson| lesson.since_change == since_change && !lesson.table.is_empty());
+        let since_change = replies.iter().any(|reply| reply.since_change);
+        replies.retain(|reply| reply.since_change == since_change && !reply.table.is_empty());
         let known = answer(nodes.first.clone().list(ListModelsRequest {})).await?.models;
         let parent =
             known.iter().find(|model| model.tenant == tenant && model.status() == ModelStatus::Production);
@@ -40,18 +43,18 @@ pub fn lessons<'a>(nodes: &'a Nodes, tenant: &'a str) -> BoxFuture<'a, Result<(M
         let older =
             parent.as_ref().map(|parent| parent.model.clone()).filter(|model| !model.settings().is_frozen);
         let older = older.unwrap_or_else(Model::start);
-        let model = blend(&lessons, &older)
+        let model = blend(&replies, &older)
             .ok_or_else(|| failed.unwrap_or(LearnError::TooLittle(tenant.to_owned())))?;
-        let intervals = lessons.iter().map(|lesson| lesson.intervals).sum::<f64>() as u64;
+        let intervals = replies.iter().map(|reply| reply.intervals).sum::<f64>() as u64;
         let source = format!("tenant {tenant}{}", if since_change { ", after a drift" } else { "" });
         Ok((model, Draft { source, made_at_ms: 0, intervals, parent: parent.map(|parent| parent.id) }))
     })
 }
 
-fn blend(lessons: &[LessonReply], older: &Model) -> Option<Model> {
-    let read = |lesson: &LessonReply| Some((Model::from_bytes(&lesson.table)?, lesson.intervals as f32));
-    let lessons: Vec<(Model, f32)> = lessons.iter().filter_map(read).collect();
-    let recent = Model::mean(lessons.iter().map(|(model, intervals)| (model, *intervals)))?;
+fn blend(replies: &[LessonReply], older: &Model) -> Option<Model> {
+    let read = |reply: &LessonReply| Some((Model::from_bytes(&reply.table)?, reply.intervals as f32));
+    let replies: Vec<(Model, f32)> = replies.iter().filter_map(read).collect();
+    let recent = Model::mean(replies.iter().map(|(model, intervals)| (model, *intervals)))?;
     Model::mean([(&recent, RECENT), (older, 1.0 - RECENT)].into_iter())
 }
 
@@ -66,14 +69,14 @@ mod tests {
 
     #[test]
     fn nodes_weigh_by_what_they_saw_and_the_older_model_a_fifth() {
-        let lesson = |cell, intervals| LessonReply {
+        let reply = |cell, intervals| LessonReply {
             table: only(cell).to_bytes().into(),
             intervals,
             since_change: false,
         };
-        let lessons = [lesson(0, 3_000.0), lesson(1, 1_000.0), LessonReply::default()];
-        let model = blend(&lessons, &only(2)).unwrap();
+        let replies = [reply(0, 3_000.0), reply(1, 1_000.0), LessonReply::default()];
+        let model = blend(&replies, &only(2)).unwrap();
         assert!(model.cells().zip([0.6, 0.2, 0.2, 0.0]).all(|(cell, share)| (cell - share).abs() < 1e-5));
-        assert!(blend(&lessons[2..], &only(2)).is_none());
+        assert!(blend(&replies[2..], &only(2)).is_none());
     }
 }

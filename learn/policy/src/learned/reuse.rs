@@ -1,10 +1,9 @@
-//! What is kept of an entry's uses, in one word: when the last one was, how far apart they are on average, and how many
-//! there were.
+//! Summarises an entry's accesses in one word: the time of the last one, the mean gap between them, and their number.
 //!
 //! ```text
 //!   a rank:  |  the last use 43  |  mean gap 11  |  uses 8  |
 //! ```
-//! Times and gaps are counted in requests of the whole pool. Does not know what a past is worth.
+//! Times and gaps are counted in requests of the whole pool.
 
 use crate::rank::Rank;
 
@@ -12,29 +11,29 @@ const USE_BITS: u32 = 8;
 const GAP_BITS: u32 = 11;
 const LAST_BITS: u32 = 43;
 
-/// Uses are counted up to here.
+/// The access count saturates here.
 const MAX_USES: u32 = (1 << USE_BITS) - 1;
 
-/// A gap is kept as a floating-point number that is at least 1: six bits of its exponent, and five of its fraction.
+/// A gap is stored as a float of at least 1, with six bits of exponent and five of mantissa.
 const GAP_CUT: u32 = 23 - 5;
 const GAP_ONE: u32 = 127 << 5;
 
-/// The newest gap weighs at least one part in so many.
+/// The newest gap has a weight of at least one part in this many.
 const MEMORY: u32 = 16;
 
-/// Of times that seem to lie this far back, those beyond it are ahead: another thread's clock may be.
+/// An age above this is really a time in the future, from a partition whose clock is ahead.
 const LATEST: u64 = (1 << LAST_BITS) - (1 << 24);
 
-/// The fewest uses of each level.
+/// The lowest access count of each frequency level.
 const LEVELS: [u8; 8] = [1, 2, 3, 5, 9, 17, 41, 101];
 
-/// Mean gaps are told apart by their octave.
+/// The number of powers of two by which mean gaps are classified.
 pub(super) const OCTAVES: usize = 32;
 
-/// How many classes there are.
+/// The number of reuse classes.
 pub(super) const CLASSES: usize = OCTAVES * LEVELS.len();
 
-/// The level of each number of uses.
+/// The frequency level of each access count.
 const LEVEL_OF: [u8; MAX_USES as usize + 1] = {
     let mut levels = [0; MAX_USES as usize + 1];
     let mut uses = 1;
@@ -50,48 +49,48 @@ const LEVEL_OF: [u8; MAX_USES as usize + 1] = {
 // Ghosts store a class in one byte.
 const _: () = assert!(CLASSES <= 1 << u8::BITS);
 
-/// A class by its octave and level, and back.
+/// Returns the class with this gap octave and frequency level.
 pub(super) fn class_of(octave: usize, level: usize) -> usize {
     octave * LEVELS.len() + level
 }
 
-/// The octave and the level of a class. The lowest octave is of those that were used once.
+/// Reverses [`class_of`]. Octave 0 holds the keys that were used once.
 pub(super) fn parts_of(class: usize) -> (usize, usize) {
     (class / LEVELS.len(), class % LEVELS.len())
 }
 
-/// An entry's past.
+/// The summary of an entry's accesses.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Past {
+pub(super) struct Reuse {
     last: u64,
     gap: f32,
     uses: u32,
 }
 
-/// How often an entry was used, up to 255; a burst counts once.
+/// Returns an entry's access count, up to 255. A burst counts once.
 pub(crate) fn uses(rank: Rank) -> u64 {
-    Past::of(rank).uses.into()
+    Reuse::of(rank).uses.into()
 }
 
-impl Past {
-    /// Of a key that is used for the first time.
-    pub(super) fn first(now: u64) -> Past {
-        Past { last: now, gap: 1.0, uses: 1 }
+impl Reuse {
+    /// Returns the summary of a key's first access.
+    pub(super) fn first(now: u64) -> Reuse {
+        Reuse { last: now, gap: 1.0, uses: 1 }
     }
 
-    /// As its rank says.
+    /// Decodes a rank.
     #[inline]
-    pub(super) fn of(rank: Rank) -> Past {
+    pub(super) fn of(rank: Rank) -> Reuse {
         let order = rank.order();
         let gap = (order >> USE_BITS) as u32 & ((1 << GAP_BITS) - 1);
-        Past {
+        Reuse {
             last: order >> (USE_BITS + GAP_BITS),
             gap: f32::from_bits((gap + GAP_ONE) << GAP_CUT),
             uses: order as u32 & MAX_USES,
         }
     }
 
-    /// The rank that says this.
+    /// Encodes the summary as a rank.
     #[inline]
     pub(super) fn rank(self) -> Rank {
         let rounded = (self.gap.to_bits() + (1 << (GAP_CUT - 1))) >> GAP_CUT;
@@ -100,30 +99,30 @@ impl Past {
         Rank::new(0, last << (USE_BITS + GAP_BITS) | gap << USE_BITS | u64::from(self.uses))
     }
 
-    /// When the last use was.
+    /// Returns the time of the last access.
     pub(super) fn last(self) -> u64 {
         self.last
     }
 
-    /// How long ago that is.
+    /// Returns the time since the last access.
     #[inline]
     pub(super) fn age(self, now: u64) -> u64 {
         let age = now.wrapping_sub(self.last) & ((1 << LAST_BITS) - 1);
         if age < LATEST { age } else { 0 }
     }
 
-    /// After one more use. What follows within `burst` requests belongs to the use before.
+    /// Adds an access. One within `burst` requests of the previous access only updates the time.
     #[inline]
-    pub(super) fn used(self, now: u64, burst: u64) -> Past {
+    pub(super) fn used(self, now: u64, burst: u64) -> Reuse {
         let age = self.age(now);
         if age < burst {
-            return Past { last: now, ..self };
+            return Reuse { last: now, ..self };
         }
         let gap = self.gap + (age as f32 - self.gap) / self.uses.min(MEMORY) as f32;
-        Past { last: now, gap: gap.max(1.0), uses: (self.uses + 1).min(MAX_USES) }
+        Reuse { last: now, gap: gap.max(1.0), uses: (self.uses + 1).min(MAX_USES) }
     }
 
-    /// The class of pasts that it is in.
+    /// Returns the reuse class.
     #[inline]
     pub(super) fn class(self) -> usize {
         let octave = if self.uses < 2 { 0 } else { (self.gap.to_bits() >> 23) as usize - 126 };
@@ -131,11 +130,11 @@ impl Past {
     }
 
     /// Returns a typical history of a class, with its last use at `last`.
-    pub(super) fn typical(class: usize, last: u64) -> Past {
+    pub(super) fn typical(class: usize, last: u64) -> Reuse {
         let (octave, level) = parts_of(class);
-        // The middle of its octave.
+        // This is the geometric middle of the octave.
         let gap = if octave == 0 { 1.0 } else { std::f32::consts::SQRT_2 * (1u64 << (octave - 1)) as f32 };
-        Past { last, gap, uses: u32::from(LEVELS[level]) }
+        Reuse { last, gap, uses: u32::from(LEVELS[level]) }
     }
 }
 
@@ -144,17 +143,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_past_comes_back_from_its_rank() {
-        let mut past = Past::first(5);
+    fn a_summary_survives_its_encoding() {
+        let mut reuse = Reuse::first(5);
         for now in [9, 1_000, 1_200, 400_000, 1 << 40] {
-            past = past.used(now, 3);
-            let back = Past::of(past.rank());
-            assert_eq!((back.last, back.uses, back.class()), (now, past.uses, past.class()));
-            assert!((back.gap / past.gap - 1.0).abs() < 0.02, "{back:?} {past:?}");
-            past = back;
+            reuse = reuse.used(now, 3);
+            let back = Reuse::of(reuse.rank());
+            assert_eq!((back.last, back.uses, back.class()), (now, reuse.uses, reuse.class()));
+            assert!((back.gap / reuse.gap - 1.0).abs() < 0.02, "{back:?} {reuse:?}");
+            reuse = back;
         }
-        assert_eq!(past.uses, 6);
-        let always = (0..1_000).fold(Past::first(0), |past, now| past.used(now * 64, 1));
+        assert_eq!(reuse.uses, 6);
+        let always = (0..1_000).fold(Reuse::first(0), |reuse, now| reuse.used(now * 64, 1));
         assert_eq!(
             (always.uses, parts_of(always.class())),
             (MAX_USES, (7, 7)),
@@ -164,24 +163,24 @@ mod tests {
 
     #[test]
     fn a_burst_is_one_use() {
-        let past = Past::first(100).used(110, 20).used(125, 20);
-        assert_eq!(past, Past { last: 125, ..Past::first(100) });
-        assert_eq!(past.used(145, 20).uses, 2);
+        let reuse = Reuse::first(100).used(110, 20).used(125, 20);
+        assert_eq!(reuse, Reuse { last: 125, ..Reuse::first(100) });
+        assert_eq!(reuse.used(145, 20).uses, 2);
     }
 
     #[test]
     fn a_clock_that_is_a_little_behind_makes_no_age() {
-        assert_eq!(Past::first(1_000).age(990), 0);
-        assert_eq!(Past::first((1 << LAST_BITS) - 10).age((1 << LAST_BITS) + 10), 20, "it begins anew");
+        assert_eq!(Reuse::first(1_000).age(990), 0);
+        assert_eq!(Reuse::first((1 << LAST_BITS) - 10).age((1 << LAST_BITS) + 10), 20, "it begins anew");
     }
 
     #[test]
-    fn a_typical_past_is_in_its_class() {
+    fn a_typical_summary_is_in_its_class() {
         let repeated =
             (1..OCTAVES).flat_map(|octave| (1..LEVELS.len()).map(move |level| class_of(octave, level)));
-        for class in repeated.chain([Past::first(0).class()]) {
-            let past = Past::of(Past::typical(class, 7).rank());
-            assert_eq!((past.class(), past.last), (class, 7));
+        for class in repeated.chain([Reuse::first(0).class()]) {
+            let reuse = Reuse::of(Reuse::typical(class, 7).rank());
+            assert_eq!((reuse.class(), reuse.last), (class, 7));
         }
     }
 }
