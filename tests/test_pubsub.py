@@ -184,7 +184,9 @@ def test_a_stalled_member_slows_scripts_across_slots_down(lab):
     names = (f"key:{number}" for number in itertools.count())
     *keys, other_key = itertools.islice((name for name in names if cluster.primary_of(name) is cluster[0]), 3)
     script = f"redis.call('GET', KEYS[1]) redis.call('GET', KEYS[2]) {SCRIPT}"
-    assert_slows_down_and_loses_nothing(cluster, cluster[0], lambda client, message: client.eval(script, 2, *keys, message), other_key)
+    assert_slows_down_and_loses_nothing(
+        cluster, cluster[0], lambda client, message: client.eval(script, 2, *keys, message), other_key
+    )
 
 
 def test_a_node_publishes_to_its_own_subscribers_without_a_majority(replicated):
