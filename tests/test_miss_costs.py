@@ -1,5 +1,7 @@
 """Nodes measure what a miss costs, keep that with the key, and report it."""
 
+import functools
+import itertools
 import os
 import random
 import subprocess
@@ -10,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 from django.core.cache.backends.redis import RedisCache
+from dogpile.cache import make_region
 
 from harness import fill, missing_keys, wait_until
 from harness.browser import check_appearance, figure, visit
@@ -87,6 +90,56 @@ def test_keys_that_are_missed_together_share_the_time(node):
     true_ms = spend(400)
     node.client.mset(dict.fromkeys(keys, "value"))
     assert all(is_close(cost_ms(node.client, key), true_ms / len(keys)) for key in keys)
+
+
+@pytest.mark.parametrize("connections", [1, 3])
+def test_nested_and_pipelined_rebuilds_count_once(standalone, connections):
+    pool = itertools.cycle([standalone.connect() for _ in range(connections)])
+    true_ms = 0
+    for number in range(10):
+        rows = [f"row:{number}:{row}" for row in range(10)]
+        next(pool).get(f"page:{number}")
+        with next(pool).pipeline(transaction=False) as pipeline:
+            assert not any(functools.reduce(lambda commands, row: commands.get(row), rows, pipeline).execute())
+        rows_ms = spend(200)
+        with next(pool).pipeline(transaction=False) as pipeline:
+            functools.reduce(lambda commands, row: commands.set(row, "value"), rows, pipeline).execute()
+        next(pool).set(f"page:{number}", "value")
+        true_ms += rows_ms
+        assert is_close(cost_ms(standalone.client, rows[0]), rows_ms / len(rows))
+        assert is_close(cost_ms(standalone.client, f"page:{number}"), rows_ms)
+    wait_until(lambda: standalone.samples("predis_measured_misses_total") == [110], "the metrics are current")
+    assert 1e3 * sum(standalone.samples("predis_origin_spent_seconds_total")) == pytest.approx(true_ms, rel=0.2)
+
+
+def test_a_key_behind_the_lock_of_dogpile_has_its_whole_cost(standalone):
+    arguments = {"port": standalone.port, "distributed_lock": True, "thread_local_lock": False, "lock_sleep": 0.02}
+    region = make_region().configure("dogpile.cache.redis", arguments=arguments | {"host": "127.0.0.1"})
+
+    def request(delay_ms, key):
+        spend(delay_ms)
+        region.get_or_create(key, lambda: spend(300))
+
+    keys = [f"report:{number}" for number in range(5)]
+    with ThreadPoolExecutor(6) as pool:
+        for key in keys:
+            list(pool.map(request, range(0, 300, 50), itertools.repeat(key)))
+    assert all(is_close(cost_ms(standalone.client, key), 300) for key in keys)
+
+
+def test_sessions_outlast_a_loop_that_the_policy_would_rather_keep(lab):
+    """Sessions have hardly any hits for their size, but LRU keeps them for 1,500 requests."""
+    client = lab.standalone("--maxmemory", "4mb", "--maxmemory-policy", "learned").client
+    lost = 0
+    for step in range(1500):
+        keys = [f"row:{(20 * step + offset) % 3000}" for offset in range(20)]
+        missed = [key for key, value in zip(keys, client.mget(keys), strict=True) if value is None]
+        if missed:
+            client.mset(dict.fromkeys(missed, "v" * 2000))
+        client.set(f"session:{step}", "s" * 2000, nx=True)
+        lost += step >= 50 and step % 10 == 0 and client.get(f"session:{step - 50}") is None
+    assert lost == 0
+    assert client.info("stats")["keyspace_hits"] > 3000, "LRU has no hit in this loop"
 
 
 def test_polling_for_a_key_is_no_cost(standalone):

@@ -33,7 +33,7 @@ use predis_persistence::{
     saving::{self, Saves, rdb::RdbPath},
 };
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
-use predis_server::cluster::{cluster_bus, topology};
+use predis_server::cluster::{access_profiles::send_access_profiles, cluster_bus, topology};
 use predis_server::{Channels, InheritedCounters, ListenerKind, NodeContext, Subscribers, Tracking};
 use predis_status::Status;
 use predis_types::{
@@ -261,7 +261,10 @@ impl Lifecycle {
         server.restore_loaded_scripts(std::mem::take(&mut self.loaded_scripts));
         let mut agents = self.spawn_agents(&node);
         // The bus outlasts the agents, because clients can publish until they are disconnected.
-        let mut bus = JoinSet::from_iter([cluster_bus::run(node.context.clone())]);
+        let mut bus = JoinSet::from_iter([
+            cluster_bus::run(node.context.clone()),
+            send_access_profiles(node.context.clone()),
+        ]);
         if let Some(standalone) = node.standalone.clone() {
             agents.spawn(follow_redis(node.clone(), server.clone(), standalone));
         }

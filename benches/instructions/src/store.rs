@@ -106,5 +106,13 @@ impl Store {
 }
 
 fn context(tick: u64, now_ms: u64, pool: &Pool) -> Context<'_> {
-    Context { tenant: TenantId(0), now_ms, wall_ahead_ms: START_UNIX_MS, tick, rng: 0, pool }
+    Context {
+        tenant: TenantId(0),
+        now_ms,
+        wall_ahead_ms: START_UNIX_MS,
+        tick,
+        rng: 0,
+        pool,
+        source: predis_shard::Source::ANONYMOUS,
+    }
 }

@@ -215,9 +215,9 @@ impl Replay<'_> {
         let mut converter = RdbConverter::default();
         while let Some(record) = records.next() {
             let record = record.with_context(|| format!("at byte {}", records.position()))?;
-            let effect = self.contents.add(record, ExpiredKeys::Keep, &mut converter);
-            if let Some(effect) = effect.map_err(anyhow::Error::msg)? {
-                self.keyspace.load(effect);
+            let loaded = self.contents.add(record, ExpiredKeys::Keep, &mut converter);
+            if let Some(loaded) = loaded.map_err(anyhow::Error::msg)? {
+                self.keyspace.load(loaded);
             }
             self.advance(records.position())?;
         }

@@ -62,7 +62,7 @@ pub fn export_tenant(
                 continue;
             }
             batch_bytes += size_bytes;
-            batch.load(effect_of(key)?);
+            batch.load(effect_of(key)?.into());
         }
         progress.position = file_end;
         on_progress(progress)?;

@@ -4,7 +4,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use predis_policy::{PolicyKind, Pool};
 use predis_rdb::Dialect;
-use predis_shard::{Context, Effect, KeyHasher, NoJournal, Shard, SnapshotOptions};
+use predis_shard::{Context, KeyHasher, Loaded, NoJournal, Shard, SnapshotOptions, Source};
 use predis_types::{Database, PartitionId, TenantId};
 use std::hash::{BuildHasher, RandomState};
 use std::io::Write;
@@ -20,7 +20,15 @@ pub(crate) struct Keyspace {
 }
 
 fn context(pool: &Pool, now_ms: u64) -> Context<'_> {
-    Context { tenant: TenantId::default(), now_ms, wall_ahead_ms: 0, tick: 0, rng: 0, pool }
+    Context {
+        tenant: TenantId::default(),
+        now_ms,
+        wall_ahead_ms: 0,
+        tick: 0,
+        rng: 0,
+        pool,
+        source: Source::ANONYMOUS,
+    }
 }
 
 impl Keyspace {
@@ -34,8 +42,8 @@ impl Keyspace {
     }
 
     /// Sets a key, or adds a piece to it.
-    pub(crate) fn load(&mut self, effect: Effect) {
-        self.shard.load(&context(&self.pool, self.now_ms), &[effect], &mut NoJournal);
+    pub(crate) fn load(&mut self, loaded: Loaded) {
+        self.shard.load(&context(&self.pool, self.now_ms), &[loaded], &mut NoJournal);
     }
 
     /// Executes a write. The error is its error reply.

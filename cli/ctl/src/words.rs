@@ -48,10 +48,10 @@ mod tests {
             ["require_auth", "copy-rate"].map(|text| setting(text).unwrap()),
             ["require-auth", "copy-rate"]
         );
-        let policies = ["ALLKEYS-LFU", "volatile_ttl", "s3fifo", "", "clairvoyant"];
+        let policies = ["ALLKEYS-LRU", "volatile_ttl", "s3fifo", "", "clairvoyant"];
         assert_eq!(
             policies.map(|text| policy(text).unwrap()),
-            ["lfu", "volatile-ttl", "s3fifo", "", "clairvoyant"]
+            ["lru", "volatile-ttl", "s3fifo", "", "clairvoyant"]
         );
     }
 }

@@ -175,6 +175,7 @@ fn read_batch(mut records: Records) -> Result<(Records, Batch)> {
                 expire_at_ms,
                 object: Ok(object),
                 left_out,
+                access: _,
                 piece,
             })) => {
                 let value = Value::new(&key, &object, expire_at_ms, piece);

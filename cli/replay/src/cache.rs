@@ -250,7 +250,15 @@ fn answer(
 
 /// The circumstances of a call. Chance plays no part in GET and SET.
 fn context(pool: &Pool, now_ms: u64, tick: u64) -> Context<'_> {
-    Context { tenant: TenantId(0), now_ms, wall_ahead_ms: 0, tick, rng: 0, pool }
+    Context {
+        tenant: TenantId(0),
+        now_ms,
+        wall_ahead_ms: 0,
+        tick,
+        rng: 0,
+        pool,
+        source: predis_shard::Source::ANONYMOUS,
+    }
 }
 
 #[cfg(test)]

@@ -196,7 +196,7 @@ fn wrong_arguments_end_with_status_2_and_the_rule() {
         ("--cache-size 1%", "rounds down to 0 of the trace's 4 objects"),
         (
             "--cache-size 3 --policy lru,mru",
-            "'mru' for '--policy <NAME,...>'\n  [possible values: lru, fifo, s3fifo, sieve, 2q, arc, lfu, gdsf, lirs, wtinylfu, learned, random, \
+            "'mru' for '--policy <NAME,...>'\n  [possible values: lru, fifo, s3fifo, sieve, 2q, arc, lfu, gdsf, lirs, wtinylfu, learned, allkeys-lfu, random, \
              volatile-lru, volatile-lfu, volatile-random, volatile-ttl, noeviction, belady]",
         ),
         ("--cache-size 3 --partitions 3", "partitions must be a power of two from 1 to 16384"),

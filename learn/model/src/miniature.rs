@@ -19,6 +19,7 @@ struct Resident {
     expire_at_ms: Option<u64>,
     /// Whether the real cache missed it last time.
     was_missed: bool,
+    is_protected: bool,
 }
 
 /// The resident keys, by hash.
@@ -114,6 +115,11 @@ impl Miniature {
         self.table.0.get(&hash).map_or(MissCost::UNKNOWN, |resident| resident.miss_cost)
     }
 
+    /// Returns true if a key is resident, and may be the only copy of its data.
+    pub fn is_protected(&self, hash: u64) -> bool {
+        self.table.0.get(&hash).is_some_and(|resident| resident.is_protected)
+    }
+
     /// Removes the keys whose hash is not below `end`, and evicts down to `budget`.
     pub fn resize(&mut self, end: u64, budget: u64) {
         for (hash, resident) in self.table.0.split_off(&end) {
@@ -149,6 +155,10 @@ impl Miniature {
             return None;
         };
         resident.miss_cost = seen.miss_cost.or(resident.miss_cost);
+        if seen.kind != AccessKind::Missed {
+            resident.is_protected = seen.is_protected;
+            resident.rank = self.evictor.protect(resident.rank, seen.is_protected);
+        }
         if seen.kind == AccessKind::CostStated {
             self.pool.note_stated_cost(hash, seen.miss_cost);
             return None;
@@ -189,7 +199,7 @@ impl Miniature {
     fn insert(
         &mut self,
         hash: u64,
-        &SampledAccess { kind, cost, expire_at_ms, miss_cost, .. }: &SampledAccess,
+        &SampledAccess { kind, cost, expire_at_ms, miss_cost, is_protected, .. }: &SampledAccess,
     ) {
         if matches!(kind, AccessKind::Removed | AccessKind::Missed | AccessKind::CostStated)
             || cost > self.pool.budget()
@@ -199,7 +209,10 @@ impl Miniature {
         self.now += 1;
         self.evict_to_fit(cost);
         let rank = self.evictor.insert(&self.pool, Key { hash, cost, expire_at_ms }, miss_cost, self.now);
-        self.table.0.insert(hash, Resident { rank, cost, miss_cost, expire_at_ms, was_missed: false });
+        let rank = self.evictor.protect(rank, is_protected);
+        self.table
+            .0
+            .insert(hash, Resident { rank, cost, miss_cost, expire_at_ms, was_missed: false, is_protected });
     }
 
     fn evict_to_fit(&mut self, incoming: u64) {

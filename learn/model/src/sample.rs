@@ -89,7 +89,7 @@ pub struct Sample {
 struct Record {
     hash: u64,
     kind_and_cost: u32,
-    miss_cost: MissCost,
+    miss_cost_level: u8,
     /// The time since the segment began.
     offset_s: u16,
     ttl_s: u16,
@@ -166,7 +166,7 @@ impl Recorder {
         segment.records.push(Record {
             hash,
             kind_and_cost: kind_number(seen.kind) << COST_BITS | seen.cost.min(MAX_COST.into()) as u32,
-            miss_cost: seen.miss_cost,
+            miss_cost_level: seen.miss_cost.level(),
             offset_s: now_s.saturating_sub(segment.began_s) as u16,
             ttl_s: u16::try_from(ttl_s).unwrap_or(0),
         });
@@ -180,7 +180,7 @@ impl Recorder {
     pub(crate) fn amend_cost(&mut self, hash: u64, miss_cost: MissCost) {
         let latest = self.segments.iter_mut().rev().flat_map(|segment| segment.records.iter_mut().rev());
         if let Some(record) = latest.take(AMENDED_ACCESSES).find(|record| record.hash == hash) {
-            record.miss_cost = miss_cost;
+            record.miss_cost_level = miss_cost.level();
         }
     }
 
@@ -259,7 +259,7 @@ impl Recorder {
                 hash: record.hash,
                 kind: ACCESS_KINDS[(record.kind_and_cost >> COST_BITS) as usize],
                 cost: record.kind_and_cost & MAX_COST,
-                miss_cost: record.miss_cost,
+                miss_cost: MissCost::from_level(record.miss_cost_level),
                 at_s: began_s.saturating_add(record.offset_s.into()),
                 ttl_s: record.ttl_s,
             }));

@@ -394,7 +394,7 @@ impl Shadows {
             self.sample.mark_drift();
         }
         let weighted = access.with_miss_cost(access.miss_cost.or(self.costs.typical()));
-        let cost_us = weighted.miss_cost.micros();
+        let cost_us = weighted.miss_cost.own_micros();
         self.baselines.see(!access.hash, &weighted, now_ms);
         let own = self.own();
         self.sample.record(!access.hash, access, now_ms, &self.runners[own].cache);
@@ -407,10 +407,16 @@ impl Shadows {
         }
         let mut prediction = None;
         let mut is_learned_hit = false;
+        let is_protected = counts && (access.is_protected || self.lru().is_protected(!access.hash));
+        let mut is_lru_hit = false;
         for runner in &mut self.runners {
             let found = runner.cache.see(!access.hash, access, now_ms);
             if counts {
                 runner.count(found.is_some(), hit, cost_us, self.share);
+            }
+            is_lru_hit |= runner.kind == ShadowKind::Policy(PolicyKind::Lru) && found.is_some();
+            if is_protected {
+                runner.count_protected(found.is_some(), is_lru_hit);
             }
             if runner.kind == ShadowKind::Policy(PolicyKind::Learned) {
                 is_learned_hit = found.is_some();
@@ -418,6 +424,12 @@ impl Shadows {
             }
         }
         let is_representative = self.is_representative();
+        if is_protected && is_representative {
+            self.guard.count_protected(hit, is_lru_hit);
+            self.probation
+                .iter_mut()
+                .for_each(|probation| probation.score.protected.add(is_learned_hit, is_lru_hit));
+        }
         if let Some(probation) = &mut self.probation {
             let is_previous_hit = probation.previous.see(!access.hash, access, now_ms).is_some();
             if counts && is_representative {
@@ -428,7 +440,7 @@ impl Shadows {
             // Everything is scaled to the whole cache, so that a change of the sampling rate does not look like drift.
             let horizon = (HORIZON_READS_PER_ENTRY * self.entries()) as f64 / self.share;
             let age = self.ages.read(access.hash, self.share.recip()).filter(|age| *age < horizon);
-            let prediction = prediction.map(|worth| f64::from(worth) * self.share);
+            let prediction = prediction.map(|density| f64::from(density) * self.share);
             let read = Read { age, size: self.size, prediction, hit };
             if self.ages.longest() >= horizon && self.drift.see(&read) {
                 self.note_drift();

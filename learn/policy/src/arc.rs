@@ -4,6 +4,7 @@
 //! key that returns shows which queue was too short. The pool's shared word is the target size of the first queue.
 
 use crate::ghost::Ghost;
+use crate::history::{History, PolicyClock, Recency};
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
 use crate::rank::{Rank, Stamps};
@@ -16,10 +17,12 @@ pub(crate) fn class(pool: &Pool, usage: &Usage) -> usize {
     if usage.used[ONCE] > pool.shared_word() { ONCE } else { OFTEN }
 }
 
+type Clock = Stamps<8, 0>;
+
 /// A rank is the time of the last access.
 #[derive(Debug, Default)]
 pub(crate) struct Arc {
-    stamps: Stamps<8, 0>,
+    stamps: Clock,
     once: Ghost<0>,
     often: Ghost<1>,
 }
@@ -64,5 +67,15 @@ impl Policy for Arc {
             self.often.remember(pool, key, usage.budget.saturating_sub(pool.remembered(ONCE)));
         }
         Verdict::Evict
+    }
+
+    fn history(rank: Rank, clock: &PolicyClock) -> History {
+        let uses = if rank.class() == OFTEN { 2 } else { 1 };
+        History::new(Recency::Idle(Clock::age(rank.order(), clock.tick)), Some(uses))
+    }
+
+    fn restore(&mut self, _: &Pool, _: u64, rank: Rank, history: History, tick: u64) -> Rank {
+        let class = history.uses().map_or(rank.class(), |uses| if uses > 1 { OFTEN } else { ONCE });
+        Rank::new(class, history.idle().map_or(rank.order(), |idle| Clock::before(tick, idle)))
     }
 }

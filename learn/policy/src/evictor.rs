@@ -6,12 +6,14 @@
 use std::ops::Range;
 
 use crate::candidates::Candidates;
+use crate::history::History;
 use crate::kind::PolicyKind;
 use crate::learned::{self, Hint, HintError, Samples};
 use crate::miss_cost::MissCost;
-use crate::policy::{CLASSES, History, Key, Policy, Verdict};
+use crate::policy::{CLASSES, Key, Policy, SAMPLE, Verdict};
 use crate::pool::Pool;
 use crate::rank::Rank;
+use crate::redis_lfu::Sampler;
 use crate::sample::{AccessKind, SampledAccess};
 
 /// An entry that [`Entries::walk`] visits. Its properties are computed on demand, because they may cause cache misses.
@@ -42,6 +44,12 @@ pub trait Entries {
     /// Returns a batch of entries in hash order, beginning at `from`, and the position of the next batch if there is one. A
     /// full pass visits every entry that exists throughout it.
     fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl EntryInfo)>, Option<u64>);
+
+    /// Returns the rank and the hash of an entry that `seed` selects at random.
+    fn random(&self, seed: u64) -> Option<(Rank, u64)> {
+        let first_from = |from| self.walk(from).0.next().map(|(rank, entry)| (rank, entry.hash()));
+        first_from(seed).or_else(|| first_from(0))
+    }
 }
 
 /// What [`Evictor::evict`] did.
@@ -60,6 +68,8 @@ pub enum Eviction<H> {
 enum Order {
     /// Ranks are compared directly.
     Ranks(Box<Candidates>),
+    /// A few random entries are compared, as in Redis.
+    Random(Box<Sampler>),
     /// Priorities change with time, so they are computed for a sample of the entries.
     HitDensity {
         /// The partition's number in its pool.
@@ -85,6 +95,8 @@ impl Evictor {
             policy: kind.build(),
             order: if kind == PolicyKind::Learned {
                 Order::HitDensity { partition: 0, samples: None }
+            } else if kind.is_redis_lfu() {
+                Order::Random(Box::default())
             } else {
                 Order::Ranks(Box::default())
             },
@@ -103,6 +115,8 @@ impl Evictor {
         // An empty class was published as empty, even if its queue still has stale candidates.
         self.has_changed |= self.items[class] == 0;
         self.items[class] += 1;
+        // How often a partition is sampled depends on its size.
+        self.has_changed |= matches!(self.order, Order::Random(_)) && self.items[class].is_power_of_two();
         self.used[class] += cost;
         pool.charge(class, 1, cost);
     }
@@ -138,10 +152,21 @@ impl Evictor {
                 cost,
                 expire_at_ms,
                 miss_cost,
+                is_protected: !miss_cost.is_rebuildable(),
                 rank,
             });
         }
         self.entered(pool, key, rank)
+    }
+
+    /// Returns an entry's rank with or without protection. Under `learned`, a protected entry is kept for as long as LRU
+    /// would keep it.
+    #[inline]
+    pub fn protect(&self, rank: Rank, is_protected: bool) -> Rank {
+        match self.order {
+            Order::HitDensity { .. } => learned::with_protection(rank, is_protected),
+            Order::Ranks(_) | Order::Random(_) => rank,
+        }
     }
 
     /// Records an existing key that comes from another policy, as if it had been inserted at `tick`. Returns its rank.
@@ -163,7 +188,7 @@ impl Evictor {
     #[inline]
     fn in_arm(&self, pool: &Pool, hash: u64, rank: Rank) -> Rank {
         match self.order {
-            Order::Ranks(_) => rank,
+            Order::Ranks(_) | Order::Random(_) => rank,
             Order::HitDensity { .. } => pool.learning().in_arm(hash, rank),
         }
     }
@@ -217,6 +242,7 @@ impl Evictor {
                 cost,
                 expire_at_ms: None,
                 miss_cost,
+                is_protected: !miss_cost.is_rebuildable(),
                 rank: now,
             });
         }
@@ -235,8 +261,12 @@ impl Evictor {
     #[inline]
     fn note(&mut self, rank: Rank, hash: u64) {
         let items = &self.items;
-        if let Order::Ranks(candidates) = &mut self.order {
-            self.has_changed |= candidates.note(rank, hash, || items.iter().sum());
+        match &mut self.order {
+            Order::Ranks(candidates) => {
+                self.has_changed |= candidates.note(rank, hash, || items.iter().sum())
+            }
+            Order::Random(sampler) => sampler.note(rank, hash, items.iter().sum()),
+            Order::HitDensity { .. } => {}
         }
     }
 
@@ -255,11 +285,12 @@ impl Evictor {
         now
     }
 
-    /// The key with this hash has a history elsewhere, which counts where the policy keeps its like.
-    pub fn recall(&mut self, pool: &Pool, (hash, rank): (u64, Rank), history: History, tick: u64) -> Rank {
-        let now = pool.kind().with_history(rank, history, tick);
+    /// Returns the rank of an entry that has had `history` elsewhere. What the policy does not track is ignored.
+    pub fn restore(&mut self, pool: &Pool, key: Key, rank: Rank, history: History, tick: u64) -> Rank {
+        let now = self.policy.restore(pool, key.cost, rank, history, tick);
+        let now = self.in_arm(pool, key.hash, now);
         if now != rank {
-            self.note(now, hash);
+            self.moved(pool, (key.hash, &|| key.cost), (rank, now));
         }
         now
     }
@@ -300,7 +331,10 @@ impl Evictor {
             Order::Ranks(candidates) => {
                 (*self.items.get(class)? > 0).then(|| candidates.floor(class).order())
             }
-            // The sampler holds the candidates, so the pool only needs to know whether the partition has entries.
+            Order::Random(sampler) => {
+                (class == 0 && self.items[0] > 0).then(|| sampler.next_turn(self.items[0]))
+            }
+            // The sweep holds the candidates, so the pool only needs to know whether the partition has entries.
             Order::HitDensity { .. } => (class == 0 && self.entries() > 0).then_some(0),
         }
     }
@@ -312,6 +346,10 @@ impl Evictor {
             Order::HitDensity { partition: own, samples } => {
                 *own = partition as u32;
                 samples.as_deref_mut().filter(|samples| samples.has_samples())
+            }
+            Order::Random(sampler) => {
+                sampler.partition = partition;
+                None
             }
             Order::Ranks(_) => None,
         }
@@ -329,6 +367,7 @@ impl Evictor {
         let count = self.entries();
         let candidates = match &mut self.order {
             Order::Ranks(candidates) => candidates,
+            Order::Random(_) => return self.evict_sampled(pool, class, tick, entries),
             Order::HitDensity { .. } => return self.evict_least(pool, class, tick, entries),
         };
         if self.items.get(class).is_none_or(|items| *items == 0) {
@@ -366,7 +405,32 @@ impl Evictor {
         Eviction::Again
     }
 
-    /// Evicts the best sampled candidate, or samples more entries.
+    /// Samples entries if `class` asks for that, and evicts the pool's best sample if it is in this partition.
+    fn evict_sampled<E: Entries>(
+        &mut self,
+        pool: &Pool,
+        class: usize,
+        tick: u64,
+        entries: &E,
+    ) -> Eviction<E::Handle> {
+        let count = self.entries();
+        let Order::Random(sampler) = &mut self.order else { return Eviction::Again };
+        if class > SAMPLE || self.items[0] == 0 {
+            return Eviction::Empty;
+        }
+        pool.note_eviction();
+        if class == SAMPLE {
+            sampler.take_turn(pool, self.items[0]);
+            sampler.sample(pool, entries, count, tick);
+        }
+        let Some((entry, cost)) = pool.lfu_candidates().take(sampler.partition, entries) else {
+            return Eviction::Again;
+        };
+        self.take(pool, 0, cost);
+        Eviction::Victim(entry)
+    }
+
+    /// Evicts the sweep's best candidate, or samples more entries.
     fn evict_least<E: Entries>(
         &mut self,
         pool: &Pool,
@@ -375,14 +439,14 @@ impl Evictor {
         entries: &E,
     ) -> Eviction<E::Handle> {
         let Order::HitDensity { partition, samples } = &mut self.order else { return Eviction::Again };
-        if class > learned::SAMPLE || self.items.iter().all(|items| *items == 0) {
+        if class > SAMPLE || self.items.iter().all(|items| *items == 0) {
             return Eviction::Empty;
         }
         pool.note_eviction();
         let learning = pool.learning();
         let samples = samples.get_or_insert_default();
         samples.hints.expire(tick);
-        if class == learned::SAMPLE {
+        if class == SAMPLE {
             samples.sample(&learning.priorities(), entries);
             return Eviction::Again;
         }
@@ -408,6 +472,9 @@ impl Evictor {
             let (count, cost) = (self.items[class] as u64, self.used[class]);
             pool.charge(class, count, cost);
             from.discharge(class, count, cost);
+        }
+        if let Order::Random(sampler) = &mut self.order {
+            sampler.reset_turn();
         }
         self.policy = pool.kind().build();
         self.policy.set_entries(self.entries());

@@ -3,6 +3,7 @@
 //! An entry's priority is its access count per byte, plus the priority of the last evicted entry. The lowest priority is
 //! evicted first.
 
+use crate::history::{Frequency, History, PolicyClock};
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::Pool;
 use crate::rank::Rank;
@@ -40,5 +41,13 @@ impl Policy for Gdsf {
     fn on_candidate(&mut self, pool: &Pool, _: Key, rank: Rank, _: u64) -> Verdict {
         pool.set_shared_word(rank.order() >> USE_BITS << CUT_BITS);
         Verdict::Evict
+    }
+
+    fn history(rank: Rank, _: &PolicyClock) -> History {
+        History { frequency: Some(Frequency::Uses(rank.order() & MAX_USES)), ..History::default() }
+    }
+
+    fn restore(&mut self, pool: &Pool, cost: u64, before: Rank, history: History, _: u64) -> Rank {
+        history.uses().map_or(before, |uses| rank(pool, cost, uses))
     }
 }

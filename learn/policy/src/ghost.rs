@@ -9,6 +9,7 @@
 
 use crate::policy::Key;
 use crate::pool::Pool;
+use crate::small_float;
 use crate::window::MAX_BUCKETS;
 use predis_types::mix64;
 
@@ -53,14 +54,11 @@ pub(crate) struct Ghost<const WINDOW: usize> {
 
 /// Encodes a cost as a float with three bits of mantissa. Costs below 16 are exact.
 fn to_bits(cost: u64) -> u32 {
-    let cost = cost.clamp(1, u64::from(u32::MAX));
-    let shift = cost.ilog2().saturating_sub(3);
-    (shift << 3) + (cost >> shift) as u32
+    small_float::encode::<3>(cost.clamp(1, u64::from(u32::MAX))) as u32
 }
 
 fn from_bits(bits: u32) -> u64 {
-    let shift = (bits >> 3).saturating_sub(1);
-    u64::from(bits - (shift << 3)) << shift
+    small_float::decode::<3>(bits.into())
 }
 
 impl<const WINDOW: usize> Ghost<WINDOW> {
@@ -169,19 +167,6 @@ impl<const WINDOW: usize> Ghost<WINDOW> {
 mod tests {
     use super::*;
     use crate::kind::PolicyKind;
-
-    #[test]
-    fn costs_are_remembered_to_an_eighth() {
-        for cost in (0..5_000).chain([1 << 20, u64::from(u32::MAX)]) {
-            let bits = to_bits(cost);
-            let known = from_bits(bits);
-            assert!(
-                bits > 0 && bits < 256 && known <= cost.max(1) && known >= cost - cost / 8,
-                "{cost}: {known}"
-            );
-            assert!(cost == 0 || cost >= 16 || known == cost);
-        }
-    }
 
     #[test]
     fn the_last_that_left_are_remembered_and_few_others() {

@@ -6,15 +6,17 @@ use std::str::FromStr;
 use crate::arc::{self, Arc};
 use crate::fifo::Fifo;
 use crate::gdsf::Gdsf;
+use crate::history::{History, PolicyClock};
 use crate::learned::Learned;
-use crate::lfu::{self, Lfu};
+use crate::lfu::Lfu;
 use crate::lirs::{self, Lirs};
-use crate::lru::{self, Lru};
+use crate::lru::Lru;
 use crate::noeviction::Noeviction;
-use crate::policy::{History, Policy};
+use crate::policy::Policy;
 use crate::pool::{Pool, Usage};
 use crate::random::Random;
 use crate::rank::Rank;
+use crate::redis_lfu::RedisLfu;
 use crate::s3fifo::{self, S3fifo};
 use crate::sieve::{self, Sieve};
 use crate::ttl::Ttl;
@@ -38,7 +40,7 @@ pub enum PolicyKind {
     TwoQueues,
     /// ARC (Megiddo and Modha, FAST 2003).
     Arc,
-    /// Least frequently used.
+    /// Least frequently used, by exact counts that never decay.
     Lfu,
     /// Greedy-dual-size-frequency (Cherkasova, 1998).
     Gdsf,
@@ -48,11 +50,13 @@ pub enum PolicyKind {
     Wtinylfu,
     /// The fewest expected hits per byte, as learned from the traffic.
     Learned,
+    /// Redis's LFU: the lowest logarithmic, decaying counter among a few random entries.
+    AllkeysLfu,
     /// A random entry.
     Random,
     /// The least recently used entry that has an expiry time.
     VolatileLru,
-    /// The least frequently used entry that has an expiry time.
+    /// Redis's LFU among the entries that have an expiry time.
     VolatileLfu,
     /// A random entry that has an expiry time.
     VolatileRandom,
@@ -69,7 +73,8 @@ pub struct UnknownPolicy(pub String);
 
 impl PolicyKind {
     /// The policies that exist for compatibility with Redis.
-    pub const REDIS: [PolicyKind; 6] = [
+    pub const REDIS: [PolicyKind; 7] = [
+        PolicyKind::AllkeysLfu,
         PolicyKind::Random,
         PolicyKind::VolatileLru,
         PolicyKind::VolatileLfu,
@@ -78,7 +83,7 @@ impl PolicyKind {
         PolicyKind::Noeviction,
     ];
 
-    /// The policies that choose among all entries by their accesses, in the order of the documentation.
+    /// The policies of Predis's own that choose among all entries by their accesses, in the order of the documentation.
     pub const ALL: [PolicyKind; 11] = [
         PolicyKind::Lru,
         PolicyKind::Fifo,
@@ -107,6 +112,7 @@ impl PolicyKind {
             PolicyKind::Lirs => "lirs",
             PolicyKind::Wtinylfu => "wtinylfu",
             PolicyKind::Learned => "learned",
+            PolicyKind::AllkeysLfu => "allkeys-lfu",
             PolicyKind::Random => "random",
             PolicyKind::VolatileLru => "volatile-lru",
             PolicyKind::VolatileLfu => "volatile-lfu",
@@ -120,7 +126,6 @@ impl PolicyKind {
     pub const fn redis_name(self) -> &'static str {
         match self {
             PolicyKind::Lru => "allkeys-lru",
-            PolicyKind::Lfu => "allkeys-lfu",
             PolicyKind::Random => "allkeys-random",
             other => other.name(),
         }
@@ -159,35 +164,32 @@ impl PolicyKind {
         class != KEPT || !(self.depends_on_expiry() || self == PolicyKind::Noeviction)
     }
 
-    /// The tick at which an entry was last used; `None` where that is not kept.
-    pub fn last_use(self, rank: Rank) -> Option<u64> {
-        let is_kept = match self {
-            PolicyKind::Lru | PolicyKind::Arc | PolicyKind::Noeviction => true,
-            PolicyKind::VolatileLru => rank.class() != KEPT,
-            _ => false,
-        };
-        is_kept.then(|| rank.order() >> lru::TIES)
+    /// Returns true if the policy chooses among all entries by their accesses.
+    pub fn ranks_all_entries(self) -> bool {
+        self == PolicyKind::AllkeysLfu || PolicyKind::ALL.contains(&self)
     }
 
-    /// How often an entry was used; `None` where that is not kept.
-    pub fn uses(self, rank: Rank) -> Option<u64> {
-        if self == PolicyKind::Learned {
-            return Some(crate::learned::uses(rank));
-        }
-        let is_kept = self == PolicyKind::Lfu || self == PolicyKind::VolatileLfu && rank.class() != KEPT;
-        is_kept.then(|| lfu::uses(rank))
+    /// Returns true for `allkeys-lfu` and `volatile-lfu`.
+    pub fn is_redis_lfu(self) -> bool {
+        matches!(self, PolicyKind::AllkeysLfu | PolicyKind::VolatileLfu)
     }
 
-    /// Where an entry stands with this history, at a tick. What is not kept changes nothing.
-    pub(crate) fn with_history(self, rank: Rank, history: History, tick: u64) -> Rank {
-        match history {
-            History::Idle(ticks) if self.last_use(rank).is_some() => {
-                Rank::new(rank.class(), tick.saturating_sub(ticks) << lru::TIES)
-            }
-            History::Uses(uses) if self != PolicyKind::Learned && self.uses(rank).is_some() => {
-                lfu::with_uses(rank, uses)
-            }
-            _ => rank,
+    /// Returns what a rank of this policy says about its entry's accesses.
+    pub(crate) fn history(self, rank: Rank, clock: &PolicyClock) -> History {
+        match self {
+            PolicyKind::Lru | PolicyKind::VolatileLru | PolicyKind::Noeviction => Lru::history(rank, clock),
+            PolicyKind::Fifo => Fifo::history(rank, clock),
+            PolicyKind::S3fifo => S3fifo::history(rank, clock),
+            PolicyKind::Sieve => Sieve::history(rank, clock),
+            PolicyKind::TwoQueues => TwoQueues::history(rank, clock),
+            PolicyKind::Arc => Arc::history(rank, clock),
+            PolicyKind::Lfu => Lfu::history(rank, clock),
+            PolicyKind::Gdsf => Gdsf::history(rank, clock),
+            PolicyKind::Lirs => Lirs::history(rank, clock),
+            PolicyKind::Wtinylfu => Wtinylfu::history(rank, clock),
+            PolicyKind::Learned => Learned::history(rank, clock),
+            PolicyKind::AllkeysLfu | PolicyKind::VolatileLfu => RedisLfu::history(rank, clock),
+            PolicyKind::Random | PolicyKind::VolatileRandom | PolicyKind::VolatileTtl => History::default(),
         }
     }
 
@@ -205,12 +207,13 @@ impl PolicyKind {
             PolicyKind::Lirs => Box::new(Lirs::default()),
             PolicyKind::Wtinylfu => Box::new(Wtinylfu::default()),
             PolicyKind::Learned => Box::new(Learned::default()),
+            PolicyKind::AllkeysLfu => Box::new(RedisLfu::default()),
             PolicyKind::Random => Box::new(Random),
             PolicyKind::VolatileLru => Box::new(Volatile::<Lru>::default()),
-            PolicyKind::VolatileLfu => Box::new(Volatile::<Lfu>::default()),
+            PolicyKind::VolatileLfu => Box::new(Volatile::<RedisLfu>::default()),
             PolicyKind::VolatileRandom => Box::new(Volatile::<Random>::default()),
             PolicyKind::VolatileTtl => Box::new(Volatile::<Ttl>::default()),
-            PolicyKind::Noeviction => Box::new(Noeviction),
+            PolicyKind::Noeviction => Box::new(Noeviction::default()),
         }
     }
 
@@ -256,15 +259,15 @@ mod tests {
         }
         for (written, kind) in [
             ("LRU", PolicyKind::Lru),
-            ("AllKeys-LFU", PolicyKind::Lfu),
+            ("AllKeys-LFU", PolicyKind::AllkeysLfu),
             ("allkeys_random", PolicyKind::Random),
             ("VOLATILE_TTL", PolicyKind::VolatileTtl),
         ] {
             assert_eq!(written.parse(), Ok(kind));
         }
         let refused = "MRU".parse::<PolicyKind>().unwrap_err();
-        let names = "lru, fifo, s3fifo, sieve, 2q, arc, lfu, gdsf, lirs, wtinylfu, learned, random, \
-                     volatile-lru, volatile-lfu, volatile-random, volatile-ttl, noeviction, allkeys-lru, allkeys-lfu, allkeys-random";
+        let names = "lru, fifo, s3fifo, sieve, 2q, arc, lfu, gdsf, lirs, wtinylfu, learned, allkeys-lfu, random, \
+                     volatile-lru, volatile-lfu, volatile-random, volatile-ttl, noeviction, allkeys-lru, allkeys-random";
         assert_eq!(refused.to_string(), format!("unknown policy 'MRU': expected one of {names}"));
     }
 }

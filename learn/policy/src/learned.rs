@@ -9,7 +9,7 @@
 //! This is LHD (Beckmann, Chen, Cidon: "LHD: improving cache hit rate by maximizing hit density", NSDI 2018) with classes by
 //! the mean interval and the number of accesses, a built-in initial table, ghost entries that restore a returning key's
 //! history, and a reaction to workload shifts (`shift.rs`). A model may also weigh each entry by the cost of missing it
-//! (`weighting.rs`).
+//! (`weighting.rs`). Entries that may be the only copy of their data are kept for as long as LRU would (`protection.rs`).
 
 mod counts;
 mod density;
@@ -18,6 +18,7 @@ mod hints;
 mod learner;
 mod model;
 mod plain;
+mod protection;
 mod reuse;
 mod shift;
 mod split;
@@ -30,6 +31,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
+use crate::history::{History, PolicyClock};
 use crate::miss_cost::MissCost;
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
@@ -40,17 +42,16 @@ use ghosts::Ghosts;
 pub use hints::{Hint, HintError};
 use learner::Learner;
 pub use model::{Model, Settings, TrainingStats};
+use protection::Protection;
 use reuse::Reuse;
-pub(crate) use reuse::uses;
+pub(crate) use reuse::with_protection;
 use shift::Change;
 use split::{ARMS, CONTROL, Split, TREATMENT};
 pub(crate) use sweep::{Priorities, Samples, Sweep};
 use weighting::TypicalCost;
 
-/// The class that tells an evictor to evict a sampled candidate.
-pub(crate) const EVICT: usize = 0;
-/// The class that tells an evictor to sample more entries.
-pub(crate) const SAMPLE: usize = 1;
+/// The time between requests that is assumed until it has been measured.
+const DEFAULT_TICKS_PER_REQUEST: f64 = 1_000.0;
 
 /// Accesses count as one if fewer requests lie between them than this percentage of the entries.
 const BURST_PERCENT: u64 = 3;
@@ -63,6 +64,9 @@ const CLOCK_STEP: u64 = 64;
 /// The factor for the expected hits of an entry that has not been used since a workload shift. Such entries are evicted first,
 /// but in their own order, so that a retracted shift has cost only the least valuable ones.
 const STALE_DISCOUNT: f32 = 0.001;
+
+/// In LRU order, an index key is kept this many times as long as other keys.
+const INDEX_LIFETIMES: u64 = 2;
 
 /// One arm of an experiment: a model, and the statistics that have been collected since it was applied.
 #[derive(Debug)]
@@ -99,6 +103,8 @@ impl Arm {
 pub(crate) struct Learning {
     /// The number of requests so far.
     clock: AtomicU64,
+    /// The tick of the first request.
+    first_tick: OnceLock<u64>,
     /// The time of the next table update.
     due: AtomicU64,
     /// The time of the last workload shift, or 0 if there is none.
@@ -114,6 +120,7 @@ pub(crate) struct Learning {
     /// Whether the models' cost exponents have no effect for now.
     ignores_costs: AtomicBool,
     typical_cost: TypicalCost,
+    protection: Protection,
     sweep: Mutex<Sweep>,
 }
 
@@ -121,6 +128,7 @@ impl Default for Learning {
     fn default() -> Learning {
         Learning {
             clock: AtomicU64::new(0),
+            first_tick: OnceLock::new(),
             due: AtomicU64::new(learner::FIRST_UPDATE),
             shifted_at: AtomicU64::new(0),
             shifts: AtomicU64::new(0),
@@ -129,14 +137,25 @@ impl Default for Learning {
             is_suspended: AtomicBool::new(false),
             ignores_costs: AtomicBool::new(false),
             typical_cost: TypicalCost::default(),
+            protection: Protection::default(),
             sweep: Mutex::default(),
         }
     }
 }
 
 impl Learning {
-    fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.clock.load(Relaxed)
+    }
+
+    /// Returns the mean time between the requests up to `tick`.
+    pub(crate) fn ticks_per_request(&self, tick: u64) -> f64 {
+        match self.first_tick.get() {
+            Some(first) if self.now() >= learner::FIRST_UPDATE => {
+                tick.saturating_sub(*first).max(1) as f64 / self.now() as f64
+            }
+            _ => DEFAULT_TICKS_PER_REQUEST,
+        }
     }
 
     fn arm(&self, arm: usize) -> &Arm {
@@ -155,6 +174,13 @@ impl Learning {
         lock(&self.sweep)
     }
 
+    /// Merges a partition's samples into the eviction candidates.
+    pub(crate) fn publish(&self, partition: usize, samples: &mut Samples) {
+        let mut sweep = self.sweep();
+        self.protection.add_samples(std::mem::take(&mut samples.cost), samples.count());
+        sweep.publish(partition, samples, &self.priorities());
+    }
+
     /// Returns the current eviction order.
     pub(crate) fn priorities(&self) -> Now<'_> {
         // After an experiment has ended, entries keep its class until their next access.
@@ -168,8 +194,12 @@ impl Learning {
             cost_exponents,
             typical_cost: weighs_costs.then(|| self.typical_cost.get()),
             now,
-            max_fresh_age: now.saturating_sub(self.shifted_at.load(Relaxed)),
-            is_suspended: self.is_suspended(),
+            max_fresh_age: match self.shifted_at.load(Relaxed) {
+                0 => u64::MAX,
+                shifted_at => now.saturating_sub(shifted_at),
+            },
+            max_protected_age: Some(self.protection.max_age(now)),
+            is_lru: self.is_suspended() || self.protection.requires_lru(),
         }
     }
 
@@ -200,7 +230,7 @@ impl Learning {
     /// Sets the rank's class to the arm of the key with this hash.
     #[inline]
     pub(crate) fn in_arm(&self, hash: u64, rank: Rank) -> Rank {
-        Rank::new(self.split.arm_of(hash), rank.order())
+        rank.in_class(self.split.arm_of(hash))
     }
 
     /// Returns the arms to evict from.
@@ -224,10 +254,7 @@ impl Learning {
         let is_due = self.is_due();
         for (number, arm) in self.arms_in_use().enumerate() {
             let mut learner = arm.learner();
-            let accesses = seen.iter().filter(|seen| {
-                matches!(seen.kind, AccessKind::Hit | AccessKind::Written | AccessKind::Inserted)
-            });
-            let change = accesses.filter_map(|seen| learner.note(seen, now, entries, is_full)).last();
+            let change = seen.iter().filter_map(|seen| learner.note(seen, now, entries, is_full)).last();
             if is_due || change.is_some() {
                 let pause = learner.learn(&arm.density, now, entries, is_full);
                 self.due.store(now + pause, Relaxed);
@@ -237,6 +264,16 @@ impl Learning {
                 self.shifted_at.store(learner.shifted_at().unwrap_or(0), Relaxed);
                 self.shifts.fetch_add(u64::from(matches!(change, Some(Change::Shifted { .. }))), Relaxed);
             }
+        }
+    }
+
+    /// Updates the horizon of protected entries if `seen` has moved it, in a cache with this budget.
+    pub(crate) fn follow_lru(&self, seen: &[SampledAccess], budget: u64) {
+        let learner = self.learner();
+        let insertions = seen.iter().filter(|seen| seen.kind == AccessKind::Inserted);
+        if self.protection.add_insertions(insertions.map(|seen| learner.represented_cost(seen)).sum(), budget)
+        {
+            self.protection.update_horizon(learner.ages_and_costs(self.now()), budget, self.now());
         }
     }
 
@@ -324,10 +361,18 @@ pub(crate) struct Now<'a> {
     now: u64,
     /// An entry that has been idle for longer is from before the last workload shift.
     max_fresh_age: u64,
-    is_suspended: bool,
+    /// A protected entry is kept up to this age. With `None`, no entry is protected.
+    max_protected_age: Option<u64>,
+    /// Whether idle time alone decides.
+    is_lru: bool,
 }
 
 impl Now<'_> {
+    /// Returns the order in which protected entries are not kept longer than others.
+    pub(crate) fn without_protection(self) -> Self {
+        Now { max_protected_age: None, ..self }
+    }
+
     /// Returns an entry's hit density, regardless of its size.
     #[inline]
     pub(crate) fn density(&self, rank: Rank) -> f32 {
@@ -337,17 +382,36 @@ impl Now<'_> {
 
 impl Priorities for Now<'_> {
     #[inline(always)]
-    fn priority(&self, rank: Rank, cost: u64, miss_cost: impl FnOnce() -> MissCost) -> u64 {
-        let mut density = if self.is_suspended { 0.0 } else { self.density(rank) / cost.max(1) as f32 };
-        if let Some(typical) = self.typical_cost {
-            density *=
-                weighting::factor(miss_cost(), typical, self.cost_exponents[rank.class().min(TREATMENT)]);
-        }
-        let age = Reuse::of(rank).age(self.now);
-        let density = if age > self.max_fresh_age { density * STALE_DISCOUNT } else { density };
-        let idle = age.min(u64::from(u32::MAX)) as u32;
-        u64::from(density.to_bits()) << 32 | u64::from(!idle)
+    fn is_protected(&self, rank: Rank) -> bool {
+        let reuse = Reuse::of(rank);
+        reuse.is_protected() && self.max_protected_age.is_some_and(|max_age| reuse.age(self.now) <= max_age)
     }
+
+    #[inline(always)]
+    fn priority(&self, rank: Rank, cost: u64, miss_cost: impl FnOnce() -> MissCost) -> u64 {
+        let age = Reuse::of(rank).age(self.now);
+        if self.is_lru {
+            // An index key must outlive its result. Only then is the result ever missed, which shows that it can be rebuilt.
+            return pack_priority(0.0, if miss_cost().is_index() { age / INDEX_LIFETIMES } else { age });
+        }
+        let density = if self.is_protected(rank) {
+            f32::INFINITY
+        } else {
+            let mut density = self.density(rank) / cost.max(1) as f32;
+            if let Some(typical) = self.typical_cost {
+                density *=
+                    weighting::factor(miss_cost(), typical, self.cost_exponents[rank.class().min(TREATMENT)]);
+            }
+            if age > self.max_fresh_age { density * STALE_DISCOUNT } else { density }
+        };
+        pack_priority(density, age)
+    }
+}
+
+/// Returns a priority that orders by density, and then puts the oldest entry first.
+#[inline(always)]
+fn pack_priority(density: f32, age: u64) -> u64 {
+    u64::from(density.to_bits()) << 32 | u64::from(!(age.min(u32::MAX.into()) as u32))
 }
 
 /// The policy's state in one partition. A rank holds the entry's [`Reuse`].
@@ -363,22 +427,23 @@ pub(crate) struct Learned {
 impl Learned {
     /// Counts a request, and returns the current time.
     #[inline]
-    fn tick(&mut self, pool: &Pool) -> u64 {
+    fn count_request(&mut self, pool: &Pool, tick: u64) -> u64 {
         let clock = &pool.learning().clock;
         self.pending += 1;
         if self.pending <= self.max_pending {
             return clock.load(Relaxed) + self.pending;
         }
-        self.advance_clock(pool)
+        self.advance_clock(pool, tick)
     }
 
     /// Adds the pending requests to the clock, and returns the current time.
     #[inline(never)]
-    fn advance_clock(&mut self, pool: &Pool) -> u64 {
+    fn advance_clock(&mut self, pool: &Pool, tick: u64) -> u64 {
         let (clock, requests) = (&pool.learning().clock, std::mem::take(&mut self.pending));
         if pool.is_for_replicas() {
             return clock.load(Relaxed);
         }
+        pool.learning().first_tick.get_or_init(|| tick);
         let entries = pool.items();
         self.burst = entries * BURST_PERCENT / 100;
         self.max_pending = (entries / (pool.partitions() as u64 * CLOCK_PARTS)).min(CLOCK_STEP);
@@ -391,8 +456,8 @@ impl Policy for Learned {
         self.ghosts.set_entries(entries);
     }
 
-    fn on_insert(&mut self, pool: &Pool, key: Key, _: u64) -> Rank {
-        let now = self.tick(pool);
+    fn on_insert(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
+        let now = self.count_request(pool, tick);
         let reuse = self.ghosts.take(key.hash).map(|reuse| reuse.used(now, self.burst));
         reuse.unwrap_or(Reuse::first(now)).rank()
     }
@@ -402,13 +467,21 @@ impl Policy for Learned {
         Reuse::first(pool.learning().now()).rank()
     }
 
-    fn on_access(&mut self, pool: &Pool, _: &dyn Fn() -> u64, rank: Rank, _: u64) -> Rank {
-        let now = self.tick(pool);
+    fn on_access(&mut self, pool: &Pool, _: &dyn Fn() -> u64, rank: Rank, tick: u64) -> Rank {
+        let now = self.count_request(pool, tick);
         Reuse::of(rank).used(now, self.burst).rank()
     }
 
     fn on_candidate(&mut self, pool: &Pool, key: Key, rank: Rank, _: u64) -> Verdict {
         self.ghosts.insert(pool, key.hash, Reuse::of(rank), pool.learning().now() + self.pending);
         Verdict::Evict
+    }
+
+    fn history(rank: Rank, clock: &PolicyClock) -> History {
+        Reuse::of(rank).to_history(clock)
+    }
+
+    fn restore(&mut self, pool: &Pool, _: u64, rank: Rank, history: History, tick: u64) -> Rank {
+        Reuse::of(rank).with_history(history, &pool.clock(tick), pool.items()).rank()
     }
 }

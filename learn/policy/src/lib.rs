@@ -14,7 +14,7 @@
 //! [`Pool::over_with`] is true, it locks the partition that [`Pool::victim`] names, calls [`Evictor::evict`], and publishes
 //! again. An entry that costs more than the whole budget can never fit, so the owner must reject it first.
 //!
-//! Under `learned`, an entry's priority changes with time, so candidates are found by sampling.
+//! Under `learned` and Redis's LFU policies, priorities change with time, so candidates are found by sampling.
 //!
 //! A pool's [`CostMeter`] measures what misses cost, and `learned` can weigh keys by that.
 
@@ -25,6 +25,7 @@ mod evictor;
 mod fifo;
 mod gdsf;
 mod ghost;
+mod history;
 mod kind;
 mod learned;
 mod lfu;
@@ -37,10 +38,12 @@ mod policy;
 mod pool;
 mod random;
 mod rank;
+mod redis_lfu;
 mod s3fifo;
 mod sample;
 mod sieve;
 mod sketch;
+mod small_float;
 mod ttl;
 mod two_queues;
 mod volatile;
@@ -48,10 +51,12 @@ mod window;
 mod wtinylfu;
 
 pub use evictor::{Entries, EntryInfo, Eviction, Evictor};
+pub use history::{AccessProfile, History, PolicyClock};
 pub use kind::{PolicyKind, UnknownPolicy};
 pub use learned::{Hint, HintError, Model, Settings, TrainingStats};
-pub use miss_cost::{CostMeter, MissCost, OriginTime, PatternTime};
-pub use policy::{CLASSES, History, Key};
+pub use miss_cost::{ClientId, CostMeter, MissCost, OriginTime, PatternTime, Write, WriteKind};
+pub use policy::{CLASSES, Key};
 pub use pool::{Pool, Usage};
 pub use rank::Rank;
+pub use redis_lfu::{LfuCounter, LfuSettings};
 pub use sample::{AccessKind, SampledAccess};

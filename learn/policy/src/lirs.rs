@@ -10,6 +10,7 @@
 //! oldest LIR entry. Here the pool's shared word holds that entry's access time instead, which answers the same question. It
 //! is refreshed after each eviction.
 
+use crate::history::{History, PolicyClock, Recency};
 use crate::numbered::Numbered;
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
@@ -33,10 +34,12 @@ pub(crate) fn class(pool: &Pool, usage: &Usage) -> usize {
     if usage.used[LIR] > lir_share(usage.budget) || pool.shared_word() & IS_OLD != 0 { LIR } else { HIR }
 }
 
+type Clock = Stamps<7, 1>;
+
 /// A rank is the time of the last access, or of the demotion.
 #[derive(Debug, Default)]
 pub(crate) struct Lirs {
-    stamps: Stamps<7, 1>,
+    stamps: Clock,
     ghost: Numbered,
 }
 
@@ -79,5 +82,15 @@ impl Policy for Lirs {
         }
         pool.set_shared_word(pool.shared_word() | IS_OLD);
         Verdict::Evict
+    }
+
+    fn history(rank: Rank, clock: &PolicyClock) -> History {
+        let uses = if rank.class() == LIR { 2 } else { 1 };
+        History::new(Recency::Idle(Clock::age(rank.order() >> 1, clock.tick)), Some(uses))
+    }
+
+    fn restore(&mut self, _: &Pool, _: u64, rank: Rank, history: History, tick: u64) -> Rank {
+        let class = history.uses().map_or(rank.class(), |uses| if uses > 1 { LIR } else { HIR });
+        Rank::new(class, history.idle().map_or(rank.order(), |idle| Clock::before(tick, idle) << 1 | USED))
     }
 }

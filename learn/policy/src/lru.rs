@@ -1,15 +1,15 @@
 //! LRU: evicts the least recently used entry.
 
+use crate::history::{History, PolicyClock, Recency};
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::Pool;
 use crate::rank::{Rank, Stamps};
 
-/// The number of low bits that order the accesses within one tick.
-pub(crate) const TIES: u32 = 8;
+type Clock = Stamps<8, 0>;
 
 /// A rank is the time of the last access.
 #[derive(Debug, Default)]
-pub(crate) struct Lru(Stamps<TIES, 0>);
+pub(crate) struct Lru(Clock);
 
 impl Policy for Lru {
     fn on_insert(&mut self, _: &Pool, _: Key, tick: u64) -> Rank {
@@ -22,5 +22,13 @@ impl Policy for Lru {
 
     fn on_candidate(&mut self, _: &Pool, _: Key, _: Rank, _: u64) -> Verdict {
         Verdict::Evict
+    }
+
+    fn history(rank: Rank, clock: &PolicyClock) -> History {
+        History::new(Recency::Idle(Clock::age(rank.order(), clock.tick)), None)
+    }
+
+    fn restore(&mut self, _: &Pool, _: u64, rank: Rank, history: History, tick: u64) -> Rank {
+        history.idle().map_or(rank, |idle| Rank::new(0, Clock::before(tick, idle)))
     }
 }

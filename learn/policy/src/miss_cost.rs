@@ -2,45 +2,143 @@
 //!
 //! ```text
 //!   GET k (nil) ------ the application queries its origin ------> SET k
-//!     pending.rs notes the time                                   meter.rs measures, and corrects for polling and stalls
-//!                                                                 patterns.rs adds the time to the key's pattern
 //! ```
+//! `meter.rs` follows the commands. It keeps the missed keys in `pending.rs`, what each connection has done in `clients.rs` and
+//! `timeline.rs`, and the results in `totals.rs`.
 
+mod chunked;
+mod clients;
 mod meter;
 mod patterns;
 mod pending;
+mod stall;
 #[cfg(test)]
 mod tests;
+mod timeline;
+mod totals;
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
-pub use meter::{CostMeter, OriginTime};
+pub use meter::{CostMeter, OriginTime, Write, WriteKind};
 pub use patterns::PatternTime;
 
-/// The cost of a miss in one byte, on a logarithmic scale. Rounding changes a time by at most 6 %.
+/// A key that is written sooner than this after its miss has cost no more than a round trip.
+const ROUND_TRIP_US: u64 = 1_000;
+
+/// Commands that follow each other within this time belong to one burst.
+const BURST_US: u64 = 2_000;
+
+/// Identifies a connection among the recent ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClientId(NonZeroU32);
+
+impl ClientId {
+    /// Shortens a connection's serial number.
+    #[inline]
+    pub fn new(serial: u64) -> ClientId {
+        ClientId(NonZeroU32::new(serial as u32).unwrap_or(NonZeroU32::MAX))
+    }
+}
+
+/// A time in units of 16 microseconds, which wraps around after 19 hours.
+#[derive(Clone, Copy, Debug)]
+struct Moment(u32);
+
+impl Moment {
+    const UNIT_US: u64 = 16;
+
+    #[inline]
+    fn at(now_us: u64) -> Moment {
+        Moment((now_us / Moment::UNIT_US) as u32)
+    }
+
+    /// Returns the time until a later moment. That until an earlier one is many hours.
+    fn until_us(self, later: Moment) -> u64 {
+        u64::from(later.0.wrapping_sub(self.0)) * Moment::UNIT_US
+    }
+
+    fn elapsed_us(self, now_us: u64) -> u64 {
+        self.until_us(Moment::at(now_us))
+    }
+}
+
+/// How often something has happened in the last few hundred cases.
+#[derive(Clone, Copy, Debug, Default)]
+struct Rate {
+    events: u16,
+    cases: u16,
+}
+
+impl Rate {
+    const MAX_CASES: u16 = 512;
+
+    fn add(&mut self, has_happened: bool) {
+        if self.cases == Rate::MAX_CASES {
+            *self = Rate { events: self.events / 2, cases: self.cases / 2 };
+        }
+        self.cases += 1;
+        self.events += u16::from(has_happened);
+    }
+
+    /// Counts an event in a case that has been added before.
+    fn add_event(&mut self) {
+        self.events = (self.events + 1).min(self.cases);
+    }
+
+    /// Returns true if it has happened in more than one of `cases` cases.
+    fn exceeds(self, cases: u32) -> bool {
+        u32::from(self.events) * cases > u32::from(self.cases)
+    }
+}
+
+/// The cost of a miss, and what is known about the key's origin, in two bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct MissCost(u8);
+pub struct MissCost {
+    /// The time on a logarithmic scale, or 0 if it is unknown. Rounding changes a time by at most 6 %.
+    level: u8,
+    /// The flags below, and above them the parts of the time that are attributed to other keys.
+    traits: u8,
+}
+
+/// The application has shown or stated that it can compute the key again.
+const REBUILDABLE: u8 = 1;
+/// The key still has the value that a rebuild gave it.
+const UNMODIFIED: u8 = 2;
+/// The time is that of the key's own rebuild, so a refresh may replace it.
+const MEASURED: u8 = 4;
+/// The key is small, and only leads to the one that holds the result.
+const INDEX: u8 = 8;
+const FOREIGN_SHIFT: u32 = 4;
+/// The number of parts into which the time is divided.
+const PARTS: u8 = u8::MAX >> FOREIGN_SHIFT;
 
 impl MissCost {
-    /// The cost of a key that has been neither measured nor stated.
-    pub const UNKNOWN: MissCost = MissCost(0);
+    /// The cost of a key about which nothing is known. It may be the only copy of its data.
+    pub const UNKNOWN: MissCost = MissCost { level: 0, traits: 0 };
 
     /// The number of levels in which a cost doubles.
     pub const LEVELS_PER_OCTAVE: u8 = 8;
 
-    /// Returns the nearest cost. The scale reaches from 9 microseconds to 9 hours.
+    /// Returns the nearest cost of a key that can be rebuilt. The scale reaches from 9 microseconds to 9 hours.
     pub fn from_micros(micros: u64) -> MissCost {
-        let micros = micros.clamp(MissCost(1).micros(), MissCost(u8::MAX).micros());
+        let micros = micros.clamp(MissCost::from_level(1).micros(), MissCost::from_level(u8::MAX).micros());
         let shift = micros.ilog2() - 3;
         // A mantissa that is rounded up to 16 carries into the exponent.
         let mantissa = (micros + (1 << shift) / 2) >> shift;
-        MissCost((u64::from(shift) * 8 + mantissa - 8) as u8)
+        MissCost::from_level((u64::from(shift) * 8 + mantissa - 8) as u8)
     }
 
     /// Returns the time in microseconds, or 0 if the cost is unknown.
     #[inline]
     pub fn micros(self) -> u64 {
-        if self.is_known() { u64::from(8 + self.0 % 8) << (self.0 / 8) } else { 0 }
+        if self.is_known() { u64::from(8 + self.level % 8) << (self.level / 8) } else { 0 }
+    }
+
+    /// Returns the part of the time that is attributed to this key. The parts of all keys of one rebuild add up to its time.
+    #[inline]
+    pub fn own_micros(self) -> u64 {
+        self.micros() * u64::from(PARTS - (self.traits >> FOREIGN_SHIFT)) / u64::from(PARTS)
     }
 
     /// Returns the time, if it is known.
@@ -48,28 +146,100 @@ impl MissCost {
         self.is_known().then(|| Duration::from_micros(self.micros()))
     }
 
-    /// Reverses [`MissCost::level`].
+    /// Returns the cost of a key that can be rebuilt in the time that [`MissCost::level`] returned.
     #[inline]
     pub fn from_level(level: u8) -> MissCost {
-        MissCost(level)
+        MissCost { level, traits: if level == 0 { 0 } else { REBUILDABLE } }
     }
 
-    /// Returns the byte that is stored and replicated.
+    /// Returns the time on its logarithmic scale.
     #[inline]
     pub fn level(self) -> u8 {
-        self.0
+        self.level
     }
 
-    /// Returns true unless this is [`MissCost::UNKNOWN`].
+    /// Reverses [`MissCost::to_bytes`].
+    #[inline]
+    pub fn from_bytes([level, traits]: [u8; 2]) -> MissCost {
+        MissCost { level, traits }
+    }
+
+    /// Returns the bytes that are stored and replicated. The first is the level.
+    #[inline]
+    pub fn to_bytes(self) -> [u8; 2] {
+        [self.level, self.traits]
+    }
+
+    /// Returns true if the time is known.
     #[inline]
     pub fn is_known(self) -> bool {
-        self != MissCost::UNKNOWN
+        self.level != 0
     }
 
-    /// Returns this cost if it is known, and otherwise `other`.
+    /// Returns true if this is [`MissCost::UNKNOWN`], which need not be stored.
+    #[inline]
+    pub fn is_empty(self) -> bool {
+        self == MissCost::UNKNOWN
+    }
+
+    /// Returns true if the application can compute the key again. Any other key is protected from early eviction.
+    #[inline]
+    pub fn is_rebuildable(self) -> bool {
+        self.traits & REBUILDABLE != 0
+    }
+
+    /// Returns this cost if its time is known, and otherwise `other`.
     #[inline]
     #[must_use]
     pub fn or(self, other: MissCost) -> MissCost {
         if self.is_known() { self } else { other }
+    }
+
+    /// Returns true if the key only leads to another that holds the result.
+    #[inline]
+    pub(crate) fn is_index(self) -> bool {
+        self.traits & INDEX != 0
+    }
+
+    fn is_unmodified(self) -> bool {
+        self.traits & UNMODIFIED != 0
+    }
+
+    fn is_measured(self) -> bool {
+        self.traits & MEASURED != 0
+    }
+
+    fn with(self, flags: u8, is_set: bool) -> MissCost {
+        MissCost { traits: if is_set { self.traits | flags } else { self.traits & !flags }, ..self }
+    }
+
+    fn created(self, is_rebuildable: bool) -> MissCost {
+        self.with(UNMODIFIED, true).with(REBUILDABLE, is_rebuildable)
+    }
+
+    fn modified(self) -> MissCost {
+        self.with(UNMODIFIED | REBUILDABLE, false)
+    }
+
+    fn of_index(self) -> MissCost {
+        self.with(INDEX, true).without_own_part()
+    }
+
+    fn measured(self) -> MissCost {
+        self.with(MEASURED, true)
+    }
+
+    fn unmeasured(self) -> MissCost {
+        self.with(MEASURED, false)
+    }
+
+    /// Attributes only `own_us` of every `total_us` to the key.
+    fn with_own_part(self, own_us: u64, total_us: u64) -> MissCost {
+        let foreign = (total_us.saturating_sub(own_us) * u64::from(PARTS) + total_us / 2) / total_us.max(1);
+        self.with(PARTS << FOREIGN_SHIFT, false).with((foreign as u8) << FOREIGN_SHIFT, true)
+    }
+
+    fn without_own_part(self) -> MissCost {
+        self.with_own_part(0, 1)
     }
 }

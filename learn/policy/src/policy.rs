@@ -4,6 +4,7 @@
 //! A policy computes one word for each entry. [`crate::Evictor`] finds the candidates within a partition, and
 //! [`crate::Pool`] compares the partitions.
 
+use crate::history::{History, PolicyClock};
 use crate::pool::Pool;
 use crate::rank::Rank;
 
@@ -21,14 +22,10 @@ pub struct Key {
     pub expire_at_ms: Option<u64>,
 }
 
-/// What is said of a key that comes from elsewhere.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum History {
-    /// It was not used for so many ticks.
-    Idle(u64),
-    /// It was used so often.
-    Uses(u64),
-}
+/// The class that tells a policy which samples its candidates to evict the best one.
+pub(crate) const EVICT: usize = 0;
+/// The class that tells such a policy to sample more entries.
+pub(crate) const SAMPLE: usize = 1;
 
 /// A policy's decision about an eviction candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,4 +62,17 @@ pub(crate) trait Policy: Send {
 
     /// Decides about the entry with the lowest rank of its class.
     fn on_candidate(&mut self, pool: &Pool, key: Key, rank: Rank, tick: u64) -> Verdict;
+
+    /// Returns what a rank says about its entry's accesses.
+    fn history(_rank: Rank, _clock: &PolicyClock) -> History
+    where
+        Self: Sized,
+    {
+        History::default()
+    }
+
+    /// Returns the rank of an entry that costs `cost` and has had `history` elsewhere.
+    fn restore(&mut self, _pool: &Pool, _cost: u64, rank: Rank, _history: History, _tick: u64) -> Rank {
+        rank
+    }
 }

@@ -9,14 +9,18 @@ mod tails;
 mod warmth;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+
+use predis_types::lock;
 
 use crate::ages::Ages;
 use crate::evictor::Evictor;
+use crate::history::PolicyClock;
 use crate::kind::PolicyKind;
-use crate::learned::{self, Learning};
+use crate::learned::Learning;
 use crate::miss_cost::CostMeter;
-use crate::policy::CLASSES;
+use crate::policy::{CLASSES, EVICT, SAMPLE};
+use crate::redis_lfu::{EvictionPool, LfuSettings};
 use crate::sample::{Sample, SampledAccess};
 use crate::window::GhostWindow;
 use tails::{EMPTY, Tails};
@@ -61,6 +65,9 @@ pub struct Pool {
     shared_word: AtomicU64,
     /// The statistics and models of the policy `learned`.
     learning: Option<Arc<Learning>>,
+    /// The parameters and the candidates of Redis's LFU policies.
+    lfu_settings: Arc<LfuSettings>,
+    lfu_candidates: Mutex<EvictionPool>,
     /// Whether the entries are replicas. Their traffic is not learned from.
     is_for_replicas: bool,
     /// It outlives the pool, because a pool that replaces this one takes it over.
@@ -89,6 +96,7 @@ impl Pool {
     pub fn for_replicas(&self) -> Pool {
         Pool {
             is_for_replicas: true,
+            lfu_settings: self.lfu_settings.clone(),
             ..Pool::with(self.kind, self.partitions, u64::MAX, self.learning.clone())
         }
     }
@@ -98,6 +106,12 @@ impl Pool {
     pub fn replacing(self, before: Weak<Pool>) -> Pool {
         let meter = before.upgrade().map_or_else(|| self.meter.clone(), |before| before.meter.clone());
         Pool { before, meter, ..self }
+    }
+
+    /// Makes the pool follow settings that may change later.
+    #[must_use]
+    pub fn with_lfu_settings(self, lfu_settings: Arc<LfuSettings>) -> Pool {
+        Pool { lfu_settings, ..self }
     }
 
     fn with(kind: PolicyKind, partitions: usize, budget: u64, learning: Option<Arc<Learning>>) -> Pool {
@@ -113,6 +127,8 @@ impl Pool {
             ages: Ages::default(),
             shared_word: AtomicU64::new(0),
             learning,
+            lfu_settings: Arc::default(),
+            lfu_candidates: Mutex::default(),
             is_for_replicas: false,
             turn: AtomicUsize::new(0),
             evicted: AtomicBool::new(false),
@@ -132,6 +148,18 @@ impl Pool {
     /// Returns the policy.
     pub fn kind(&self) -> PolicyKind {
         self.kind
+    }
+
+    /// Reads the pool's clocks at `tick`.
+    pub fn clock(&self, tick: u64) -> PolicyClock {
+        let learning = self.learning.as_deref();
+        PolicyClock {
+            kind: self.kind,
+            tick,
+            lfu_decay_minutes: self.lfu_settings.decay_minutes.load(Relaxed),
+            requests: learning.map_or(0, Learning::now),
+            ticks_per_request: learning.map_or(0.0, |learning| learning.ticks_per_request(tick)),
+        }
     }
 
     /// Returns the meter of the tenant's misses. That of a pool of replicas never sees one, so it measures nothing.
@@ -237,6 +265,10 @@ impl Pool {
         if let Some(learning) = &self.learning {
             return self.least(learning);
         }
+        if self.kind.is_redis_lfu() {
+            let victim = self.lfu_candidates().next_partition().map(|partition| (partition, EVICT));
+            return victim.or_else(|| Some((self.lowest(0)?, SAMPLE)));
+        }
         let first = self.kind.class(self, &self.usage());
         let classes = (0..CLASSES).map(|step| (first + step) % CLASSES);
         classes
@@ -251,8 +283,8 @@ impl Pool {
         let has_entries = |partition: usize| self.tails[0].get(partition) != EMPTY;
         let arms = learning.over(&self.usage());
         match sweep.next(&learning.priorities(), arms).filter(|partition| has_entries(*partition)) {
-            Some(partition) => Some((partition, learned::EVICT)),
-            None => Some((sweep.advance(self.partitions, has_entries)?, learned::SAMPLE)),
+            Some(partition) => Some((partition, EVICT)),
+            None => Some((sweep.advance(self.partitions, has_entries)?, SAMPLE)),
         }
     }
 
@@ -276,15 +308,12 @@ impl Pool {
             return;
         }
         if let (Some(samples), Some(learning)) = (evictor.samples(partition), &self.learning) {
-            learning.sweep().publish(partition, samples, &learning.priorities());
+            learning.publish(partition, samples);
         }
         for class in 0..CLASSES {
             let stamp = evictor.floor(class).unwrap_or(EMPTY);
-            if self.tails[class].set(partition, stamp)
-                && stamp == EMPTY
-                && let Some(learning) = &self.learning
-            {
-                learning.sweep().withdraw(partition);
+            if self.tails[class].set(partition, stamp) && stamp == EMPTY && class == 0 {
+                self.withdraw_samples(partition);
             }
         }
     }
@@ -294,8 +323,14 @@ impl Pool {
         for tails in self.tails.iter().filter(|_| partition < self.partitions) {
             tails.set(partition, EMPTY);
         }
+        self.withdraw_samples(partition);
+    }
+
+    fn withdraw_samples(&self, partition: usize) {
         if let Some(learning) = &self.learning {
             learning.sweep().withdraw(partition);
+        } else if self.kind.is_redis_lfu() {
+            self.lfu_candidates().withdraw(partition);
         }
     }
 
@@ -350,6 +385,15 @@ impl Pool {
     #[inline]
     pub(crate) fn learning(&self) -> &Learning {
         self.learning.as_deref().expect("the pool of a policy that learns")
+    }
+
+    #[inline]
+    pub(crate) fn lfu_settings(&self) -> &LfuSettings {
+        &self.lfu_settings
+    }
+
+    pub(crate) fn lfu_candidates(&self) -> MutexGuard<'_, EvictionPool> {
+        lock(&self.lfu_candidates)
     }
 
     /// Returns the window that bounds one ghost list across all partitions.

@@ -27,6 +27,11 @@ impl Policy for Random {
         rank
     }
 
+    /// The entry may have been exempt from eviction, and outlived its lifetime. A new lifetime has the same distribution.
+    fn on_expiry_change(&mut self, pool: &Pool, key: Key, _: Rank, tick: u64) -> Rank {
+        self.on_insert(pool, key, tick)
+    }
+
     fn on_candidate(&mut self, pool: &Pool, _: Key, rank: Rank, _: u64) -> Verdict {
         pool.set_shared_word(pool.shared_word().max(rank.order()));
         Verdict::Evict

@@ -42,6 +42,12 @@ impl Rank {
         ((self.0 >> ORDER_BITS) as usize).min(CLASSES - 1)
     }
 
+    /// Returns the same order in another class.
+    #[inline]
+    pub(crate) fn in_class(self, class: usize) -> Rank {
+        Rank::new(class, self.order())
+    }
+
     /// Returns the entry's position in its queue.
     #[inline]
     pub(crate) fn order(self) -> u64 {
@@ -57,11 +63,23 @@ pub(crate) struct Stamps<const TIES: u32, const BELOW: u32> {
 }
 
 impl<const TIES: u32, const BELOW: u32> Stamps<TIES, BELOW> {
+    /// The time before tick 0 that stamps can express. A key that is loaded may have been idle for longer than the process has run.
+    const LEAD_TICKS: u64 = 1 << (ORDER_BITS - BELOW - TIES - 4);
+
     /// Returns a stamp above all earlier ones, until it saturates. Consecutive ticks are `2^TIES` apart.
     pub(crate) fn next(&mut self, tick: u64) -> u64 {
-        let next = tick.saturating_mul(1 << TIES).max(self.last.saturating_add(1));
-        self.last = next.min(MAX_ORDER >> BELOW);
+        self.last = Self::before(tick, 0).max(self.last + 1).min(MAX_ORDER >> BELOW);
         self.last
+    }
+
+    /// Returns the stamp of the time `ticks` before `tick`.
+    pub(crate) fn before(tick: u64, ticks: u64) -> u64 {
+        tick.saturating_add(Self::LEAD_TICKS).saturating_sub(ticks).min(MAX_ORDER >> BELOW >> TIES) << TIES
+    }
+
+    /// Returns the ticks from a stamp to `tick`.
+    pub(crate) fn age(stamp: u64, tick: u64) -> u64 {
+        tick.saturating_add(Self::LEAD_TICKS).saturating_sub(stamp >> TIES)
     }
 }
 
@@ -83,7 +101,12 @@ mod tests {
     fn stamps_rise_whatever_the_ticks_do() {
         let mut stamps = Stamps::<4, 2>::default();
         let given: Vec<u64> = [3, 3, 2, 4, u64::MAX, 0].map(|tick| stamps.next(tick)).into();
-        assert_eq!(given[..4], [48, 49, 50, 64]);
-        assert_eq!(given[4..], [MAX_ORDER >> 2; 2]);
+        assert_eq!(given[..4], [48, 49, 50, 64].map(|offset| Stamps::<4, 2>::before(0, 0) + offset));
+        assert!(given[3] < given[4] && given[4] < given[5] && given[5] <= MAX_ORDER >> 2);
+    }
+
+    #[test]
+    fn a_stamp_may_be_older_than_the_first_tick() {
+        assert_eq!(Stamps::<4, 2>::age(Stamps::<4, 2>::before(5, 900), 10), 905);
     }
 }

@@ -13,6 +13,7 @@
 //! implementation.
 
 use crate::ghost::Ghost;
+use crate::history::{History, PolicyClock, Recency};
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
 use crate::rank::{Rank, Stamps};
@@ -45,10 +46,12 @@ pub(crate) fn class(usage: &Usage) -> usize {
     if main_is_over || usage.items[SMALL] == 0 { MAIN } else { SMALL }
 }
 
+type Clock = Stamps<6, USE_BITS>;
+
 /// A rank is the time of entering the queue, followed by the accesses since.
 #[derive(Debug, Default)]
 pub(crate) struct S3fifo {
-    stamps: Stamps<6, USE_BITS>,
+    stamps: Clock,
     ghost: Ghost<0>,
 }
 
@@ -92,6 +95,22 @@ impl Policy for S3fifo {
             (_, 0) => Verdict::Evict,
             (_, uses) => Verdict::Keep(self.at_the_end(MAIN, uses - 1, tick)),
         }
+    }
+
+    fn history(rank: Rank, clock: &PolicyClock) -> History {
+        let earlier_uses = if rank.class() == MAIN { MOVE_TO_MAIN_USES } else { 0 };
+        let age = Clock::age(rank.order() >> USE_BITS, clock.tick);
+        History::new(Recency::Queued(age), Some(1 + earlier_uses + uses(rank)))
+    }
+
+    fn restore(&mut self, _: &Pool, _: u64, rank: Rank, history: History, tick: u64) -> Rank {
+        let stamp = history.queued().map_or(rank.order() >> USE_BITS, |age| Clock::before(tick, age));
+        let (class, uses) = match history.uses().map(|uses| uses.saturating_sub(1)) {
+            Some(hits @ MOVE_TO_MAIN_USES..) => (MAIN, (hits - MOVE_TO_MAIN_USES).min(MAX_USES)),
+            Some(hits) => (SMALL, hits),
+            None => (rank.class(), uses(rank)),
+        };
+        Rank::new(class, stamp << USE_BITS | uses)
     }
 }
 

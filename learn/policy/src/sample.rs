@@ -49,6 +49,8 @@ pub struct SampledAccess {
     pub expire_at_ms: Option<u64>,
     /// The cost of missing it, for a hit, an insertion or a statement of the cost.
     pub miss_cost: MissCost,
+    /// Whether the key may be the only copy of its data, for a hit, a write or an insertion.
+    pub is_protected: bool,
     /// The entry's rank after the access.
     pub(crate) rank: Rank,
 }
@@ -56,7 +58,15 @@ pub struct SampledAccess {
 impl SampledAccess {
     /// Creates an access that does not come from a live cache.
     pub fn new(hash: u64, kind: AccessKind, cost: u64, expire_at_ms: Option<u64>) -> SampledAccess {
-        SampledAccess { hash, kind, cost, expire_at_ms, miss_cost: MissCost::UNKNOWN, rank: Rank::default() }
+        SampledAccess {
+            hash,
+            kind,
+            cost,
+            expire_at_ms,
+            miss_cost: MissCost::UNKNOWN,
+            is_protected: false,
+            rank: Rank::default(),
+        }
     }
 
     /// Returns the same access with a miss cost.

@@ -4,6 +4,7 @@
 //! visit, and evicts the first that was not. The entries ahead of the hand form one class, and those behind it the other.
 //! The pool's shared word says which is which, and the classes swap at the end of each pass.
 
+use crate::history::{History, PolicyClock, Recency};
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
 use crate::rank::{Rank, Stamps};
@@ -18,9 +19,11 @@ pub(crate) fn ahead(pool: &Pool, usage: &Usage) -> usize {
     1 - ahead
 }
 
+type Clock = Stamps<6, 1>;
+
 /// A rank is the time of insertion, followed by the visited bit.
 #[derive(Debug, Default)]
-pub(crate) struct Sieve(Stamps<6, 1>);
+pub(crate) struct Sieve(Clock);
 
 impl Policy for Sieve {
     fn on_insert(&mut self, pool: &Pool, _: Key, tick: u64) -> Rank {
@@ -36,5 +39,15 @@ impl Policy for Sieve {
             return Verdict::Evict;
         }
         Verdict::Keep(Rank::new(1 - rank.class().min(1), rank.order() & !1))
+    }
+
+    fn history(rank: Rank, clock: &PolicyClock) -> History {
+        History::new(Recency::Queued(Clock::age(rank.order() >> 1, clock.tick)), Some(1 + (rank.order() & 1)))
+    }
+
+    fn restore(&mut self, _: &Pool, _: u64, rank: Rank, history: History, tick: u64) -> Rank {
+        let stamp = history.queued().map_or(rank.order() >> 1, |age| Clock::before(tick, age));
+        let is_visited = history.uses().is_some_and(|uses| uses > 1);
+        Rank::new(rank.class(), stamp << 1 | u64::from(is_visited))
     }
 }

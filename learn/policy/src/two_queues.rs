@@ -6,6 +6,7 @@
 //! An access in the first queue changes nothing. The ghost list remembers half a budget.
 
 use crate::ghost::Ghost;
+use crate::history::{History, PolicyClock, Recency};
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
 use crate::rank::{Rank, Stamps};
@@ -18,10 +19,12 @@ pub(crate) fn class(usage: &Usage) -> usize {
     if usage.used[RECENT] > usage.budget / 4 { RECENT } else { FREQUENT }
 }
 
+type Clock = Stamps<8, 0>;
+
 /// A rank is the time of insertion in the first queue, and the time of the last access in the second.
 #[derive(Debug, Default)]
 pub(crate) struct TwoQueues {
-    stamps: Stamps<8, 0>,
+    stamps: Clock,
     ghost: Ghost<0>,
 }
 
@@ -44,5 +47,19 @@ impl Policy for TwoQueues {
             self.ghost.remember(pool, key, pool.budget() / 2);
         }
         Verdict::Evict
+    }
+
+    fn history(rank: Rank, clock: &PolicyClock) -> History {
+        let age = Clock::age(rank.order(), clock.tick);
+        if rank.class() == FREQUENT {
+            History::new(Recency::Idle(age), Some(2))
+        } else {
+            History::new(Recency::Queued(age), Some(1))
+        }
+    }
+
+    fn restore(&mut self, _: &Pool, _: u64, rank: Rank, history: History, tick: u64) -> Rank {
+        let class = history.uses().map_or(rank.class(), |uses| if uses > 1 { FREQUENT } else { RECENT });
+        Rank::new(class, history.idle().map_or(rank.order(), |idle| Clock::before(tick, idle)))
     }
 }

@@ -12,6 +12,7 @@
 //! Here an entry's count is in its rank, so that an access writes nothing else, and the sketch only counts evicted keys. The
 //! two candidates may be in different partitions, so the pool's shared word holds the state of their comparison.
 
+use crate::history::{History, PolicyClock, Recency};
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
 use crate::rank::{Rank, Stamps};
@@ -56,10 +57,12 @@ fn main_share(budget: u64) -> u64 {
     budget - budget / 100
 }
 
+type Clock = Stamps<2, { USE_BITS + AGE_BITS }>;
+
 /// A rank is the time of the last access, or of the move to probation.
 #[derive(Debug, Default)]
 pub(crate) struct Wtinylfu {
-    stamps: Stamps<2, { USE_BITS + AGE_BITS }>,
+    stamps: Clock,
     evicted: Sketch,
     /// The last age that this partition has applied.
     age: u64,
@@ -69,9 +72,13 @@ pub(crate) struct Wtinylfu {
 
 impl Wtinylfu {
     fn rank(&mut self, class: usize, uses: u64, tick: u64) -> Rank {
+        let stamp = self.stamps.next(tick);
+        self.rank_at(class, uses, stamp)
+    }
+
+    fn rank_at(&self, class: usize, uses: u64, stamp: u64) -> Rank {
         let age = self.age & ((1 << AGE_BITS) - 1);
-        let notes = age << USE_BITS | uses.min(MAX_USES);
-        Rank::new(class, self.stamps.next(tick) << (USE_BITS + AGE_BITS) | notes)
+        Rank::new(class, (stamp << AGE_BITS | age) << USE_BITS | uses.min(MAX_USES))
     }
 
     fn uses(&self, rank: Rank) -> u64 {
@@ -129,5 +136,17 @@ impl Policy for Wtinylfu {
         }
         self.evicted.remember(key.hash, uses);
         Verdict::Evict
+    }
+
+    fn history(rank: Rank, clock: &PolicyClock) -> History {
+        let age = Clock::age(rank.order() >> (USE_BITS + AGE_BITS), clock.tick);
+        History::new(Recency::Idle(age), Some(rank.order() & MAX_USES))
+    }
+
+    fn restore(&mut self, _: &Pool, _: u64, rank: Rank, history: History, tick: u64) -> Rank {
+        let uses = history.uses().unwrap_or_else(|| self.uses(rank));
+        let stamp =
+            history.idle().map_or(rank.order() >> (USE_BITS + AGE_BITS), |idle| Clock::before(tick, idle));
+        self.rank_at(if uses > 1 { PROTECTED } else { PROBATION }, uses, stamp)
     }
 }

@@ -3,7 +3,7 @@
 use predis_model::comparison::{Contest, MIN_BLOCKS, Objective, Verdict};
 use predis_proto::admin::{ExperimentCriteria, ExperimentReport, ModelOrigin};
 
-use super::look::{Blocks, Look};
+use super::look::{Blocks, Look, sum_protected_reads};
 use super::progress::{Block, History, MAX_POINTS, compare_origin_times, explain};
 use super::{Step, Terms};
 use crate::evidence::{self, Origin};
@@ -116,6 +116,12 @@ impl Experiment {
             return (look.at_ms >= self.ready_ms + VERIFY_TIMEOUT_MS).then_some(Step::Refuse { id, reason });
         }
         self.ready_ms = look.at_ms;
+        let scores =
+            look.judgements(tenant).filter(|(_, of)| of.candidate == id).flat_map(|(_, of)| &of.scores);
+        let protected = scores.filter(|score| score.name == "candidate").map(|score| score.protected_reads);
+        if let Some(reason) = sum_protected_reads(protected).describe_loss() {
+            return Some(Step::Refuse { id, reason });
+        }
         let &Terms { share, longest_ms, .. } = terms;
         match self.contest.verdict(terms.least_gain) {
             Verdict::Better if look.have_all_replied() && !has_real_keys => {

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use predis_model::comparison::Objective;
-use predis_proto::admin::{JudgeModelsReply, Judgement, Model, ModelStatus};
+use predis_model::protected::ProtectedReads;
+use predis_proto::admin::{self, JudgeModelsReply, Judgement, Model, ModelStatus};
 
 /// The tenant whose production model also serves the tenants that have none.
 const DEFAULT_TENANT: &str = "default";
@@ -122,4 +123,14 @@ impl<const N: usize> Blocks<N> {
         }
         (self.open[0] >= min_count).then(|| std::mem::replace(&mut self.open, [0; N]))
     }
+}
+
+/// Adds up the nodes' reads of protected keys. A node of an older release reports none.
+pub(super) fn sum_protected_reads(
+    reports: impl Iterator<Item = Option<admin::ProtectedReads>>,
+) -> ProtectedReads {
+    reports
+        .flatten()
+        .map(|admin::ProtectedReads { lru_hits, lost, gained }| ProtectedReads { lru_hits, lost, gained })
+        .sum()
 }

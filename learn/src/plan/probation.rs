@@ -1,4 +1,4 @@
-//! The probation of a promoted model: decides whether it must be rolled back because it loses hits or origin time.
+//! The probation of a promoted model: decides whether it must be rolled back because it loses hits, origin time or protected keys.
 //!
 //! The nodes keep simulating the replaced model, on the same reads as the promoted one. Harm may begin at any time, so the
 //! test covers only the current *losing streak*: it restarts whenever the model's mean loss since its start falls below
@@ -10,7 +10,7 @@ use predis_model::comparison::{Contest, Objective, Verdict};
 use predis_proto::admin::{ExperimentPoint, Judgement, ProbationReport, ProbationScore};
 
 use super::experiment::{ALPHA, BLOCK_READS};
-use super::look::{Blocks, Look};
+use super::look::{Blocks, Look, sum_protected_reads};
 use super::progress::{Block, History, MAX_PROBATION_POINTS, compare_origin_times, with_intervals};
 use crate::evidence::origin_time_scale_us;
 
@@ -131,7 +131,11 @@ impl Probation {
         if let Some(counters) = self.blocks.add(counters, BLOCK_READS) {
             self.add(Block::new(look.at_ms, self.objective, counters));
         }
-        self.significant_loss().or_else(|| self.unexplained_fallback(tenant, look))
+        let protected = sum_protected_reads(scores.iter().map(|(_, score)| score.protected_reads));
+        protected
+            .describe_loss()
+            .or_else(|| self.significant_loss())
+            .or_else(|| self.unexplained_fallback(tenant, look))
     }
 
     /// Returns true if the model is losing, whether or not that is significant yet.

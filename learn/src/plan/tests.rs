@@ -1,7 +1,8 @@
 //! Tests of the plan, against a node that reports once a second.
 
 use predis_proto::admin::{
-    JudgeModelsReply, Judgement, Model, ModelTrial, ModelsInForce, ProbationScore, ShadowScore,
+    JudgeModelsReply, Judgement, Model, ModelTrial, ModelsInForce, ProbationScore, ProtectedReads,
+    ShadowScore,
 };
 
 use super::*;
@@ -472,4 +473,18 @@ fn an_experiment_starts_again_when_the_objective_changes() {
     assert_eq!(world.pass(20, -30), "");
     assert_eq!(pass_with_costs(&mut world, 11, 100_000), "");
     assert_eq!(world.evidence().latest.blocks, 10);
+}
+
+#[test]
+fn a_model_that_loses_sessions_is_rejected_or_rolled_back_however_well_it_does_otherwise() {
+    let losses = Some(ProtectedReads { lru_hits: 100, lost: 40, gained: 2 });
+    let mut world = World::with("candidate");
+    world.node().judgements[0].scores[1].protected_reads = losses;
+    world.says(300, 8, "such as sessions: 38 fewer hits than LRU's 100");
+
+    let mut world = World::on_probation();
+    world.probation_lift = 8;
+    assert_eq!(world.pass(30, 0), "");
+    world.node().judgements[0].probation.as_mut().unwrap().protected_reads = losses;
+    world.says(1, 0, "such as sessions");
 }

@@ -5,7 +5,9 @@
 
 use crate::fields::{Field, Input, Payload, message_len, put_header};
 use bytes::Bytes;
-use predis_shard::{DeleteReason, Effect, Effects, INLINE_BYTES, Kind, MissCost, Value};
+use predis_shard::{
+    AccessProfile, Context, DeleteReason, Effect, Effects, INLINE_BYTES, Kind, MissCost, Shard, Value,
+};
 use predis_types::{
     TenantId,
     planted::{self, Bug},
@@ -17,10 +19,12 @@ const TENANT: u8 = 1;
 const AT_MS: u8 = 2;
 const EFFECTS: u8 = 3;
 const MISS_COSTS: u8 = 4;
+const PROFILES: u8 = 5;
 
 /// The field numbers of the `MissCost` message.
 const COST_KEY: u8 = 1;
 const COST_LEVEL: u8 = 2;
+const COST_TRAITS: u8 = 3;
 
 /// The field numbers of the `Effect` message, one for each kind of effect.
 const SET: u8 = 1;
@@ -47,6 +51,20 @@ pub struct Change<'a> {
     pub effects: SmallVec<[Effect<&'a [u8]>; 1]>,
     /// The keys that have a new miss cost once the effects have been applied.
     pub miss_costs: SmallVec<[(&'a [u8], MissCost); 1]>,
+    /// In a page, the encoded access profiles of the effects' keys.
+    pub profiles: &'a [u8],
+}
+
+impl Change<'_> {
+    /// Gives the keys their miss costs and access profiles. Call it after the effects have been applied.
+    #[inline]
+    pub fn apply_profiles(&self, shard: &mut Shard, cx: &Context<'_>) {
+        self.miss_costs.iter().for_each(|(key, cost)| shard.set_miss_cost(cx, key, *cost));
+        if !self.profiles.is_empty() {
+            let keys = self.effects.iter().filter_map(|effect| effect.key().copied());
+            shard.restore_profiles(cx, keys.zip(AccessProfile::decode_all(self.profiles)));
+        }
+    }
 }
 
 /// The reason why a change cannot be decoded.
@@ -100,7 +118,7 @@ impl ChangeEncoder {
             .push((self.bytes.len(), owned.map_or_else(|| Bytes::copy_from_slice(value), Bytes::clone)));
     }
 
-    /// Appends the effects and the miss costs of a [`page`](crate::page). Its strings are not copied.
+    /// Appends the effects and the profiles of a [`page`](crate::page). Its strings are not copied.
     pub(crate) fn add_page(&mut self, page: &Effects) {
         for effect in page.as_slice() {
             let owned = match effect {
@@ -109,16 +127,19 @@ impl ChangeEncoder {
             };
             self.add(&effect.borrowed(), owned);
         }
-        page.miss_costs().iter().for_each(|(key, cost)| self.add_miss_cost(key, *cost));
+        let profiles: Vec<u8> = page.profiles().iter().flat_map(|profile| profile.to_bytes()).collect();
+        Field::bytes(&profiles).put(PROFILES, &mut self.bytes);
     }
 
-    /// Appends the miss cost of a key. A release that does not know the field skips it.
+    /// Appends the known miss cost of a key. A release that does not know the field skips it.
     pub fn add_miss_cost(&mut self, key: &[u8], cost: MissCost) {
         let key = Field::bytes(key);
         let level = Field::number(cost.level().into());
-        put_header(MISS_COSTS, key.len() + level.len(), &mut self.bytes);
+        let traits = Field::number((cost.to_bytes()[1] ^ default_traits(cost.level())).into());
+        put_header(MISS_COSTS, key.len() + level.len() + traits.len(), &mut self.bytes);
         key.put(COST_KEY, &mut self.bytes);
         level.put(COST_LEVEL, &mut self.bytes);
+        traits.put(COST_TRAITS, &mut self.bytes);
     }
 
     /// Returns the encoded size of the effects added so far.
@@ -238,6 +259,7 @@ pub(crate) fn shift_expiry(change: &mut Change<'_>, by_ms: i64) -> ChangeEncoder
         encoder.add(effect, None);
     }
     change.miss_costs.iter().for_each(|(key, cost)| encoder.add_miss_cost(key, *cost));
+    Field::bytes(change.profiles).put(PROFILES, &mut encoder.bytes);
     encoder
 }
 
@@ -248,8 +270,13 @@ pub fn read(bytes: &[u8], now_ms: u64) -> Result<Change<'_>, ChangeError> {
 
 /// Like [`read`], for any input.
 pub(crate) fn read_from<'a>(mut bytes: impl Input<'a>, now_ms: u64) -> Result<Change<'a>, ChangeError> {
-    let mut change =
-        Change { tenant: TenantId(0), at_ms: 0, effects: SmallVec::new(), miss_costs: SmallVec::new() };
+    let mut change = Change {
+        tenant: TenantId(0),
+        at_ms: 0,
+        effects: SmallVec::new(),
+        miss_costs: SmallVec::new(),
+        profiles: &[],
+    };
     while !bytes.is_empty() {
         let (tag, payload) = Payload::read(&mut bytes).ok_or(ChangeError::Damaged)?;
         let number = || payload.into_field().and_then(Field::as_number).ok_or(ChangeError::Damaged);
@@ -266,6 +293,10 @@ pub(crate) fn read_from<'a>(mut bytes: impl Input<'a>, now_ms: u64) -> Result<Ch
                     .miss_costs
                     .push(payload.into_message().and_then(read_miss_cost).ok_or(ChangeError::Damaged)?);
             }
+            Ok(PROFILES) => {
+                change.profiles =
+                    payload.into_field().and_then(Field::as_bytes).ok_or(ChangeError::Damaged)?
+            }
             _ => {}
         }
     }
@@ -275,18 +306,25 @@ pub(crate) fn read_from<'a>(mut bytes: impl Input<'a>, now_ms: u64) -> Result<Ch
     Ok(change)
 }
 
+/// Returns the traits of a miss cost whose message has none, as those of release 0.2.1 do.
+fn default_traits(level: u8) -> u8 {
+    MissCost::from_level(level).to_bytes()[1]
+}
+
 fn read_miss_cost<'a>(mut bytes: impl Input<'a>) -> Option<(&'a [u8], MissCost)> {
     let mut key: &[u8] = &[];
-    let mut cost = MissCost::UNKNOWN;
+    let mut level = 0;
+    let mut traits: u8 = 0;
     while !bytes.is_empty() {
         let (tag, field) = Field::read(&mut bytes)?;
         match u8::try_from(tag) {
             Ok(COST_KEY) => key = field.as_bytes()?,
-            Ok(COST_LEVEL) => cost = MissCost::from_level(field.as_number()?.try_into().ok()?),
+            Ok(COST_LEVEL) => level = field.as_number()?.try_into().ok()?,
+            Ok(COST_TRAITS) => traits = field.as_number()? as u8,
             _ => {}
         }
     }
-    cost.is_known().then_some((key, cost))
+    (level > 0).then(|| (key, MissCost::from_bytes([level, traits ^ default_traits(level)])))
 }
 
 fn read_effect<'a>(mut bytes: impl Input<'a>) -> Result<Effect<&'a [u8]>, ChangeError> {

@@ -3,7 +3,7 @@
 
 use predis_replica::Cursor;
 use predis_shard::{
-    DeviceFailed, Effect, Effects, HashPosition, POSITION_BITS, PageEntry, Shard, Unread, Value,
+    DeviceFailed, Effect, Effects, HashPosition, POSITION_BITS, PageEntry, PolicyClock, Shard, Unread, Value,
 };
 use predis_types::TenantId;
 
@@ -17,7 +17,7 @@ const END: u64 = 1 << POSITION_BITS;
 /// and the cursor of the next page, if any.
 ///
 /// The remainder of each large collection is recorded in `unread`. The following calls return it as `Edit` effects, without
-/// advancing the cursor.
+/// advancing the cursor. The page has the keys' access profiles if `clock_of` returns the clock of their tenant's pool.
 ///
 /// # Errors
 /// Fails if [`Shard::iterate`] does.
@@ -26,6 +26,7 @@ pub fn page(
     from: Cursor,
     unread: &mut Vec<Unread>,
     bytes: u64,
+    clock_of: impl FnOnce(TenantId) -> Option<PolicyClock>,
 ) -> Result<(TenantId, Effects, Option<Cursor>), DeviceFailed> {
     let mut effects = Effects::new();
     if !unread.is_empty() {
@@ -44,8 +45,10 @@ pub fn page(
     if let Some(keys) = fitting(&page.entries, bytes).filter(|keys| *keys < page.entries.len()) {
         page = shard.iterate(tenant, position, keys, bytes)?;
     }
+    if let Some(clock) = clock_of(tenant) {
+        effects.add_profiles(page.profiles(clock));
+    }
     *unread = page.unread;
-    effects.add_miss_costs(page.miss_costs);
     for entry in page.entries {
         effects.push(Effect::Set { key: entry.key, value: entry.value, expire_at_ms: entry.expire_at_ms });
     }

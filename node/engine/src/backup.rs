@@ -421,7 +421,7 @@ impl PartitionReader {
             return Err(ReadError::BufferOverflow);
         }
         let replica = readable(&mut locked, self.epoch).ok_or(ReadError::PrimaryChanged)?;
-        let (tenant, effects, next) = page(&replica.shard, from, &mut self.unread, self.page_bytes)
+        let (tenant, effects, next) = page(&replica.shard, from, &mut self.unread, self.page_bytes, |_| None)
             .map_err(|_| ReadError::Unavailable)?;
         let at_ms = replica.shard.time_ms();
         self.stage = match next {

@@ -49,7 +49,7 @@ pub use indexes::{Indexes, LocalIndex};
 pub use lease::Lease;
 pub use memory::{
     ActiveModels, Budget, ExpiryOutcome, Memory, ModelExperiment, Models, MoveEviction, NamedModel,
-    ShadowReport, Tiers,
+    ProfileBatch, ProfileSync, ShadowReport, Tiers,
 };
 pub use partitions::{
     Batcher, Caller, Flush, Flushes, LockBan, LockSet, LockTarget, LongScript, Marks, Partitions,

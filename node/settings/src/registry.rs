@@ -399,6 +399,12 @@ crate::declare::settings! {
     HLL_SPARSE_MAX_BYTES = node(Integer(0, i64::MAX)).named("hll-sparse-max-bytes").config(Writable);
     /// The number of entries in one node of a stream. The shard defines the default.
     STREAM_NODE_MAX_ENTRIES = node(Integer(0, i64::MAX)).named("stream-node-max-entries").config(Writable);
+    /// How slowly the counter of Redis's LFU policies rises.
+    LFU_LOG_FACTOR = node(Integer(0, i32::MAX as i64)).named("lfu-log-factor").default("10").config(Writable);
+    /// The idle minutes after which that counter falls by one.
+    LFU_DECAY_TIME = node(Integer(0, i32::MAX as i64)).named("lfu-decay-time").default("1").config(Writable);
+    /// The number of keys that Redis's LFU policies sample for each eviction.
+    MAXMEMORY_SAMPLES = node(Integer(1, 64)).named("maxmemory-samples").default("5").config(Writable);
     /// The maximum size of an argument.
     PROTO_MAX_BULK_LEN =
         node(Text).named("proto-max-bulk-len").default("536870912").config(ReadOnly).conf(Conf::Tuning);
@@ -523,7 +529,6 @@ crate::declare::settings! {
     LIST_COMPRESS_DEPTH = ignored("list-compress-depth", "0");
     LIST_MAX_LISTPACK_SIZE = ignored("list-max-listpack-size", "-2");
     LIST_MAX_ZIPLIST_SIZE = ignored("list-max-ziplist-size", "-2");
-    MAXMEMORY_SAMPLES = ignored("maxmemory-samples", "5");
     SET_MAX_INTSET_ENTRIES = ignored("set-max-intset-entries", "512");
     SET_MAX_LISTPACK_ENTRIES = ignored("set-max-listpack-entries", "128");
     SET_MAX_LISTPACK_VALUE = ignored("set-max-listpack-value", "64");
@@ -544,7 +549,6 @@ crate::declare::settings! {
         "io-threads*",
         "latency-tracking*",
         "lazyfree-*",
-        "lfu-*",
         "list-*",
         "max-new-*",
         "oom-score-adj*",

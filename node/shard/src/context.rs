@@ -1,7 +1,7 @@
 //! The inputs that a shard receives with each call because it has no source for them: tenant, time, randomness and
 //! budget.
 
-use predis_policy::Pool;
+use predis_policy::{ClientId, Pool, WriteKind};
 use predis_types::TenantId;
 
 /// The context of one call on a shard.
@@ -23,4 +23,39 @@ pub struct Context<'a> {
     pub rng: u64,
     /// The tenant's memory budget on this node. The pool also determines the eviction policy of a new keyspace.
     pub pool: &'a Pool,
+    /// Where the call comes from.
+    pub source: Source,
+}
+
+/// Where a call on a shard comes from. That decides what its writes say about the application.
+#[derive(Clone, Copy, Debug)]
+pub enum Source {
+    /// A client's command.
+    Client {
+        /// The connection, unless that carries the commands of many clients.
+        id: Option<ClientId>,
+        /// How the command treats a string's previous value. The shard sets this.
+        write_kind: WriteKind,
+    },
+    /// Keys that come from a primary or from a file. They are not traffic, so nothing is measured or learned from them.
+    Copy,
+}
+
+impl Source {
+    /// A client whose connection is unknown.
+    pub const ANONYMOUS: Source = Source::client(None);
+
+    /// Returns the source of a command on this connection.
+    #[inline]
+    pub const fn client(id: Option<ClientId>) -> Source {
+        Source::Client { id, write_kind: WriteKind::Replace }
+    }
+
+    #[inline]
+    pub(crate) fn client_id(self) -> Option<ClientId> {
+        match self {
+            Source::Client { id, .. } => id,
+            Source::Copy => None,
+        }
+    }
 }

@@ -172,10 +172,10 @@ impl Data {
         )
     }
 
-    /// Returns true if any key has this hash.
-    pub(crate) fn has_hash(&self, hash: u64) -> bool {
+    /// Returns the place of a key that has this hash.
+    pub(crate) fn find_by_hash(&self, hash: u64) -> Option<Place> {
         let is_match = |place| self.hasher.hash(self.arena.record(Place::from_bits(place)).key()) == hash;
-        self.index.find(hash, is_match).is_some()
+        self.index.find(hash, is_match).map(Place::from_bits)
     }
 
     /// Writes a new record and returns its place. An out-of-line value gets a new slot. The record is not added to the
@@ -392,6 +392,11 @@ impl Entries for Data {
     #[inline]
     fn set_rank(&mut self, at: Place, rank: Rank) {
         record::set_rank(self.arena.bytes_mut(at), rank);
+    }
+
+    fn random(&self, seed: u64) -> Option<(Rank, u64)> {
+        let at = Data::random(self, seed)?;
+        Some((self.arena.rank(at), EntryView(self, at).hash()))
     }
 
     fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl EntryInfo)>, Option<u64>) {

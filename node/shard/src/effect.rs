@@ -5,7 +5,7 @@
 //! storage of effects are handled in other crates.
 
 use bytes::Bytes;
-use predis_policy::MissCost;
+use predis_policy::{AccessProfile, MissCost};
 
 use crate::types::Kind;
 use crate::undo::UndoLog;
@@ -170,8 +170,8 @@ impl Journal for Effects {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
     effects: Vec<Effect>,
-    /// The miss costs of the keys, if the effects are a page of a shard.
-    miss_costs: Vec<(Bytes, MissCost)>,
+    /// The profile of each effect's key, if the effects are a page of a shard.
+    profiles: Vec<AccessProfile>,
 }
 
 impl Effects {
@@ -185,20 +185,20 @@ impl Effects {
         self.effects.push(effect);
     }
 
-    /// Appends the effects and the miss costs of `other`.
+    /// Appends the effects and the profiles of `other`.
     pub fn append(&mut self, mut other: Effects) {
         self.effects.append(&mut other.effects);
-        self.miss_costs.append(&mut other.miss_costs);
+        self.profiles.append(&mut other.profiles);
     }
 
-    /// Adds the miss costs of keys that the effects set.
-    pub fn add_miss_costs(&mut self, costs: Vec<(Bytes, MissCost)>) {
-        self.miss_costs.extend(costs);
+    /// Adds the profiles of keys that the effects set, in the same order.
+    pub fn add_profiles(&mut self, profiles: impl Iterator<Item = AccessProfile>) {
+        self.profiles.extend(profiles);
     }
 
-    /// Returns the keys that have a miss cost, with that cost.
-    pub fn miss_costs(&self) -> &[(Bytes, MissCost)] {
-        &self.miss_costs
+    /// Returns the profiles of the keys of the first effects.
+    pub fn profiles(&self) -> &[AccessProfile] {
+        &self.profiles
     }
 
     /// Returns the number of effects.
@@ -219,7 +219,7 @@ impl Effects {
     /// Removes all effects and keeps the allocation for the next command.
     pub fn clear(&mut self) {
         self.effects.clear();
-        self.miss_costs.clear();
+        self.profiles.clear();
     }
 }
 

@@ -13,15 +13,14 @@ mod apply;
 mod databases;
 mod due_fields;
 mod feeds;
+mod profiles;
 mod sweep;
 
 pub use feeds::FeedPosition;
 pub use sweep::Met;
 
 use bytes::Bytes;
-use predis_policy::{
-    Entries as _, Eviction, Evictor, Hint, HintError, History, Key, MissCost, PolicyKind, Pool, Rank,
-};
+use predis_policy::{Entries as _, Eviction, Evictor, Hint, HintError, MissCost, PolicyKind, Pool, Rank};
 
 use crate::arena::Place;
 use crate::context::Context;
@@ -53,7 +52,7 @@ pub(crate) struct Keyspace {
     used: u64,
     /// Whether the fixed overhead is charged to the pool, as it is while the keyspace has keys.
     is_charged: bool,
-    /// The miss cost of the key that was created last, until the store takes it for the journal.
+    /// The miss cost that the last write has given its key, until the store takes it for the journal.
     pub(crate) measured: MissCost,
     expiring: Expiring,
     /// The state for WATCH, allocated when a key is first watched.
@@ -279,12 +278,6 @@ impl Keyspace {
         self.evictor.hint((hash, self.data.arena.rank(at)), hint, cx.tick..cx.tick.saturating_add(ticks))
     }
 
-    /// Passes the access history that an entry had elsewhere to the eviction policy, and stores the entry's new rank.
-    pub(crate) fn restore_history(&mut self, cx: &Context<'_>, (hash, at): (u64, Place), history: History) {
-        let rank = self.evictor.recall(cx.pool, (hash, self.data.arena.rank(at)), history, cx.tick);
-        self.data.set_rank(at, rank);
-    }
-
     /// Lets the policy evaluate its next candidate in `class`. A victim is removed, unless `is_locked` accepts its key.
     pub(crate) fn evict(&mut self, cx: &Context<'_>, class: usize, is_locked: KeyFilter<'_>) -> Evicted {
         match self.evictor.evict(cx.pool, class, cx.tick, &mut self.data) {
@@ -293,9 +286,7 @@ impl Keyspace {
                 let hash = self.data.hasher.hash(&key);
                 if is_locked(&key) {
                     // The policy has forgotten its victim already.
-                    let expire_at_ms = self.data.entry(at).expire_at_ms();
-                    let rank = self.evictor.adopt(cx.pool, Key { hash, cost, expire_at_ms }, cx.tick);
-                    self.data.set_rank(at, rank);
+                    self.adopt(cx, hash, at, cx.tick);
                     return Evicted::Locked;
                 }
                 self.counters.count_delete(DeleteReason::Evicted);
@@ -315,7 +306,7 @@ impl Keyspace {
             self.before_change(cx, 0, &Effect::Flush);
         }
         if let Some(watched) = &mut self.watched {
-            watched.flushed(|hash| self.data.has_hash(hash));
+            watched.flushed(|hash| self.data.find_by_hash(hash).is_some());
         }
         self.remove_feeds(cx.pool, true);
         self.evictor.clear(cx.pool);
@@ -332,27 +323,29 @@ impl Keyspace {
     }
 
     /// Moves the keyspace from `old_pool` to `cx.pool`. If the policy differs, every entry is registered with the new
-    /// policy in hash order. The assigned ticks rise with the hash, up to `cx.tick`, so that eviction remains spread
-    /// evenly over the tenant's partitions when all of them change policy.
+    /// policy, and keeps as much of its access history as that can use. Where that leaves the order open, the assigned ticks
+    /// rise with the hash, so that eviction remains spread evenly over the tenant's partitions.
     pub(crate) fn change_pool(&mut self, cx: &Context<'_>, old_pool: &Pool) {
         if self.is_charged {
             self.toggle_overhead(old_pool);
         }
         old_pool.release(self.indexed_bytes());
         cx.pool.hold(self.indexed_bytes());
+        self.exports.iter().for_each(|exports| exports.set_clock(cx.pool.clock(cx.tick)));
         if self.evictor.move_to(cx.pool, old_pool) {
             return;
         }
         self.evictor.clear(old_pool);
         self.evictor = Evictor::new(cx.pool.kind());
+        let old_clock = old_pool.clock(cx.tick);
         for place in self.page(HashPosition::START, usize::MAX).handles {
             let at = Place::from_bits(place);
             let entry = self.data.entry(at);
             let hash = self.data.hasher.hash(entry.key());
+            let history = old_clock.history(entry.rank());
             let tick = ((u128::from(hash) * u128::from(cx.tick)) >> 64) as u64;
-            let key = Key { hash, cost: self.data.cost_of(at), expire_at_ms: entry.expire_at_ms() };
-            let rank = self.evictor.adopt(cx.pool, key, tick);
-            self.data.set_rank(at, rank);
+            self.adopt(cx, hash, at, tick);
+            self.restore_history(cx, (hash, at), history);
         }
     }
 

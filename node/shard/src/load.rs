@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use predis_policy::AccessProfile;
 use predis_rdb::{Object, Piece};
 use predis_resp::{CommandId, Flag, Reply, lookup, parse_integer};
 use predis_types::Database;
@@ -17,7 +18,7 @@ use crate::error::CommandError;
 use crate::types::dump::pack_collection;
 use crate::types::stream::EarlierPieces;
 use crate::value::Value;
-use crate::{Context, Shard, execute};
+use crate::{Context, Shard, Source, execute};
 
 /// The number of keys whose cache misses overlap.
 const PREFETCH_KEYS: usize = 16;
@@ -25,6 +26,21 @@ const PREFETCH_KEYS: usize = 16;
 /// The tenant's memory budget does not hold the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutOfMemory;
+
+/// A key of an RDB file, or a further piece of one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loaded {
+    /// The effect that sets the key or adds the piece. Its expiry time is by the wall clock.
+    pub effect: Effect,
+    /// What the file says about the key's accesses and its miss cost.
+    pub profile: AccessProfile,
+}
+
+impl From<Effect> for Loaded {
+    fn from(effect: Effect) -> Loaded {
+        Loaded { effect, profile: AccessProfile::default() }
+    }
+}
 
 /// Converts the entries of an RDB file into effects for [`Shard::load`].
 #[derive(Default)]
@@ -65,13 +81,14 @@ impl RdbConverter {
 }
 
 impl Shard {
-    /// Applies effects that set keys or add pieces to them, and whose expiry times are by the wall clock. A piece of a key that
-    /// has been evicted is dropped. The budget is not checked; see [`Shard::admits_load`].
-    pub fn load(&mut self, cx: &Context<'_>, loaded: &[Effect], effects: &mut dyn Journal) {
-        self.with_store(cx, effects, |store| {
+    /// Sets keys or adds pieces to them. A piece of a key that has been evicted is dropped. The budget is not checked; see
+    /// [`Shard::admits_load`].
+    pub fn load(&mut self, cx: &Context<'_>, loaded: &[Loaded], effects: &mut dyn Journal) {
+        self.with_store(&Context { source: Source::Copy, ..*cx }, effects, |store| {
             for group in loaded.chunks(PREFETCH_KEYS) {
-                let keys = store.prefetch(group.iter().map(|effect| effect.key().map_or(&[][..], |key| key)));
-                for (effect, key) in group.iter().zip(keys) {
+                let keys =
+                    store.prefetch(group.iter().map(|loaded| loaded.effect.key().map_or(&[][..], |key| key)));
+                for (Loaded { effect, profile }, key) in group.iter().zip(keys) {
                     match effect.borrowed() {
                         Effect::Set { value, expire_at_ms, .. } => {
                             let expire_at_ms =
@@ -92,6 +109,9 @@ impl Shard {
                         }
                         _ => {}
                     }
+                    if *profile != AccessProfile::default() {
+                        store.restore_profile(key, *profile);
+                    }
                 }
             }
         });
@@ -101,8 +121,8 @@ impl Shard {
     ///
     /// # Errors
     /// Fails if it has not, or if one of the keys alone exceeds the budget.
-    pub fn admits_load(&self, cx: &Context<'_>, loaded: &[Effect]) -> Result<(), OutOfMemory> {
-        let fits = |effect: &Effect| match effect {
+    pub fn admits_load(&self, cx: &Context<'_>, loaded: &[Loaded]) -> Result<(), OutOfMemory> {
+        let fits = |loaded: &Loaded| match &loaded.effect {
             Effect::Set { key, value, expire_at_ms } => {
                 Cost::Memory.of(key.len(), value.size_bytes(), expire_at_ms.is_some())
                     <= max_entry_cost(cx.pool)

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use predis_policy::MissCost;
+use predis_policy::{AccessProfile, MissCost, PolicyClock, Rank};
 use predis_types::TenantId;
 
 use crate::arena::Place;
@@ -35,8 +35,17 @@ pub struct Page {
     pub next: Option<HashPosition>,
     /// What these entries lack.
     pub unread: Vec<Unread>,
-    /// The keys of the entries that have a miss cost, with that cost.
-    pub miss_costs: Vec<(Bytes, MissCost)>,
+    /// The rank and the miss cost of each entry.
+    ranks: Vec<(Rank, MissCost)>,
+}
+
+impl Page {
+    /// Returns the profile of each entry. `clock` must belong to the pool that the entries are in.
+    pub fn profiles(&self, clock: PolicyClock) -> impl Iterator<Item = AccessProfile> + '_ {
+        self.ranks
+            .iter()
+            .map(move |&(rank, miss_cost)| AccessProfile { history: clock.history(rank), miss_cost })
+    }
 }
 
 /// The rest of a large collection; see [`Shard::read_on`].
@@ -71,7 +80,7 @@ impl Shard {
         piece_bytes: u64,
     ) -> Result<Page, DeviceFailed> {
         let Some(keyspace) = self.tenants.get(tenant) else {
-            return Ok(Page { entries: Vec::new(), next: None, unread: Vec::new(), miss_costs: Vec::new() });
+            return Ok(Page { entries: Vec::new(), next: None, unread: Vec::new(), ranks: Vec::new() });
         };
         let mut page = keyspace.page(from, limit);
         if keyspace.tiered().is_some() {
@@ -104,16 +113,13 @@ impl Shard {
             }
             _ => entry.to_value(),
         };
-        let miss_costs = entries()
-            .filter(|entry| entry.miss_cost().is_known())
-            .map(|entry| (Bytes::copy_from_slice(entry.key()), entry.miss_cost()))
-            .collect();
+        let ranks = entries().map(|entry| (entry.rank(), entry.miss_cost())).collect();
         let entries = entries().map(|entry| PageEntry {
             key: Bytes::copy_from_slice(entry.key()),
             value: entry.unfetched().and_then(|_| read.next()).map_or_else(|| value(entry), Value::String),
             expire_at_ms: entry.expire_at_ms(),
         });
-        Ok(Page { entries: entries.collect(), next: page.next, unread, miss_costs })
+        Ok(Page { entries: entries.collect(), next: page.next, unread, ranks })
     }
 
     /// Takes the next piece of the last of these collections, unless that is gone. The pieces and the effects since the first of

@@ -1,15 +1,24 @@
 //! Sorts the records of an RDB file into keys that a shard can load, and everything else.
 
+use std::collections::VecDeque;
+
+use predis_policy::{AccessProfile, History};
 use predis_rdb::{Dialect, Entry, Error, Libraries, PieceSize, Record};
 use predis_types::Database;
 
-use crate::{Effect, RdbConverter};
+use crate::{Loaded, RdbConverter};
 
 /// The most bytes of a key that a message shows.
 const SHOWN_BYTES: usize = 100;
 
 /// The most omissions that are recorded.
 const MAX_OMISSIONS: usize = 20;
+
+/// The auxiliary field that holds the access profiles of the keys that follow it, one for each key. Redis ignores it.
+pub(crate) const PROFILES_FIELD: &str = "predis-profiles";
+
+/// The first byte of that field, which is its version. Tools that print auxiliary fields as C strings stop at it.
+pub(crate) const PROFILES_VERSION: u8 = 0;
 
 /// What happens to the keys of a file whose expiry time has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,11 +44,18 @@ pub struct RdbContents {
     pub selected: i64,
     /// What was left out without making the file unusable. There is one message of each kind.
     pub omissions: Vec<String>,
+    /// The profiles of the next keys.
+    profiles: VecDeque<AccessProfile>,
 }
 
 impl RdbContents {
     /// The size of the pieces in which a large collection should be read. Each is applied under the partition's lock.
     pub const PIECE_SIZE: PieceSize = PieceSize { elements: 16 << 10, bytes: 1 << 20 };
+
+    /// Creates the contents of a file whose signature stands for `origin`.
+    pub fn new(origin: Dialect) -> RdbContents {
+        RdbContents { origin, ..RdbContents::default() }
+    }
 
     /// Records that something was left out.
     pub fn omit(&mut self, what: &str) {
@@ -48,7 +64,7 @@ impl RdbContents {
         }
     }
 
-    /// Takes in the next record. Returns its effect if it is a key that is to be loaded, or a piece of one.
+    /// Takes in the next record. Returns it if it is a key that is to be loaded, or a piece of one.
     ///
     /// # Errors
     /// The reason why Predis cannot store the record.
@@ -57,13 +73,18 @@ impl RdbContents {
         record: Record,
         expired_keys: ExpiredKeys,
         converter: &mut RdbConverter,
-    ) -> Result<Option<Effect>, String> {
+    ) -> Result<Option<Loaded>, String> {
         match record {
             Record::Entry(entry) => return self.add_key(entry, expired_keys, converter),
             Record::Library(code) => self.libraries.add(code)?,
             Record::ModuleData(name) => self.omit(&format!("the auxiliary data of module {name}")),
             Record::Aux { name, value } if name == b"repl-stream-db" => {
                 self.selected = predis_resp::parse_integer(&value).unwrap_or(0).max(0);
+            }
+            Record::Aux { name, value } if name == PROFILES_FIELD.as_bytes() => {
+                self.profiles =
+                    AccessProfile::decode_all(value.strip_prefix(&[PROFILES_VERSION]).unwrap_or(&[]))
+                        .collect();
             }
             Record::Aux { name, .. } => self.origin = Dialect::of_field(&name).unwrap_or(self.origin),
         }
@@ -72,11 +93,16 @@ impl RdbContents {
 
     fn add_key(
         &mut self,
-        Entry { database, key, expire_at_ms, object, left_out, piece }: Entry,
+        Entry { database, key, expire_at_ms, access, object, left_out, piece }: Entry,
         expired_keys: ExpiredKeys,
         converter: &mut RdbConverter,
-    ) -> Result<Option<Effect>, String> {
+    ) -> Result<Option<Loaded>, String> {
         let is_first_piece = piece.is_none_or(|piece| piece.offset == 0);
+        let history = History::from_redis(access.idle_s, access.frequency);
+        let profile = is_first_piece
+            .then(|| self.profiles.pop_front())
+            .flatten()
+            .unwrap_or(AccessProfile { history, ..Default::default() });
         if matches!((expired_keys, expire_at_ms), (ExpiredKeys::DropAt(now_ms), Some(at_ms)) if at_ms < now_ms)
         {
             self.expired += u64::from(is_first_piece);
@@ -98,6 +124,8 @@ impl RdbContents {
         let known =
             known.ok_or_else(|| unsupported(&format_args!("Predis has {} databases", Database::COUNT)))?;
         self.keys += u64::from(is_first_piece);
-        converter.convert(known, key, object, piece, expire_at_ms).map(Some)
+        converter
+            .convert(known, key, object, piece, expire_at_ms)
+            .map(|effect| Some(Loaded { effect, profile }))
     }
 }

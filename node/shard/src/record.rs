@@ -1,7 +1,7 @@
 //! How one key lies in memory: a run of bytes, read in place.
 //!
 //! ```text
-//!   flags 1 | rank 8 | key length | value length | [expiry 8] | key | value | [miss cost 1] | up to 3 bytes of room
+//!   flags 1 | rank 8 | key length | value length | [expiry 8] | key | value | [miss cost 2] | up to 3 bytes of room
 //! ```
 //! Lengths are variable: one byte below 128. A value that is too long to be moved around lies elsewhere, and its number
 //! stands here instead, or its place on the device. Knows neither where records are nor what a rank means.
@@ -17,6 +17,7 @@ pub(crate) const UNIT_BYTES: usize = 4;
 /// Flags and rank.
 pub(crate) const HEAD_BYTES: usize = 9;
 const EXPIRY_BYTES: usize = 8;
+const MISS_COST_BYTES: usize = 2;
 
 /// Nobody's any more.
 const DEAD: u8 = 1;
@@ -118,7 +119,7 @@ impl Parts<'_> {
     /// What it takes, in bytes.
     pub(crate) fn size_bytes(&self) -> usize {
         let size_bytes = unpadded_bytes(self.key.len(), self.payload.len(), self.expire_at_ms.is_some());
-        (size_bytes + usize::from(self.miss_cost.is_known())).next_multiple_of(UNIT_BYTES)
+        (size_bytes + usize::from(!self.miss_cost.is_empty()) * MISS_COST_BYTES).next_multiple_of(UNIT_BYTES)
     }
 
     /// Writes the record; `out` has its size.
@@ -126,7 +127,7 @@ impl Parts<'_> {
         let flag = |set: bool, flag: u8| if set { flag } else { 0 };
         let flags = flag(self.expire_at_ms.is_some(), EXPIRES)
             | flag(self.is_apart, APART)
-            | flag(self.miss_cost.is_known(), HAS_MISS_COST)
+            | flag(!self.miss_cost.is_empty(), HAS_MISS_COST)
             | self.form.0;
         let out = put(&[flags], out);
         let out = put(&self.rank.bits().to_le_bytes(), out);
@@ -136,8 +137,11 @@ impl Parts<'_> {
             out = put(&at.to_le_bytes(), out);
         }
         let out = put(self.key, out);
-        // The padding repeats the miss cost, which is 0 if the record has none.
-        put(self.payload, out).fill(self.miss_cost.level());
+        let mut padding = put(self.payload, out);
+        if !self.miss_cost.is_empty() {
+            padding = put(&self.miss_cost.to_bytes(), padding);
+        }
+        padding.fill(0);
     }
 }
 
@@ -234,14 +238,16 @@ impl<'a> Record<'a> {
     #[inline]
     pub(crate) fn miss_cost(self) -> MissCost {
         if self.has(HAS_MISS_COST) {
-            MissCost::from_level(self.bytes[self.payload_end()])
+            let at = self.payload_end();
+            MissCost::from_bytes([self.bytes[at], self.bytes[at + 1]])
         } else {
             MissCost::UNKNOWN
         }
     }
 
     pub(crate) fn size_bytes(self) -> usize {
-        (self.payload_end() + usize::from(self.has(HAS_MISS_COST))).next_multiple_of(UNIT_BYTES)
+        (self.payload_end() + usize::from(self.has(HAS_MISS_COST)) * MISS_COST_BYTES)
+            .next_multiple_of(UNIT_BYTES)
     }
 
     /// Returns the encoded record, including its padding.
@@ -288,17 +294,24 @@ pub(crate) fn set_rank(bytes: &mut [u8], rank: Rank) {
 
 /// Sets a record's miss cost if it fits. Returns false if the record has to grow for it.
 pub(crate) fn set_miss_cost(bytes: &mut [u8], cost: MissCost) -> bool {
+    debug_assert!(!cost.is_empty(), "the record would no longer have the size of its parts");
     let record = Record::new(bytes);
     let at = record.payload_end();
-    let fits = at < record.size_bytes();
+    let fits = at + MISS_COST_BYTES <= record.size_bytes();
     if fits {
         bytes[0] |= HAS_MISS_COST;
-        bytes[at] = cost.level();
+        put(&cost.to_bytes(), &mut bytes[at..]);
     }
     fits
 }
 
-/// Whether there is room for an expiry.
+/// Returns true if the record stores a miss cost.
+#[inline]
+pub(crate) fn has_miss_cost(bytes: &[u8]) -> bool {
+    bytes[0] & HAS_MISS_COST != 0
+}
+
+/// Returns true if the record has a field for an expiry time.
 #[inline]
 pub(crate) fn may_expire(bytes: &[u8]) -> bool {
     bytes[0] & EXPIRES != 0

@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use predis_policy::{MissCost, Pool};
+use predis_policy::{AccessProfile, MissCost, Pool};
 use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::{PartitionId, TenantId};
 
-use crate::context::Context;
+use crate::context::{Context, Source};
 use crate::cost::Cost;
 use crate::data::{Discarded, Tiered};
-use crate::effect::{DeleteReason, Effect, Effects, Journal};
+use crate::effect::{DeleteReason, Effect, Effects, Journal, NoJournal};
 use crate::execute;
 use crate::expiring::NEVER;
 use crate::hashing::{HashPosition, KeyHasher};
@@ -281,12 +281,11 @@ impl Shard {
     /// [`Effect::Set`] of a large string, `owned` may hold the value, which is then shared instead of copied.
     pub fn apply(&mut self, cx: &Context<'_>, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         let hash = effect.key().map_or(0, |key| self.hasher.hash(key));
-        self.with_store(cx, &mut Effects::new(), |store| {
+        self.with_store(&Context { source: Source::Copy, ..*cx }, &mut Effects::new(), |store| {
             // The primary has counted the expiry or eviction, so a sum over all nodes must not get it again.
             let counters = store.keyspace.counters;
             store.keyspace.apply(&store.cx, hash, effect, owned);
             store.keyspace.counters = counters;
-            store.keyspace.measured = MissCost::UNKNOWN;
         });
     }
 
@@ -297,6 +296,17 @@ impl Shard {
             if let Some(at) = store.keyspace.locate(hash, key) {
                 store.keyspace.set_miss_cost(&store.cx, hash, at, cost);
             }
+        });
+    }
+
+    /// Gives keys the profiles that they have on the primary, or had when they were saved. Skips keys that do not exist.
+    pub fn restore_profiles<'k>(
+        &mut self,
+        cx: &Context<'_>,
+        profiles: impl Iterator<Item = (&'k [u8], AccessProfile)>,
+    ) {
+        self.with_store(cx, &mut NoJournal, |store| {
+            profiles.for_each(|(key, profile)| store.restore_profile(store.key(key), profile));
         });
     }
 

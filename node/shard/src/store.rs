@@ -4,10 +4,10 @@
 //! effects with the same function.
 
 use bytes::Bytes;
-use predis_policy::MissCost;
+use predis_policy::{AccessProfile, MissCost, WriteKind};
 
 use crate::arena::Place;
-use crate::context::Context;
+use crate::context::{Context, Source};
 use crate::cost::INLINE_BYTES;
 use crate::effect::{DeleteReason, Effect, Journal};
 use crate::entry::Entry;
@@ -89,13 +89,11 @@ impl Store<'_> {
         false
     }
 
-    /// Like [`Store::lookup`], but counts a hit or a miss. Does not notify the eviction policy.
+    /// Like [`Store::lookup`], but counts a hit or a miss. Does not notify the eviction policy, and begins no
+    /// rebuild: an application asks whether a session exists before it creates one.
     pub(crate) fn peek(&mut self, key: Key<'_>) -> Option<Place> {
         let found = self.lookup(key);
         self.keyspace.counters.count_read(found.is_some());
-        if found.is_none() {
-            self.cx.pool.time_miss(key.hash, self.cx.tick);
-        }
         found
     }
 
@@ -121,7 +119,13 @@ impl Store<'_> {
                 let miss_cost = entry.miss_cost();
                 if miss_cost.is_known() {
                     counters.hits_with_cost += 1;
-                    counters.saved_us += miss_cost.micros();
+                    counters.saved_us += miss_cost.own_micros();
+                    self.cx.pool.meter().note_hit(
+                        key.hash,
+                        miss_cost,
+                        self.cx.source.client_id(),
+                        self.cx.tick,
+                    );
                 }
                 let rank = entry.rank();
                 let result = visit(Some((at, entry)));
@@ -135,8 +139,7 @@ impl Store<'_> {
             None => {}
         }
         self.keyspace.counters.count_read(false);
-        self.cx.pool.miss(key.hash);
-        self.cx.pool.time_miss(key.hash, self.cx.tick);
+        self.cx.pool.miss(key.hash, self.cx.source.client_id(), self.cx.tick);
         visit(None)
     }
 
@@ -148,6 +151,13 @@ impl Store<'_> {
     /// Returns the entry at a place.
     pub(crate) fn entry(&self, at: Place) -> Entry<'_> {
         self.keyspace.entry(at)
+    }
+
+    /// Declares how the command's [`Store::set`] treats the previous value, unless it simply replaces it.
+    pub(crate) fn declare(&mut self, kind: WriteKind) {
+        if let Source::Client { write_kind, .. } = &mut self.cx.source {
+            *write_kind = kind;
+        }
     }
 
     /// Sets `key` to a string, replacing any previous value and expiry time.
@@ -182,6 +192,7 @@ impl Store<'_> {
 
     /// Applies `effect` to the key with this hash and records the effect in the journal. For an [`Effect::Set`],
     /// `owned` holds the value if the value has its own allocation.
+    #[inline]
     pub(crate) fn commit(&mut self, hash: u64, effect: Effect<&[u8]>, owned: Option<&Bytes>) {
         self.save_for_undo(hash, &effect);
         self.keyspace.apply(&self.cx, hash, &effect, owned);
@@ -211,7 +222,7 @@ impl Store<'_> {
         }
     }
 
-    /// Records an effect that has been applied, and the miss cost of the key if the effect has created it after a miss.
+    /// Records an effect that has been applied, and the miss cost of the key if the effect has changed that.
     #[inline]
     pub(crate) fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         self.effects.record(effect, owned);
@@ -224,7 +235,18 @@ impl Store<'_> {
     /// Replaces the miss cost of an existing key.
     pub(crate) fn set_miss_cost(&mut self, key: Key<'_>, at: Place, cost: MissCost) {
         self.keyspace.set_miss_cost(&self.cx, key.hash, at, cost);
-        self.effects.record_miss_cost(key.bytes, cost);
+        if cost.is_known() {
+            self.effects.record_miss_cost(key.bytes, cost);
+        }
+    }
+
+    /// Gives a key the access history and the miss cost that it had elsewhere. Does nothing if the key does not exist.
+    pub(crate) fn restore_profile(&mut self, key: Key<'_>, profile: AccessProfile) {
+        let Some(at) = self.keyspace.locate(key.hash, key.bytes) else { return };
+        self.keyspace.restore_history(&self.cx, (key.hash, at), profile.history);
+        if !profile.miss_cost.is_empty() {
+            self.set_miss_cost(key, at, profile.miss_cost);
+        }
     }
 
     /// Tells the meter that one command reads or writes `keys`, so that those that have missed share their time.

@@ -298,7 +298,7 @@ impl Record {
     fn restore_attributes(&self, store: &mut Store<'_>, key: Key<'_>) {
         if let Some(at) = store.keyspace.locate(key.hash, key.bytes) {
             let has_other_expiry = store.entry(at).expire_at_ms() != self.expire_at_ms;
-            if self.miss_cost.is_known() && store.entry(at).miss_cost() != self.miss_cost {
+            if !self.miss_cost.is_empty() && store.entry(at).miss_cost() != self.miss_cost {
                 store.set_miss_cost(key, at, self.miss_cost);
             }
             if has_other_expiry {

@@ -33,6 +33,15 @@ pub enum Record {
     ModuleData(String),
 }
 
+/// What Redis's eviction policy knows about a key. Redis writes only the field that its policy uses, and ignores the other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Access {
+    /// The seconds since the key's last access.
+    pub idle_s: Option<u64>,
+    /// The key's logarithmic LFU counter.
+    pub frequency: Option<u8>,
+}
+
 /// A key in a file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
@@ -42,6 +51,8 @@ pub struct Entry {
     pub key: Vec<u8>,
     /// When it expires, in Unix time; that may have passed.
     pub expire_at_ms: Option<u64>,
+    /// Its idle time and its LFU counter. Only the first piece of a value has them.
+    pub access: Access,
     /// Its value, or why that was stepped over: [`Error::Foreign`] or [`Error::Empty`].
     pub object: Result<Object, Error>,
     /// In words, what it had that an object has no place for.
@@ -142,6 +153,7 @@ impl<R: Read> Reader<R> {
             return Ok(Some(Record::Entry(entry)));
         }
         let mut expire_at_ms = None;
+        let mut access = Access::default();
         self.input.renew();
         loop {
             let input = &mut self.input;
@@ -155,8 +167,8 @@ impl<R: Read> Reader<R> {
                 mark::EXPIRY_SECONDS => {
                     expire_at_ms = Some(u64::from(u32::from_le_bytes(input.array()?)) * 1000)
                 }
-                mark::FREQUENCY => input.byte().map(drop)?,
-                mark::IDLE => input.skip_numbers(1)?,
+                mark::FREQUENCY => access.frequency = Some(input.byte()?),
+                mark::IDLE => access.idle_s = Some(input.number()?),
                 mark::SIZES => input.skip_numbers(2)?,
                 mark::SLOT_SIZES => input.skip_numbers(3)?,
                 mark::VALKEY_SLOT_IMPORT if input.is_valkey() => {
@@ -166,12 +178,12 @@ impl<R: Read> Reader<R> {
                     input.skip_numbers(ranges.saturating_mul(2))?;
                 }
                 mark::KEY_METADATA => foreign::key_metadata(input)?,
-                code => return Ok(Some(Record::Entry(self.entry(code, expire_at_ms)?))),
+                code => return Ok(Some(Record::Entry(self.entry(code, expire_at_ms, access)?))),
             }
         }
     }
 
-    fn entry(&mut self, code: u8, expire_at_ms: Option<u64>) -> Result<Entry, Error> {
+    fn entry(&mut self, code: u8, expire_at_ms: Option<u64>, access: Access) -> Result<Entry, Error> {
         let key = self.input.blob()?;
         let first = match self.piece_size {
             None => read::object(&mut self.input, code).map(|object| (object, None)),
@@ -190,6 +202,7 @@ impl<R: Read> Reader<R> {
             database: self.database,
             key,
             expire_at_ms,
+            access,
             object,
             left_out: self.input.left_out.take(),
             piece,
@@ -207,6 +220,7 @@ impl<R: Read> Reader<R> {
             database: self.database,
             key: key.clone(),
             expire_at_ms: *expire_at_ms,
+            access: Access::default(),
             object: Ok(object),
             left_out: self.input.left_out.take(),
             piece,

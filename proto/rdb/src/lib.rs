@@ -33,7 +33,7 @@ mod write_file;
 mod tests;
 
 pub use error::Error;
-pub use file::{Entry, Reader, Record};
+pub use file::{Access, Entry, Reader, Record};
 pub use format::Dialect;
 pub use input::{MAX_BYTES, MAX_ELEMENTS};
 pub use libraries::Libraries;

@@ -5,6 +5,7 @@
 //! ```
 
 use crate::{
+    file::Access,
     format::{CRC, Dialect, kind, mark},
     write::{Encoder, HashEncoding},
 };
@@ -50,15 +51,15 @@ impl Encoder {
     }
 
     /// Appends a fact about the file. Readers ignore the names that they do not know.
-    pub fn aux(&mut self, name: &str, value: &str) {
+    pub fn aux(&mut self, name: &str, value: impl AsRef<[u8]>) {
         self.0.push(mark::AUX);
         self.string(name.as_bytes());
-        self.string(value.as_bytes());
+        self.string(value.as_ref());
     }
 
     /// Appends when the file was written and by which program, and the dialect that it is meant for.
     pub fn origin(&mut self, dialect: Dialect, time_s: u64) {
-        self.aux("ctime", &time_s.to_string());
+        self.aux("ctime", time_s.to_string());
         self.aux("predis-ver", env!("CARGO_PKG_VERSION"));
         if dialect == Dialect::Valkey {
             self.aux(VALKEY_DIALECT_FIELD, "1");
@@ -85,10 +86,17 @@ impl Encoder {
     }
 
     /// Begins a key. The elements that `shape` announces must follow.
-    pub fn key(&mut self, key: &[u8], expire_at_ms: Option<u64>, shape: Shape) {
+    pub fn key(&mut self, key: &[u8], expire_at_ms: Option<u64>, access: Access, shape: Shape) {
         if let Some(at_ms) = expire_at_ms {
             self.0.push(mark::EXPIRY_MS);
             self.0.extend(i64::try_from(at_ms).unwrap_or(i64::MAX).to_le_bytes());
+        }
+        if let Some(idle_s) = access.idle_s {
+            self.0.push(mark::IDLE);
+            self.number(idle_s);
+        }
+        if let Some(frequency) = access.frequency {
+            self.0.extend([mark::FREQUENCY, frequency]);
         }
         self.0.push(match shape {
             Shape::String => kind::STRING,

@@ -1105,6 +1105,9 @@ pub struct ProbationScore {
     /// The root mean square of the miss costs of the reads on which the two models differ, in microseconds.
     #[prost(double, tag = "8")]
     pub rms_cost_us: f64,
+    /// How the promoted model keeps protected keys.
+    #[prost(message, optional, tag = "9")]
+    pub protected_reads: ::core::option::Option<ProtectedReads>,
 }
 /// The result of one shadow cache.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1128,6 +1131,22 @@ pub struct ShadowScore {
     pub cost_us: u64,
     #[prost(uint64, tag = "7")]
     pub saved_us: u64,
+    /// How the shadow cache keeps protected keys.
+    #[prost(message, optional, tag = "8")]
+    pub protected_reads: ::core::option::Option<ProtectedReads>,
+}
+/// A shadow cache's reads of the keys that an application may be unable to rebuild, beside those of LRU.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProtectedReads {
+    /// The reads that hit under LRU.
+    #[prost(uint64, tag = "1")]
+    pub lru_hits: u64,
+    /// Those of them that missed in this cache.
+    #[prost(uint64, tag = "2")]
+    pub lost: u64,
+    /// The reads that hit only in this cache.
+    #[prost(uint64, tag = "3")]
+    pub gained: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LessonRequest {

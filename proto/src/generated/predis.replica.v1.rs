@@ -238,6 +238,9 @@ pub struct Change {
     /// The keys that have a new miss cost once the effects have been applied. They only guide eviction.
     #[prost(message, repeated, tag = "4")]
     pub miss_costs: ::prost::alloc::vec::Vec<MissCost>,
+    /// In a page, the access history and the miss cost of each effect's key, in nine bytes each. They only guide eviction.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub profiles: ::prost::bytes::Bytes,
 }
 /// The time that an application needs to compute a key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -247,6 +250,11 @@ pub struct MissCost {
     /// From 1 to 255. The time in microseconds is (8 + level % 8) \<\< (level / 8).
     #[prost(uint32, tag = "2")]
     pub level: u32,
+    /// Bit 0: the application may be unable to compute the key. Bit 1: the key has not been changed since it was computed.
+    /// Bit 2: the time was measured for this key. Bit 3: the key only leads to another that holds the result.
+    /// Bits 4 to 7: how many fifteenths of the time are attributed to other keys.
+    #[prost(uint32, tag = "3")]
+    pub traits: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Effect {
@@ -572,6 +580,9 @@ pub enum Topic {
     /// Reports that one MGET at a proxy has missed several keys, which therefore share the time until they are written. The
     /// argument has the hash of each key, as 8 bytes in little-endian order.
     MissedTogether = 24,
+    /// Tells a replica how its primary's keys have been read. Each argument is a partition in 2 little-endian bytes, followed
+    /// by 17 bytes for each key: its hash in little-endian order, and its profile as in `Change.profiles`.
+    AccessProfiles = 25,
 }
 impl Topic {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -605,6 +616,7 @@ impl Topic {
             Self::Gap => "TOPIC_GAP",
             Self::SentinelClient => "TOPIC_SENTINEL_CLIENT",
             Self::MissedTogether => "TOPIC_MISSED_TOGETHER",
+            Self::AccessProfiles => "TOPIC_ACCESS_PROFILES",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -635,6 +647,7 @@ impl Topic {
             "TOPIC_GAP" => Some(Self::Gap),
             "TOPIC_SENTINEL_CLIENT" => Some(Self::SentinelClient),
             "TOPIC_MISSED_TOGETHER" => Some(Self::MissedTogether),
+            "TOPIC_ACCESS_PROFILES" => Some(Self::AccessProfiles),
             _ => None,
         }
     }

@@ -244,7 +244,7 @@ fn redis_s_names_of_policies_are_known_to_flags_and_variables() {
     let resolve = |sources: Sources| sources.resolve_with(&Document::default()).unwrap().file.policy;
     let variables = Variables([("PREDIS_POLICY".to_owned(), "volatile_TTL".into())].into());
     assert_eq!(resolve(Sources { variables, ..Sources::default() }), "volatile-ttl");
-    assert_eq!(resolve(Sources { flags: parsed(&["--policy", "allkeys-lfu"]), ..Sources::default() }), "lfu");
+    assert_eq!(resolve(Sources { flags: parsed(&["--policy", "allkeys-lru"]), ..Sources::default() }), "lru");
 }
 
 #[test]

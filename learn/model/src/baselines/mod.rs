@@ -271,7 +271,7 @@ impl Baselines {
         if self.is_warming_up {
             self.is_warming_up = self.lru.turnovers() < WARM_UP_TURNOVERS;
         } else if matches!(seen.kind, AccessKind::Hit | AccessKind::Missed) {
-            self.count(&Outcome { actual, lru, redis_lfu, cost_s: seen.miss_cost.micros() as f64 / 1e6 });
+            self.count(&Outcome { actual, lru, redis_lfu, cost_s: seen.miss_cost.own_micros() as f64 / 1e6 });
         }
         if self.lru.len() > MAX_ENTRIES || self.lfu.len() > MAX_ENTRIES {
             self.lru.forget_expired();

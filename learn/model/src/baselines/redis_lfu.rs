@@ -6,46 +6,33 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use predis_policy::{AccessKind, SampledAccess};
+use predis_policy::{AccessKind, LfuCounter, LfuSettings, SampledAccess};
 use predis_types::{Rng, SplitMix64};
 
-/// The counter of a new key.
-const INITIAL_COUNTER: u8 = 5;
-
-/// `lfu-log-factor`.
-const LOG_FACTOR: u64 = 10;
-
-/// `lfu-decay-time`.
-const DECAY_MS: u64 = 60_000;
-
-/// `maxmemory-samples`.
-const SAMPLES: usize = 5;
-
-/// The number of eviction candidates that are remembered from one eviction to the next.
-const POOL_SIZE: usize = 16;
+const MINUTE_MS: u64 = 60_000;
 
 #[derive(Clone, Copy)]
 struct Entry {
     hash: u64,
     cost: u64,
     expire_at_ms: Option<u64>,
-    counter: u8,
-    /// The decay period of the last use.
+    counter: LfuCounter,
+    /// The minute of the last use.
     used_in: u64,
     /// Whether the real cache missed the key last time. The write that follows would not have happened here.
     was_missed: bool,
 }
 
 impl Entry {
-    fn decayed_counter(&self, period: u64) -> u8 {
-        self.counter.saturating_sub(u8::try_from(period.saturating_sub(self.used_in)).unwrap_or(u8::MAX))
+    fn decayed_counter(&self, minute: u64) -> LfuCounter {
+        self.counter.decayed(minute.saturating_sub(self.used_in), LfuSettings::DECAY_MINUTES)
     }
 }
 
 struct Candidate {
     hash: u64,
     /// The key's counter when it was sampled.
-    counter: u8,
+    counter: LfuCounter,
 }
 
 pub(super) struct RedisLfu {
@@ -58,8 +45,8 @@ pub(super) struct RedisLfu {
     expiring: BTreeSet<(u64, u64)>,
     /// The candidates for eviction. The next victim is last.
     pool: Vec<Candidate>,
-    /// The current decay period.
-    period: u64,
+    /// The current minute.
+    minute: u64,
     has_evicted: bool,
     rng: SplitMix64,
 }
@@ -73,7 +60,7 @@ impl RedisLfu {
             positions: BTreeMap::new(),
             expiring: BTreeSet::new(),
             pool: Vec::new(),
-            period: 0,
+            minute: 0,
             has_evicted: false,
             // The seed is a constant, so that every run is the same.
             rng: SplitMix64::new(0),
@@ -103,7 +90,7 @@ impl RedisLfu {
     ///
     /// An application stores what it missed, so a key that only the real cache had enters at once.
     pub(super) fn see(&mut self, hash: u64, seen: &SampledAccess, now_ms: u64) -> bool {
-        self.period = now_ms / DECAY_MS;
+        self.minute = now_ms / MINUTE_MS;
         let is_in_real_cache = matches!(seen.kind, AccessKind::Hit | AccessKind::Written);
         let entry = self.remove(hash).and_then(|entry| match entry.expire_at_ms {
             // A key that the real cache still has was given more time.
@@ -121,8 +108,8 @@ impl RedisLfu {
                 hash,
                 cost: seen.cost,
                 expire_at_ms: seen.expire_at_ms,
-                counter: INITIAL_COUNTER,
-                used_in: self.period,
+                counter: LfuCounter::INITIAL,
+                used_in: self.minute,
                 was_missed: false,
             }),
         };
@@ -144,10 +131,9 @@ impl RedisLfu {
             entry.expire_at_ms = seen.expire_at_ms;
         }
         if !is_refill {
-            let counter = entry.decayed_counter(self.period);
-            let odds = u64::from(counter.saturating_sub(INITIAL_COUNTER)) * LOG_FACTOR + 1;
-            entry.counter = counter.saturating_add(u8::from(self.rng.below(odds) == 0));
-            entry.used_in = self.period;
+            entry.counter =
+                entry.decayed_counter(self.minute).incremented(LfuSettings::LOG_FACTOR, self.rng.next_u64());
+            entry.used_in = self.minute;
         }
         entry
     }
@@ -189,13 +175,13 @@ impl RedisLfu {
     /// Evicts keys until `cost` fits.
     fn evict(&mut self, cost: u64) {
         while self.lacks_memory_for(cost) && !self.entries.is_empty() {
-            for _ in 0..SAMPLES {
+            for _ in 0..LfuSettings::SAMPLES {
                 let entry = self.entries[self.rng.below(self.entries.len() as u64) as usize];
-                let counter = entry.decayed_counter(self.period);
+                let counter = entry.decayed_counter(self.minute);
                 // Among equal counters, the candidate that has waited longest is evicted first.
                 let position = self.pool.partition_point(|candidate| candidate.counter > counter);
                 self.pool.insert(position, Candidate { hash: entry.hash, counter });
-                if self.pool.len() > POOL_SIZE {
+                if self.pool.len() > LfuSettings::CANDIDATES {
                     self.pool.remove(0);
                 }
             }

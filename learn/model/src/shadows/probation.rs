@@ -4,6 +4,7 @@
 
 use crate::comparison::Reads;
 use crate::miniature::Miniature;
+use crate::protected::ProtectedReads;
 
 /// How long a node simulates the replaced model. It is longer than the trainer's probation, which begins a little later.
 pub const PROBATION_SHADOW_MS: u64 = 20 * 60_000;
@@ -17,6 +18,8 @@ pub struct ProbationScore {
     pub hits: Reads,
     /// The hits with the model that it replaced.
     pub previous_hits: Reads,
+    /// The promoted model's reads of protected keys, beside those of LRU.
+    pub protected: ProtectedReads,
     /// The reads that hit with only one of the two models, and the sum of the squares of their miss costs in microseconds.
     differing_reads: u64,
     squared_costs: f64,

@@ -7,6 +7,7 @@ use predis_policy::PolicyKind;
 
 use crate::comparison::Reads;
 use crate::miniature::Miniature;
+use crate::protected::ProtectedReads;
 
 /// The factor by which the recent score decays after each block.
 const RECENT_DECAY: f64 = 0.95;
@@ -32,6 +33,8 @@ pub struct Score {
     pub lost_hits: f64,
     /// Its recent hit ratio minus that of the real cache, on the sampled keys.
     pub recent_gain: f64,
+    /// Its reads of protected keys, beside those of LRU.
+    pub protected: ProtectedReads,
 }
 
 /// What a shadow cache simulates.
@@ -71,6 +74,7 @@ pub(super) struct Runner {
     recent_reads: f64,
     /// How many more of the recent reads hit than in the real cache.
     recent_extra_hits: f64,
+    protected: ProtectedReads,
 }
 
 impl Runner {
@@ -87,6 +91,7 @@ impl Runner {
             lost_hits: 0.0,
             recent_reads: 0.0,
             recent_extra_hits: 0.0,
+            protected: ProtectedReads::default(),
         }
     }
 
@@ -109,6 +114,13 @@ impl Runner {
         self.recent_extra_hits += more;
     }
 
+    /// Counts a read of a protected key, besides [`Runner::count`].
+    pub(super) fn count_protected(&mut self, hit: bool, lru_hit: bool) {
+        if self.warm_up_reads == 0 {
+            self.protected.add(hit, lru_hit);
+        }
+    }
+
     /// Ends a block, and returns its hits.
     pub(super) fn end_block(&mut self) -> Reads {
         self.recent_reads *= RECENT_DECAY;
@@ -128,6 +140,7 @@ impl Runner {
             gained_hits,
             lost_hits,
             recent_gain: self.recent_extra_hits / self.recent_reads.max(1.0),
+            protected: self.protected,
         }
     }
 }

@@ -195,3 +195,28 @@ fn a_model_that_weighs_costs_saves_time_unless_costs_are_equal_or_unwanted() {
         assert!(is_as_expected, "{ratio} for {expected:?}");
     }
 }
+
+#[test]
+fn a_real_cache_that_loses_sessions_falls_back_to_lru() {
+    for (keeps_sessions, expected) in [(true, None), (false, Some(PolicyKind::Lru))] {
+        let mut rig = Rig::new(PolicyKind::Learned, 1_000);
+        for round in 1..=1_200 {
+            // LRU has no hit in this loop, so no total speaks for it.
+            rig.ask((round * 50..(round + 1) * 50).map(|request| request % 1_500));
+            let session = |number: u64, kind| SampledAccess::new(mix64(1 << 40 | number), kind, 1, None);
+            let protected = |mut access: SampledAccess| {
+                access.is_protected = true;
+                access
+            };
+            let read = if keeps_sessions {
+                protected(session(round - 1, AccessKind::Hit))
+            } else {
+                session(round - 1, AccessKind::Missed)
+            };
+            rig.shadows.see(&[protected(session(round, AccessKind::Inserted)), read], 1_000, 0);
+        }
+        assert_eq!(rig.shadows.fallback(), expected);
+        let learned = rig.score(ShadowKind::Policy(PolicyKind::Learned)).protected;
+        assert!(learned.lru_hits > 1_000 && learned.lost == 0, "{learned:?}");
+    }
+}

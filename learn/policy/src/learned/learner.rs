@@ -14,6 +14,7 @@ use super::reuse::Reuse;
 use super::shift::{Access, Change, ShiftDetector};
 use crate::rank::Rank;
 use crate::sample::{AccessKind, SampledAccess};
+use crate::small_float;
 
 /// The maximum number of watched keys. When it is reached, the sample is halved. They fit into a hash table of 2^16
 /// slots, which takes 1.1 MB.
@@ -22,6 +23,10 @@ const MAX_WATCHED: usize = 56_000;
 /// The low bits of a watched key's hash that are replaced by [`Watched::counted`].
 const COUNTED_MASK: u64 = 63;
 const _: () = assert!(AGES as u64 <= COUNTED_MASK);
+
+/// The next bits, which are replaced by [`Watched::cost`].
+const COST_SHIFT: u32 = COUNTED_MASK.count_ones();
+const COST_MASK: u64 = 255 << COST_SHIFT;
 
 /// At first, keys with a hash up to this are watched: one in ten.
 pub(super) const INITIAL_MAX_HASH: u64 = u64::MAX / 10;
@@ -50,7 +55,8 @@ const WEIGHT_AFTER_SHIFT: f32 = 1_000.0;
 /// A watched key, in 16 bytes.
 #[derive(Clone, Debug)]
 struct Watched {
-    hash_and_counted: u64,
+    /// The high bits of the key's hash, its cost, and how far its interval has been counted.
+    packed: u64,
     /// Its rank after its last access.
     rank: Rank,
 }
@@ -186,7 +192,18 @@ impl Learner {
         if seen.hash > self.max_hash {
             return None;
         }
-        let watched = Watched { hash_and_counted: seen.hash & !COUNTED_MASK, rank: seen.rank };
+        let watched = Watched::new(seen);
+        match seen.kind {
+            AccessKind::Hit | AccessKind::Written | AccessKind::Inserted => {}
+            AccessKind::Missed | AccessKind::CostStated => return None,
+            AccessKind::Removed => {
+                // The key's interval continues, but it takes no memory in any cache.
+                self.watched
+                    .find_mut(watched.table_hash(), |other| other.hash() == watched.hash())?
+                    .packed &= !COST_MASK;
+                return None;
+            }
+        }
         let at = watched.accessed_at(now);
         let access =
             Access { at, previous_at: self.watch(watched, now), is_miss: seen.kind == AccessKind::Inserted };
@@ -202,6 +219,23 @@ impl Learner {
             Change::Retracted => self.restore_statistics(),
         }
         Some(change)
+    }
+
+    /// Returns the cost of all keys for which a sampled key stands, or 0 if it is not watched.
+    pub(super) fn represented_cost(&self, seen: &SampledAccess) -> u64 {
+        if seen.hash <= self.max_hash { seen.cost.saturating_mul(self.keys_per_watched()) } else { 0 }
+    }
+
+    /// Returns the age of each watched key, and the cost of all keys for which it stands.
+    pub(super) fn ages_and_costs(&self, now: u64) -> impl Iterator<Item = (u64, u64)> + '_ {
+        let scale = self.keys_per_watched();
+        self.watched
+            .iter()
+            .map(move |watched| (Reuse::of(watched.rank).age(now), watched.cost().saturating_mul(scale)))
+    }
+
+    fn keys_per_watched(&self) -> u64 {
+        u64::MAX / self.max_hash.max(1)
     }
 
     /// Ends the key's open interval and begins the next. Returns the time at which the ended one began.
@@ -362,9 +396,19 @@ fn counts_for<'s>(
 }
 
 impl Watched {
+    fn new(seen: &SampledAccess) -> Watched {
+        let cost = small_float::encode::<3>(seen.cost.min(u32::MAX.into()));
+        Watched { packed: seen.hash & !(COST_MASK | COUNTED_MASK) | cost << COST_SHIFT, rank: seen.rank }
+    }
+
+    /// Returns the key's share of the budget, rounded down.
+    fn cost(&self) -> u64 {
+        small_float::decode::<3>((self.packed & COST_MASK) >> COST_SHIFT)
+    }
+
     /// Returns the key's hash without its lowest bits.
     fn hash(&self) -> u64 {
-        self.hash_and_counted & !COUNTED_MASK
+        self.packed & !(COST_MASK | COUNTED_MASK)
     }
 
     /// Returns the hash for the table. That uses the highest and the lowest bits, which are the same in all watched hashes.
@@ -374,7 +418,7 @@ impl Watched {
 
     /// Returns the age bucket up to which the open interval has been counted.
     fn counted(&self) -> usize {
-        (self.hash_and_counted & COUNTED_MASK) as usize
+        (self.packed & COUNTED_MASK) as usize
     }
 
     /// Returns the time of the last access. A rank holds only its low bits, so `now` supplies the rest.
@@ -387,7 +431,7 @@ impl Watched {
         let reuse = Reuse::of(self.rank);
         let age = age_number(reuse.age(now));
         counts.pass(reuse.class(), self.counted(), age);
-        self.hash_and_counted = self.hash() | self.counted().max(age) as u64;
+        self.packed = self.packed & !COUNTED_MASK | self.counted().max(age) as u64;
         age
     }
 }

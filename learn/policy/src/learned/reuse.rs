@@ -1,15 +1,18 @@
 //! Summarises an entry's accesses in one word: the time of the last one, the mean gap between them, and their number.
 //!
 //! ```text
-//!   a rank:  |  the last use 43  |  mean gap 11  |  uses 8  |
+//!   a rank:  |  last access 42  |  is protected 1  |  mean gap 11  |  uses 8  |
 //! ```
 //! Times and gaps are counted in requests of the whole pool.
 
+use crate::history::{Frequency, History, PolicyClock, Recency, ReuseTimes};
 use crate::rank::Rank;
 
 const USE_BITS: u32 = 8;
 const GAP_BITS: u32 = 11;
-const LAST_BITS: u32 = 43;
+const LAST_BITS: u32 = 42;
+const PROTECTED: u64 = 1 << (USE_BITS + GAP_BITS);
+const LAST_SHIFT: u32 = USE_BITS + GAP_BITS + 1;
 
 /// The access count saturates here.
 const MAX_USES: u32 = (1 << USE_BITS) - 1;
@@ -22,7 +25,13 @@ const GAP_ONE: u32 = 127 << 5;
 const MEMORY: u32 = 16;
 
 /// An age above this is really a time in the future, from a partition whose clock is ahead.
-const LATEST: u64 = (1 << LAST_BITS) - (1 << 24);
+const LATEST: u64 = 1 << (LAST_BITS - 1);
+
+/// A key whose mean gap is unknown is assumed to have had its accesses during this many requests for each entry.
+const ASSUMED_SPAN_PER_ENTRY: u64 = 4;
+
+/// The number of entries that is assumed at least. While a file is being loaded, most of them are still to come.
+const MIN_ASSUMED_ENTRIES: u64 = 1 << 14;
 
 /// The lowest access count of each frequency level.
 const LEVELS: [u8; 8] = [1, 2, 3, 5, 9, 17, 41, 101];
@@ -65,17 +74,18 @@ pub(super) struct Reuse {
     last: u64,
     gap: f32,
     uses: u32,
+    is_protected: bool,
 }
 
-/// Returns an entry's access count, up to 255. A burst counts once.
-pub(crate) fn uses(rank: Rank) -> u64 {
-    Reuse::of(rank).uses.into()
+/// Returns the rank with or without protection.
+pub(crate) fn with_protection(rank: Rank, is_protected: bool) -> Rank {
+    Rank::from_bits(if is_protected { rank.bits() | PROTECTED } else { rank.bits() & !PROTECTED })
 }
 
 impl Reuse {
     /// Returns the summary of a key's first access.
     pub(super) fn first(now: u64) -> Reuse {
-        Reuse { last: now, gap: 1.0, uses: 1 }
+        Reuse { last: now, gap: 1.0, uses: 1, is_protected: false }
     }
 
     /// Decodes a rank.
@@ -84,9 +94,10 @@ impl Reuse {
         let order = rank.order();
         let gap = (order >> USE_BITS) as u32 & ((1 << GAP_BITS) - 1);
         Reuse {
-            last: order >> (USE_BITS + GAP_BITS),
+            last: order >> LAST_SHIFT,
             gap: f32::from_bits((gap + GAP_ONE) << GAP_CUT),
             uses: order as u32 & MAX_USES,
+            is_protected: order & PROTECTED != 0,
         }
     }
 
@@ -96,7 +107,41 @@ impl Reuse {
         let rounded = (self.gap.to_bits() + (1 << (GAP_CUT - 1))) >> GAP_CUT;
         let last = self.last & ((1 << LAST_BITS) - 1);
         let gap = u64::from(rounded - GAP_ONE);
-        Rank::new(0, last << (USE_BITS + GAP_BITS) | gap << USE_BITS | u64::from(self.uses))
+        let protected = if self.is_protected { PROTECTED } else { 0 };
+        Rank::new(0, last << LAST_SHIFT | protected | gap << USE_BITS | u64::from(self.uses))
+    }
+
+    /// Converts the summary to a form that does not depend on the pool's clock.
+    pub(super) fn to_history(self, clock: &PolicyClock) -> History {
+        let age = self.age(clock.requests);
+        let idle = Recency::Idle((age as f64 * clock.ticks_per_request) as u64);
+        History {
+            reuse: Some(ReuseTimes { age, gap: self.gap as u64 }),
+            ..History::new(idle, Some(self.uses.into()))
+        }
+    }
+
+    /// Replaces what `history` knows, in a cache of `entries`. The times of another policy are converted to requests.
+    pub(super) fn with_history(self, history: History, clock: &PolicyClock, entries: u64) -> Reuse {
+        let uses = history.uses().map_or(self.uses, |uses| uses.clamp(1, MAX_USES.into()) as u32);
+        let ReuseTimes { age, gap } = history.reuse.unwrap_or_else(|| {
+            let idle = history.idle().map_or(0, |ticks| (ticks as f64 / clock.ticks_per_request) as u64);
+            let gap = (entries.max(MIN_ASSUMED_ENTRIES) * ASSUMED_SPAN_PER_ENTRY).max(idle) / u64::from(uses);
+            // Redis's LFU knows the idle time at most to the minute, but a frequent key has probably been used more recently.
+            let is_coarse = matches!(history.frequency, Some(Frequency::Counter(_)));
+            ReuseTimes {
+                age: if is_coarse { idle.saturating_add(gap) } else { idle },
+                gap: if uses > 1 { gap } else { 1 },
+            }
+        });
+        let last = clock.requests.wrapping_sub(age.min(LATEST / 2));
+        Reuse { last, gap: gap.clamp(1, LATEST) as f32, uses, ..self }
+    }
+
+    /// Returns true if the entry may be the only copy of its data.
+    #[inline]
+    pub(super) fn is_protected(self) -> bool {
+        self.is_protected
     }
 
     /// Returns the time of the last access.
@@ -119,7 +164,7 @@ impl Reuse {
             return Reuse { last: now, ..self };
         }
         let gap = self.gap + (age as f32 - self.gap) / self.uses.min(MEMORY) as f32;
-        Reuse { last: now, gap: gap.max(1.0), uses: (self.uses + 1).min(MAX_USES) }
+        Reuse { last: now, gap: gap.max(1.0), uses: (self.uses + 1).min(MAX_USES), ..self }
     }
 
     /// Returns the reuse class.
@@ -134,7 +179,7 @@ impl Reuse {
         let (octave, level) = parts_of(class);
         // This is the geometric middle of the octave.
         let gap = if octave == 0 { 1.0 } else { std::f32::consts::SQRT_2 * (1u64 << (octave - 1)) as f32 };
-        Reuse { last, gap, uses: u32::from(LEVELS[level]) }
+        Reuse { last, gap, uses: u32::from(LEVELS[level]), is_protected: false }
     }
 }
 

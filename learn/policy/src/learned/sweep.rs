@@ -10,6 +10,7 @@ use std::cmp::Reverse;
 use std::ops::Range;
 
 use super::hints::{Hint, Hints};
+use super::protection::SampledCost;
 use super::split::ARMS;
 use crate::evictor::{Entries, EntryInfo};
 use crate::miss_cost::MissCost;
@@ -43,6 +44,9 @@ impl Candidate {
 
 /// Computes eviction priorities. The lowest is evicted first.
 pub(crate) trait Priorities {
+    /// Returns true if the entry must be kept for now, because it may be the only copy of its data.
+    fn is_protected(&self, rank: Rank) -> bool;
+
     /// `miss_cost` is called only if it counts, because reading it may cause a cache miss.
     fn priority(&self, rank: Rank, cost: u64, miss_cost: impl FnOnce() -> MissCost) -> u64;
 }
@@ -66,6 +70,7 @@ pub(crate) struct Samples {
     /// The hash at which sampling continues.
     from: u64,
     seen: usize,
+    pub(super) cost: SampledCost,
     /// The samples with the lowest priority in each arm.
     lowest: [Vec<(u64, Candidate)>; ARMS],
     pub(crate) hints: Hints,
@@ -77,11 +82,12 @@ impl Samples {
         let (some, next) = entries.walk(self.from);
         let mut batch: [Vec<_>; ARMS] = [Vec::with_capacity(some.size_hint().0), Vec::new()];
         for (rank, entry) in some {
+            let cost = entry.cost();
+            self.cost.total += cost;
+            self.cost.protected += if priorities.is_protected(rank) { cost } else { 0 };
             let hint = self.hints.of(|| entry.hash(), rank);
-            let priority = hint.map_or_else(
-                || priorities.priority(rank, entry.cost(), || entry.miss_cost()),
-                Hint::priority,
-            );
+            let priority =
+                hint.map_or_else(|| priorities.priority(rank, cost, || entry.miss_cost()), Hint::priority);
             batch[rank.class().min(ARMS - 1)].push((priority, (rank, entry)));
         }
         self.from = next.unwrap_or_default();
@@ -96,6 +102,11 @@ impl Samples {
             }));
             shorten(lowest, wanted(self.seen));
         }
+    }
+
+    /// Returns the number of entries that have been sampled since the last publication.
+    pub(super) fn count(&self) -> usize {
+        self.seen
     }
 
     /// Returns true if entries have been sampled since the last publication.

@@ -1,12 +1,16 @@
 //! Groups keys into patterns such as `product:*:reviews`, and keeps the origin time of the most expensive ones.
 
+use predis_types::mix64;
+
+use super::Rate;
+
 /// The maximum number of patterns that are tracked.
 const MAX_PATTERNS: usize = 64;
 
 /// A longer pattern is cut off, and ends with a wildcard.
-const MAX_PATTERN_BYTES: usize = 64;
+const MAX_PATTERN_BYTES: usize = 96;
 
-/// A longer segment is taken for an identifier.
+/// A longer word is taken for an identifier.
 const MAX_WORD_BYTES: usize = 32;
 
 /// A pattern is reported only once this many keys have matched it, so that no report names a single key.
@@ -18,6 +22,12 @@ const MAX_MEASUREMENTS: u32 = 256;
 
 /// The priorities are halved after this many misses, so that patterns of earlier workloads make way.
 const HALF_LIFE_MISSES: u64 = 1 << 16;
+
+/// A pattern holds application state if more than one of this many new keys is modified later.
+const CREATIONS_PER_MODIFICATION: u32 = 16;
+
+/// A pattern is rebuilt on demand if more than one of this many new keys follows a miss of its own.
+const CREATIONS_PER_REBUILD: u32 = 16;
 
 const WILDCARD: u8 = b'*';
 
@@ -32,31 +42,55 @@ pub struct PatternTime {
     pub spent_us: u64,
 }
 
-/// Writes the pattern of `key` to `out`.
+/// The hash of a pattern's text.
+pub(super) type PatternId = u64;
+
+/// What a key has in common with others.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct KeyShape {
+    pub(super) pattern: PatternId,
+    /// The pattern's position in [`Patterns`]. It is valid until the next key is looked up.
+    index: usize,
+    /// The hash of the first identifier after a word, such as `17` in `page:17:en`.
+    pub(super) identifier: Option<u64>,
+}
+
+/// Hashes a short text. A collision only merges statistics.
+fn hash_of(text: &[u8]) -> u64 {
+    text.chunks(8).fold(text.len() as u64, |hash, chunk| {
+        mix64(chunk.iter().fold(hash, |word, byte| word.rotate_left(8) ^ u64::from(*byte)))
+    })
+}
+
+/// Writes the pattern of `key` to `out`, and returns the first identifier that follows a word.
 ///
 /// A segment that looks like an identifier becomes a wildcard. So does the last one, unless an identifier has followed a word:
 /// `user:alice` and `user:bob` have the same pattern, but `user:7:cart` and `user:7:orders` do not.
-pub(super) fn write_pattern(key: &[u8], out: &mut Vec<u8>) {
+pub(super) fn write_pattern<'k>(key: &'k [u8], out: &mut Vec<u8>) -> Option<&'k [u8]> {
     out.clear();
     let mut has_word = false;
-    let mut has_identifier = false;
+    let mut identifier = None;
     let mut rest = key;
     loop {
         let end = rest.iter().position(|byte| b":/|{}".contains(byte)).unwrap_or(rest.len());
         let segment = &rest[..end];
         let word = leading_word(segment);
         let is_identifier = word.len() < segment.len();
-        if end == rest.len() && !is_identifier && !has_identifier && !segment.is_empty() {
-            return out.push(WILDCARD);
+        if end == rest.len() && !is_identifier && identifier.is_none() && !segment.is_empty() {
+            out.push(WILDCARD);
+            return has_word.then_some(segment);
         }
         if out.len() + word.len() + 2 >= MAX_PATTERN_BYTES {
-            return out.push(WILDCARD);
+            out.push(WILDCARD);
+            return identifier;
         }
         out.extend_from_slice(word);
         out.extend(is_identifier.then_some(WILDCARD));
         has_word |= !word.is_empty();
-        has_identifier |= is_identifier && has_word;
-        let Some((separator, after)) = rest[end..].split_first() else { return };
+        if is_identifier && has_word && identifier.is_none() {
+            identifier = segment[word.len()..].split(|byte| *byte == b'.').next();
+        }
+        let Some((separator, after)) = rest[end..].split_first() else { return identifier };
         out.push(*separator);
         rest = after;
     }
@@ -68,16 +102,14 @@ fn leading_word(segment: &[u8]) -> &[u8] {
     if !segment.iter().all(|byte| byte.is_ascii_alphanumeric() || is_joiner(byte)) {
         return &[];
     }
-    let end = match segment.iter().position(u8::is_ascii_digit) {
-        Some(digit) => segment[..digit].iter().rposition(is_joiner).map_or(0, |joiner| joiner + 1),
-        None => segment.len(),
-    };
-    if end > MAX_WORD_BYTES { &[] } else { &segment[..end] }
+    let is_word = |part: &&[u8]| part.len() <= MAX_WORD_BYTES && !part.iter().any(u8::is_ascii_digit);
+    &segment[..segment.split_inclusive(is_joiner).take_while(is_word).map(<[u8]>::len).sum()]
 }
 
 /// What is known about one pattern.
 #[derive(Debug, Default)]
 pub(super) struct Pattern {
+    id: PatternId,
     text: Vec<u8>,
     misses: u64,
     spent_us: u64,
@@ -89,6 +121,11 @@ pub(super) struct Pattern {
     usual_octaves: f32,
     variance: f32,
     measurements: u32,
+    /// How often a new key follows a miss of its own, and how often it is modified later.
+    rebuilds: Rate,
+    modifications: Rate,
+    /// How often a rebuild is followed by the write of a much larger key.
+    leads: Rate,
 }
 
 impl Pattern {
@@ -111,11 +148,44 @@ impl Pattern {
         self.variance = (1.0 - rate) * (self.variance + rate * deviation * deviation);
     }
 
-    /// Counts a miss of the key with this hash.
-    pub(super) fn count(&mut self, hash: u64, spent_us: u64) {
+    /// Counts a new key, which has either been missed itself, or is written in the burst of another key's rebuild.
+    pub(super) fn note_creation(&mut self, was_missed: bool) {
+        self.rebuilds.add(was_missed);
+        self.modifications.add(false);
+        if was_missed {
+            self.leads.add(false);
+        }
+    }
+
+    /// Counts the first change of a key after its creation.
+    pub(super) fn note_modification(&mut self) {
+        self.modifications.add_event();
+    }
+
+    /// Returns true if the keys are often changed after their creation, as sessions and counters are. Those may begin with a
+    /// miss too.
+    pub(super) fn holds_state(&self) -> bool {
+        self.modifications.exceeds(CREATIONS_PER_MODIFICATION)
+    }
+
+    /// Returns true if the application computes the keys when it misses them. A pattern without a word may mix all kinds of keys.
+    pub(super) fn is_rebuilt_on_demand(&self) -> bool {
+        self.measurements >= MIN_MEASUREMENTS
+            && self.rebuilds.exceeds(CREATIONS_PER_REBUILD)
+            && !self.holds_state()
+            && self.text.iter().any(u8::is_ascii_alphabetic)
+    }
+
+    /// Returns true if the keys only lead to others that hold the results, as the header keys of Django's `cache_page` do.
+    pub(super) fn is_index(&self) -> bool {
+        self.leads.exceeds(2)
+    }
+
+    /// Counts a miss of the key with this hash that took `cost_us`, of which `spent_us` are attributed to this pattern.
+    pub(super) fn count(&mut self, hash: u64, spent_us: u64, cost_us: u64) {
         self.misses += 1;
         self.spent_us += spent_us;
-        self.priority += spent_us;
+        self.priority += cost_us;
         self.keys |= 1 << (hash % 64);
     }
 }
@@ -129,30 +199,48 @@ pub(super) struct Patterns {
 }
 
 impl Patterns {
-    /// Returns the pattern of a key. If the table is full, a new pattern displaces the one with the lowest priority.
-    pub(super) fn of_key(&mut self, key: &[u8]) -> &mut Pattern {
+    /// Looks up a key's pattern. If the table is full, a new pattern displaces the one with the lowest priority.
+    pub(super) fn shape_of(&mut self, key: &[u8]) -> KeyShape {
         self.lookups += 1;
         if self.lookups.is_multiple_of(HALF_LIFE_MISSES) {
             self.patterns.iter_mut().for_each(|pattern| pattern.priority /= 2);
         }
-        write_pattern(key, &mut self.scratch);
-        if let Some(index) = self.patterns.iter().position(|pattern| pattern.text == self.scratch) {
-            return &mut self.patterns[index];
-        }
-        let mut new = Pattern { text: self.scratch.clone(), ..Pattern::default() };
+        let identifier = write_pattern(key, &mut self.scratch).map(hash_of);
+        let id = hash_of(&self.scratch);
+        let index = self.patterns.iter().position(|pattern| pattern.id == id).unwrap_or_else(|| self.add(id));
+        KeyShape { pattern: id, index, identifier }
+    }
+
+    fn add(&mut self, id: PatternId) -> usize {
+        let mut new = Pattern { id, text: self.scratch.clone(), ..Pattern::default() };
         if self.patterns.len() == MAX_PATTERNS
             && let Some(lowest) = (0..MAX_PATTERNS).min_by_key(|index| self.patterns[*index].priority)
         {
             new.priority = self.patterns.swap_remove(lowest).priority;
         }
         self.patterns.push(new);
-        self.patterns.last_mut().expect("a pattern was just added")
+        self.patterns.len() - 1
+    }
+
+    /// Returns the pattern of the key that was looked up last.
+    pub(super) fn get(&mut self, shape: KeyShape) -> &mut Pattern {
+        &mut self.patterns[shape.index]
+    }
+
+    /// Records that a rebuild of a key with this pattern was followed by the write of a much larger key.
+    pub(super) fn note_index(&mut self, id: PatternId) {
+        if let Some(pattern) = self.patterns.iter_mut().find(|pattern| pattern.id == id) {
+            pattern.leads.add_event();
+        }
     }
 
     /// Returns at most `limit` patterns, those with the most recent origin time first.
     pub(super) fn most_expensive(&self, limit: usize) -> Vec<PatternTime> {
-        let mut shared: Vec<&Pattern> =
-            self.patterns.iter().filter(|pattern| pattern.keys.count_ones() >= MIN_KEYS).collect();
+        let mut shared: Vec<&Pattern> = self
+            .patterns
+            .iter()
+            .filter(|pattern| pattern.keys.count_ones() >= MIN_KEYS && !pattern.is_index())
+            .collect();
         shared.sort_by_key(|pattern| std::cmp::Reverse(pattern.priority.min(pattern.spent_us)));
         let time = |pattern: &Pattern| PatternTime {
             pattern: String::from_utf8_lossy(&pattern.text).into_owned(),

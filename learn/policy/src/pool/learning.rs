@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::Pool;
 use crate::learned::{Learning, Model, TrainingStats};
-use crate::miss_cost::MissCost;
+use crate::miss_cost::{ClientId, MissCost};
 use crate::rank::Rank;
 use crate::sample::{AccessKind, Sample, SampledAccess};
 
@@ -35,14 +35,6 @@ impl Pool {
         self.is_for_replicas
     }
 
-    /// Starts measuring the cost of a miss. A replica's misses are not measured, because the write goes to the primary.
-    #[inline]
-    pub fn time_miss(&self, hash: u64, now_us: u64) {
-        if !self.is_for_replicas {
-            self.meter.note_miss(hash, now_us);
-        }
-    }
-
     /// Counts the miss cost of a new key towards the typical cost.
     #[inline]
     pub(crate) fn note_miss_cost(&self, cost: MissCost) {
@@ -67,10 +59,12 @@ impl Pool {
         self.learning.iter().for_each(|learning| learning.ignore_costs(ignores_costs));
     }
 
-    /// Records that a read did not find the key with this hash.
+    /// Records that a read did not find the key with this hash, and starts measuring the cost of that. A replica's misses are
+    /// not measured, because the write goes to the primary.
     #[inline]
-    pub fn miss(&self, hash: u64) {
-        if self.sample.has(hash) {
+    pub fn miss(&self, hash: u64, client: Option<ClientId>, now_us: u64) {
+        // A cache that had the key would not have seen the misses behind its lock, so they must not count as hits for it.
+        if !self.is_for_replicas && self.meter.note_miss(hash, client, now_us) && self.sample.has(hash) {
             self.sample.record(SampledAccess::new(hash, AccessKind::Missed, 0, None));
         }
     }
@@ -102,6 +96,7 @@ impl Pool {
         let mut seen = self.sample.take(std::mem::take(&mut spare));
         if let Some(learning) = self.learner() {
             learning.learn(&seen, self.items(), self.has_evicted());
+            learning.follow_lru(&seen, self.room());
             self.update_sample_range();
         }
         show(&seen);

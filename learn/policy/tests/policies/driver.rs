@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use predis_policy::{Entries, EntryInfo, Eviction, Evictor, Key, MissCost, PolicyKind, Pool, Rank};
+use predis_policy::{Entries, EntryInfo, Eviction, Evictor, History, Key, MissCost, PolicyKind, Pool, Rank};
 use predis_types::mix64;
 
 /// How many entries a walk shows at a time: few, so that much happens in between.
@@ -157,6 +157,31 @@ impl Cache {
     /// Adds a key that is not held. Makes no room for it.
     pub(crate) fn insert(&mut self, key: u64, cost: u64, tick: u64) {
         self.touch(key, cost, tick);
+    }
+
+    /// Adds a key that the application cannot rebuild.
+    pub(crate) fn insert_protected(&mut self, key: u64, cost: u64, tick: u64) {
+        self.insert(key, cost, tick);
+        let at = self.home(key);
+        let Partition { evictor, table } = &mut self.partitions[at];
+        let held = table.0.get_mut(&mix64(key)).expect("the key was just inserted");
+        held.rank = evictor.protect(held.rank, true);
+    }
+
+    /// Adds a key of cost 1 that comes from a file.
+    pub(crate) fn load(&mut self, key: u64, history: History, tick: u64) {
+        let at = self.home(key);
+        let Partition { evictor, table } = &mut self.partitions[at];
+        let entry = Key { hash: mix64(key), cost: 1, expire_at_ms: None };
+        let rank = evictor.adopt(&self.pool, entry, tick);
+        let rank = evictor.restore(&self.pool, entry, rank, history, tick);
+        table.0.insert(entry.hash, Held { key, rank, cost: 1 });
+        self.publish(at);
+    }
+
+    pub(crate) fn histories(&self, tick: u64) -> Vec<(u64, History)> {
+        let clock = self.pool.clock(tick);
+        self.held().map(|held| (held.key, clock.history(held.rank))).collect()
     }
 
     pub(crate) fn hit(&mut self, key: u64, tick: u64) {

@@ -3,7 +3,9 @@
 
 mod accounting;
 mod driver;
+mod history;
 mod models;
 mod partitions;
+mod protection;
 mod redis;
 mod shift;

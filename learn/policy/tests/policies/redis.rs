@@ -38,7 +38,7 @@ fn volatile_policies_take_only_what_expires() {
     for (kind, expected) in [
         (PolicyKind::VolatileTtl, Some([4, 1, 3, 2])),
         (PolicyKind::VolatileLru, Some([2, 3, 4, 1])),
-        (PolicyKind::VolatileLfu, Some([2, 3, 4, 1])),
+        (PolicyKind::VolatileLfu, None),
         (PolicyKind::VolatileRandom, None),
     ] {
         let mut cache = Cache::new(kind, 1, u64::MAX);
@@ -72,4 +72,33 @@ fn noeviction_takes_nothing() {
     cache.expire(4, Some(1), 10);
     assert!(cache.pool.over() && !cache.pool.has_victims());
     assert_eq!((cache.evict(11), cache.keys().len()), (None, 8));
+}
+
+#[test]
+fn redis_lfu_admits_a_new_working_set_and_exact_lfu_does_not() {
+    for (kind, expected) in [(PolicyKind::AllkeysLfu, 900..=1_000), (PolicyKind::Lfu, 0..=10)] {
+        let mut cache = Cache::new(kind, 16, 8_000);
+        for key in 0..8_000 {
+            cache.insert(key, 1, key);
+            (0..2).for_each(|_| cache.hit(key, key));
+        }
+        for round in 1..=10 {
+            for key in 10_000..11_000 {
+                cache.insert(key, 1, round * 20_000 + key);
+                while cache.pool.over() {
+                    cache.evict(round * 20_000 + key);
+                }
+            }
+        }
+        let admitted = cache.keys().into_iter().filter(|key| *key >= 10_000).count();
+        assert!(expected.contains(&admitted), "{kind}: {admitted}");
+    }
+}
+
+#[test]
+fn volatile_lfu_finds_the_few_keys_that_expire() {
+    let mut cache = Cache::new(PolicyKind::VolatileLfu, 2, u64::MAX);
+    (0..5_000).for_each(|key| cache.insert(key, 1, key));
+    (0..5).for_each(|key| cache.expire(key, Some(9), 5_000));
+    assert_eq!(order(&mut cache).into_iter().collect::<BTreeSet<_>>(), (0..5).collect());
 }

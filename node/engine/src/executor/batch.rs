@@ -33,7 +33,7 @@ use arc_swap::Guard;
 use bytes::BytesMut;
 use predis_replica::{Decision, Hold, ReadDecision, Switchover, decide};
 use predis_resp::{CommandId, CommandSpec, Reply};
-use predis_shard::{PendingRecord, Request};
+use predis_shard::{Context, PendingRecord, Request};
 use predis_types::{Epoch, PartitionId};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -317,7 +317,7 @@ impl<'e> Batch<'e> {
             partition: id,
             epoch,
             shard,
-            cx,
+            cx: Context { source: self.caller.source(), ..cx },
             effects: &mut self.effects,
             waiters,
             locks,

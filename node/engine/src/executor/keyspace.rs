@@ -7,7 +7,7 @@ use crate::partitions::LockTarget;
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply};
 use predis_shard::{
-    Context, Discarded, Effect, HashPosition, Journal, LONG_WORK, PageEntry, PieceError, ScanOptions,
+    Context, Discarded, Effect, HashPosition, Journal, LONG_WORK, Loaded, PageEntry, PieceError, ScanOptions,
     ScanPage, Shard,
 };
 use predis_types::{Database, ScanCursor, Slot};
@@ -33,7 +33,7 @@ pub enum KeyspaceCommand {
         fields_before: u64,
     },
     /// Sets keys from an RDB file, as [`Shard::load`] does. Returns [`KeyspaceReply::Done`].
-    Load(Vec<Effect>),
+    Load(Vec<Loaded>),
     /// Executes writes that a Redis has executed, each in its database, as one change. Returns [`KeyspaceReply::Failures`].
     Replay(Vec<(Database, Vec<Bytes>)>),
     /// Looks up keys, which carry their database's prefix. Returns [`KeyspaceReply::Sizes`].
@@ -180,7 +180,7 @@ impl KeyspaceCommand {
                 keys.iter().map(|entry| entry.key.len() + entry.value.size_bytes()).sum()
             }
             KeyspaceCommand::Append { piece, .. } => piece.key.len() + piece.value.size_bytes(),
-            KeyspaceCommand::Load(effects) => effects.iter().map(Effect::size_bytes).sum(),
+            KeyspaceCommand::Load(keys) => keys.iter().map(|key| key.effect.size_bytes()).sum(),
             KeyspaceCommand::Replay(commands) => {
                 commands.iter().flat_map(|(_, args)| args).map(Bytes::len).sum()
             }

@@ -274,9 +274,10 @@ impl Memory {
 /// other tenants. If too many tenants qualify, those that use at least 90 % of their budget take priority.
 fn assign_shadows(shadows: &mut BTreeMap<TenantId, TenantShadows>, table: &TenantTable) {
     let eligible = |id: TenantId| {
-        table.tenants.get(&id).filter(|tenant| {
-            tenant.primary_pool.budget() != u64::MAX && PolicyKind::ALL.contains(&tenant.policy)
-        })
+        table
+            .tenants
+            .get(&id)
+            .filter(|tenant| tenant.primary_pool.budget() != u64::MAX && tenant.policy.ranks_all_entries())
     };
     let has_free_memory = |id: &TenantId| {
         let pool = eligible(*id).map(|tenant| &tenant.primary_pool);

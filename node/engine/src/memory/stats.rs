@@ -5,11 +5,16 @@
 
 use super::Memory;
 use crate::partitions::LocalReplica;
-use predis_policy::OriginTime;
+use predis_policy::{LfuSettings, OriginTime};
 use predis_shard::{Counters, DatabaseStats, Stats};
 use predis_types::{Database, PartitionId, TenantId, lock};
 
 impl Memory {
+    /// Returns the parameters of Redis's LFU policies on this node.
+    pub fn lfu_settings(&self) -> &LfuSettings {
+        &self.tenants.lfu_settings
+    }
+
     /// Returns a tenant's statistics over all partitions of which this node is the primary. The counters cover everything that
     /// this node has done since its process started or since [`Memory::reset_counters`].
     pub fn stats(&self, tenant: TenantId) -> Stats {
@@ -37,7 +42,8 @@ impl Memory {
     /// Records that one command has missed the keys with these hashes, some of which may belong to other nodes.
     pub fn note_missed_together(&self, tenant: TenantId, hashes: &[u64]) {
         if let Some(pool) = self.tenants.load().pool(tenant) {
-            hashes.iter().for_each(|hash| pool.meter().note_batch_member(*hash, hashes.len()));
+            let now_us = self.partitions.clock.mono_us();
+            hashes.iter().for_each(|hash| pool.meter().note_batch_member(*hash, hashes.len(), now_us));
         }
     }
 

@@ -10,7 +10,7 @@ use super::{
 };
 use arc_swap::{ArcSwap, Guard};
 use predis_model::comparison::Objective;
-use predis_policy::{PolicyKind, Pool};
+use predis_policy::{LfuSettings, PolicyKind, Pool};
 use predis_types::{TenantId, lock};
 use std::sync::{
     Arc, Mutex, MutexGuard,
@@ -44,6 +44,8 @@ pub(super) struct PrimaryUsage {
 /// The tenants of this node.
 pub(crate) struct TenantRegistry {
     partition_count: usize,
+    /// The settings that all pools of the node share.
+    pub(super) lfu_settings: Arc<LfuSettings>,
     table: ArcSwap<TenantTable>,
     /// The number of times that the table has been replaced.
     version: AtomicU64,
@@ -60,6 +62,7 @@ impl TenantRegistry {
         let table = TenantTable { node_bytes, ..TenantTable::default() };
         TenantRegistry {
             partition_count,
+            lfu_settings: Arc::default(),
             table: ArcSwap::from_pointee(table),
             version: AtomicU64::new(0),
             update_lock: Mutex::new(()),
@@ -187,7 +190,9 @@ impl TenantRegistry {
         let old_primary = previous.map(|tenant| Arc::downgrade(&tenant.primary_pool)).unwrap_or_default();
         let old_replica = previous.map(|tenant| Arc::downgrade(&tenant.replica_pool)).unwrap_or_default();
         let limit = previous.map_or(0, |tenant| tenant.primary_pool.budget());
-        let primary = Pool::new(policy, self.partition_count, limit).replacing(old_primary);
+        let primary = Pool::new(policy, self.partition_count, limit)
+            .with_lfu_settings(self.lfu_settings.clone())
+            .replacing(old_primary);
         let replica = primary.for_replicas().replacing(old_replica);
         TenantPools { primary: Arc::new(primary), replica: Arc::new(replica) }
     }

@@ -1,6 +1,7 @@
 //! The client on whose behalf commands are executed.
 
 use predis_resp::Protocol;
+use predis_shard::{ClientId, Source};
 use predis_types::{Database, TenantId};
 
 /// The part of a client's session that affects how its commands are executed.
@@ -28,6 +29,8 @@ pub struct Caller {
     pub needs_min_in_sync: bool,
     /// Whether the writes come from an RDB file or from the Redis that this node follows, instead of from a client.
     pub is_loader: bool,
+    /// The connection, unless many clients share it. The cost of a miss depends on what else the connection does.
+    pub client: Option<ClientId>,
 }
 
 impl Caller {
@@ -45,7 +48,14 @@ impl Caller {
             may_block: true,
             needs_min_in_sync: true,
             is_loader: false,
+            client: None,
         }
+    }
+
+    /// Returns the source of the caller's commands, as a shard sees it.
+    #[inline]
+    pub(crate) fn source(&self) -> Source {
+        Source::client(self.client)
     }
 
     /// Creates the caller that loads Redis's data into the default tenant.

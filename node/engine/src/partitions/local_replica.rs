@@ -9,7 +9,7 @@ use super::{
 };
 use crate::append_log::LogStream;
 use predis_changes::Changes;
-use predis_policy::Pool;
+use predis_policy::{PolicyClock, Pool};
 use predis_replica::{Cursor, Freshness, PrimaryStream, ReplicaStream};
 use predis_shard::{Context, Shard, Unread};
 use predis_types::{PartitionId, Replica, Sequence, TenantId};
@@ -188,6 +188,11 @@ impl Pools {
     #[inline]
     pub(crate) fn get(&self, tenant: TenantId) -> Option<&Arc<Pool>> {
         self.0.iter().find(|(owner, _)| *owner == tenant).map(|(_, pool)| pool)
+    }
+
+    /// Returns a function that reads the clocks of a tenant's pool at `now_us`.
+    pub(crate) fn clocks(&self, now_us: u64) -> impl Fn(TenantId) -> Option<PolicyClock> + Copy + '_ {
+        move |tenant| self.get(tenant).map(|pool| pool.clock(now_us))
     }
 
     /// Sets a tenant's pool and returns the previous one.

@@ -2,7 +2,7 @@
 
 use crate::steady::SteadyTimestamp;
 use predis_policy::Pool;
-use predis_shard::Context;
+use predis_shard::{Context, Source};
 use predis_types::TenantId;
 
 /// The time of an operation, on both the steady and the monotonic clock.
@@ -18,6 +18,14 @@ impl Timestamp {
     /// Returns the context for a shard operation on a tenant's keys at this time.
     pub(crate) fn context(self, tenant: TenantId, rng: u64, pool: &Pool) -> Context<'_> {
         let SteadyTimestamp { steady_ms, wall_ahead_ms } = self.steady;
-        Context { tenant, now_ms: steady_ms, wall_ahead_ms, tick: self.mono_us, rng, pool }
+        Context {
+            tenant,
+            now_ms: steady_ms,
+            wall_ahead_ms,
+            tick: self.mono_us,
+            rng,
+            pool,
+            source: Source::ANONYMOUS,
+        }
     }
 }

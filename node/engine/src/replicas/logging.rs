@@ -289,9 +289,10 @@ impl Replicas {
         let Some(SnapshotProgress { cursor, unread }) = &mut stream.snapshot else {
             return SnapshotStep::Done;
         };
+        let clocks = replica.pools.clocks(self.partitions.clock.mono_us());
         // Reading fails only if the device has failed, and then the node is about to exit.
         let Ok((tenant, effects, next)) =
-            page(&replica.shard, *cursor, unread, self.replication.config.page_bytes)
+            page(&replica.shard, *cursor, unread, self.replication.config.page_bytes, clocks)
         else {
             return SnapshotStep::Busy;
         };

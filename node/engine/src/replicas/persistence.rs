@@ -12,7 +12,7 @@ use crate::{
 use bytes::Bytes;
 use predis_changes::{ChangeError, encode_page, page, read, with_shifted_expiry};
 use predis_replica::{Cursor, Freshness, ReplicaStream};
-use predis_shard::{DeviceFailed, Effect, Unread};
+use predis_shard::{DeviceFailed, Loaded, Unread};
 use predis_types::{PartitionId, TenantId, lock};
 
 impl Replicas {
@@ -43,11 +43,11 @@ impl Replicas {
     ) -> Result<(Bytes, Option<Cursor>), DeviceFailed> {
         let retained = lock(&self.retained);
         let Some(Retained { replica, .. }) = retained.get(&id) else { return Ok((Bytes::new(), None)) };
-        let (tenant, effects, next) = page(&replica.shard, from, unread, self.replication.config.page_bytes)?;
-        Ok((
-            with_shifted_expiry(encode_page(tenant, 0, &effects), self.partitions.now().steady.wall_ahead_ms),
-            next,
-        ))
+        let now = self.partitions.now();
+        let clocks = replica.pools.clocks(now.mono_us);
+        let (tenant, effects, next) =
+            page(&replica.shard, from, unread, self.replication.config.page_bytes, clocks)?;
+        Ok((with_shifted_expiry(encode_page(tenant, 0, &effects), now.steady.wall_ahead_ms), next))
     }
 
     /// Retains an empty replica for [`Replicas::load`] to fill. Does nothing if a replica that is at least as advanced is
@@ -92,13 +92,13 @@ impl Replicas {
         if let Some(pool) = Memory::pool_of(replica, &table, change.tenant) {
             let (shard, cx) = replica.shard_and_context(change.tenant, pool, now, 0);
             change.effects.iter().for_each(|effect| shard.apply(&cx, effect, None));
-            change.miss_costs.iter().for_each(|(key, cost)| shard.set_miss_cost(&cx, key, *cost));
+            change.apply_profiles(shard, &cx);
         }
         Ok(())
     }
 
     /// Like [`Replicas::load`], for keys from an RDB file.
-    pub fn load_keys(&self, id: PartitionId, tenant: TenantId, keys: &[Effect]) {
+    pub fn load_keys(&self, id: PartitionId, tenant: TenantId, keys: &[Loaded]) {
         let mut retained = lock(&self.retained);
         let table = self.memory.tenants.load();
         if let Some(Retained { replica, is_loaded: false, .. }) = retained.get_mut(&id)

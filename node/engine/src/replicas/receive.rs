@@ -266,7 +266,7 @@ impl Replicas {
                 shard.apply(&cx, effect, shared_value);
             }
         }
-        change.miss_costs.iter().for_each(|(key, cost)| shard.set_miss_cost(&cx, key, *cost));
+        change.apply_profiles(shard, &cx);
         if shard.has_exports() {
             shard.end_change(change.tenant);
         }

@@ -8,7 +8,7 @@ use crate::partitions::{LocalReplica, LockedPartition, PageId, Partition, Replic
 use bytes::Bytes;
 use predis_changes::{Changes, encode_page, page};
 use predis_replica::{Ack, Cursor, Decision, EntryStore, Part, decide};
-use predis_shard::{DeviceFailed, Effect, Effects, Shard, Unread};
+use predis_shard::{DeviceFailed, Effect, Effects, Unread};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -120,7 +120,7 @@ struct GrowingPage<'a> {
 
 impl GrowingPage<'_> {
     /// Adds the tenant's next keys until the page has half of `page_bytes` or [`MAX_PAGE_KEYS`] keys.
-    fn fill(self, shard: &Shard, page_bytes: u64) -> Result<(), DeviceFailed> {
+    fn fill(self, replica: &LocalReplica, page_bytes: u64, now_us: u64) -> Result<(), DeviceFailed> {
         let mut size_bytes = page_size_bytes(self.effects) as u64;
         while let Some(from) = self.next.filter(|from| from.tenant == self.tenant)
             && self.unread.is_empty()
@@ -128,7 +128,13 @@ impl GrowingPage<'_> {
             && size_bytes < page_bytes / 2
         {
             let mut unread = Vec::new();
-            let (tenant, effects, next) = page(shard, from, &mut unread, page_bytes - size_bytes)?;
+            let (tenant, effects, next) = page(
+                &replica.shard,
+                from,
+                &mut unread,
+                page_bytes - size_bytes,
+                replica.pools.clocks(now_us),
+            )?;
             // A page has the keys of one tenant.
             if tenant != self.tenant {
                 break;
@@ -270,11 +276,12 @@ impl Replication {
         let page_bytes = self.config.bytes_of_page(head.index).max((change_bytes / 2).min(MAX_PAGE_BYTES));
         // Reading fails only if the device has failed, and then the node is about to exit.
         let (tenant, mut effects, mut next) =
-            page(&replica.shard, head.from, &mut remainders, page_bytes).ok()?;
+            page(&replica.shard, head.from, &mut remainders, page_bytes, replica.pools.clocks(started_us))
+                .ok()?;
         if page_bytes > self.config.page_bytes {
             let page =
                 GrowingPage { tenant, effects: &mut effects, next: &mut next, unread: &mut remainders };
-            page.fill(&replica.shard, page_bytes).ok()?;
+            page.fill(replica, page_bytes, started_us).ok()?;
         }
         if !remainders.is_empty() {
             let next_page_id = PageId { index: head.index + 1, ..page_id };

@@ -58,6 +58,7 @@ impl Rebuilt {
             tick: 0,
             rng: 0,
             pool: &self.pool,
+            source: predis_shard::Source::ANONYMOUS,
         };
         change.effects.iter().for_each(|effect| self.shard.apply(&cx, effect, None));
     }

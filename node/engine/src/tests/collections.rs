@@ -115,7 +115,15 @@ fn fields_by_page(len: u32) -> Vec<usize> {
     let mut shard =
         Shard::new(PartitionId(0), KeyHasher::new([1, 2])).with_tuning(std::sync::Arc::new(tuning));
     let pool = predis_policy::Pool::new(predis_policy::PolicyKind::Lru, 1, u64::MAX);
-    let cx = Context { tenant: TENANT, now_ms: 0, wall_ahead_ms: 0, tick: 0, rng: 0, pool: &pool };
+    let cx = Context {
+        tenant: TENANT,
+        now_ms: 0,
+        wall_ahead_ms: 0,
+        tick: 0,
+        rng: 0,
+        pool: &pool,
+        source: predis_shard::Source::ANONYMOUS,
+    };
     let names: Vec<[u8; 4]> = (0..len).map(u32::to_le_bytes).collect();
     let fields = pack(names.iter().map(|name| (&name[..], Some(&b"v"[..]))));
     let value = Value::new(1, &fields[..]).unwrap();
@@ -126,7 +134,7 @@ fn fields_by_page(len: u32) -> Vec<usize> {
     let mut cursor = Some(predis_replica::Cursor::default());
     let mut counts = Vec::new();
     while let Some(from) = cursor {
-        let (_, effects, next) = predis_changes::page(&shard, from, &mut unread, 4096).unwrap();
+        let (_, effects, next) = predis_changes::page(&shard, from, &mut unread, 4096, |_| None).unwrap();
         for effect in assembler.add(effects, &unread) {
             match effect {
                 Effect::Set { value, .. } if counts.is_empty() => {

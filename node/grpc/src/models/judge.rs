@@ -2,7 +2,8 @@
 
 use predis_cluster::Running;
 use predis_engine::{ActiveModels, NamedModel, ShadowReport};
-use predis_proto::admin::{JudgeModelsReply, Judgement, ModelsInForce, ProbationScore, ShadowScore};
+use predis_model::protected::ProtectedReads;
+use predis_proto::admin::{self, JudgeModelsReply, Judgement, ModelsInForce, ProbationScore, ShadowScore};
 use predis_resp::CommandId;
 use predis_shard::Shard;
 
@@ -46,6 +47,7 @@ fn shadow_results(tenant: &str, report: ShadowReport) -> Judgement {
         recent_gain: score.recent_gain,
         cost_us: score.cost_us,
         saved_us: score.saved_us,
+        protected_reads: Some(protected_reads(score.protected)),
     });
     Judgement {
         tenant: tenant.to_owned(),
@@ -65,9 +67,14 @@ fn shadow_results(tenant: &str, report: ShadowReport) -> Judgement {
             saved_us: score.hits.cost_us,
             previous_saved_us: score.previous_hits.cost_us,
             rms_cost_us: score.rms_cost_us(),
+            protected_reads: Some(protected_reads(score.protected)),
         }),
         objective: report.objective.name().to_owned(),
     }
+}
+
+fn protected_reads(ProtectedReads { lru_hits, lost, gained }: ProtectedReads) -> admin::ProtectedReads {
+    admin::ProtectedReads { lru_hits, lost, gained }
 }
 
 fn active_models(tenant: &str, ActiveModels { models, split, policy }: &ActiveModels) -> ModelsInForce {

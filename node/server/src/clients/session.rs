@@ -25,6 +25,7 @@ use predis_device::Ring;
 use predis_engine::{Caller, ReplyBuffer};
 use predis_io::DescriptorSlot;
 use predis_resp::{CommandId, Protocol, Reply};
+use predis_shard::ClientId;
 use predis_types::{Database, PartitionId, Secret, TenantId, lock};
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -454,6 +455,7 @@ impl Session {
             may_block: self.may_block(),
             needs_min_in_sync: true,
             is_loader: false,
+            client: self.may_block().then(|| ClientId::new(self.id)),
         }
     }
 

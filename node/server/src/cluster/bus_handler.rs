@@ -77,7 +77,8 @@ impl Server {
             }
             (Topic::Invalidate, _) => context.tracking.on_remote_change(tenant, &message.args),
 
-            // The cost of misses.
+            // Eviction.
+            (Topic::AccessProfiles, _) => self.receive_access_profiles(tenant, &message.args),
             (Topic::MissedTogether, Some(hashes)) => self.receive_shared_misses(tenant, hashes),
 
             // Replication.

@@ -188,6 +188,11 @@ pub struct ClusterBus {
     seen_subscriptions: Mutex<BTreeMap<NodeId, SubscriptionVersion>>,
 }
 
+/// Returns true if a message only guides eviction. It must not add to a backlog, and its loss does not count.
+fn is_advisory(message: &Note) -> bool {
+    matches!(message.topic(), Topic::MissedTogether | Topic::AccessProfiles)
+}
+
 /// Builds a cluster bus message that does not refer to a sharded channel.
 pub fn bus_message(tenant: TenantId, topic: Topic, args: &[Bytes]) -> Note {
     Note { tenant: tenant.0, topic: topic.into(), args: args.to_vec(), ..Note::default() }
@@ -202,6 +207,11 @@ impl ClusterBus {
     /// Queues a message for the other members in this node's region, without waiting.
     pub(crate) fn broadcast_in_region(&self, message: &Note) {
         self.enqueue(message, Recipients::Within(Scope::Region), None);
+    }
+
+    /// Queues a message for one other member, without waiting.
+    pub(crate) fn send_to(&self, node: NodeId, message: &Note) {
+        self.enqueue(message, Recipients::Only(node), None);
     }
 
     /// Sends a message to all other members, and returns the replies of those in `scope`. Members that fail to reply are
@@ -324,8 +334,7 @@ impl ClusterBus {
             if !is_recipient {
                 continue;
             }
-            // A report on misses only refines a measurement, so it must not add to a backlog, and its loss does not count.
-            if message.topic() == Topic::MissedTogether && queue.size_bytes > BACKPRESSURE_BYTES / 2 {
+            if is_advisory(message) && queue.size_bytes > BACKPRESSURE_BYTES / 2 {
                 continue;
             }
             if queue.size_bytes > MAX_QUEUE_BYTES {

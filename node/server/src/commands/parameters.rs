@@ -71,6 +71,12 @@ pub(crate) enum IncarnationChange {
     HllSparseBytes(i64),
     /// The number of entries in one node of a stream, on this node.
     StreamNodeEntries(i64),
+    /// How slowly the counter of Redis's LFU policies rises on this node.
+    LfuLogFactor(u32),
+    /// The idle minutes after which that counter falls by one.
+    LfuDecayMinutes(u32),
+    /// The number of keys that those policies sample for each eviction.
+    EvictionSamples(u32),
     /// How long a script may run, in milliseconds, before this node replies BUSY to the commands that wait for it.
     BusyThreshold(u64),
 }
@@ -79,12 +85,16 @@ impl IncarnationChange {
     /// Stores the value.
     pub(crate) fn apply(self, context: &NodeContext) {
         let tuning = &context.engine.partitions.tuning;
+        let lfu = context.engine.memory.lfu_settings();
         match self {
             IncarnationChange::TrackedKeys(max_keys) => context.tracking.set_max_keys(max_keys),
             IncarnationChange::HllSparseBytes(bytes) => tuning.hll_sparse_max_bytes.store(bytes, Relaxed),
             IncarnationChange::StreamNodeEntries(count) => {
                 tuning.stream_node_max_entries.store(count, Relaxed)
             }
+            IncarnationChange::LfuLogFactor(factor) => lfu.log_factor.store(factor, Relaxed),
+            IncarnationChange::LfuDecayMinutes(minutes) => lfu.decay_minutes.store(minutes, Relaxed),
+            IncarnationChange::EvictionSamples(count) => lfu.samples.store(count, Relaxed),
             IncarnationChange::BusyThreshold(ms) => context.engine.executor.set_busy_ms(ms),
         }
     }
@@ -95,6 +105,7 @@ pub(super) fn current_value(request: &Request<'_>, setting: &Setting) -> String 
     let context = &request.server.context;
     let tunables = &context.tunables;
     let tuning = &context.engine.partitions.tuning;
+    let lfu = context.engine.memory.lfu_settings();
     let state = context.meta.published().state;
     match setting.id {
         Id::ACLFILE => context.access_config.acl_file.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -106,6 +117,9 @@ pub(super) fn current_value(request: &Request<'_>, setting: &Setting) -> String 
         Id::CLUSTER_ENABLED if request.session.listener == ListenerKind::Proxy => "no".to_owned(),
         Id::CLUSTER_ENABLED => "yes".to_owned(),
         Id::HLL_SPARSE_MAX_BYTES => tuning.hll_sparse_max_bytes.load(Relaxed).to_string(),
+        Id::LFU_DECAY_TIME => lfu.decay_minutes.load(Relaxed).to_string(),
+        Id::LFU_LOG_FACTOR => lfu.log_factor.load(Relaxed).to_string(),
+        Id::MAXMEMORY_SAMPLES => lfu.samples.load(Relaxed).to_string(),
         Id::MAXMEMORY => max_memory(request).unwrap_or(0).to_string(),
         Id::MAXMEMORY_CLIENTS => tunables.client_memory_limit().to_parameter(tunables.host_limit_bytes()),
         Id::NOTIFY_KEYSPACE_EVENTS => {
@@ -148,6 +162,9 @@ pub(crate) fn parse(setting: &'static Setting, value: &[u8]) -> Result<Change, S
             }))
         }
         Id::HLL_SPARSE_MAX_BYTES => Change::Incarnation(IncarnationChange::HllSparseBytes(number()?)),
+        Id::LFU_DECAY_TIME => Change::Incarnation(IncarnationChange::LfuDecayMinutes(number()? as u32)),
+        Id::LFU_LOG_FACTOR => Change::Incarnation(IncarnationChange::LfuLogFactor(number()? as u32)),
+        Id::MAXMEMORY_SAMPLES => Change::Incarnation(IncarnationChange::EvictionSamples(number()? as u32)),
         Id::MAXMEMORY => Change::MaxMemory(Some(number()? as u64).filter(|bytes| *bytes > 0)),
         Id::MAXMEMORY_CLIENTS => Change::Tunable(TunableChange::ClientMemory(text.parse()?)),
         Id::NOTIFY_KEYSPACE_EVENTS => Change::Notify(
@@ -252,8 +269,8 @@ mod tests {
         assert!(matches!(parse_policy("volatile-TTL"), Ok(Change::Policy(PolicyKind::VolatileTtl))));
         assert_eq!(
             parse_policy("mru").unwrap_err(),
-            "argument(s) must be one of the following: allkeys-lru, fifo, s3fifo, sieve, 2q, arc, allkeys-lfu, gdsf, \
-             lirs, wtinylfu, learned, allkeys-random, volatile-lru, volatile-lfu, volatile-random, volatile-ttl, noeviction"
+            "argument(s) must be one of the following: allkeys-lru, fifo, s3fifo, sieve, 2q, arc, lfu, gdsf, \
+             lirs, wtinylfu, learned, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random, volatile-ttl, noeviction"
         );
         assert!(matches!(parse(MAXMEMORY, b"0"), Ok(Change::MaxMemory(None))));
         assert!(parse(MAX_CLIENTS, b"0").is_err() && parse(TIMEOUT, b"-1").is_err());

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use predis_policy::WriteKind;
 use predis_resp::{IntegerText, Reply, parse_integer};
 
 use super::deadline::{Deadline, Unit};
@@ -184,6 +185,7 @@ fn increment(
         }
     } else {
         // The expiry time is an effect of its own, because it has a keyspace event of its own.
+        store.declare(WriteKind::Update);
         store.set(key, &value[..], old_expiry);
         if new_expiry != old_expiry {
             store.expire(key, new_expiry);

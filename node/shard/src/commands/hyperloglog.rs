@@ -6,6 +6,7 @@
 //! ```
 //! The estimate is Ertl's (New cardinality estimation algorithms for HyperLogLog sketches, 2017).
 
+use predis_policy::WriteKind;
 use predis_resp::Reply;
 
 use super::{ensure, word};
@@ -147,6 +148,7 @@ fn replace(store: &mut Store<'_>, key: Key<'_>, registers: &Registers) {
 
 fn set(store: &mut Store<'_>, key: Key<'_>, string: &[u8]) {
     let expire_at_ms = store.lookup(key).and_then(|at| store.entry(at).expire_at_ms());
+    store.declare(WriteKind::Update);
     store.set(key, string, expire_at_ms);
 }
 

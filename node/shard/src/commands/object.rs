@@ -17,7 +17,7 @@ use crate::store::Store;
 const EMBEDDED_BYTES: usize = 44;
 
 /// A node's ticks are microseconds.
-pub(crate) const TICKS_PER_SECOND: u64 = 1_000_000;
+const TICKS_PER_SECOND: u64 = 1_000_000;
 
 /// For how many seconds a hint holds when nothing is said, and at most.
 const HINT_SECONDS: i64 = 300;
@@ -56,15 +56,20 @@ pub(crate) fn refcount(store: &mut Store<'_>, request: &Request<'_>) -> Result<R
 /// `OBJECT IDLETIME key`: whole seconds since it was last used, where the policy keeps that.
 pub(crate) fn idletime(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let Some(at) = store.lookup(request.key()) else { return Ok(Reply::Null) };
-    let kind = store.cx.pool.kind();
-    let used_at = kind.last_use(store.entry(at).rank()).ok_or(CommandError::NoIdleTime(kind.name()))?;
-    Ok(Reply::Integer((store.cx.tick.saturating_sub(used_at) / TICKS_PER_SECOND) as i64))
+    let clock = store.cx.pool.clock(store.cx.tick);
+    let idle_s = clock.idle_s(store.entry(at).rank()).ok_or(CommandError::NoIdleTime(clock.kind().name()))?;
+    Ok(Reply::Integer(idle_s as i64))
 }
 
 /// `OBJECT FREQ key`: how often it was used, where the policy keeps that.
 pub(crate) fn freq(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let Some(at) = store.lookup(request.key()) else { return Ok(Reply::Null) };
-    let uses = store.cx.pool.kind().uses(store.entry(at).rank()).ok_or(CommandError::NoFrequency)?;
+    let uses = store
+        .cx
+        .pool
+        .clock(store.cx.tick)
+        .frequency(store.entry(at).rank())
+        .ok_or(CommandError::NoFrequency)?;
     Ok(Reply::Integer(uses as i64))
 }
 

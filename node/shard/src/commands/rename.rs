@@ -38,7 +38,7 @@ fn relocate(store: &mut Store<'_>, at: Place, from: Key<'_>, to: Key<'_>) -> Res
         duplicate(store, at, to)?;
     }
     store.delete(from);
-    if let Some(moved) = miss_cost.is_known().then(|| store.lookup(to)).flatten() {
+    if let Some(moved) = (!miss_cost.is_empty()).then(|| store.lookup(to)).flatten() {
         store.set_miss_cost(to, moved, miss_cost);
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! The commands that replace strings: SET, SETNX, SETEX, PSETEX, GETSET, MSET, MSETNX and MSETEX.
 
+use predis_policy::WriteKind;
 use predis_resp::{CommandId, Reply, WrongArity, parse_integer};
 
 use super::compare::Comparison;
@@ -135,6 +136,9 @@ fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
         if is_forbidden {
             return Ok(if options.get { reply } else { Reply::Null.into() });
         }
+        if options.nx {
+            store.declare(WriteKind::IfAbsent);
+        }
         if options.keep_ttl {
             set_keeping_ttl(store, key, request.value(2), found);
             return Ok(reply);
@@ -148,6 +152,7 @@ fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
 pub(crate) fn setnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let absent = store.lookup(request.key()).is_none();
     if absent {
+        store.declare(WriteKind::IfAbsent);
         set_or_expire(store, request.key(), request.value(2), None);
     }
     Ok(Reply::Integer(i64::from(absent)))

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-use predis_rdb::{Dialect, HashEncoding, Shape};
+use predis_rdb::{HashEncoding, Shape};
 use predis_types::packed::Unpack;
 
-use super::output::Output;
+use super::SnapshotOptions;
+use super::output::{KeyHead, Output};
 use crate::collection::{Fields, Order, Pair};
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::types::stream::StreamWriter;
@@ -33,8 +34,9 @@ enum Unwritten {
 pub(super) struct CollectionWriter {
     kind: Kind,
     shape: Shape,
-    /// The key's expiry time by the wall clock.
-    expire_at_ms: Option<u64>,
+    head: KeyHead,
+    /// Whether the record is written later than those of the keys around it, so that its profile must directly precede it.
+    is_deferred: bool,
     /// Whether the key is a JSON document that is still being restored. Its text would make the file unreadable.
     is_omitted: bool,
     has_begun: bool,
@@ -47,7 +49,7 @@ pub(super) struct CollectionWriter {
 
 impl CollectionWriter {
     /// Prepares the record of a collection as it is now.
-    pub(super) fn new(kind: Kind, fields: Fields<'_>, expire_at_ms: Option<u64>, dialect: Dialect) -> Self {
+    pub(super) fn new(kind: Kind, fields: Fields<'_>, head: KeyHead, options: &SnapshotOptions) -> Self {
         let stream = (kind == Kind::STREAM).then(|| Box::new(StreamWriter::new(fields)));
         let count = stream.as_ref().map_or(fields.len(), |stream| stream.entries_left());
         let shape = match kind {
@@ -58,7 +60,7 @@ impl CollectionWriter {
             Kind::JSON => Shape::Json(fields.iter().map(|(_, chunk)| chunk.len()).sum()),
             Kind::EXPIRING_HASH => {
                 let earliest_ms = fields.at(0).and_then(|(_, value)| field_expiry::split(kind, value).0);
-                Shape::Hash(count, HashEncoding::new(earliest_ms, dialect))
+                Shape::Hash(count, HashEncoding::new(earliest_ms, options.dialect))
             }
             _ => Shape::Hash(count, HashEncoding::Plain),
         };
@@ -75,7 +77,8 @@ impl CollectionWriter {
         CollectionWriter {
             kind,
             shape,
-            expire_at_ms,
+            head,
+            is_deferred: fields.cost() > options.piece_bytes,
             is_omitted: kind == Kind::JSON && !json::chunks::is_complete(fields),
             has_begun: false,
             unwritten,
@@ -83,6 +86,16 @@ impl CollectionWriter {
             undo_bytes: 0,
             stream,
         }
+    }
+
+    /// Returns true if the collection is so large that it is written in pieces.
+    pub(super) fn is_deferred(&self) -> bool {
+        self.is_deferred
+    }
+
+    /// Returns true if the key gets no record.
+    pub(super) fn is_omitted(&self) -> bool {
+        self.is_omitted
     }
 
     pub(super) fn kind(&self) -> Kind {
@@ -126,7 +139,10 @@ impl CollectionWriter {
             return true;
         }
         if !std::mem::replace(&mut self.has_begun, true) {
-            out.key(key, self.expire_at_ms, self.shape);
+            if self.is_deferred {
+                out.profiles([self.head].into_iter());
+            }
+            out.key(key, &self.head, self.shape);
         }
         let count = (size_bytes.saturating_mul(fields.len() as u64) / fields.cost().max(1)).max(1);
         let count = if size_bytes >= fields.cost() { usize::MAX } else { count as usize };

@@ -19,6 +19,7 @@ pub use snapshot::{Snapshot, SnapshotError, SnapshotOptions, SnapshotStep};
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
+use predis_policy::PolicyClock;
 use predis_types::{TenantId, lock};
 
 use crate::data::Data;
@@ -57,6 +58,11 @@ impl Exports {
         if let Some(feed) = &mut self.feed {
             feed.translate_move(data, cx, [from, to], expire_at_ms);
         }
+    }
+
+    /// Must be called when the keys move to another pool, which may give their ranks another meaning.
+    pub(crate) fn set_clock(&self, clock: PolicyClock) {
+        self.snapshots.iter().filter_map(Weak::upgrade).for_each(|snapshot| lock(&snapshot).clock = clock);
     }
 
     fn preserve(&self, data: &Data, hash: u64, effect: &Effect<&[u8]>) {

@@ -3,9 +3,44 @@
 use std::mem::take;
 
 use bytes::Bytes;
-use predis_rdb::{Encoder, Shape};
+use predis_policy::{AccessProfile, PolicyClock, PolicyKind};
+use predis_rdb::{Access, Encoder, Shape};
 use predis_resp::LONG_BYTES;
 use predis_types::Database;
+
+use crate::entry::Entry;
+use crate::rdb_contents::{PROFILES_FIELD, PROFILES_VERSION};
+
+/// What a key's record says besides its name and its value.
+#[derive(Clone, Copy)]
+pub(super) struct KeyHead {
+    /// The expiry time by the wall clock.
+    expire_at_ms: Option<u64>,
+    access: Access,
+    profile: AccessProfile,
+    /// Whether the profile says more than `access`.
+    needs_profile: bool,
+}
+
+impl KeyHead {
+    pub(super) fn of(entry: &Entry<'_>, clock: &PolicyClock, wall_ahead_ms: i64) -> KeyHead {
+        let policy = clock.kind();
+        let profile = AccessProfile { history: clock.history(entry.rank()), miss_cost: entry.miss_cost() };
+        let is_redis_policy = policy == PolicyKind::Lru || PolicyKind::REDIS.contains(&policy);
+        KeyHead {
+            expire_at_ms: entry.expire_at_ms().map(|at_ms| at_ms.saturating_add_signed(wall_ahead_ms)),
+            access: Access {
+                idle_s: profile
+                    .history
+                    .idle_s()
+                    .filter(|_| !policy.is_redis_lfu() && policy != PolicyKind::Noeviction),
+                frequency: profile.history.counter().map(|counter| counter.0),
+            },
+            profile,
+            needs_profile: !is_redis_policy || !profile.miss_cost.is_empty(),
+        }
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Output {
@@ -22,13 +57,22 @@ impl Output {
         self.chunk_bytes + self.encoder.size_bytes()
     }
 
-    /// Begins the record of a stored key. `expire_at_ms` is a time of the wall clock.
-    pub(super) fn key(&mut self, stored_key: &[u8], expire_at_ms: Option<u64>, shape: Shape) {
+    /// Writes the access profiles of the keys whose records follow, if they have more to say than those records.
+    pub(super) fn profiles(&mut self, heads: impl Iterator<Item = KeyHead> + Clone) {
+        if heads.clone().any(|head| head.needs_profile) {
+            let mut value = vec![PROFILES_VERSION];
+            heads.for_each(|head| value.extend(head.profile.to_bytes()));
+            self.encoder.aux(PROFILES_FIELD, value);
+        }
+    }
+
+    /// Begins the record of a stored key.
+    pub(super) fn key(&mut self, stored_key: &[u8], head: &KeyHead, shape: Shape) {
         let (database, key) = Database::split(stored_key);
         if self.database.replace(database) != Some(database) {
             self.encoder.select(database.number());
         }
-        self.encoder.key(key, expire_at_ms, shape);
+        self.encoder.key(key, head.expire_at_ms, head.access, shape);
     }
 
     /// Appends a string. `share` returns the same bytes without copying them.

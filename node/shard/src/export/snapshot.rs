@@ -8,11 +8,12 @@ use std::mem::take;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use predis_policy::PolicyClock;
 use predis_rdb::{Dialect, Encoder, Shape};
 use predis_types::TenantId;
 
 use super::collection::CollectionWriter;
-use super::output::Output;
+use super::output::{KeyHead, Output};
 use super::read_from_device;
 use crate::arena::Place;
 use crate::collection::Fields;
@@ -89,6 +90,7 @@ impl Snapshot {
         let state = State {
             options,
             wall_ahead_ms: cx.wall_ahead_ms,
+            clock: cx.pool.clock(cx.tick),
             cursor: Some(HashPosition::START),
             handled: BTreeSet::new(),
             records,
@@ -123,6 +125,8 @@ impl Snapshot {
 pub(super) struct State {
     options: SnapshotOptions,
     wall_ahead_ms: i64,
+    /// The clocks of the keys' pool when the snapshot began, or when the keys moved to that pool.
+    pub(super) clock: PolicyClock,
     /// The position of the first key that has not been visited, or `None` if all have been.
     cursor: Option<HashPosition>,
     /// The keys beyond the cursor that have changed since the snapshot began, by [`fingerprint`].
@@ -281,22 +285,29 @@ impl State {
     /// Writes the records of keys. Those of large collections are only prepared.
     fn write_entries(&mut self, data: &Data, entries: &[Entry<'_>]) -> Result<(), SnapshotError> {
         let mut from_device = read_from_device(data, entries.iter().copied())?.into_iter();
+        let mut immediate = Vec::with_capacity(entries.len());
         for entry in entries {
-            let key = entry.key();
-            let expire_at_ms =
-                entry.expire_at_ms().map(|at_ms| at_ms.saturating_add_signed(self.wall_ahead_ms));
-            if let Some(kind) = entry.form().kind()
-                && let Ok(fields) = entry.fields(kind)
-            {
-                let mut writer = CollectionWriter::new(kind, fields, expire_at_ms, self.options.dialect);
-                if fields.cost() > self.options.piece_bytes {
-                    self.large.insert(key.to_vec(), writer);
-                } else {
-                    writer.write(key, fields, data.hasher, &mut self.records, u64::MAX);
-                }
+            let head = KeyHead::of(entry, &self.clock, self.wall_ahead_ms);
+            let Some((kind, fields)) =
+                entry.form().kind().and_then(|kind| Some((kind, entry.fields(kind).ok()?)))
+            else {
+                immediate.push((entry, head, None));
+                continue;
+            };
+            let writer = CollectionWriter::new(kind, fields, head, &self.options);
+            if writer.is_deferred() {
+                self.large.insert(entry.key().to_vec(), writer);
+            } else if !writer.is_omitted() {
+                immediate.push((entry, head, Some(Box::new((writer, fields)))));
+            }
+        }
+        self.records.profiles(immediate.iter().map(|(_, head, _)| *head));
+        for (entry, head, collection) in immediate {
+            if let Some((mut writer, fields)) = collection.map(|collection| *collection) {
+                writer.write(entry.key(), fields, data.hasher, &mut self.records, u64::MAX);
                 continue;
             }
-            self.records.key(key, expire_at_ms, Shape::String);
+            self.records.key(entry.key(), &head, Shape::String);
             match entry.unfetched().and_then(|_| from_device.next()) {
                 Some(string) => self.records.string(&string, || string.clone()),
                 None => self.records.string(entry.value(), || entry.to_bytes()),

@@ -2,6 +2,7 @@
 //!
 //! Every change in an entry's cost is reported to the evictor here.
 
+use super::profiles::{Written, client_write};
 use super::{Found, Keyspace};
 use bytes::Bytes;
 use predis_policy::{Entries as _, Key, MissCost, Rank};
@@ -101,20 +102,27 @@ impl Keyspace {
         (value, owned): (&[u8], Option<&Bytes>),
         expire_at_ms: Option<u64>,
     ) {
+        let written = Written::Value(value.len());
         let found = self.locate(hash, key);
+        if let Some(at) = found {
+            self.note_write(cx, (hash, key), at, written);
+        }
         if let Some(content) =
             self.data.tiered.as_mut().and_then(|tiered| tiered.put(key, value, owned, expire_at_ms))
         {
-            found.into_iter().for_each(|at| self.touch(cx, hash, at));
-            return self.put(cx, (hash, key), found, (content, Form::STRING), expire_at_ms);
+            return self.put(cx, (hash, key), found, (content, Form::STRING), expire_at_ms, written);
         }
-        if let Some(at) = found {
-            self.touch(cx, hash, at);
-            if self.overwrite(cx, (hash, at), value, expire_at_ms) {
-                return;
-            }
+        if found.is_some_and(|at| self.overwrite(cx, (hash, at), value, expire_at_ms)) {
+            return;
         }
-        self.put(cx, (hash, key), found, (Content::string(value, owned), Form::STRING), expire_at_ms);
+        self.put(
+            cx,
+            (hash, key),
+            found,
+            (Content::string(value, owned), Form::STRING),
+            expire_at_ms,
+            written,
+        );
     }
 
     /// Sets a key to a string that has been stored on the device without passing through the host. The keyspace must have
@@ -127,8 +135,11 @@ impl Keyspace {
         expire_at_ms: Option<u64>,
     ) {
         let Some(content) = self.data.tiered.as_mut().map(|tiered| tiered.adopt(resident)) else { return };
-        let found = self.locate(key.hash, key.bytes).inspect(|at| self.touch(cx, key.hash, *at));
-        self.put(cx, (key.hash, key.bytes), found, (content, Form::STRING), expire_at_ms);
+        let written = Written::Value(resident.value_bytes);
+        let found = self
+            .locate(key.hash, key.bytes)
+            .inspect(|at| self.note_write(cx, (key.hash, key.bytes), *at, written));
+        self.put(cx, (key.hash, key.bytes), found, (content, Form::STRING), expire_at_ms, written);
         self.changed(cx, key.hash, key.bytes);
     }
 
@@ -141,10 +152,11 @@ impl Keyspace {
         found: Option<Place>,
         (content, form): (Content<'_>, Form),
         expire_at_ms: Option<u64>,
+        written: Written,
     ) {
         match found {
             Some(at) => self.rewrite(cx, (hash, at, self.data.cost_of(at)), key, content, expire_at_ms, form),
-            None => self.insert(cx, (hash, key), content, expire_at_ms, form),
+            None => self.insert(cx, (hash, key), content, expire_at_ms, form, written),
         }
     }
 
@@ -159,7 +171,8 @@ impl Keyspace {
         if kind == Kind::EXPIRING_HASH {
             self.due_fields.get_or_insert_default();
         }
-        let found = self.locate(hash, key).inspect(|at| self.touch(cx, hash, *at));
+        let written = Written::Value(fields.len());
+        let found = self.locate(hash, key).inspect(|at| self.note_write(cx, (hash, key), *at, written));
         let (mut edited, len) = collection::edit(&mut [], fields, kind.order(), self.data.hasher);
         if let Edited::Leaf(bytes) = &mut edited {
             // A collection that is set whole is rarely edited, so it gets no spare capacity.
@@ -171,6 +184,7 @@ impl Keyspace {
             found,
             (edited.into_content(&mut Vec::new()), Form::of(kind)),
             expire_at_ms,
+            written,
         );
         len
     }
@@ -200,7 +214,7 @@ impl Keyspace {
         let Some(table) = self.take_table(cx, at, kind) else { return };
         let table = Content::Apart(Apart::Table(table));
         let found = self.data.find(to.hash, to.bytes).inspect(|at| self.touch(cx, to.hash, *at));
-        self.put(cx, (to.hash, to.bytes), found, (table, Form::of(kind)), expire_at_ms);
+        self.put(cx, (to.hash, to.bytes), found, (table, Form::of(kind)), expire_at_ms, Written::Update);
         // A renaming is replicated as a fixed sequence of effects, which carries no miss cost.
         self.measured = MissCost::UNKNOWN;
         self.changed(cx, to.hash, to.bytes);
@@ -220,7 +234,7 @@ impl Keyspace {
             let len = self.set_collection(cx, (hash, key), (kind, fields), None);
             return (len, len == 0);
         };
-        self.touch(cx, hash, at);
+        self.note_write(cx, (hash, key), at, Written::Update);
         let hasher = self.data.hasher;
         let (edited, grown, len) = if let Some(Apart::Table(table)) = self.data.apart_mut(at) {
             let old_table_cost = table.cost();
@@ -280,7 +294,7 @@ impl Keyspace {
         }
         let found = self.locate(hash, key);
         if let Some(at) = found {
-            self.touch(cx, hash, at);
+            self.note_write(cx, (hash, key), at, Written::Update);
         }
         // A string on a failed device stays unreadable, so skipping the write is not observable.
         if self.data.bring(found.as_slice()).is_err() {
@@ -293,7 +307,7 @@ impl Keyspace {
         let content = self.data.patched(found, offset, patch, &mut whole);
         match found {
             Some(at) => self.rewrite(cx, (hash, at, before), key, content, expire_at_ms, Form::CHANGED),
-            None => self.insert(cx, (hash, key), content, None, Form::CHANGED),
+            None => self.insert(cx, (hash, key), content, None, Form::CHANGED, Written::Value(end)),
         }
     }
 
@@ -304,8 +318,10 @@ impl Keyspace {
         content: Content<'_>,
         expire_at_ms: Option<u64>,
         form: Form,
+        written: Written,
     ) {
-        let miss_cost = cx.pool.meter().note_creation(hash, key, cx.tick);
+        let write = client_write(cx, (hash, key), written);
+        let miss_cost = write.map_or(MissCost::UNKNOWN, |write| cx.pool.meter().note_creation(&write));
         self.measured = miss_cost;
         let at = self.data.add(Rank::default(), key, content, expire_at_ms, form, miss_cost);
         self.data.add_to_index(hash, at);
@@ -314,18 +330,12 @@ impl Keyspace {
         self.used += cost;
         self.expiring.change(None, expire_at_ms);
         self.databases.change_expiry(|| key, None, expire_at_ms);
-        let rank = self.evictor.insert(cx.pool, Key { hash, cost, expire_at_ms }, miss_cost, cx.tick);
-        self.data.set_rank(at, rank);
-    }
-
-    /// Replaces the miss cost of an entry. Its record may move.
-    pub(crate) fn set_miss_cost(&mut self, cx: &Context<'_>, hash: u64, at: Place, miss_cost: MissCost) {
-        if !record::set_miss_cost(self.data.arena.bytes_mut(at), miss_cost) {
-            let moved_to = self.data.arena.add_changed(at, |parts| parts.miss_cost = miss_cost);
-            self.relocate(hash, at, moved_to);
-            self.data.arena.kill(at);
-        }
-        cx.pool.note_stated_cost(hash, miss_cost);
+        let key = Key { hash, cost, expire_at_ms };
+        let rank = match write {
+            Some(_) => self.evictor.insert(cx.pool, key, miss_cost, cx.tick),
+            None => self.evictor.adopt(cx.pool, key, cx.tick),
+        };
+        self.data.set_rank(at, self.evictor.protect(rank, !miss_cost.is_rebuildable()));
     }
 
     /// Replaces the value of an entry that cost `before`. The record is reused if its size stays the same.
@@ -360,7 +370,7 @@ impl Keyspace {
     }
 
     /// Makes the index refer to a key's new record.
-    fn relocate(&mut self, hash: u64, from: Place, to: Place) {
+    pub(super) fn relocate(&mut self, hash: u64, from: Place, to: Place) {
         self.data.index.replace(hash, from.bits(), to.bits());
         self.last_found = Some(Found { hash, at: to });
     }
@@ -371,6 +381,7 @@ impl Keyspace {
         if before == expire_at_ms {
             return;
         }
+        self.note_change(cx, (hash, key), at, Written::Update);
         if let (Some(tiered), Some(resident)) = (self.tiered(), self.data.entry(at).resident()) {
             tiered.tier.expire(resident, expire_at_ms);
         }

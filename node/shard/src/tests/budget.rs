@@ -92,6 +92,7 @@ impl Node {
             tick: self.tick,
             rng: 0,
             pool: &self.pool,
+            source: crate::Source::ANONYMOUS,
         };
         let get = [Bytes::from("GET"), key.clone()];
         let hit = shard.execute(&cx, lookup(&get).unwrap(), &get, &mut self.effects) != Reply::Null;
@@ -113,6 +114,7 @@ impl Node {
                 tick: self.tick,
                 rng: 0,
                 pool: &self.pool,
+                source: crate::Source::ANONYMOUS,
             };
             self.shards[partition].evict(&cx, class, &mut self.effects);
         }
@@ -200,6 +202,7 @@ fn a_change_of_policy_moves_the_costs_to_the_new_pool() {
                 tick: node.tick,
                 rng: 0,
                 pool: &node.pool,
+                source: crate::Source::ANONYMOUS,
             };
             shard.set_policy(&cx, &old);
         }

@@ -107,7 +107,7 @@ fn load(rig: &mut Rig, file: &[u8]) {
         let database = Database::new(entry.database as i64).unwrap();
         let effect =
             converter.convert(database, entry.key, entry.object.unwrap(), entry.piece, entry.expire_at_ms);
-        rig.shard.load(&cx!(rig), &[effect.unwrap()], &mut rig.effects);
+        rig.shard.load(&cx!(rig), &[effect.unwrap().into()], &mut rig.effects);
     }
 }
 
@@ -316,7 +316,7 @@ fn a_json_document_is_exported_only_once_its_restore_is_complete() {
     let sink = begin_feed(&mut rig);
     let mut fed = Vec::new();
     for (expected_keys, piece) in super::json::restore_in_pieces("k").into_iter().enumerate() {
-        rig.shard.load(&cx!(rig), &[piece], &mut rig.effects);
+        rig.shard.load(&cx!(rig), &[piece.into()], &mut rig.effects);
         rig.shard.end_change(TENANT);
         let snapshot = rig.shard.begin_snapshot(&cx!(rig), OPTIONS);
         let saved = parse(&finish(&mut rig, &snapshot, |_| {}));

@@ -129,11 +129,11 @@ fn a_document_cannot_outgrow_the_budget_but_can_be_replaced() {
 fn a_document_cannot_be_read_before_its_last_piece() {
     let mut rig = Rig::new();
     let [first, last] = restore_in_pieces("k");
-    rig.shard.load(&cx!(rig), &[first], &mut rig.effects);
+    rig.shard.load(&cx!(rig), &[first.into()], &mut rig.effects);
     for line in ["JSON.GET k", "JSON.MGET k $", "JSON.CLEAR k", "DUMP k"] {
         assert!(show(&rig.call(line)).contains("incomplete"), "{line}");
     }
-    rig.shard.load(&cx!(rig), &[last], &mut rig.effects);
+    rig.shard.load(&cx!(rig), &[last.into()], &mut rig.effects);
     rig.script(&[("JSON.STRLEN k", ":30000")]);
 }
 

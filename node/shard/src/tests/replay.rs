@@ -27,7 +27,15 @@ impl Replica {
     fn apply(&mut self, tenant: TenantId, now_ms: u64, effects: &[Effect]) {
         for effect in effects {
             // A replica's own ticks and chance differ; the data must not.
-            let cx = Context { tenant, now_ms, wall_ahead_ms: 0, tick: 1, rng: 0, pool: &self.pool };
+            let cx = Context {
+                tenant,
+                now_ms,
+                wall_ahead_ms: 0,
+                tick: 1,
+                rng: 0,
+                pool: &self.pool,
+                source: crate::Source::ANONYMOUS,
+            };
             self.shard.apply(&cx, &effect.borrowed(), None);
         }
     }

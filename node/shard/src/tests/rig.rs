@@ -37,6 +37,7 @@ macro_rules! cx {
             tick: ($rig.now_ms - crate::tests::rig::START_MS) * 1000 + $rig.tick,
             rng: predis_types::mix64($rig.tick),
             pool: &$rig.pool,
+            source: crate::Source::ANONYMOUS,
         }
     };
 }

@@ -8,7 +8,6 @@ use predis_types::packed::pack_reserved;
 use super::stream::EarlierPieces;
 use super::{Kind, field_expiry, json, list, sorted_set, stream};
 use crate::collection::Fields;
-use crate::commands::object::TICKS_PER_SECOND;
 use crate::commands::{ensure, integer, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
@@ -77,12 +76,12 @@ fn options(mut args: &[&[u8]]) -> Result<Options, CommandError> {
             b"IDLETIME" if history.is_none() => {
                 let seconds = integer(next(&mut args)?)?;
                 ensure(seconds >= 0, "ERR Invalid IDLETIME value, must be >= 0")?;
-                *history = Some(History::Idle((seconds as u64).saturating_mul(TICKS_PER_SECOND)));
+                *history = Some(History::from_redis(Some(seconds as u64), None));
             }
             b"FREQ" if history.is_none() => {
                 let uses = integer(next(&mut args)?)?;
                 ensure((0..=255).contains(&uses), "ERR Invalid FREQ value, must be >= 0 and <= 255")?;
-                *history = Some(History::Uses(uses as u64));
+                *history = Some(History::from_redis(None, Some(uses as u8)));
             }
             _ => return Err(CommandError::Syntax),
         }

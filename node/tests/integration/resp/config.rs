@@ -64,7 +64,7 @@ async fn what_cannot_be_set_changes_nothing() {
         format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {why}")
     };
     let policies = "argument(s) must be one of the following: allkeys-lru, fifo, s3fifo, sieve, 2q, arc, \
-                    allkeys-lfu, gdsf, lirs, wtinylfu, learned, allkeys-random, volatile-lru, volatile-lfu, volatile-random, \
+                    lfu, gdsf, lirs, wtinylfu, learned, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random, \
                     volatile-ttl, noeviction";
     for (line, words) in [
         ("nonsense 1", "ERR Unknown option or number of arguments for CONFIG SET - 'nonsense'".to_owned()),

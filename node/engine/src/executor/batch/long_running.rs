@@ -7,6 +7,7 @@ use crate::{
     partitions::{Caller, LockScope, LockTable, Waiters},
     threads::block_in_place,
 };
+use predis_shard::Context;
 use predis_types::{Epoch, PartitionId};
 
 /// Holds a batch, and ends its suspended operation when dropped, so that a cancelled task never leaves a partition occupied.
@@ -91,7 +92,10 @@ impl Batch<'_> {
                 executor: self.executor,
                 partition: id,
                 epoch,
-                cx: self.now.context(tenant, rng, checkout.pools.get(tenant)?),
+                cx: Context {
+                    source: self.caller.source(),
+                    ..self.now.context(tenant, rng, checkout.pools.get(tenant)?)
+                },
                 shard: &mut checkout.shard,
                 effects: &mut self.effects,
                 // Blocked clients are served when the shard is checked in again.

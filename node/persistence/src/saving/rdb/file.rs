@@ -39,9 +39,9 @@ impl RdbFile {
         header.aux("redis-bits", "64");
         header.origin(export.dialect, serving.clock.wall_ms() / 1000);
         // With this, two files differ in their first bytes even if they have the same keys.
-        header.aux("predis-file", &format!("{:016x}", serving.random()));
+        header.aux("predis-file", format!("{:016x}", serving.random()));
         if matches!(reader, ExportReader::Disk) {
-            header.aux("predis-node", &node_field_value(serving.cluster, serving.node()));
+            header.aux("predis-node", node_field_value(serving.cluster, serving.node()));
         }
         libraries.values().for_each(|code| header.library(code.as_bytes()));
         RdbFile {

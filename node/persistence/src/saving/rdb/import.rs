@@ -45,7 +45,7 @@ pub fn verify(file: &RdbPath) -> Pending<'_, Result<Verified, String>> {
                 }
                 piece => piece.size_bytes() as u64,
             };
-            memory_bytes += keys.iter().map(cost).sum::<u64>();
+            memory_bytes += keys.iter().map(|key| cost(&key.effect)).sum::<u64>();
         }
         Ok(Verified { contents: reader.contents, memory_bytes })
     })

@@ -6,7 +6,7 @@ use predis_rdb::{
     Reader,
     framing::{self, Trailer},
 };
-use predis_shard::{Effect, ExpiredKeys, RdbContents, RdbConverter};
+use predis_shard::{ExpiredKeys, Loaded, RdbContents, RdbConverter};
 use std::io::{self, BufRead, Read};
 use tokio::{runtime::Handle, sync::mpsc};
 
@@ -22,7 +22,7 @@ const QUEUED_BATCHES: usize = 4;
 
 enum Part {
     /// Some keys, and the number of bytes of the file up to their end.
-    Keys(Vec<Effect>, u64),
+    Keys(Vec<Loaded>, u64),
     End(RdbContents),
 }
 
@@ -48,7 +48,7 @@ impl RdbReader {
     }
 
     /// Returns the next keys, or `None` once the whole file has been found valid.
-    pub(in crate::saving) async fn next(&mut self) -> Result<Option<Vec<Effect>>, String> {
+    pub(in crate::saving) async fn next(&mut self) -> Result<Option<Vec<Loaded>>, String> {
         match self.parts.recv().await.ok_or("the file's parser has stopped")?? {
             Part::Keys(keys, position) => {
                 self.position = position;
@@ -105,16 +105,16 @@ fn parse(
     let start = framing::skip_header(&mut source).map_err(|error| error.to_string())?;
     let mut records =
         Reader::open(source).map_err(|error| error.to_string())?.in_pieces(RdbContents::PIECE_SIZE);
-    let mut contents = RdbContents { origin: records.dialect(), ..RdbContents::default() };
+    let mut contents = RdbContents::new(records.dialect());
     let mut converter = RdbConverter::default();
     let mut batch = Vec::new();
     let mut batch_bytes = 0;
     while let Some(record) = records.next() {
         let position = start + records.position();
         let record = record.map_err(|error| format!("at byte {position}: {error}"))?;
-        let Some(effect) = contents.add(record, expired_keys, &mut converter)? else { continue };
-        batch_bytes += effect.size_bytes();
-        batch.push(effect);
+        let Some(loaded) = contents.add(record, expired_keys, &mut converter)? else { continue };
+        batch_bytes += loaded.effect.size_bytes();
+        batch.push(loaded);
         if batch.len() == BATCH_KEYS || batch_bytes >= BATCH_BYTES {
             if !send(Part::Keys(std::mem::replace(&mut batch, Vec::with_capacity(BATCH_KEYS)), position)) {
                 return Err("the load was cancelled".to_owned());

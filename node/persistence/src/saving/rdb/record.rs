@@ -127,7 +127,7 @@ mod tests {
         file.header(Dialect::Redis, false);
         file.aux("id", id);
         for key in 0..keys {
-            file.key(format!("key:{key}").as_bytes(), None, Shape::String);
+            file.key(format!("key:{key}").as_bytes(), None, Default::default(), Shape::String);
             file.string(b"value");
         }
         let mut checksum = Checksum::default();

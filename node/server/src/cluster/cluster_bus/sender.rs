@@ -131,7 +131,7 @@ async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Not
         let tally = Tally::of(&messages);
         let count = messages
             .iter()
-            .filter(|message| !matches!(message.topic(), Topic::Gap | Topic::MissedTogether))
+            .filter(|message| message.topic() != Topic::Gap && !super::is_advisory(message))
             .count();
         let mut request = RelayRequest {
             cluster: context.topology.load().cluster.to_string(),

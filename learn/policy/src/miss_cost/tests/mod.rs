@@ -1,5 +1,7 @@
 //! Tests of the measurement of miss costs: pending misses, the meter and key patterns.
 
+mod rebuilds;
+
 use predis_types::mix64;
 
 use super::patterns::write_pattern;
@@ -21,12 +23,20 @@ fn hash(key: &str) -> u64 {
 
 impl Rig {
     fn miss(&self, key: &str) {
-        self.meter.note_miss(hash(key), self.now_us);
+        self.meter.note_miss(hash(key), None, self.now_us);
     }
 
     fn write_after(&mut self, key: &str, wait_us: u64) -> MissCost {
         self.now_us += wait_us;
-        self.meter.note_creation(hash(key), key.as_bytes(), self.now_us)
+        let kind = WriteKind::Replace;
+        self.meter.note_creation(&Write {
+            hash: hash(key),
+            key: key.as_bytes(),
+            size_bytes: 1,
+            kind,
+            client: None,
+            now_us: self.now_us,
+        })
     }
 
     fn fill(&mut self, key: &str, wait_us: u64) -> MissCost {
@@ -70,7 +80,7 @@ fn only_a_write_soon_after_a_miss_has_a_cost() {
     assert_eq!(rig.write_after("a:1", MS), MissCost::UNKNOWN, "the miss has been used");
     assert_eq!(rig.write_after("a:2", MS), MissCost::UNKNOWN, "it was never missed");
     assert_eq!(rig.fill("a:3", 3_600 * SECOND), MissCost::UNKNOWN);
-    assert_eq!(rig.fill("a:4", 0), MissCost::UNKNOWN, "a script has read and written it");
+    assert!(!rig.fill("a:4", 0).is_known(), "a script has read and written it");
     assert_eq!((rig.meter.origin_time().misses, rig.meter.origin_time().spent_us), (1, 20 * MS));
 }
 
@@ -202,6 +212,13 @@ fn identifiers_become_wildcards() {
         ("login:alice.smith@example.com:tries", "login:*:tries"),
         ("views/orders/550e8400-e29b-41d4-a716-446655440000", "views/orders/*"),
         ("ключ:\"x\"\n", "*:*"),
+        (
+            ":1:views.decorators.cache.cache_page..GET.a81f.d41d.en-us.UTC",
+            ":*:views.decorators.cache.cache_page..GET.*",
+        ),
+        (":1:django.contrib.sessions.cachexk29fjw0", ":*:django.contrib.sessions.*"),
+        ("views/products/_product:8f3a/products/7-20270104", "views/products/_product:*/products/*"),
+        ("shop.catalog:load_product|17", "shop.catalog:load_product|*"),
         ("config", "*"),
         ("", ""),
     ] {
@@ -209,7 +226,7 @@ fn identifiers_become_wildcards() {
         assert_eq!(String::from_utf8_lossy(&pattern), expected, "{key}");
     }
     write_pattern("word:".repeat(1_000).as_bytes(), &mut pattern);
-    assert!(pattern.len() <= 64 && pattern.ends_with(b":*"));
+    assert!(pattern.len() <= 96 && pattern.ends_with(b":*"));
 }
 
 #[test]

@@ -1,0 +1,345 @@
+//! Tests of how the time of a rebuild is attributed to keys, with the command sequences of real frameworks.
+
+use std::collections::BTreeMap;
+
+use predis_types::{Rng, SplitMix64};
+
+use super::*;
+
+/// The time between two commands that are not pipelined.
+const ROUND_TRIP: u64 = 160;
+
+/// A cache that stores only costs, and an application that sends each command on the next of its connections.
+struct App {
+    meter: CostMeter,
+    costs: BTreeMap<String, MissCost>,
+    now_us: u64,
+    connections: Vec<u64>,
+    is_pipelining: bool,
+}
+
+impl App {
+    fn with_connections(count: u64) -> App {
+        let connections = (1..=count).collect();
+        App {
+            meter: CostMeter::default(),
+            costs: BTreeMap::new(),
+            now_us: 0,
+            connections,
+            is_pipelining: false,
+        }
+    }
+
+    fn send(&mut self) -> Option<ClientId> {
+        if !self.is_pipelining {
+            self.now_us += ROUND_TRIP;
+            self.connections.rotate_left(1);
+        }
+        Some(ClientId::new(self.connections[0]))
+    }
+
+    fn pipeline(&mut self, commands: impl FnOnce(&mut App)) {
+        self.send();
+        self.is_pipelining = true;
+        commands(self);
+        self.is_pipelining = false;
+    }
+
+    /// Runs commands of another process, which has a connection of its own.
+    fn elsewhere(&mut self, connection: u64, commands: impl FnOnce(&mut App)) {
+        let own = std::mem::replace(&mut self.connections, vec![connection]);
+        commands(self);
+        self.connections = own;
+    }
+
+    fn get(&mut self, key: &str) -> bool {
+        let client = self.send();
+        match self.costs.get(key) {
+            Some(cost) => self.meter.note_hit(hash(key), *cost, client, self.now_us),
+            None => _ = self.meter.note_miss(hash(key), client, self.now_us),
+        }
+        self.costs.contains_key(key)
+    }
+
+    fn write(&mut self, key: &str, size_bytes: usize, kind: WriteKind) -> MissCost {
+        let client = self.send();
+        let write =
+            Write { hash: hash(key), key: key.as_bytes(), size_bytes, kind, client, now_us: self.now_us };
+        let cost = match self.costs.get(key) {
+            Some(cost) if cost.is_empty() => *cost,
+            Some(cost) => self.meter.note_change(&write, *cost),
+            None => self.meter.note_creation(&write),
+        };
+        self.costs.insert(key.to_owned(), cost);
+        cost
+    }
+
+    fn set(&mut self, key: &str) -> MissCost {
+        self.write(key, 1_000, WriteKind::Replace)
+    }
+
+    fn work(&mut self, time_ms: u64) {
+        self.now_us += time_ms * MS;
+    }
+
+    fn fill(&mut self, key: &str, time_ms: u64) -> MissCost {
+        self.get(key);
+        self.work(time_ms);
+        self.set(key)
+    }
+
+    /// Serves a URL as Django's `cache_page` does. Returns the keys of the header and of the page.
+    fn cache_page(&mut self, url: u64) -> [String; 2] {
+        let header = format!(":1:views.decorators.cache.cache_header..{url:032x}.en-us.UTC");
+        let page = format!(":1:views.decorators.cache.cache_page..GET.{url:032x}.d41d8cd9.en-us.UTC");
+        if !(self.get(&header) && self.get(&page)) {
+            self.work(100);
+            self.write(&header, 20, WriteKind::Replace);
+            self.write(&page, 30_000, WriteKind::Replace);
+        }
+        [header, page]
+    }
+
+    #[track_caller]
+    fn assert_spent_ms(&self, expected_ms: u64) {
+        let spent_ms = self.meter.origin_time().spent_us / MS;
+        assert!(spent_ms.abs_diff(expected_ms) <= expected_ms / 20, "{spent_ms} ms for {expected_ms}");
+    }
+}
+
+/// Returns an application with one connection, and one with a pool.
+fn apps() -> [App; 2] {
+    [1, 3].map(App::with_connections)
+}
+
+#[test]
+fn a_page_gets_the_cost_of_its_index_key_and_the_time_counts_once() {
+    for mut app in apps() {
+        let keys: Vec<_> = (0..100).map(|url| app.cache_page(url)).collect();
+        for [header, page] in &keys[2..] {
+            assert_near(app.costs[header], 100 * MS);
+            assert_near(app.costs[page], 100 * MS);
+            assert_eq!(
+                (app.costs[header].own_micros(), app.costs[page].own_micros()),
+                (0, app.costs[page].micros())
+            );
+            assert!(app.costs[header].is_index() && !app.costs[page].is_index());
+            assert!(!app.costs[page].is_rebuildable(), "no such page has been missed yet");
+        }
+        for (url, [_, page]) in (0..).zip(&keys).take(50) {
+            app.costs.remove(page);
+            app.cache_page(url);
+            assert!(app.costs[page].is_rebuildable() && app.costs[page].own_micros() > 90 * MS);
+        }
+        app.assert_spent_ms(150 * 100);
+        let [header, page] = app.cache_page(1_000);
+        assert!(app.costs[&page].is_rebuildable());
+        app.costs.remove(&header);
+        app.work(1_000);
+        app.cache_page(1_000);
+        assert!(app.costs[&page].is_rebuildable(), "writing it again is part of the rebuild");
+
+        let patterns = app.meter.origin_time().patterns;
+        assert_eq!(patterns.len(), 1);
+        assert_eq!(patterns[0].pattern, ":*:views.decorators.cache.cache_page..GET.*");
+    }
+}
+
+#[test]
+fn a_session_that_is_saved_with_a_page_is_not_rebuildable() {
+    for kind in [WriteKind::Replace, WriteKind::IfAbsent] {
+        let mut app = App::with_connections(1);
+        for user in 0..100 {
+            assert!(app.fill(&format!("page:{user}"), 50).is_rebuildable());
+            let session = app.write(&format!("session:{user}"), 300, kind);
+            assert!(!session.is_rebuildable() && session.own_micros() == 0);
+        }
+        app.assert_spent_ms(100 * 50);
+    }
+}
+
+#[test]
+fn sessions_that_begin_with_a_miss_are_recognized_by_their_changes() {
+    let mut app = App::with_connections(1);
+    for user in 0..100 {
+        let session = app.fill(&format!("PHPREDIS_SESSION:{user}a"), 40);
+        assert_eq!(session.is_rebuildable(), user == 0);
+        app.work(1_000);
+        if user % 5 == 0 {
+            assert!(!app.fill(&format!("PHPREDIS_SESSION:{user}a"), 40).is_rebuildable());
+        }
+        assert!(app.fill(&format!("row:{user}"), 10).is_rebuildable());
+    }
+}
+
+#[test]
+fn a_counter_is_not_rebuildable_unless_all_keys_are_written_at_once() {
+    let mut app = App::with_connections(1);
+    assert!(app.fill("benchmark:1", 0).is_rebuildable());
+    assert!(app.fill("row:1", 20).is_rebuildable());
+    assert!(!app.fill("throttle:1", 0).is_rebuildable());
+}
+
+#[test]
+fn a_key_stays_rebuildable_through_the_rest_of_its_rebuild() {
+    let mut app = App::with_connections(1);
+    app.get("row:1");
+    app.elsewhere(9, |app| _ = app.get("row:1"));
+    app.work(50);
+    app.set("row:1");
+    assert!(app.write("row:1", 0, WriteKind::Update).is_rebuildable(), "EXPIRE follows SET");
+    app.work(20);
+    app.elsewhere(9, |app| assert!(app.set("row:1").is_rebuildable(), "both have computed it"));
+    app.work(1_000);
+    assert!(!app.write("row:1", 0, WriteKind::Update).is_rebuildable());
+}
+
+#[test]
+fn nested_fragments_count_once_and_the_outer_one_costs_the_whole() {
+    for mut app in apps() {
+        for page in 0..50 {
+            app.get(&format!("page:{page}"));
+            app.work(10);
+            // There are more children than a timeline has intervals.
+            for row in 0..15 {
+                app.work(3);
+                assert_near(app.fill(&format!("row:{page}:{row}"), 5), 5 * MS);
+            }
+            app.work(5);
+            let outer = app.set(&format!("page:{page}"));
+            assert_near(outer, 140 * MS);
+            assert!(page == 0 || (55 * MS..75 * MS).contains(&outer.own_micros()), "{outer:?}");
+        }
+        app.assert_spent_ms(50 * 140);
+    }
+}
+
+#[test]
+fn a_batch_divides_its_time() {
+    for (mut app, is_pipelined) in
+        apps().into_iter().map(|app| (app, true)).chain([(App::with_connections(1), false)])
+    {
+        for batch in 0..30 {
+            let keys: Vec<String> = (0..20).map(|row| format!("row:{batch}:{row}")).collect();
+            let read = |app: &mut App| keys.iter().for_each(|key| _ = app.get(key));
+            if is_pipelined {
+                app.pipeline(read)
+            } else {
+                read(&mut app)
+            }
+            app.work(200);
+            app.pipeline(|app| keys.iter().for_each(|key| _ = app.set(key)));
+            // Without a pipeline, only the order of the writes shows that the keys are not nested.
+            keys[usize::from(!is_pipelined)..].iter().for_each(|key| assert_near(app.costs[key], 10 * MS));
+        }
+        app.assert_spent_ms(30 * 200);
+    }
+}
+
+#[test]
+fn a_fragment_around_a_batch_is_not_part_of_it() {
+    let mut app = App::with_connections(1);
+    app.get("page:1");
+    app.pipeline(|app| (0..4).for_each(|row| _ = app.get(&format!("row:{row}"))));
+    app.work(200);
+    (0..4).for_each(|row| assert_near(app.set(&format!("row:{row}")), 50 * MS));
+    assert_near(app.set("page:1"), 200 * MS);
+    app.assert_spent_ms(200);
+}
+
+#[test]
+fn keys_that_are_read_together_but_computed_in_turn_have_their_own_times() {
+    let mut app = App::with_connections(1);
+    app.pipeline(|app| (0..10).for_each(|row| _ = app.get(&format!("row:{row}"))));
+    for row in 0..10 {
+        app.work(10 + row);
+        let cost = app.set(&format!("row:{row}"));
+        if row > 0 {
+            assert_near(cost, (10 + row) * MS);
+        }
+    }
+    app.assert_spent_ms(145);
+}
+
+#[test]
+fn concurrent_requests_on_one_connection_add_up() {
+    let mut app = App::with_connections(1);
+    let mut rng = SplitMix64::new(1);
+    let mut due = BTreeMap::<u64, Vec<String>>::new();
+    let mut total_ms = 0;
+    for step in 0..4_000 {
+        due.remove(&step).into_iter().flatten().for_each(|key| _ = app.set(&key));
+        if step < 3_900 {
+            let steps = 5 + rng.below(30);
+            app.get(&format!("row:{step}"));
+            due.entry(step + steps).or_default().push(format!("row:{step}"));
+            total_ms += 5 * steps;
+        }
+        app.now_us = (step + 1) * 5 * MS;
+    }
+    app.assert_spent_ms(total_ms);
+}
+
+#[test]
+fn a_key_behind_a_lock_costs_the_time_since_its_first_miss() {
+    for (mut app, waiter) in apps().into_iter().flat_map(|app| [(App::with_connections(1), 1), (app, 9)]) {
+        app.fill("warm-up:1", 300);
+        for key in (0..10).map(|number| format!("report:{number}")) {
+            app.get(&key);
+            assert!(app.write(&format!("_lock{key}"), 16, WriteKind::IfAbsent).is_empty());
+            for _ in 0..10 {
+                app.elsewhere(waiter, |app| _ = app.get(&key));
+                app.work(30);
+            }
+            assert!(!app.meter.note_miss(hash(&key), None, app.now_us), "a waiter causes no rebuild");
+            assert_near(app.set(&key), 300 * MS);
+        }
+        app.assert_spent_ms(11 * 300);
+    }
+}
+
+#[test]
+fn a_lock_after_the_first_of_endless_misses_proves_nothing() {
+    let mut app = App::with_connections(1);
+    app.get("flag:1");
+    app.write("throttle:1", 1, WriteKind::IfAbsent);
+    for _ in 0..3_600 {
+        app.work(1_000);
+        app.get("flag:1");
+    }
+    app.work(50);
+    assert_near(app.set("flag:1"), 50 * MS);
+}
+
+#[test]
+fn a_placeholder_is_not_the_value() {
+    for mut app in apps() {
+        for key in (0..10).map(|number| format!("report:{number}")) {
+            app.get(&key);
+            app.write(&key, 4, WriteKind::IfAbsent);
+            app.work(300);
+            let cost = app.set(&key);
+            assert_near(cost, 300 * MS);
+            assert!(cost.is_rebuildable());
+        }
+        app.assert_spent_ms(10 * 300);
+        app.get("throttle:1");
+        app.write("throttle:1", 1, WriteKind::IfAbsent);
+        app.work(5_000);
+        assert!(!app.write("throttle:1", 1, WriteKind::Update).is_rebuildable());
+        app.assert_spent_ms(10 * 300);
+    }
+}
+
+#[test]
+fn a_refresh_before_expiry_is_measured_and_an_unrelated_write_is_not() {
+    for mut app in apps() {
+        app.fill("report:1", 100);
+        app.work(60_000);
+        assert_near(app.fill("report:1", 200), 200 * MS);
+        assert_near(app.fill("report:1", 20_000), 200 * MS);
+        app.work(200);
+        assert_near(app.set("report:1"), 200 * MS);
+        app.assert_spent_ms(300);
+    }
+}

@@ -1,0 +1,96 @@
+//! The time that one client has spent on rebuilds, so that no moment is counted twice.
+//!
+//! ```text
+//!   nested:    |------ outer ------|      crossing:  |---- one ----|
+//!                  |- inner -|                             |---- other ----|
+//! ```
+//! One thread can only nest its rebuilds, or begin or end them together. Rebuilds that cross come from concurrent requests that
+//! share a connection. Their times are all spent at the origin, so they must be added up.
+
+use super::patterns::PatternId;
+use super::{BURST_US, MissCost, Rate};
+
+/// The number of disjoint intervals that are kept.
+const INTERVALS: usize = 8;
+
+/// A result is at least this many times as large as the index key that leads to it.
+const RESULT_TO_INDEX_RATIO: usize = 8;
+
+/// A rebuild that has just ended. The keys that are created right after it get its cost.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rebuild {
+    pub(super) ended_us: u64,
+    pub(super) cost: MissCost,
+    pub(super) pattern: PatternId,
+    /// The hash of the first identifier in the key that was missed, and the size of that key's value.
+    pub(super) identifier: Option<u64>,
+    pub(super) size_bytes: usize,
+    /// Its time, if the key was only an index, and the key that holds the result has yet to be written.
+    pub(super) unassigned_us: Option<u64>,
+}
+
+impl Rebuild {
+    /// Returns true if a value is so much larger than the missed key's that it must be the real result.
+    pub(super) fn leads_to(&self, size_bytes: usize) -> bool {
+        size_bytes / RESULT_TO_INDEX_RATIO > self.size_bytes
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Interval {
+    began_us: u64,
+    ended_us: u64,
+    /// The time within it that has been counted. It is less than its length only if intervals have been merged.
+    counted_us: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Timeline {
+    /// Disjoint intervals, in order.
+    intervals: Vec<Interval>,
+    crossings: Rate,
+    pub(super) last_rebuild: Option<Rebuild>,
+}
+
+impl Timeline {
+    /// Returns true unless the client's rebuilds often cross.
+    pub(super) fn is_sequential(&self) -> bool {
+        !self.crossings.exceeds(8)
+    }
+
+    /// Adds a rebuild, and returns the part of its time that has not been counted yet.
+    pub(super) fn add(&mut self, began_us: u64, ended_us: u64) -> u64 {
+        let first = self.intervals.partition_point(|interval| interval.ended_us <= began_us);
+        let mut union = Interval { began_us, ended_us, counted_us: 0 };
+        let mut overlap_us = 0;
+        let mut is_crossing = false;
+        for earlier in self.intervals.drain(first..) {
+            let within_us = earlier.ended_us - earlier.began_us.max(began_us).min(earlier.ended_us);
+            overlap_us += within_us.min(earlier.counted_us);
+            is_crossing |= began_us > earlier.began_us + BURST_US
+                && within_us > BURST_US
+                && ended_us > earlier.ended_us + BURST_US;
+            union.began_us = union.began_us.min(earlier.began_us);
+            union.ended_us = union.ended_us.max(earlier.ended_us);
+        }
+        self.crossings.add(is_crossing);
+        union.counted_us = union.ended_us - union.began_us;
+        self.intervals.push(union);
+        if self.intervals.len() > INTERVALS {
+            self.merge_closest();
+        }
+        (ended_us - began_us).saturating_sub(overlap_us)
+    }
+
+    /// Merges the two intervals with the smallest gap. A later rebuild that begins between them is off by at most that gap.
+    fn merge_closest(&mut self) {
+        let gap_us = |index: &usize| {
+            self.intervals[*index].began_us.saturating_sub(self.intervals[index - 1].ended_us)
+        };
+        if let Some(index) = (1..self.intervals.len()).min_by_key(gap_us) {
+            let later = self.intervals.remove(index);
+            self.intervals[index - 1].ended_us = later.ended_us;
+            self.intervals[index - 1].counted_us += later.counted_us;
+        }
+    }
+}
