@@ -43,9 +43,9 @@ class Cache:
         return sum(1024 * int(re.findall(r"VmRSS:\s*(\d+)", page)[0]) for page in pages)
 
 
-def start_predis(lab: Any, has_trainer: bool) -> Cache:
+def start_predis(lab: Any, has_trainer: bool, memory: str = MEMORY) -> Cache:
     """Starts a cluster of one node, with default settings apart from its memory."""
-    node = lab.node("server", "--memory", MEMORY).start()
+    node = lab.node("server", "--memory", memory).start()
     cache = Cache("Predis with the trainer" if has_trainer else "Predis without it", node.port, [node.process.pid])
     if has_trainer:
         flags = ["--addr", f"127.0.0.1:{node.grpc_port}", "--key", lab.directory / "signing.key"]
@@ -53,10 +53,10 @@ def start_predis(lab: Any, has_trainer: bool) -> Cache:
     return cache
 
 
-def start_redis(lab: Any, program: Path, policy: str) -> Cache:
+def start_redis(lab: Any, program: Path, policy: str, memory: str = MEMORY) -> Cache:
     """Starts a Redis without persistence."""
     port = lab.port()
-    flags = ["--bind", "127.0.0.1", "--port", port, "--save", "", "--maxmemory", MEMORY, "--maxmemory-policy", policy]
+    flags = ["--bind", "127.0.0.1", "--port", port, "--save", "", "--maxmemory", memory, "--maxmemory-policy", policy]
     process = lab.spawn(policy, program, *flags)
     wait_until(redis.Redis("127.0.0.1", port).ping, "Redis has started")
     return Cache(f"Redis, {policy}", port, [process.pid])
