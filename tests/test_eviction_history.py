@@ -130,10 +130,17 @@ def test_hot_keys_survive_a_failover(lab, policy, joins_late):
     assert hot_keys_after_eviction(promoted.client) >= 0.97 * len(HOT)
 
 
+def counts_accesses(client):
+    try:
+        return client.object("freq", "key:1") is not None
+    except redis.ResponseError:
+        return False
+
+
 def test_hot_keys_survive_a_change_of_policy(lab):
     client = lab.standalone(*limit("allkeys-lru")).client
     warm_up(client)
-    for policy in ("learned", "noeviction", "arc"):
+    for policy, counts in (("learned", True), ("noeviction", False), ("lfu", True)):
         client.config_set("maxmemory-policy", policy)
-        wait_until(lambda: client.set("key:1", VALUE), "the policy is in effect")
+        wait_until(lambda counts=counts: counts_accesses(client) == counts, "the keys have moved to the new policy")
     assert hot_keys_after_eviction(client) >= 0.97 * len(HOT)
