@@ -78,11 +78,12 @@ impl Guard {
         if !self.may_run(active) {
             return self.switch_to(PolicyKind::Lru);
         }
-        let eligible: Vec<bool> = hits.iter().map(|(kind, _)| self.may_run(*kind)).collect();
         self.comparisons.resize(hits.len(), [Comparison::new(ALPHA), Comparison::new(ALPHA)]);
         self.blocks += 1;
         let mut best: Option<(PolicyKind, f64)> = None;
-        for ((&(kind, hits), comparisons), may_run) in hits.iter().zip(&mut self.comparisons).zip(eligible) {
+        for (index, &(kind, hits)) in hits.iter().enumerate() {
+            let may_run = self.may_run(kind);
+            let comparisons = &mut self.comparisons[index];
             let min_gain = if kind == PolicyKind::Learned { RETURN_MIN_GAIN } else { FALLBACK_MIN_GAIN };
             for comparison in comparisons.iter_mut() {
                 comparison.add(reads.scale(own, objective), own.weight(objective), hits.weight(objective));

@@ -37,6 +37,14 @@ fn wanted(entries: usize) -> usize {
 /// A rank and the hash of the key that had it.
 type Place = (Rank, u64);
 
+/// An entry that may be evicted next.
+pub(crate) struct Candidate<H> {
+    pub(crate) rank: Rank,
+    pub(crate) hash: u64,
+    pub(crate) entry: H,
+    pub(crate) cost: u64,
+}
+
 /// The candidates of one class.
 #[derive(Debug, Default)]
 struct Heap {
@@ -136,9 +144,24 @@ impl Candidates {
         self.floor(rank.class()) == rank
     }
 
-    /// Returns the first candidate of a class. The entry may have another rank by now.
-    pub(crate) fn first(&self, class: usize) -> Option<Place> {
-        self.heaps[class].first.peek().map(|Reverse(place)| *place)
+    /// Returns the first candidate of `class` that still has its rank, in a partition of `count` entries. Returns `None` while a
+    /// scan is looking for more.
+    pub(crate) fn first<E: Entries>(
+        &mut self,
+        class: usize,
+        count: usize,
+        entries: &E,
+    ) -> Option<Candidate<E::Handle>> {
+        if self.runs_out(class, count) {
+            self.scan(count, entries);
+        }
+        while let Some(&Reverse((rank, hash))) = self.heaps[class].first.peek() {
+            if let Some((entry, cost)) = entries.find(hash, rank) {
+                return Some(Candidate { rank, hash, entry, cost });
+            }
+            self.pass(class);
+        }
+        None
     }
 
     /// Removes the candidate that [`Candidates::first`] returns.
@@ -154,14 +177,14 @@ impl Candidates {
     }
 
     /// Returns true if a scan must advance so that `class` does not run out of candidates.
-    pub(crate) fn runs_out(&mut self, class: usize, entries: usize) -> bool {
+    fn runs_out(&mut self, class: usize, entries: usize) -> bool {
         self.is_used = true;
         let heap = &self.heaps[class];
         heap.bound.is_some() && (self.scan.is_some() || heap.first.len() < wanted(entries) / 4)
     }
 
     /// Scans the next batch of a partition that has `count` entries.
-    pub(crate) fn scan(&mut self, count: usize, entries: &impl Entries) {
+    fn scan(&mut self, count: usize, entries: &impl Entries) {
         let mut scan = self.scan.take().unwrap_or_default();
         let (most, heaps) = (wanted(count), &mut self.heaps);
         let (some, next) = entries.walk(scan.from);

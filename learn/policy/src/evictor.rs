@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use crate::candidates::Candidates;
+use crate::candidates::{Candidate, Candidates};
 use crate::history::History;
 use crate::kind::PolicyKind;
 use crate::learned::{self, Hint, HintError, Samples};
@@ -69,14 +69,10 @@ enum Order {
     /// Ranks are compared directly.
     Ranks(Box<Candidates>),
     /// A few random entries are compared, as in Redis.
-    Random(Box<Sampler>),
+    Sampled(Box<Sampler>),
     /// Priorities change with time, so they are computed for a sample of the entries.
-    HitDensity {
-        /// The partition's number in its pool.
-        partition: u32,
-        /// It is allocated at the first eviction or hint.
-        samples: Option<Box<Samples>>,
-    },
+    /// The samples are allocated at the first eviction or hint.
+    HitDensity(Option<Box<Samples>>),
 }
 
 /// The eviction state of one partition.
@@ -85,6 +81,8 @@ pub struct Evictor {
     order: Order,
     items: [usize; CLASSES],
     used: [u64; CLASSES],
+    /// The partition's number in its pool, which is known once it has been published.
+    partition: u32,
     has_changed: bool,
 }
 
@@ -94,14 +92,15 @@ impl Evictor {
         Evictor {
             policy: kind.build(),
             order: if kind == PolicyKind::Learned {
-                Order::HitDensity { partition: 0, samples: None }
+                Order::HitDensity(None)
             } else if kind.is_redis_lfu() {
-                Order::Random(Box::default())
+                Order::Sampled(Box::new(Sampler::new(kind)))
             } else {
                 Order::Ranks(Box::default())
             },
             items: [0; CLASSES],
             used: [0; CLASSES],
+            partition: 0,
             has_changed: true,
         }
     }
@@ -116,7 +115,7 @@ impl Evictor {
         self.has_changed |= self.items[class] == 0;
         self.items[class] += 1;
         // How often a partition is sampled depends on its size.
-        self.has_changed |= matches!(self.order, Order::Random(_)) && self.items[class].is_power_of_two();
+        self.has_changed |= matches!(self.order, Order::Sampled(_)) && self.items[class].is_power_of_two();
         self.used[class] += cost;
         pool.charge(class, 1, cost);
     }
@@ -159,13 +158,19 @@ impl Evictor {
         self.entered(pool, key, rank)
     }
 
+    /// Returns an entry's rank with protection, unless its miss cost shows that it can be rebuilt.
+    #[inline]
+    pub fn protect_unless_rebuildable(&self, rank: Rank, miss_cost: MissCost) -> Rank {
+        self.protect(rank, !miss_cost.is_rebuildable())
+    }
+
     /// Returns an entry's rank with or without protection. Under `learned`, a protected entry is kept for as long as LRU
     /// would keep it.
     #[inline]
     pub fn protect(&self, rank: Rank, is_protected: bool) -> Rank {
         match self.order {
-            Order::HitDensity { .. } => learned::with_protection(rank, is_protected),
-            Order::Ranks(_) | Order::Random(_) => rank,
+            Order::HitDensity(_) => learned::with_protection(rank, is_protected),
+            Order::Ranks(_) | Order::Sampled(_) => rank,
         }
     }
 
@@ -188,8 +193,8 @@ impl Evictor {
     #[inline]
     fn in_arm(&self, pool: &Pool, hash: u64, rank: Rank) -> Rank {
         match self.order {
-            Order::Ranks(_) | Order::Random(_) => rank,
-            Order::HitDensity { .. } => pool.learning().in_arm(hash, rank),
+            Order::Ranks(_) | Order::Sampled(_) => rank,
+            Order::HitDensity(_) => pool.learning().in_arm(hash, rank),
         }
     }
 
@@ -265,8 +270,8 @@ impl Evictor {
             Order::Ranks(candidates) => {
                 self.has_changed |= candidates.note(rank, hash, || items.iter().sum())
             }
-            Order::Random(sampler) => sampler.note(rank, hash, items.iter().sum()),
-            Order::HitDensity { .. } => {}
+            Order::Sampled(sampler) => sampler.note(rank, hash, items.iter().sum()),
+            Order::HitDensity(_) => {}
         }
     }
 
@@ -307,7 +312,7 @@ impl Evictor {
             pool.sample()
                 .record(SampledAccess { rank, ..SampledAccess::new(hash, AccessKind::Removed, cost, None) });
         }
-        if let Order::HitDensity { samples: Some(samples), .. } = &mut self.order {
+        if let Order::HitDensity(Some(samples)) = &mut self.order {
             samples.hints.forget(hash);
         }
         self.take(pool, rank.class(), cost);
@@ -319,7 +324,7 @@ impl Evictor {
     /// Returns the reason if the hint has no effect.
     pub fn hint(&mut self, entry: (u64, Rank), hint: Hint, ticks: Range<u64>) -> Result<(), HintError> {
         let entries = self.entries();
-        let Order::HitDensity { samples, .. } = &mut self.order else { return Err(HintError::Policy) };
+        let Order::HitDensity(samples) = &mut self.order else { return Err(HintError::Policy) };
         let samples = samples.get_or_insert_default();
         samples.hints.expire(ticks.start);
         samples.hints.give(entry, hint, ticks.end, entries)
@@ -331,28 +336,20 @@ impl Evictor {
             Order::Ranks(candidates) => {
                 (*self.items.get(class)? > 0).then(|| candidates.floor(class).order())
             }
-            Order::Random(sampler) => {
+            Order::Sampled(sampler) => {
                 (class == 0 && self.items[0] > 0).then(|| sampler.next_turn(self.items[0]))
             }
             // The sweep holds the candidates, so the pool only needs to know whether the partition has entries.
-            Order::HitDensity { .. } => (class == 0 && self.entries() > 0).then_some(0),
+            Order::HitDensity(_) => (class == 0 && self.entries() > 0).then_some(0),
         }
     }
 
     /// Returns the samples that have not been published yet, and records the partition's number in its pool.
     #[inline]
     pub(crate) fn samples(&mut self, partition: usize) -> Option<&mut Samples> {
-        match &mut self.order {
-            Order::HitDensity { partition: own, samples } => {
-                *own = partition as u32;
-                samples.as_deref_mut().filter(|samples| samples.has_samples())
-            }
-            Order::Random(sampler) => {
-                sampler.partition = partition;
-                None
-            }
-            Order::Ranks(_) => None,
-        }
+        self.partition = partition as u32;
+        let Order::HitDensity(samples) = &mut self.order else { return None };
+        samples.as_deref_mut().filter(|samples| samples.has_samples())
     }
 
     /// Evaluates the next candidate of `class`.
@@ -365,101 +362,48 @@ impl Evictor {
     ) -> Eviction<E::Handle> {
         self.has_changed = true;
         let count = self.entries();
-        let candidates = match &mut self.order {
-            Order::Ranks(candidates) => candidates,
-            Order::Random(_) => return self.evict_sampled(pool, class, tick, entries),
-            Order::HitDensity { .. } => return self.evict_least(pool, class, tick, entries),
+        let evictable = match self.order {
+            Order::Ranks(_) => self.items.get(class).copied().unwrap_or(0),
+            _ if class > SAMPLE => 0,
+            Order::Sampled(_) => self.items[0],
+            Order::HitDensity(_) => count,
         };
-        if self.items.get(class).is_none_or(|items| *items == 0) {
+        if evictable == 0 {
             return Eviction::Empty;
         }
         pool.note_eviction();
-        // The pool chose this partition for this rank. If that candidate is stale, another partition may have a better one.
-        let compared = candidates.floor(class);
-        if candidates.runs_out(class, count) {
-            candidates.scan(count, entries);
-        }
-        while let Some((rank, hash)) = candidates.first(class) {
-            let Some((entry, cost)) = entries.find(hash, rank) else {
-                candidates.pass(class);
-                continue;
-            };
-            if rank != compared {
-                break;
+        let partition = self.partition as usize;
+        let candidate = match &mut self.order {
+            Order::Ranks(candidates) => {
+                // The pool chose this partition for this rank. If that candidate is stale, another partition may have a better one.
+                let compared = candidates.floor(class);
+                let first = candidates.first(class, count, entries);
+                first.filter(|first| first.rank == compared).inspect(|_| candidates.pass(class))
             }
-            candidates.pass(class);
-            // The expiry time plays no part in the verdict.
-            let key = Key { hash, cost, expire_at_ms: None };
-            return match self.policy.on_candidate(pool, key, rank, tick) {
-                Verdict::Evict => {
-                    self.take(pool, class, cost);
-                    Eviction::Victim(entry)
+            Order::Sampled(sampler) => {
+                if class == SAMPLE {
+                    sampler.take_turn(pool, evictable);
+                    sampler.sample(pool, partition, entries, count, tick);
                 }
-                Verdict::Keep(now) => {
-                    entries.set_rank(entry, now);
-                    self.moved(pool, (hash, &|| cost), (rank, now));
-                    Eviction::Again
-                }
-            };
-        }
-        Eviction::Again
-    }
-
-    /// Samples entries if `class` asks for that, and evicts the pool's best sample if it is in this partition.
-    fn evict_sampled<E: Entries>(
-        &mut self,
-        pool: &Pool,
-        class: usize,
-        tick: u64,
-        entries: &E,
-    ) -> Eviction<E::Handle> {
-        let count = self.entries();
-        let Order::Random(sampler) = &mut self.order else { return Eviction::Again };
-        if class > SAMPLE || self.items[0] == 0 {
-            return Eviction::Empty;
-        }
-        pool.note_eviction();
-        if class == SAMPLE {
-            sampler.take_turn(pool, self.items[0]);
-            sampler.sample(pool, entries, count, tick);
-        }
-        let Some((entry, cost)) = pool.lfu_candidates().take(sampler.partition, entries) else {
-            return Eviction::Again;
+                pool.lfu_candidates().take(partition, entries)
+            }
+            Order::HitDensity(samples) => {
+                least_valuable(samples.get_or_insert_default(), pool, partition, class, tick, entries)
+            }
         };
-        self.take(pool, 0, cost);
-        Eviction::Victim(entry)
-    }
-
-    /// Evicts the sweep's best candidate, or samples more entries.
-    fn evict_least<E: Entries>(
-        &mut self,
-        pool: &Pool,
-        class: usize,
-        tick: u64,
-        entries: &E,
-    ) -> Eviction<E::Handle> {
-        let Order::HitDensity { partition, samples } = &mut self.order else { return Eviction::Again };
-        if class > SAMPLE || self.items.iter().all(|items| *items == 0) {
-            return Eviction::Empty;
+        let Some(Candidate { rank, hash, entry, cost }) = candidate else { return Eviction::Again };
+        // The expiry time plays no part in the verdict.
+        match self.policy.on_candidate(pool, Key { hash, cost, expire_at_ms: None }, rank, tick) {
+            Verdict::Evict => {
+                self.take(pool, rank.class(), cost);
+                Eviction::Victim(entry)
+            }
+            Verdict::Keep(now) => {
+                entries.set_rank(entry, now);
+                self.moved(pool, (hash, &|| cost), (rank, now));
+                Eviction::Again
+            }
         }
-        pool.note_eviction();
-        let learning = pool.learning();
-        let samples = samples.get_or_insert_default();
-        samples.hints.expire(tick);
-        if class == SAMPLE {
-            samples.sample(&learning.priorities(), entries);
-            return Eviction::Again;
-        }
-        let arms = learning.over(&pool.usage());
-        let taken = learning.sweep().take(*partition as usize, &learning.priorities(), arms);
-        let taken = taken.filter(|next| next.hint == samples.hints.of(|| next.hash, next.rank));
-        let found = taken.and_then(|next| Some((next, entries.find(next.hash, next.rank)?)));
-        let Some((next, (entry, cost))) = found else { return Eviction::Again };
-        samples.hints.forget(next.hash);
-        learning.sweep().note_eviction(pool.items());
-        self.policy.on_candidate(pool, Key { hash: next.hash, cost, expire_at_ms: None }, next.rank, tick);
-        self.take(pool, next.rank.class(), cost);
-        Eviction::Victim(entry)
     }
 
     /// Moves all entries to another pool in constant time. They keep their order, but the ghost lists are dropped. Returns
@@ -473,7 +417,7 @@ impl Evictor {
             pool.charge(class, count, cost);
             from.discharge(class, count, cost);
         }
-        if let Order::Random(sampler) = &mut self.order {
+        if let Order::Sampled(sampler) = &mut self.order {
             sampler.reset_turn();
         }
         self.policy = pool.kind().build();
@@ -490,4 +434,28 @@ impl Evictor {
         }
         *self = Evictor::new(pool.kind());
     }
+}
+
+/// Returns the sweep's best candidate if it is in `partition`, or samples more entries if `class` asks for that.
+fn least_valuable<E: Entries>(
+    samples: &mut Samples,
+    pool: &Pool,
+    partition: usize,
+    class: usize,
+    tick: u64,
+    entries: &E,
+) -> Option<Candidate<E::Handle>> {
+    let learning = pool.learning();
+    samples.hints.expire(tick);
+    if class == SAMPLE {
+        samples.sample(&learning.priorities(), entries);
+        return None;
+    }
+    let arms = learning.over(&pool.usage());
+    let next = learning.sweep().take(partition, &learning.priorities(), arms);
+    let next = next.filter(|next| next.hint == samples.hints.of(|| next.hash, next.rank))?;
+    let (entry, cost) = entries.find(next.hash, next.rank)?;
+    samples.hints.forget(next.hash);
+    learning.sweep().note_eviction(pool.items());
+    Some(Candidate { rank: next.rank, hash: next.hash, entry, cost })
 }

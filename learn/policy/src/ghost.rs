@@ -169,6 +169,16 @@ mod tests {
     use crate::kind::PolicyKind;
 
     #[test]
+    fn costs_are_remembered_to_an_eighth() {
+        for cost in (0..5_000).chain([1 << 20, u64::from(u32::MAX)]) {
+            let bits = to_bits(cost);
+            let known = from_bits(bits);
+            assert!(bits > 0 && bits < 256, "{cost}: {bits}");
+            assert!(known <= cost.max(1) && known >= cost - cost / 8, "{cost}: {known}");
+        }
+    }
+
+    #[test]
     fn the_last_that_left_are_remembered_and_few_others() {
         for budget in [100u64, 20_000] {
             let pool = Pool::new(PolicyKind::S3fifo, 1, budget);

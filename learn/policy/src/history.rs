@@ -9,7 +9,8 @@ use crate::rank::Rank;
 use crate::redis_lfu::LfuCounter;
 use crate::small_float;
 
-const TICKS_PER_SECOND: u64 = 1_000_000;
+/// The ticks of a node are microseconds.
+pub const TICKS_PER_SECOND: u64 = 1_000_000;
 
 /// How long ago an entry was last moved in its policy's order, in ticks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

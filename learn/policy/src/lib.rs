@@ -51,12 +51,12 @@ mod window;
 mod wtinylfu;
 
 pub use evictor::{Entries, EntryInfo, Eviction, Evictor};
-pub use history::{AccessProfile, History, PolicyClock};
+pub use history::{AccessProfile, History, PolicyClock, TICKS_PER_SECOND};
 pub use kind::{PolicyKind, UnknownPolicy};
 pub use learned::{Hint, HintError, Model, Settings, TrainingStats};
 pub use miss_cost::{ClientId, CostMeter, MissCost, OriginTime, PatternTime, Write, WriteKind};
 pub use policy::{CLASSES, Key};
 pub use pool::{Pool, Usage};
 pub use rank::Rank;
-pub use redis_lfu::{LfuCounter, LfuSettings};
+pub use redis_lfu::{BestSamples, LfuCounter, LfuSettings};
 pub use sample::{AccessKind, SampledAccess};

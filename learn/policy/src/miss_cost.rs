@@ -23,6 +23,8 @@ use std::time::Duration;
 pub use meter::{CostMeter, OriginTime, Write, WriteKind};
 pub use patterns::PatternTime;
 
+use crate::small_float;
+
 /// A key that is written sooner than this after its miss has cost no more than a round trip.
 const ROUND_TRIP_US: u64 = 1_000;
 
@@ -109,6 +111,8 @@ const UNMODIFIED: u8 = 2;
 const MEASURED: u8 = 4;
 /// The key is small, and only leads to the one that holds the result.
 const INDEX: u8 = 8;
+/// A level is the code of a small float, less this.
+const LEVEL_OFFSET: u64 = 8;
 const FOREIGN_SHIFT: u32 = 4;
 /// The number of parts into which the time is divided.
 const PARTS: u8 = u8::MAX >> FOREIGN_SHIFT;
@@ -123,16 +127,15 @@ impl MissCost {
     /// Returns the nearest cost of a key that can be rebuilt. The scale reaches from 9 microseconds to 9 hours.
     pub fn from_micros(micros: u64) -> MissCost {
         let micros = micros.clamp(MissCost::from_level(1).micros(), MissCost::from_level(u8::MAX).micros());
-        let shift = micros.ilog2() - 3;
-        // A mantissa that is rounded up to 16 carries into the exponent.
-        let mantissa = (micros + (1 << shift) / 2) >> shift;
-        MissCost::from_level((u64::from(shift) * 8 + mantissa - 8) as u8)
+        let below = MissCost::from_level((small_float::encode::<3>(micros) - LEVEL_OFFSET) as u8);
+        let above = MissCost::from_level(below.level.saturating_add(1));
+        if 2 * micros < below.micros() + above.micros() { below } else { above }
     }
 
     /// Returns the time in microseconds, or 0 if the cost is unknown.
     #[inline]
     pub fn micros(self) -> u64 {
-        if self.is_known() { u64::from(8 + self.level % 8) << (self.level / 8) } else { 0 }
+        if self.is_known() { small_float::decode::<3>(u64::from(self.level) + LEVEL_OFFSET) } else { 0 }
     }
 
     /// Returns the part of the time that is attributed to this key. The parts of all keys of one rebuild add up to its time.

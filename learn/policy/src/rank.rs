@@ -102,7 +102,10 @@ mod tests {
         let mut stamps = Stamps::<4, 2>::default();
         let given: Vec<u64> = [3, 3, 2, 4, u64::MAX, 0].map(|tick| stamps.next(tick)).into();
         assert_eq!(given[..4], [48, 49, 50, 64].map(|offset| Stamps::<4, 2>::before(0, 0) + offset));
-        assert!(given[3] < given[4] && given[4] < given[5] && given[5] <= MAX_ORDER >> 2);
+        let last_tick = MAX_ORDER >> 2 >> 4 << 4;
+        assert_eq!(given[4..], [last_tick, last_tick + 1]);
+        let saturated: Vec<u64> = (0..20).map(|_| stamps.next(u64::MAX)).collect();
+        assert_eq!(saturated[13..], [MAX_ORDER >> 2; 7]);
     }
 
     #[test]

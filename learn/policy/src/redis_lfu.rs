@@ -12,15 +12,16 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use predis_types::mix64;
 
-use crate::history::{Frequency, History, PolicyClock, Recency};
+use crate::history::{Frequency, History, PolicyClock, Recency, TICKS_PER_SECOND};
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::Pool;
 use crate::rank::Rank;
+pub use sampling::BestSamples;
 pub(crate) use sampling::{EvictionPool, Sampler};
 
 const COUNTER_BITS: u32 = 8;
 const MINUTE_BITS: u32 = 26;
-const TICKS_PER_MINUTE: u64 = 60_000_000;
+const TICKS_PER_MINUTE: u64 = 60 * TICKS_PER_SECOND;
 
 /// The minute of tick 0. A key that is loaded may have been idle since before that.
 const FIRST_MINUTE: u64 = 1 << 20;
@@ -47,7 +48,7 @@ impl LfuSettings {
     /// The default of [`LfuSettings::samples`].
     pub const SAMPLES: u32 = 5;
     /// The number of eviction candidates that are remembered from one eviction to the next.
-    pub const CANDIDATES: usize = 16;
+    const CANDIDATES: usize = 16;
 }
 
 impl Default for LfuSettings {

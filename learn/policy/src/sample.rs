@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn accesses_beyond_the_capacity_are_dropped_and_counted() {
         let sample = Sample::default();
-        assert!(!sample.has(0), "nothing is seen until somebody wants it");
+        assert!(!sample.has(0), "the range is empty at first");
         sample.set_range(8, 2);
         assert_eq!(
             [7, 8, u64::MAX - 2, u64::MAX - 1].map(|hash| sample.has(hash)),

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use predis_policy::{AccessKind, LfuCounter, LfuSettings, SampledAccess};
+use predis_policy::{AccessKind, BestSamples, LfuCounter, LfuSettings, SampledAccess};
 use predis_types::{Rng, SplitMix64};
 
 const MINUTE_MS: u64 = 60_000;
@@ -29,12 +29,6 @@ impl Entry {
     }
 }
 
-struct Candidate {
-    hash: u64,
-    /// The key's counter when it was sampled.
-    counter: LfuCounter,
-}
-
 pub(super) struct RedisLfu {
     budget: u64,
     used: u64,
@@ -43,8 +37,8 @@ pub(super) struct RedisLfu {
     positions: BTreeMap<u64, usize>,
     /// The time in milliseconds and the hash of every entry that will expire.
     expiring: BTreeSet<(u64, u64)>,
-    /// The candidates for eviction. The next victim is last.
-    pool: Vec<Candidate>,
+    /// The hashes of the candidates for eviction.
+    pool: BestSamples<u64>,
     /// The current minute.
     minute: u64,
     has_evicted: bool,
@@ -59,7 +53,7 @@ impl RedisLfu {
             entries: Vec::new(),
             positions: BTreeMap::new(),
             expiring: BTreeSet::new(),
-            pool: Vec::new(),
+            pool: BestSamples::default(),
             minute: 0,
             has_evicted: false,
             // The seed is a constant, so that every run is the same.
@@ -177,17 +171,11 @@ impl RedisLfu {
         while self.lacks_memory_for(cost) && !self.entries.is_empty() {
             for _ in 0..LfuSettings::SAMPLES {
                 let entry = self.entries[self.rng.below(self.entries.len() as u64) as usize];
-                let counter = entry.decayed_counter(self.minute);
-                // Among equal counters, the candidate that has waited longest is evicted first.
-                let position = self.pool.partition_point(|candidate| candidate.counter > counter);
-                self.pool.insert(position, Candidate { hash: entry.hash, counter });
-                if self.pool.len() > LfuSettings::CANDIDATES {
-                    self.pool.remove(0);
-                }
+                self.pool.offer(entry.decayed_counter(self.minute).0.into(), entry.hash);
             }
             // A candidate may have been removed since it was sampled.
-            while let Some(candidate) = self.pool.pop() {
-                if self.remove(candidate.hash).is_some() {
+            while let Some(hash) = self.pool.pop() {
+                if self.remove(hash).is_some() {
                     self.has_evicted = true;
                     break;
                 }

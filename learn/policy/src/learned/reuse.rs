@@ -216,7 +216,11 @@ mod tests {
     #[test]
     fn a_clock_that_is_a_little_behind_makes_no_age() {
         assert_eq!(Reuse::first(1_000).age(990), 0);
-        assert_eq!(Reuse::first((1 << LAST_BITS) - 10).age((1 << LAST_BITS) + 10), 20, "it begins anew");
+        assert_eq!(
+            Reuse::first((1 << LAST_BITS) - 10).age((1 << LAST_BITS) + 10),
+            20,
+            "the clock wraps around"
+        );
     }
 
     #[test]

@@ -7,9 +7,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use predis_types::mix64;
 
-use super::{LfuCounter, LfuSettings, counter};
-use crate::candidates::Candidates;
+use super::{LfuSettings, counter};
+use crate::candidates::{Candidate, Candidates};
 use crate::evictor::Entries;
+use crate::kind::PolicyKind;
 use crate::pool::Pool;
 use crate::rank::Rank;
 
@@ -19,11 +20,46 @@ const STRIDE: u64 = 1 << 26;
 /// The number of random entries that are tried for each sample. Under `volatile-lfu`, only those that expire count.
 const TRIES_PER_SAMPLE: u32 = 8;
 
+/// The best of the recent samples, which Redis keeps from one eviction to the next.
+#[derive(Clone, Debug)]
+pub struct BestSamples<T> {
+    /// Each sample with its score. The next victim is last.
+    samples: Vec<(u64, T)>,
+}
+
+impl<T> Default for BestSamples<T> {
+    fn default() -> Self {
+        BestSamples { samples: Vec::new() }
+    }
+}
+
+impl<T> BestSamples<T> {
+    /// Adds a sample, unless all others are better. The lowest score is evicted first, and of equal ones the oldest sample.
+    pub fn offer(&mut self, score: u64, sample: T) {
+        let position = self.samples.partition_point(|(other, _)| *other > score);
+        self.samples.insert(position, (score, sample));
+        if self.samples.len() > LfuSettings::CANDIDATES {
+            self.samples.remove(0);
+        }
+    }
+
+    /// Removes the next victim.
+    pub fn pop(&mut self) -> Option<T> {
+        self.samples.pop().map(|(_, sample)| sample)
+    }
+
+    fn peek(&self) -> Option<&T> {
+        self.samples.last().map(|(_, sample)| sample)
+    }
+
+    fn retain(&mut self, is_kept: impl Fn(&T) -> bool) {
+        self.samples.retain(|(_, sample)| is_kept(sample));
+    }
+}
+
 /// An entry that has been sampled.
 #[derive(Clone, Copy, Debug)]
 struct Sampled {
-    /// Its counter when it was sampled.
-    counter: LfuCounter,
     partition: usize,
     hash: u64,
     rank: Rank,
@@ -32,61 +68,56 @@ struct Sampled {
 /// The best samples of all partitions of a pool.
 #[derive(Debug, Default)]
 pub(crate) struct EvictionPool {
-    /// The next victim is last.
-    candidates: Vec<Sampled>,
+    best: BestSamples<Sampled>,
     /// Whether entries have been sampled since the last eviction.
     has_sampled: bool,
 }
 
 impl EvictionPool {
-    /// Adds a sample, unless all candidates are better.
-    fn offer(&mut self, sample: Sampled) {
+    fn offer(&mut self, score: u64, sample: Sampled) {
         self.has_sampled = true;
-        self.candidates.retain(|candidate| candidate.hash != sample.hash);
-        // Among equal counters, the candidate that has waited longest is evicted first.
-        let position = self.candidates.partition_point(|candidate| candidate.counter > sample.counter);
-        self.candidates.insert(position, sample);
-        if self.candidates.len() > LfuSettings::CANDIDATES {
-            self.candidates.remove(0);
-        }
+        self.best.retain(|other| other.hash != sample.hash);
+        self.best.offer(score, sample);
     }
 
     /// Returns the partition of the next victim, or `None` if entries must be sampled first.
     pub(crate) fn next_partition(&self) -> Option<usize> {
-        self.candidates.last().filter(|_| self.has_sampled).map(|candidate| candidate.partition)
+        self.best.peek().filter(|_| self.has_sampled).map(|sample| sample.partition)
     }
 
-    /// Removes the next victim if it is in `partition`, and returns it with its cost. Skips candidates whose rank has changed.
-    pub(crate) fn take<E: Entries>(&mut self, partition: usize, entries: &E) -> Option<(E::Handle, u64)> {
-        while let Some(best) = self.candidates.pop_if(|best| self.has_sampled && best.partition == partition)
-        {
-            if let Some(victim) = entries.find(best.hash, best.rank) {
+    /// Removes the next victim if it is in `partition`. Skips samples whose rank has changed.
+    pub(crate) fn take<E: Entries>(&mut self, partition: usize, entries: &E) -> Option<Candidate<E::Handle>> {
+        while self.next_partition() == Some(partition) {
+            let Sampled { hash, rank, .. } = self.best.pop()?;
+            if let Some((entry, cost)) = entries.find(hash, rank) {
                 self.has_sampled = false;
-                return Some(victim);
+                return Some(Candidate { rank, hash, entry, cost });
             }
         }
         None
     }
 
-    /// Drops a partition's candidates.
+    /// Drops a partition's samples.
     pub(crate) fn withdraw(&mut self, partition: usize) {
-        self.candidates.retain(|candidate| candidate.partition != partition);
+        self.best.retain(|sample| sample.partition != partition);
     }
 }
 
 /// The sampling state of one partition.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Sampler {
-    /// The partition's number in its pool.
-    pub(crate) partition: usize,
     /// The virtual time of the partition's last turn. The pool's shared word is that of the last turn of any partition.
     last_turn: u64,
     random: u64,
-    /// The entries in exact order, for a partition in which so few expire that random tries do not find them.
-    fallback: Candidates,
+    /// Under `volatile-lfu`, the entries in exact order, in case so few expire that random tries do not find them.
+    fallback: Option<Candidates>,
 }
 
 impl Sampler {
+    pub(crate) fn new(kind: PolicyKind) -> Sampler {
+        Sampler { last_turn: 0, random: 0, fallback: (!kind.ranks_all_entries()).then(Candidates::default) }
+    }
+
     /// Returns the virtual time of the next turn of a partition that can evict this many entries.
     pub(crate) fn next_turn(&self, evictable: usize) -> u64 {
         self.last_turn + STRIDE.div_ceil(evictable.max(1) as u64)
@@ -106,44 +137,36 @@ impl Sampler {
     /// Records an entry's new rank in a partition of `entries`.
     #[inline(never)]
     pub(crate) fn note(&mut self, rank: Rank, hash: u64, entries: usize) {
-        self.fallback.note(rank, hash, || entries);
+        if let Some(fallback) = &mut self.fallback {
+            fallback.note(rank, hash, || entries);
+        }
     }
 
     /// Offers `maxmemory-samples` random entries to the pool. The partition has `count` entries.
-    pub(crate) fn sample(&mut self, pool: &Pool, entries: &impl Entries, count: usize, tick: u64) {
+    pub(crate) fn sample(
+        &mut self,
+        pool: &Pool,
+        partition: usize,
+        entries: &impl Entries,
+        count: usize,
+        tick: u64,
+    ) {
         let settings = pool.lfu_settings();
         let samples = settings.samples.load(Relaxed);
         let decay_minutes = settings.decay_minutes.load(Relaxed);
-        let partition = self.partition;
-        let offer = |(rank, hash)| {
-            pool.lfu_candidates().offer(Sampled {
-                counter: counter(rank, tick, decay_minutes),
-                partition,
-                hash,
-                rank,
-            });
+        let mut best = pool.lfu_candidates();
+        let mut offer = |(rank, hash)| {
+            best.offer(counter(rank, tick, decay_minutes).0.into(), Sampled { partition, hash, rank });
         };
         let tries = (0..samples.saturating_mul(TRIES_PER_SAMPLE)).filter_map(|_| {
             self.random = mix64(self.random.wrapping_add(tick | 1));
             entries.random(self.random)
         });
-        let offered = tries.filter(|(rank, _)| rank.class() == 0).take(samples as usize).map(offer).count();
-        if offered == 0 {
-            self.lowest(entries, count).into_iter().for_each(offer);
+        let evictable = tries.filter(|(rank, _)| rank.class() == 0);
+        if evictable.take(samples as usize).map(&mut offer).count() == 0
+            && let Some(lowest) = self.fallback.as_mut().and_then(|order| order.first(0, count, entries))
+        {
+            offer((lowest.rank, lowest.hash));
         }
-    }
-
-    /// Returns the entry with the lowest rank among those that may be evicted, or `None` while a scan is looking for it.
-    fn lowest(&mut self, entries: &impl Entries, count: usize) -> Option<(Rank, u64)> {
-        if self.fallback.runs_out(0, count) {
-            self.fallback.scan(count, entries);
-        }
-        while let Some((rank, hash)) = self.fallback.first(0) {
-            if entries.find(hash, rank).is_some() {
-                return Some((rank, hash));
-            }
-            self.fallback.pass(0);
-        }
-        None
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Looking at a key this way is not a use of it.
 
-use predis_policy::{Hint, HintError, MissCost};
+use predis_policy::{Hint, HintError, MissCost, TICKS_PER_SECOND};
 use predis_resp::{Reply, parse_integer};
 
 use super::integer;
@@ -15,9 +15,6 @@ use crate::store::Store;
 
 /// Up to this length Redis keeps a string in one allocation with its header.
 const EMBEDDED_BYTES: usize = 44;
-
-/// A node's ticks are microseconds.
-const TICKS_PER_SECOND: u64 = 1_000_000;
 
 /// For how many seconds a hint holds when nothing is said, and at most.
 const HINT_SECONDS: i64 = 300;

@@ -286,24 +286,28 @@ impl State {
     fn write_entries(&mut self, data: &Data, entries: &[Entry<'_>]) -> Result<(), SnapshotError> {
         let mut from_device = read_from_device(data, entries.iter().copied())?.into_iter();
         let mut immediate = Vec::with_capacity(entries.len());
+        // The writers are large, so they are kept apart from the strings.
+        let mut collections = Vec::new();
         for entry in entries {
             let head = KeyHead::of(entry, &self.clock, self.wall_ahead_ms);
             let Some((kind, fields)) =
                 entry.form().kind().and_then(|kind| Some((kind, entry.fields(kind).ok()?)))
             else {
-                immediate.push((entry, head, None));
+                immediate.push((entry, head, false));
                 continue;
             };
             let writer = CollectionWriter::new(kind, fields, head, &self.options);
             if writer.is_deferred() {
                 self.large.insert(entry.key().to_vec(), writer);
             } else if !writer.is_omitted() {
-                immediate.push((entry, head, Some(Box::new((writer, fields)))));
+                immediate.push((entry, head, true));
+                collections.push((writer, fields));
             }
         }
         self.records.profiles(immediate.iter().map(|(_, head, _)| *head));
-        for (entry, head, collection) in immediate {
-            if let Some((mut writer, fields)) = collection.map(|collection| *collection) {
+        let mut collections = collections.into_iter();
+        for (entry, head, is_collection) in immediate {
+            if is_collection && let Some((mut writer, fields)) = collections.next() {
                 writer.write(entry.key(), fields, data.hasher, &mut self.records, u64::MAX);
                 continue;
             }

@@ -335,7 +335,7 @@ impl Keyspace {
             Some(_) => self.evictor.insert(cx.pool, key, miss_cost, cx.tick),
             None => self.evictor.adopt(cx.pool, key, cx.tick),
         };
-        self.data.set_rank(at, self.evictor.protect(rank, !miss_cost.is_rebuildable()));
+        self.data.set_rank(at, self.evictor.protect_unless_rebuildable(rank, miss_cost));
     }
 
     /// Replaces the value of an entry that cost `before`. The record is reused if its size stays the same.
@@ -410,7 +410,7 @@ impl Keyspace {
         self.expiring.change(before, expire_at_ms);
         self.databases.change_expiry(|| self.data.entry(at).key(), before, expire_at_ms);
         if before != expire_at_ms && cx.pool.kind().depends_on_expiry() {
-            let key = Key { hash, cost: self.data.cost_of(at), expire_at_ms };
+            let key = self.policy_key(hash, at);
             let rank = self.evictor.on_expiry_change(cx.pool, key, self.data.arena.rank(at), cx.tick);
             self.data.set_rank(at, rank);
         }

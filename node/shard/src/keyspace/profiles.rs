@@ -32,14 +32,15 @@ pub(super) fn client_write<'k>(
 }
 
 impl Keyspace {
-    fn policy_key(&self, hash: u64, at: Place) -> Key {
+    pub(super) fn policy_key(&self, hash: u64, at: Place) -> Key {
         Key { hash, cost: self.data.cost_of(at), expire_at_ms: self.data.entry(at).expire_at_ms() }
     }
 
     /// Registers an entry with the policy as if it had been inserted at `tick`, without counting a request.
     pub(super) fn adopt(&mut self, cx: &Context<'_>, hash: u64, at: Place, tick: u64) {
         let rank = self.evictor.adopt(cx.pool, self.policy_key(hash, at), tick);
-        self.data.set_rank(at, self.evictor.protect(rank, !self.data.entry(at).miss_cost().is_rebuildable()));
+        self.data
+            .set_rank(at, self.evictor.protect_unless_rebuildable(rank, self.data.entry(at).miss_cost()));
     }
 
     /// Passes the access history that an entry had elsewhere to the eviction policy, and stores the entry's new rank.
@@ -91,7 +92,7 @@ impl Keyspace {
 
     /// Stores a miss cost that is not empty. The record moves only if it had none.
     fn store_miss_cost(&mut self, hash: u64, at: Place, miss_cost: MissCost) {
-        self.data.set_rank(at, self.evictor.protect(self.data.arena.rank(at), !miss_cost.is_rebuildable()));
+        self.data.set_rank(at, self.evictor.protect_unless_rebuildable(self.data.arena.rank(at), miss_cost));
         if !record::set_miss_cost(self.data.arena.bytes_mut(at), miss_cost) {
             let moved_to = self.data.arena.add_changed(at, |parts| parts.miss_cost = miss_cost);
             self.relocate(hash, at, moved_to);
