@@ -4,7 +4,8 @@ usage: PYTHONPATH=tests:.ci/acceptance target/tests/venv/bin/python benches/fram
 
 TRACE is a NAME.csv.zst file with the columns time,key,size. The order of the requests is the trace's, and their costs are
 generated. The three applications of a framework get the same requests at the same time. Each Redis is continuously given as much
-resident memory as the node and its trainer use together. Rails needs Ruby with the gems activesupport, redis and connection_pool.
+resident memory as the node and its trainer use together. "Savings" is what the console's page shows for the whole run.
+Rails needs Ruby with the gems activesupport, redis and connection_pool.
 """
 
 import argparse
@@ -15,12 +16,14 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from statistics import fmean
 from typing import Any
 
 from miss_costs import MIXES, NOISE, read_keys
 from shop import MIB, Cache, match_memory, start_predis, start_redis
 
 from harness import Lab  # type: ignore[import-not-found]
+from harness.ops import Ops  # type: ignore[import-not-found]
 
 APPS = Path(__file__).resolve().parent / "framework_apps"
 COMMANDS = {
@@ -32,9 +35,6 @@ COMMANDS = {
 # A user logs in with one request in this many, and returns once, at most this many requests later.
 REQUESTS_PER_LOGIN = 25
 MAX_ABSENCE_REQUESTS = 10_000
-
-# The results are also given for the last part of a run, when a model may have been promoted.
-LAST_SHARE = 0.2
 
 
 def write_requests(path: Path, keys: list[str]) -> None:
@@ -51,25 +51,22 @@ def write_requests(path: Path, keys: list[str]) -> None:
             file.write(f"{key} {cost_s:.5f} {number if number in logins else -1} {returns.get(number, -1)}\n")
 
 
-def claimed_origin_s(node: Any) -> dict[str, float]:
-    """Returns the origin time that the node has measured, and that which Savings attributes to each baseline."""
-    lines = node.http("/metrics")[1].splitlines()
-
-    def saved_s(policy: str) -> float:
-        series = (line for line in lines if line.startswith("predis_shadow_baseline_saved_seconds_total{"))
-        return sum(float(line.split()[-1]) for line in series if f'policy="{policy}"' in line)
-
-    spent_s = sum(node.samples("predis_origin_spent_seconds_total"))
-    return {policy: spent_s + saved_s("actual") - saved_s(policy) for policy in ("actual", "lru", "redis-lfu")}
+def claims(ops: Any, requests: int) -> list[str]:
+    """Returns the origin time of a request that Savings reports for Predis, for LRU and for LFU, in milliseconds."""
+    reports = [ops.api.json("/api/savings", baseline=baseline)["origin_time"] for baseline in ("lru", "lfu")]
+    cells = [f"{1e3 * reports[0]['spent_s'] / requests:.1f}"]
+    for report in reports:
+        times_s = [report["baseline_spent_s"], *report["baseline_spent_range_s"]]
+        cells.append("{:.1f} ({:.1f} to {:.1f})".format(*(1e3 * time_s / requests for time_s in times_s)))
+    return cells
 
 
-def describe(cache: Cache, requests: list[list[float]], claimed_s: float) -> str:
+def describe(cache: Cache, requests: list[list[float]], promoted_at: int | None, claim: str) -> str:
     """Returns the cells of a cache's row. Each request has its origin time, its response time and a flag for a lost key."""
     origin_ms, response_ms, lost = ([request[column] for request in requests] for column in range(3))
-    last = origin_ms[-int(LAST_SHARE * len(origin_ms)) :]
-    times = [sum(values) / len(values) for values in (origin_ms, last, response_ms)] + [1e3 * claimed_s / len(requests)]
-    cells = [cache.name, f"{cache.resident_bytes() / MIB:.0f}", *(f"{time_ms:.2f}" for time_ms in times), f"{sum(lost):.0f}"]
-    return " | ".join(cells)
+    later = f"{fmean(origin_ms[promoted_at:]):.1f}" if promoted_at and origin_ms[promoted_at:] else "no model"
+    cells = [cache.name, f"{cache.resident_bytes() / MIB:.0f}", f"{fmean(response_ms):.1f}", f"{fmean(origin_ms):.1f}", claim]
+    return " | ".join([*cells, later, f"{sum(lost):.0f}"])
 
 
 def run(args: argparse.Namespace, framework: str, keys: list[str], lab: Any) -> None:
@@ -77,6 +74,8 @@ def run(args: argparse.Namespace, framework: str, keys: list[str], lab: Any) -> 
     write_requests(lab.directory / "requests", keys)
     predis = start_predis(lab, has_trainer=True, memory=args.memory)
     peers = [start_redis(lab, args.redis_server, policy, args.memory) for policy in ("allkeys-lru", "allkeys-lfu")]
+    ops = Ops(lab, lab.nodes[0]).start()
+    ops.wait_polls(2)
     caches = [predis, *peers]
     results = [lab.directory / f"{cache.port}.json" for cache in caches]
     apps = [
@@ -85,15 +84,19 @@ def run(args: argparse.Namespace, framework: str, keys: list[str], lab: Any) -> 
         )
         for cache, result in zip(caches, results, strict=True)
     ]
+    began = time.monotonic()
+    promoted_at = None
     while any(app.poll() is None for app in apps):
         time.sleep(2)
+        if promoted_at is None and "was promoted" in (lab.directory / "trainer.log").read_text():
+            promoted_at = round(args.rate * (time.monotonic() - began))
         for peer in peers if not args.equal_budget else []:
             match_memory(peer, predis.resident_bytes())
     if any(app.returncode for app in apps):
         sys.exit((lab.directory / "app.log").read_text())
-    claims = claimed_origin_s(lab.nodes[0]).values()
-    for cache, result, claimed_s in zip(caches, results, claims, strict=True):
-        print(f"| {framework} | {describe(cache, json.loads(result.read_text()), claimed_s)} |", flush=True)
+    ops.wait_polls(2)
+    for cache, result, claim in zip(caches, results, claims(ops, len(keys)), strict=True):
+        print(f"| {framework} | {describe(cache, json.loads(result.read_text()), promoted_at, claim)} |", flush=True)
     print((lab.directory / "trainer.log").read_text(), file=sys.stderr)
 
 
@@ -110,7 +113,7 @@ def main() -> None:
     parser.add_argument("--duration", type=int, default=900, metavar="SECONDS")
     args = parser.parse_args()
     keys = read_keys(args.trace)[: args.rate * args.duration]
-    print("| Framework | Cache | Resident, MiB | Origin, ms | At the end | Response, ms | Savings says | Sessions, locks lost |")
+    print("| Framework | Cache | Resident, MiB | Response, ms | Origin, ms | Savings | After promotion | Sessions, locks lost |")
     print("|---|---|---:|---:|---:|---:|---:|---:|")
     for framework in args.frameworks:
         with tempfile.TemporaryDirectory() as directory:

@@ -201,6 +201,10 @@ metrics! {
     ScaledMemoryBytes = "scaled_memory_bytes", Cluster, ConsoleOnly;
     /// Hits per second that Redis's `allkeys-lfu` would have missed.
     HitsBeyondLfu = "hits_beyond_lfu", Cluster, Exported;
+    /// Hits per second that a Redis with the same resident memory would have missed.
+    HitsBeyondRedis = "hits_beyond_redis", Policy, ConsoleOnly;
+    /// How far that estimate may be off in either direction.
+    HitsBeyondRedisMargin = "hits_beyond_redis_margin", Policy, ConsoleOnly;
     /// The memory that LRU would need for the same hit ratio, including replicas.
     LruEquivalentBytes = "lru_equivalent_bytes", Cluster, Exported;
     /// The part of `hits` that belongs to rollback drills, whose traffic is generated.
@@ -221,12 +225,18 @@ metrics! {
     MeasuredMisses = "measured_misses", Cluster, Exported;
     /// Seconds per second that applications spent at their origin because of those misses.
     OriginSpent = "origin_spent_s", Cluster, Exported;
+    /// The part of `origin_spent_s` that is a guess, or that may have been counted twice.
+    OriginUncertain = "origin_uncertain_s", Cluster, ConsoleOnly;
     /// Seconds of origin time per second that hits saved.
     OriginSaved = "origin_saved_s", Cluster, Exported;
     /// Seconds of origin time per second that LRU would not have saved.
     OriginSavedBeyondLru = "origin_saved_beyond_lru_s", Cluster, Exported;
     /// Seconds of origin time per second that Redis's `allkeys-lfu` would not have saved.
     OriginSavedBeyondLfu = "origin_saved_beyond_lfu_s", Cluster, Exported;
+    /// Seconds of origin time per second that a Redis with the same resident memory would not have saved.
+    OriginSavedBeyondRedis = "origin_saved_beyond_redis_s", Policy, ConsoleOnly;
+    /// How far that estimate may be off in either direction.
+    OriginSavedBeyondRedisMargin = "origin_saved_beyond_redis_margin_s", Policy, ConsoleOnly;
     /// The part of `origin_spent_s` that the misses of a key pattern caused.
     PatternOriginSpent = "pattern_origin_spent_s", TenantAndPattern, ConsoleOnly;
     /// The measured misses per second of a key pattern.

@@ -6,6 +6,7 @@ mod free_list;
 #[allow(unsafe_code, reason = "an allocator hands out raw memory")]
 mod heap;
 
+use crate::overhead::OverheadMeter;
 use burst::Burst;
 use heap::{Heap, Owners};
 use libmimalloc_sys::{
@@ -106,6 +107,7 @@ pub fn tend(status: Arc<Status>, began_small: bool) -> Pending<'static, ()> {
         // What keys took at most since memory was last collected, and since it was last defragmented.
         let (mut most, mut fullest) = (0, 0);
         let mut burst = Burst::default();
+        let mut overhead = OverheadMeter::new(status.clone());
         loop {
             sleep(LOOK).await;
             if burst.has_ended(ALLOCATOR.take_large_freed_bytes()) {
@@ -115,6 +117,7 @@ pub fn tend(status: Arc<Status>, began_small: bool) -> Pending<'static, ()> {
                 release_heap().await;
             }
             let mut used = status.used_bytes();
+            overhead.poll(used);
             let is_small =
                 status.tunables().memory_bytes().is_some_and(|bytes| bytes < HUGE_FROM_BUDGET_BYTES);
             if huge_from.take_if(|from| used >= *from && !is_small).is_some() {

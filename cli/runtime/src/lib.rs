@@ -3,4 +3,5 @@
 //! Every request passes through both, so they are fully optimised, unlike the binary's own crate.
 
 pub mod allocator;
+mod overhead;
 pub mod threads;

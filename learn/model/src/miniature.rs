@@ -110,6 +110,12 @@ impl Miniature {
         self.evictions
     }
 
+    /// Returns true if the key of an access to the real cache is resident, and has not expired.
+    pub(crate) fn has(&self, hash: u64, seen: &SampledAccess, now_ms: u64) -> bool {
+        let is_live = |resident: &Resident| resident.expire_at_ms.is_none_or(|at_ms| now_ms < at_ms);
+        self.table.0.get(&hash).is_some_and(|resident| seen.kind == AccessKind::Hit || is_live(resident))
+    }
+
     /// Returns the miss cost of a key, which is unknown unless the key is resident.
     pub fn miss_cost(&self, hash: u64) -> MissCost {
         self.table.0.get(&hash).map_or(MissCost::UNKNOWN, |resident| resident.miss_cost)

@@ -7,7 +7,7 @@
 //! An access is a hash, a size, a miss cost and two times; no key or value is stored.
 //!
 //! Nothing is recorded until the cache has been full, and memory is allocated only as accesses arrive. A tenant's sample
-//! takes at most 1.3 MB with a small cache, and 3.9 MB with a large one.
+//! takes at most 1.4 MB with a small cache, and 4.1 MB with a large one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -34,9 +34,11 @@ const AMENDED_ACCESSES: usize = 256;
 pub const ACCESS_KINDS: [AccessKind; 5] =
     [AccessKind::Hit, AccessKind::Missed, AccessKind::Written, AccessKind::Inserted, AccessKind::Removed];
 
-/// The bits of [`Record::kind_and_cost`] that hold the cost. Higher costs are rounded down to 512 MiB.
-const COST_BITS: u32 = 29;
-const MAX_COST: u32 = (1 << COST_BITS) - 1;
+/// The bits of [`Record::kind_and_cost`] that hold the cost. Higher costs are rounded down to 256 MiB.
+const MAX_COST: u32 = PROTECTED - 1;
+/// The bit above them is set for a protected key, and the remaining ones hold the kind.
+const PROTECTED: u32 = 1 << 28;
+const KIND_SHIFT: u32 = 29;
 
 /// Returns the position of `kind` in [`ACCESS_KINDS`].
 pub fn kind_number(kind: AccessKind) -> u32 {
@@ -54,6 +56,8 @@ pub struct Access {
     pub cost: u32,
     /// The cost of missing the key.
     pub miss_cost: MissCost,
+    /// Whether the key may be the only copy of its data.
+    pub is_protected: bool,
     /// The time since the first access of the sample.
     pub at_s: u32,
     /// The time to live of an inserted key, or 0 if it has none or one that is too long to be stored.
@@ -84,12 +88,12 @@ pub struct Sample {
     pub accesses: Vec<Access>,
 }
 
-/// An [`Access`] in 17 bytes.
+/// An [`Access`] in 18 bytes.
 #[repr(C, packed)]
 struct Record {
     hash: u64,
     kind_and_cost: u32,
-    miss_cost_level: u8,
+    miss_cost: MissCost,
     /// The time since the segment began.
     offset_s: u16,
     ttl_s: u16,
@@ -165,8 +169,10 @@ impl Recorder {
         let ttl_s = seen.expire_at_ms.map_or(0, |at_ms| at_ms.div_ceil(1_000).saturating_sub(now_s).max(1));
         segment.records.push(Record {
             hash,
-            kind_and_cost: kind_number(seen.kind) << COST_BITS | seen.cost.min(MAX_COST.into()) as u32,
-            miss_cost_level: seen.miss_cost.level(),
+            kind_and_cost: kind_number(seen.kind) << KIND_SHIFT
+                | if seen.is_protected { PROTECTED } else { 0 }
+                | seen.cost.min(MAX_COST.into()) as u32,
+            miss_cost: seen.miss_cost,
             offset_s: now_s.saturating_sub(segment.began_s) as u16,
             ttl_s: u16::try_from(ttl_s).unwrap_or(0),
         });
@@ -180,7 +186,7 @@ impl Recorder {
     pub(crate) fn amend_cost(&mut self, hash: u64, miss_cost: MissCost) {
         let latest = self.segments.iter_mut().rev().flat_map(|segment| segment.records.iter_mut().rev());
         if let Some(record) = latest.take(AMENDED_ACCESSES).find(|record| record.hash == hash) {
-            record.miss_cost_level = miss_cost.level();
+            record.miss_cost = miss_cost;
         }
     }
 
@@ -257,9 +263,10 @@ impl Recorder {
             let began_s = u32::try_from(segment.began_s.saturating_sub(oldest.began_s)).unwrap_or(u32::MAX);
             accesses.extend(segment.records.iter().map(|record| Access {
                 hash: record.hash,
-                kind: ACCESS_KINDS[(record.kind_and_cost >> COST_BITS) as usize],
+                kind: ACCESS_KINDS[(record.kind_and_cost >> KIND_SHIFT) as usize],
                 cost: record.kind_and_cost & MAX_COST,
-                miss_cost: MissCost::from_level(record.miss_cost_level),
+                miss_cost: record.miss_cost,
+                is_protected: record.kind_and_cost & PROTECTED != 0,
                 at_s: began_s.saturating_add(record.offset_s.into()),
                 ttl_s: record.ttl_s,
             }));
@@ -309,7 +316,9 @@ mod tests {
     fn an_access_keeps_its_kind_cost_and_times() {
         let cache = cache(PolicyKind::Learned, 10, 20);
         let mut recorder = Recorder::default();
-        recorder.record(1, &SampledAccess::new(1, AccessKind::Inserted, 300, Some(9_500)), 5_000, &cache);
+        let mut session = SampledAccess::new(1, AccessKind::Inserted, 300, Some(9_500));
+        session.is_protected = true;
+        recorder.record(1, &session, 5_000, &cache);
         recorder.record(2, &SampledAccess::new(2, AccessKind::Removed, u64::MAX, None), 7_900, &cache);
         recorder.record(
             3,
@@ -320,12 +329,21 @@ mod tests {
         let stated = MissCost::from_micros(700);
         recorder.amend_cost(1, stated);
         let expected = [
-            Access { hash: 1, kind: AccessKind::Inserted, cost: 300, miss_cost: stated, at_s: 0, ttl_s: 5 },
+            Access {
+                hash: 1,
+                kind: AccessKind::Inserted,
+                cost: 300,
+                miss_cost: stated,
+                is_protected: true,
+                at_s: 0,
+                ttl_s: 5,
+            },
             Access {
                 hash: 2,
                 kind: AccessKind::Removed,
                 cost: MAX_COST,
                 miss_cost: MissCost::UNKNOWN,
+                is_protected: false,
                 at_s: 2,
                 ttl_s: 0,
             },
@@ -334,6 +352,7 @@ mod tests {
                 kind: AccessKind::Inserted,
                 cost: 1,
                 miss_cost: MissCost::UNKNOWN,
+                is_protected: false,
                 at_s: 100_000,
                 ttl_s: 0,
             },
@@ -343,7 +362,7 @@ mod tests {
 
     #[test]
     fn the_sample_is_bounded_and_ends_with_the_latest_access() {
-        assert_eq!(size_of::<Record>(), 17);
+        assert_eq!(size_of::<Record>(), 18);
         for (entries, capacity) in [(10, MIN_CAPACITY), (9_000, MAX_CAPACITY)] {
             let cache = cache(PolicyKind::Learned, entries, entries + 1);
             let mut recorder = Recorder::default();

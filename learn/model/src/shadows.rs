@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use predis_policy::{AccessKind, MissCost, Model, PolicyKind, Pool, SampledAccess};
 
-use crate::baselines::{BaselineReport, Baselines, Hits};
+use crate::baselines::{BaselineReport, Baselines, Hits, RealAccess};
 use crate::comparison::{Objective, Reads};
 use crate::costs::SampledCosts;
 use crate::drift::{Ages, Drift, Read, Scores, Thresholds};
@@ -155,6 +155,11 @@ impl Shadows {
         &self.sample
     }
 
+    /// Sets the memory that a Redis with the node's resident size would have for this tenant's keys beyond the budget.
+    pub fn set_redis_extra_bytes(&mut self, extra_bytes: u64) {
+        self.baselines.set_extra_bytes(extra_bytes);
+    }
+
     /// Makes a replay of the sample start from the present model. Call it after the production model has been replaced.
     pub fn rebase_sample(&mut self) {
         let own = self.own();
@@ -284,10 +289,11 @@ impl Shadows {
     }
 
     fn own(&self) -> usize {
-        self.runners
-            .iter()
-            .position(|runner| runner.kind == ShadowKind::Policy(self.policy))
-            .unwrap_or_default()
+        self.runner_of(self.policy)
+    }
+
+    fn runner_of(&self, policy: PolicyKind) -> usize {
+        self.runners.iter().position(|runner| runner.kind == ShadowKind::Policy(policy)).unwrap_or_default()
     }
 
     /// Returns the end of the range of sampled hashes. They are inverted, because the sample has the highest ones.
@@ -376,6 +382,7 @@ impl Shadows {
     }
 
     fn see_one(&mut self, access: &SampledAccess, now_ms: u64) {
+        let is_measured = access.miss_cost.is_known();
         let access = &access.with_miss_cost(self.miss_cost(access));
         if access.kind == AccessKind::CostStated {
             self.sample.amend_cost(!access.hash, access.miss_cost);
@@ -393,14 +400,23 @@ impl Shadows {
             // The trainer searches when the objective changes, and must not replay the traffic from before that.
             self.sample.mark_drift();
         }
-        let weighted = access.with_miss_cost(access.miss_cost.or(self.costs.typical()));
-        let cost_us = weighted.miss_cost.own_micros();
-        self.baselines.see(!access.hash, &weighted, now_ms);
+        let cost_us = access.miss_cost.or(self.costs.typical()).own_micros();
+        let live = self.runner_of(self.fallback().unwrap_or(self.policy));
+        let real = RealAccess {
+            seen: access,
+            is_rebuild: is_measured || access.miss_cost.is_stated(),
+            typical_cost: self.costs.typical(),
+            is_in_simulation: self.runners[live].cache.has(!access.hash, access, now_ms),
+        };
+        self.baselines.see(!access.hash, &real, now_ms);
         let own = self.own();
         self.sample.record(!access.hash, access, now_ms, &self.runners[own].cache);
         let evictions = self.lru().evictions();
         self.warm_after.take_if(|after| evictions > *after);
-        let counts = matches!(access.kind, AccessKind::Hit | AccessKind::Missed) && self.warm_after.is_none();
+        // Finding an index key is worth nothing without its result.
+        let is_read =
+            matches!(access.kind, AccessKind::Hit | AccessKind::Missed) && !access.miss_cost.is_index();
+        let counts = is_read && self.warm_after.is_none();
         let hit = access.kind == AccessKind::Hit;
         if access.kind != AccessKind::Missed {
             self.size = access.cost;

@@ -32,7 +32,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use crate::history::{History, PolicyClock};
-use crate::miss_cost::MissCost;
+use crate::miss_cost::{MissCost, TypicalCost};
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
 use crate::rank::Rank;
@@ -48,7 +48,6 @@ pub(crate) use reuse::with_protection;
 use shift::Change;
 use split::{ARMS, CONTROL, Split, TREATMENT};
 pub(crate) use sweep::{Priorities, Samples, Sweep};
-use weighting::TypicalCost;
 
 /// The time between requests that is assumed until it has been measured.
 const DEFAULT_TICKS_PER_REQUEST: f64 = 1_000.0;
@@ -119,6 +118,7 @@ pub(crate) struct Learning {
     is_suspended: AtomicBool,
     /// Whether the models' cost exponents have no effect for now.
     ignores_costs: AtomicBool,
+    /// It stands in for the cost of a key that has none.
     typical_cost: TypicalCost,
     protection: Protection,
     sweep: Mutex<Sweep>,

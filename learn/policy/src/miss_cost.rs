@@ -3,25 +3,33 @@
 //! ```text
 //!   GET k (nil) ------ the application queries its origin ------> SET k
 //! ```
-//! `meter.rs` follows the commands. It keeps the missed keys in `pending.rs`, what each connection has done in `clients.rs` and
-//! `timeline.rs`, and the results in `totals.rs`.
+//! Each write is evaluated in two steps. `clients.rs` derives its context from the client's other commands, on the node that has the
+//! connection. `meter.rs` then prices the key on its primary, and adds the time to `totals.rs`. Both match a write with its miss in
+//! `pending.rs`. If the two nodes differ, `forwarded.rs` takes the first step, and `context.rs` carries the result.
 
 mod chunked;
 mod clients;
+mod context;
+mod forwarded;
+mod lookups;
 mod meter;
 mod patterns;
 mod pending;
+mod runs;
 mod stall;
 #[cfg(test)]
 mod tests;
 mod timeline;
 mod totals;
+mod typical;
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+pub use forwarded::Forwarding;
 pub use meter::{CostMeter, OriginTime, Write, WriteKind};
 pub use patterns::PatternTime;
+pub(crate) use typical::TypicalCost;
 
 use crate::small_float;
 
@@ -30,6 +38,12 @@ const ROUND_TRIP_US: u64 = 1_000;
 
 /// Commands that follow each other within this time belong to one burst.
 const BURST_US: u64 = 2_000;
+
+/// The burst of writes after a rebuild lasts for a tenth of its cost, but at least [`BURST_US`] and at most this.
+const MAX_BURST_US: u64 = 20_000;
+
+/// A thread has done no other work between two commands that follow each other within this time.
+const ADJACENT_US: u64 = 1_000;
 
 /// Identifies a connection among the recent ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,8 +123,8 @@ const REBUILDABLE: u8 = 1;
 const UNMODIFIED: u8 = 2;
 /// The time is that of the key's own rebuild, so a refresh may replace it.
 const MEASURED: u8 = 4;
-/// The key is small, and only leads to the one that holds the result.
-const INDEX: u8 = 8;
+/// The key is one of a pair: a small index, to which no time is attributed, and the result that it leads to.
+const PAIRED: u8 = 8;
 /// A level is the code of a small float, less this.
 const LEVEL_OFFSET: u64 = 8;
 const FOREIGN_SHIFT: u32 = 4;
@@ -200,8 +214,18 @@ impl MissCost {
 
     /// Returns true if the key only leads to another that holds the result.
     #[inline]
-    pub(crate) fn is_index(self) -> bool {
-        self.traits & INDEX != 0
+    pub fn is_index(self) -> bool {
+        self.traits & PAIRED != 0 && self.traits >> FOREIGN_SHIFT == PARTS
+    }
+
+    /// Returns true if the key is read only after its index key has been found.
+    pub fn is_behind_index(self) -> bool {
+        self.traits & PAIRED != 0 && !self.is_index()
+    }
+
+    /// Returns true if the application has stated the cost.
+    pub fn is_stated(self) -> bool {
+        self.is_known() && self == MissCost::from_level(self.level)
     }
 
     fn is_unmodified(self) -> bool {
@@ -225,15 +249,15 @@ impl MissCost {
     }
 
     fn of_index(self) -> MissCost {
-        self.with(INDEX, true).without_own_part()
+        self.with(PAIRED, true).without_own_part()
+    }
+
+    fn behind_index(self, has_index: bool) -> MissCost {
+        self.with(PAIRED, has_index && self.own_micros() > 0)
     }
 
     fn measured(self) -> MissCost {
         self.with(MEASURED, true)
-    }
-
-    fn unmeasured(self) -> MissCost {
-        self.with(MEASURED, false)
     }
 
     /// Attributes only `own_us` of every `total_us` to the key.

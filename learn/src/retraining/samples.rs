@@ -138,6 +138,8 @@ fn decode(traffic: &SampledTraffic) -> Option<Sample> {
         times_s,
         ttls_s,
         miss_costs,
+        miss_cost_traits,
+        is_protected,
     } = traffic;
     if [kinds, sizes_bytes, times_s, ttls_s].iter().any(|list| list.len() != key_hashes.len()) {
         return None;
@@ -147,7 +149,11 @@ fn decode(traffic: &SampledTraffic) -> Option<Sample> {
             hash: key_hashes[at],
             kind: *ACCESS_KINDS.get(kinds[at] as usize)?,
             cost: sizes_bytes[at],
-            miss_cost: miss_costs.get(at).copied().map_or(MissCost::UNKNOWN, MissCost::from_level),
+            miss_cost: match (miss_costs.get(at), miss_cost_traits.get(at)) {
+                (Some(level), Some(traits)) => MissCost::from_bytes([*level, *traits]),
+                (level, _) => level.copied().map_or(MissCost::UNKNOWN, MissCost::from_level),
+            },
+            is_protected: is_protected.get(at).is_some_and(|is_protected| *is_protected),
             at_s: times_s[at],
             ttl_s: ttls_s[at].try_into().ok()?,
         })
@@ -193,6 +199,8 @@ mod tests {
             times_s: vec![0, 2],
             ttls_s: vec![0, 60],
             miss_costs: vec![0, 80].into(),
+            miss_cost_traits: vec![0].into(),
+            is_protected: vec![true],
         }
     }
 
@@ -205,6 +213,7 @@ mod tests {
                 kind: AccessKind::Missed,
                 cost: 0,
                 miss_cost: MissCost::UNKNOWN,
+                is_protected: true,
                 at_s: 0,
                 ttl_s: 0,
             },
@@ -213,6 +222,7 @@ mod tests {
                 kind: AccessKind::Inserted,
                 cost: 40,
                 miss_cost: MissCost::from_micros(8_192),
+                is_protected: false,
                 at_s: 2,
                 ttl_s: 60,
             },

@@ -1,7 +1,7 @@
 //! The command rules of a selector, such as `+@read -keys +config|get`, and the set of commands that they allow.
 
 use crate::RuleError;
-use predis_resp::{Category, CommandId, CommandSpec, Role, commands, find};
+use predis_resp::{Category, CommandId, CommandSpec, Flag, Role, commands, find};
 
 /// The commands and categories of Redis and Valkey that Predis does not have. Real files name them, so a rule may too.
 const FOREIGN_NAMES: &str = "\
@@ -151,6 +151,9 @@ impl CommandRules {
         let may_subscribe = SUBSCRIBING.iter().any(|id| self.contains(*id))
             || self.first_args.iter().any(|(id, _)| SUBSCRIBING.contains(id));
         self.set(CommandId::PartitionResubscribe, may_subscribe);
+        // A proxy sends this before a user's writes, and it affects only their miss costs.
+        let may_store = all_specs().any(|spec| spec.flags.contains(Flag::Denyoom) && self.contains(spec.id));
+        self.set(CommandId::PartitionRebuilds, may_store);
         // A rule overrides the earlier ones for the same name and for its subcommands.
         self.rules.retain(|rule| !matches!(rule[1..].strip_prefix(&name[..]), Some([] | [b'|', ..])));
         self.rules.push([if allows { b"+" } else { b"-" }, &name[..]].concat());

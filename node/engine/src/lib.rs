@@ -48,8 +48,8 @@ pub use export::{Export, ExportReader, Exports};
 pub use indexes::{Indexes, LocalIndex};
 pub use lease::Lease;
 pub use memory::{
-    ActiveModels, Budget, ExpiryOutcome, Memory, ModelExperiment, Models, MoveEviction, NamedModel,
-    ProfileBatch, ProfileSync, ShadowReport, Tiers,
+    ActiveModels, Budget, ExpiryOutcome, ForwardedCommands, Memory, ModelExperiment, Models, MoveEviction,
+    NamedModel, ProfileBatch, ProfileSync, ShadowReport, Tiers,
 };
 pub use partitions::{
     Batcher, Caller, Flush, Flushes, LockBan, LockSet, LockTarget, LongScript, Marks, Partitions,

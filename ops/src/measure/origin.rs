@@ -13,8 +13,9 @@ const MAX_PATTERNS: usize = 20;
 const SPENT: &str = "predis_origin_spent_seconds_total";
 
 /// The series that are the sum of some counters' rates over all tenants but those of drills.
-const TOTALS: [(Metric, &[&str]); 5] = [
+const TOTALS: [(Metric, &[&str]); 6] = [
     (Metric::OriginSpent, &[SPENT]),
+    (Metric::OriginUncertain, &["predis_origin_uncertain_seconds_total"]),
     (Metric::OriginSaved, &["predis_origin_saved_seconds_total"]),
     (Metric::OriginLookups, &["predis_keyspace_hits_total", "predis_keyspace_misses_total"]),
     (Metric::MeasuredHits, &["predis_measured_hits_total"]),

@@ -5,16 +5,13 @@ use super::{
     prices::{Baseline, Field, Prices},
     usage::{LruCurve, Usage},
 };
-use predis_model::baselines::{Equivalent, MEMORY_MULTIPLES, lru_equivalent};
+use predis_model::baselines::{Equivalent, MEMORY_MULTIPLES, REDIS_OVERHEAD_BYTES, lru_equivalent};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 const HOUR_S: f64 = 3_600.0;
 pub(super) const DAY_S: f64 = 86_400.0;
 const MONTH_DAYS: f64 = 30.4;
-
-/// What a Redis process takes beyond its keys. `docs/reference/benchmarks.md` has the measurement.
-const REDIS_OVERHEAD_BYTES: f64 = 12.0 * 1024.0 * 1024.0;
 
 /// The time that costs are stated for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -227,7 +224,10 @@ impl Comparison {
                 "hit_ratio",
                 "Hit ratio",
                 Unit::Ratio,
-                format!("hits ÷ reads{}", for_redis("; Redis is simulated with the same traffic and budget")),
+                format!(
+                    "hits ÷ reads{}",
+                    for_redis("; Redis is simulated with the same traffic and resident memory")
+                ),
                 &|side| side.hit_ratio.clone(),
             ),
             row("origin_reads", "Origin reads", Unit::PerSecond, "reads − hits".to_owned(), &|side| {
@@ -319,7 +319,7 @@ impl LruMemory {
         let key_bytes = mean_bytes.max(curve.scaled_bytes);
         let overhead_bytes = usage.overhead_bytes.unwrap_or(0.0);
         let predis_bytes = key_bytes + overhead_bytes;
-        let lru_overhead_bytes = overhead_bytes.min(usage.nodes.unwrap_or(0.0) * REDIS_OVERHEAD_BYTES);
+        let lru_overhead_bytes = overhead_bytes.min(usage.nodes.unwrap_or(0.0) * REDIS_OVERHEAD_BYTES as f64);
         let reads = hits + misses;
         // Tenants that are not full would gain nothing from more memory, so only that of the others is scaled.
         let bytes_at = |factor: f64| lru_overhead_bytes + key_bytes + (factor - 1.0) * curve.scaled_bytes;
@@ -363,13 +363,11 @@ pub(super) mod tests {
         origin: None,
     };
 
-    /// The misses take 4 ms on average, and Redis's would take 5 s more per second.
-    pub(in crate::savings) const ORIGIN: OriginUsage = OriginUsage {
-        spent_s: 4.0,
-        saved_s: 96.0,
-        saved_beyond_baseline_s: Some(5.0),
-        measured_misses: 1_000.0,
-    };
+    /// Adds misses that take 4 ms on average. Those of Redis would take 5 s more per second.
+    pub(in crate::savings) fn with_origin(usage: Usage, measured_misses: f64) -> Usage {
+        let origin = Some(OriginUsage::new(9_000.0, [4.0, 0.0, 96.0, measured_misses, 9_000.0]));
+        Usage { origin, ..usage }.with_lead(usage.hits_beyond_baseline, Some(5.0))
+    }
 
     pub(in crate::savings) fn prices() -> Prices {
         let values = [
@@ -439,7 +437,7 @@ pub(super) mod tests {
     #[test]
     fn measured_origin_time_replaces_the_entered_latency_if_it_covers_most_misses() {
         for (measured_misses, expected) in [(1_000.0, [0.9, 1.4]), (400.0, [1.5, 2.0])] {
-            let usage = Usage { origin: Some(OriginUsage { measured_misses, ..ORIGIN }), ..USAGE };
+            let usage = with_origin(USAGE, measured_misses);
             let comparison = Comparison::new(&usage, &prices(), Baseline::Lru);
             assert_close(comparison.predis.latency_ms.value(), expected[0]);
             assert_close(comparison.baseline.latency_ms.value(), expected[1]);
@@ -448,7 +446,7 @@ pub(super) mod tests {
 
     #[test]
     fn fewer_hits_can_save_money_at_a_price_per_hour() {
-        let usage = Usage { hits_beyond_baseline: Some(-500.0), origin: Some(ORIGIN), ..USAGE };
+        let usage = with_origin(Usage { hits_beyond_baseline: Some(-500.0), ..USAGE }, 1_000.0);
         let mut prices = prices();
         let savings =
             |prices: &Prices| Comparison::new(&usage, prices, Baseline::Lru).origin_savings_per_day().value();
@@ -526,7 +524,7 @@ pub(super) mod tests {
         else {
             panic!("the memory was not measured");
         };
-        assert_close(Some(multiple), 1.0 + 3.0 * REDIS_OVERHEAD_BYTES / 40e9);
+        assert_close(Some(multiple), 1.0 + 3.0 * REDIS_OVERHEAD_BYTES as f64 / 40e9);
         assert_close(Some(key_multiple), 2.0);
     }
 

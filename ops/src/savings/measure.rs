@@ -10,7 +10,9 @@ use crate::{
     snapshot::Snapshot,
 };
 use predis_client::Metrics;
-use predis_model::baselines::{MEMORY_MULTIPLES, SAME_SIZE, SIZES, SavedTime};
+use predis_model::baselines::{
+    Benefit, BesideRedis, Estimate, MEMORY_MULTIPLES, SAME_SIZE, SIZES, SavedTime,
+};
 use std::collections::BTreeMap;
 
 /// A tenant that uses this share of its limit is full, even if it has evicted nothing since the last poll.
@@ -34,9 +36,23 @@ struct Tenant {
     lfu_hits: f64,
     /// The origin time that the real cache and the baselines have saved on the sampled keys.
     saved: SavedTime,
+    /// The comparison at equal resident memory. Nodes of older releases do not report it.
+    beside_redis: Option<BesideRedis>,
     recent_lru_memory: Option<f64>,
     /// By how much LRU's recent hit ratio is higher. It stands in for the counters on nodes of the previous release.
     recent_lru_gain: Option<f64>,
+}
+
+impl Tenant {
+    /// Returns the figure of the comparison with Redis that has these labels.
+    fn redis_figure(&mut self, policy: &str, figure: &str) -> Option<&mut Benefit> {
+        let beside = self.beside_redis.get_or_insert_default();
+        let Some(position) = BesideRedis::POLICIES.iter().position(|known| *known == policy) else {
+            return (policy == "actual").then_some(&mut beside.actual);
+        };
+        let Estimate { benefit, margin } = &mut beside.redis[position];
+        Some(if figure == "margin" { margin } else { benefit })
+    }
 }
 
 fn tenants_of(node: &Metrics) -> BTreeMap<&str, Tenant> {
@@ -60,6 +76,18 @@ fn tenants_of(node: &Metrics) -> BTreeMap<&str, Tenant> {
             ("predis_shadow_baseline_saved_seconds_total", "actual") => tenant.saved.actual_s = value,
             ("predis_shadow_baseline_saved_seconds_total", "lru") => tenant.saved.lru_s = value,
             ("predis_shadow_baseline_saved_seconds_total", REDIS_LFU) => tenant.saved.redis_lfu_s = value,
+            ("predis_redis_hits_total", policy) => {
+                tenant
+                    .redis_figure(policy, sample.label("figure"))
+                    .into_iter()
+                    .for_each(|it| it.hits = value);
+            }
+            ("predis_redis_saved_seconds_total", policy) => {
+                tenant
+                    .redis_figure(policy, sample.label("figure"))
+                    .into_iter()
+                    .for_each(|it| it.saved_s = value);
+            }
             ("predis_shadow_lru_memory_ratio", _) => tenant.recent_lru_memory = Some(value),
             ("predis_shadow_gain_ratio", "lru") => tenant.recent_lru_gain = Some(value),
             _ => {}
@@ -76,6 +104,8 @@ struct Lead {
     /// The origin time by which they were ahead of LRU and of LFU, in seconds.
     lru_s: f64,
     lfu_s: f64,
+    /// The lead over each of [`BesideRedis::POLICIES`]. `None` if a node does not report it.
+    redis: Option<[Estimate; 2]>,
     /// The memory of the tenants that `lru` and `lfu` describe, including replicas.
     scaled_bytes: f64,
     /// The lead over LRU on nodes of the previous release, if any of them has a full tenant.
@@ -108,6 +138,15 @@ impl Lead {
         let saved_s = now.saved.actual_s - before.saved.actual_s;
         self.lru_s += saved_s - (now.saved.lru_s - before.saved.lru_s);
         self.lfu_s += saved_s - (now.saved.redis_lfu_s - before.saved.redis_lfu_s);
+        self.redis =
+            self.redis.zip(before.beside_redis.zip(now.beside_redis)).map(|(mut leads, (before, now))| {
+                for (lead, (earlier, later)) in leads.iter_mut().zip(before.redis.into_iter().zip(now.redis))
+                {
+                    lead.benefit += (now.actual - before.actual) - (later.benefit - earlier.benefit);
+                    lead.margin += later.margin - earlier.margin;
+                }
+                leads
+            });
         self.scaled_bytes += bytes;
         self.has_simulated_tenant = true;
         let is_in_range = |factor: &f64| {
@@ -129,7 +168,7 @@ pub(crate) fn measure(before: &Snapshot, now: &Snapshot, signals: &mut Signals) 
         };
         total(|tenant| tenant.replica_bytes) / total(|tenant| tenant.used_bytes).max(1.0)
     };
-    let mut lead = Lead { extra_bytes: Some(0.0), ..Lead::default() };
+    let mut lead = Lead { extra_bytes: Some(0.0), redis: Some(Default::default()), ..Lead::default() };
     let mut drill_lead = Lead::default();
     for (id, tenants) in &nodes {
         let earlier = before.metrics.get(id).map(tenants_of).unwrap_or_default();
@@ -158,7 +197,18 @@ pub(crate) fn measure(before: &Snapshot, now: &Snapshot, signals: &mut Signals) 
     if lead.has_simulated_tenant {
         set_redis_lfu_hit_ratio(signals, cluster_hits - (lead.lfu + drill_lead.lfu) / seconds);
     }
-    if signals.get(&Metric::OriginSpent.id()).is_some() {
+    let has_origin_time = signals.get(&Metric::OriginSpent.id()).is_some();
+    for (policy, Estimate { benefit, margin }) in
+        BesideRedis::POLICIES.into_iter().zip(lead.redis.into_iter().flatten())
+    {
+        signals.set(Metric::HitsBeyondRedis.of(policy), benefit.hits / seconds);
+        signals.set(Metric::HitsBeyondRedisMargin.of(policy), margin.hits / seconds);
+        if has_origin_time {
+            signals.set(Metric::OriginSavedBeyondRedis.of(policy), benefit.saved_s / seconds);
+            signals.set(Metric::OriginSavedBeyondRedisMargin.of(policy), margin.saved_s / seconds);
+        }
+    }
+    if has_origin_time {
         signals.set(Metric::OriginSavedBeyondLru.id(), lead.lru_s / seconds);
         signals.set(Metric::OriginSavedBeyondLfu.id(), lead.lfu_s / seconds);
     }
@@ -270,6 +320,35 @@ mod tests {
             Metric::ShadowHitRatio.of(REDIS_LFU),
         ];
         assert_eq!(ids.map(|id| signals.get(&id)), [Some(0.5), Some(0.2), Some(0.78)]);
+    }
+
+    #[test]
+    fn the_lead_over_redis_needs_every_full_node() {
+        let beside_redis = |poll: u32| {
+            let figures =
+                [("actual", "estimate", 150), ("allkeys-lfu", "estimate", 170), ("allkeys-lfu", "margin", 5)];
+            let lines = figures.map(|(policy, figure, hits)| {
+                let labels = format!("{{tenant=\"shop\",policy=\"{policy}\",figure=\"{figure}\"}}");
+                let hits = hits * poll;
+                format!(
+                    "predis_redis_hits_total{labels} {hits}\npredis_redis_saved_seconds_total{labels} {}\n",
+                    2 * hits
+                )
+            });
+            lines.concat()
+        };
+        let old = |poll| tenant("shop", 1_000, poll) + &simulation("shop", 1.5, poll);
+        let new = |poll| old(poll) + &beside_redis(poll);
+        let figures = |signals: Signals| {
+            let hits = [Metric::HitsBeyondRedis, Metric::HitsBeyondRedisMargin];
+            let time = [Metric::OriginSavedBeyondRedis, Metric::OriginSavedBeyondRedisMargin];
+            [hits, time].map(|metrics| metrics.map(|metric| signals.get(&metric.of("allkeys-lfu"))))
+        };
+        assert_eq!(
+            figures(signals(|poll| [new(poll), new(poll)])),
+            [[Some(-4.0), Some(1.0)], [Some(-8.0), Some(2.0)]]
+        );
+        assert_eq!(figures(signals(|poll| [new(poll), old(poll)])), [[None; 2]; 2]);
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `measure.rs` | derives the baselines' series from the nodes' metrics |
 //! | `usage.rs` | averages the stored series over a time range |
+//! | `bounds.rs` | gives an estimate its range |
 //! | `origin.rs` | totals the measured origin time, in all and by key pattern |
 //! | `prices.rs`, `amount.rs` | hold the user's prices, and read them as people type them |
 //! | `figure.rs`, `comparison.rs`, `timeline.rs` | compute the figures and the charts; pure |
@@ -11,6 +12,7 @@
 //! | `roi.rs` | keeps `/api/roi` and the form `/roi` as they were released |
 
 mod amount;
+mod bounds;
 mod comparison;
 mod figure;
 mod measure;

@@ -16,14 +16,22 @@ pub(super) struct OriginTime {
     pub(super) spent_s: f64,
     /// The time that hits have saved.
     pub(super) saved_s: f64,
+    /// Its range. The upper end counts a mean miss for each hit on a key without a cost.
+    pub(super) saved_range_s: [f64; 2],
     /// The time that the baseline would have spent, if it was simulated.
     pub(super) baseline_spent_s: Option<f64>,
+    /// The range of that estimate.
+    pub(super) baseline_spent_range_s: Option<[f64; 2]>,
     /// The mean time of a measured miss.
     pub(super) miss_ms: Option<f64>,
     /// The share of the misses whose time was measured.
     pub(super) measured_share: Option<f64>,
+    /// The share of `spent_s` that is a guess, or that may have been counted twice.
+    pub(super) uncertain_share: f64,
     /// Those with the most time come first.
     pub(super) patterns: Vec<Pattern>,
+    /// The rest of `spent_s`.
+    pub(super) other_spent_s: f64,
 }
 
 /// The misses of the keys that have one pattern.
@@ -38,15 +46,21 @@ pub(super) struct Pattern {
 impl OriginTime {
     /// Returns `None` if the nodes have measured no miss cost.
     pub(super) fn new(means: &Means, patterns: Vec<Pattern>) -> Option<OriginTime> {
-        let origin = means.usage.origin.filter(|origin| origin.spent_s + origin.saved_s > 0.0)?;
+        let origin = means.usage.estimate.origin.filter(|origin| origin.spent_s + origin.saved_s > 0.0)?;
         let seconds = means.origin_measured_s?;
-        let misses = means.usage.misses.filter(|misses| *misses > 0.0);
+        let misses = means.usage.estimate.misses.filter(|misses| *misses > 0.0);
+        let spent_s = origin.spent_s * seconds;
+        let baseline = means.usage.map(|usage| Some(usage.origin?.baseline_spent_s()? * seconds));
         Some(OriginTime {
-            spent_s: origin.spent_s * seconds,
+            spent_s,
             saved_s: origin.saved_s * seconds,
-            baseline_spent_s: origin.baseline_spent_s().map(|rate| rate * seconds),
+            saved_range_s: origin.saved_bounds_s().map(|rate| rate * seconds).range(),
+            baseline_spent_s: baseline.estimate,
+            baseline_spent_range_s: baseline.low.zip(baseline.high).map(Into::into),
             miss_ms: (origin.measured_misses > 0.0).then(|| 1e3 * origin.spent_s / origin.measured_misses),
             measured_share: misses.map(|misses| (origin.measured_misses / misses).min(1.0)),
+            uncertain_share: origin.uncertain_share,
+            other_spent_s: (spent_s - patterns.iter().map(|pattern| pattern.spent_s).sum::<f64>()).max(0.0),
             patterns,
         })
     }

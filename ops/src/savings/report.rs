@@ -24,7 +24,9 @@ struct FieldView {
 
 #[derive(Serialize)]
 struct NetSavings {
+    /// The lower end of the range.
     value: Figure,
+    upper_end: Figure,
     missing: Vec<Input>,
 }
 
@@ -37,7 +39,7 @@ struct Formulas {
 }
 
 const FORMULAS: Formulas = Formulas {
-    net_savings: "baseline's total cost − Predis's total cost",
+    net_savings: "baseline's total cost − Predis's total cost, at the lower end of the range",
     payback: "migration cost ÷ net savings per day",
     lru_memory: "the size at which simulated LRU has as many hits as Predis, comparing whole processes",
 };
@@ -96,6 +98,7 @@ pub(super) struct Report {
     measured_period: Option<TimeRange>,
     sources: Sources,
     origin_time: Option<OriginTime>,
+    /// The comparison at the lower end of the savings.
     rows: Vec<Row>,
     /// Per period.
     net_savings: NetSavings,
@@ -112,7 +115,8 @@ impl Report {
         baseline: Baseline,
         period: Period,
     ) -> Report {
-        let comparison = Comparison::new(&means.usage, prices, baseline);
+        let [comparison, upper_end] =
+            means.usage.range().map(|usage| Comparison::new(&usage, prices, baseline));
         let net_savings = comparison.net_savings_per_day() * period.days();
         let field =
             |name: Field| FieldView { name, label: name.label(), hint: name.hint(), value: prices.get(name) };
@@ -128,9 +132,13 @@ impl Report {
             sources: Sources::new(prices, baseline, comparison.is_origin_time_measured),
             origin_time: OriginTime::new(&means, patterns),
             rows: comparison.rows(period),
-            net_savings: NetSavings { missing: net_savings.missing().collect(), value: net_savings },
+            net_savings: NetSavings {
+                missing: net_savings.missing().collect(),
+                value: net_savings,
+                upper_end: upper_end.net_savings_per_day() * period.days(),
+            },
             payback: comparison.payback(),
-            lru_memory: LruMemory::new(&means.usage, curve.as_ref()),
+            lru_memory: LruMemory::new(&means.usage.estimate, curve.as_ref()),
             formulas: FORMULAS,
             prices: Field::ALL.map(field).into(),
         }
@@ -173,6 +181,7 @@ impl Report {
             FORMULAS.net_savings,
             &missing_note(&self.net_savings.missing),
         );
+        add(&format!("{label}, upper end"), money, self.net_savings.upper_end.value(), "", "");
         let (days, note) = match &self.payback {
             Payback::After { days } => (Some(*days), String::new()),
             Payback::Never => (None, "Never pays back".to_owned()),
@@ -221,13 +230,23 @@ fn origin_rows(origin: &OriginTime) -> Vec<Vec<Cell>> {
             .chain([formula.into(), "Measured".into()])
             .collect()
     };
-    let mut rows = vec![
-        row("Origin time spent", origin.spent_s, origin.baseline_spent_s, "time from each miss to its write"),
-        row("Origin time saved", origin.saved_s, None, "miss costs of the keys that were hit"),
-    ];
+    let mut rows = vec![row(
+        "Origin time spent",
+        origin.spent_s,
+        origin.baseline_spent_s,
+        "time from each miss to its write",
+    )];
+    for (end, baseline_s) in
+        ["lower", "upper"].into_iter().zip(origin.baseline_spent_range_s.into_iter().flatten())
+    {
+        rows.push(row(&format!("Origin time spent, {end} end"), origin.spent_s, Some(baseline_s), ""));
+    }
+    rows.push(row("Uncertain origin time", origin.uncertain_share * origin.spent_s, None, ""));
+    rows.push(row("Origin time saved", origin.saved_s, None, "miss costs of the keys that were hit"));
     rows.extend(origin.patterns.iter().map(|Pattern { tenant, pattern, spent_s, .. }| {
         row(&format!("Origin time of {pattern} in tenant {tenant}"), *spent_s, None, "")
     }));
+    rows.push(row("Origin time of other keys", origin.other_spent_s, None, ""));
     rows
 }
 
@@ -240,16 +259,21 @@ fn missing_note<'a>(missing: impl IntoIterator<Item = &'a Input>) -> String {
 mod tests {
     use super::*;
     use crate::savings::{
-        comparison::tests::{ORIGIN, USAGE, prices},
-        usage::Usage,
+        bounds::Bounds,
+        comparison::tests::{USAGE, assert_close, prices, with_origin},
     };
     use serde_json::json;
 
     fn report() -> Report {
         let mut prices = Prices { currency: Some("EUR".to_owned()), is_example: true, ..prices() };
         prices.values.remove(&Field::Setup);
+        let low = with_origin(USAGE, 1_000.0);
         let means = Means {
-            usage: Usage { origin: Some(ORIGIN), ..USAGE },
+            usage: Bounds {
+                low,
+                estimate: low.with_lead(Some(750.0), Some(6.0)),
+                high: low.with_lead(Some(1_000.0), Some(7.0)),
+            },
             measured_s: Some(60.0),
             baseline_measured_s: Some(30.0),
             origin_measured_s: Some(60.0),
@@ -265,11 +289,22 @@ mod tests {
             "\u{feff}\"Figure\",\"Unit\",\"Predis\",\"Redis with LFU\",\"Difference\",\"Formula\",\"Note\"",
             r#""Origin reads","per second",1000,1500,-500,"reads − hits","""#,
             r#""Payback","days",,,,"migration cost ÷ net savings per day","Missing: One-time migration cost""#,
-            r#""Origin time spent","seconds",240,540,-300,"time from each miss to its write","Measured""#,
+            r#""Origin time spent","seconds",240,600,-360,"time from each miss to its write","Measured""#,
+            r#""Origin time spent, lower end","seconds",240,540,-300,"","Measured""#,
+            r#""Origin time of other keys","seconds",240,,,"","Measured""#,
             r#""Cost per node-hour","EUR",0.5,,,"","Example price: enter your own""#,
         ] {
             assert!(csv.split("\r\n").any(|found| found == line), "{line} is not in\n{csv}");
         }
+    }
+
+    #[test]
+    fn the_lower_end_of_the_range_is_priced() {
+        let json = json!(report());
+        assert_eq!(json["origin_time"]["baseline_spent_range_s"], json!([540.0, 660.0]));
+        assert_close(json["net_savings"]["value"].as_f64(), 3.8);
+        assert_close(json["net_savings"]["upper_end"].as_f64(), 14.6);
+        assert_close(json["rows"][5]["difference"].as_f64(), -3.8);
     }
 
     #[test]

@@ -46,11 +46,16 @@ struct Assumption {
 }
 
 impl Roi {
-    /// `means` must have been read for [`Baseline::Lru`].
-    pub(super) fn new(means: &Means, gpu_utilization: Option<f64>, prices: &Prices) -> Roi {
+    /// The column `lru` is an exact LRU with the same budget, which would have missed `hits_beyond_lru` more.
+    pub(super) fn new(
+        means: &Means,
+        hits_beyond_lru: Option<f64>,
+        gpu_utilization: Option<f64>,
+        prices: &Prices,
+    ) -> Roi {
         let price = |field| Figure::price(prices, field);
         // The speedup is defined by the entered latency.
-        let usage = Usage { origin: None, ..means.usage };
+        let usage = Usage { origin: None, hits_beyond_baseline: hits_beyond_lru, ..means.usage.estimate };
         let Comparison { predis, baseline: lru, .. } = Comparison::new(&usage, prices, Baseline::Lru);
         let figure = |name, label, value: &dyn Fn(&Side) -> Option<f64>| RoiFigure {
             name,
@@ -116,10 +121,11 @@ pub(super) fn parse_form(body: &[u8]) -> Result<BTreeMap<Field, f64>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::savings::bounds::Bounds;
     use crate::savings::comparison::tests::{USAGE, assert_close, prices};
 
     const MEANS: Means = Means {
-        usage: USAGE,
+        usage: Bounds { low: USAGE, estimate: USAGE, high: USAGE },
         measured_s: Some(60.0),
         baseline_measured_s: Some(60.0),
         origin_measured_s: None,
@@ -141,7 +147,7 @@ mod tests {
             ("Payback, days", 1_900.0 / 157.4, 1_900.0 / 146.6),
             ("GPU use, %", 25.0, 25.0),
         ];
-        let figures = Roi::new(&MEANS, Some(0.25), &prices()).figures;
+        let figures = Roi::new(&MEANS, USAGE.hits_beyond_baseline, Some(0.25), &prices()).figures;
         assert_eq!(figures.len(), expected.len());
         for (figure, (name, predis, lru)) in figures.iter().zip(expected) {
             assert_eq!(figure.name, name);
@@ -152,7 +158,7 @@ mod tests {
 
     #[test]
     fn without_prices_only_the_measurements_have_values() {
-        let roi = serde_json::json!(Roi::new(&MEANS, None, &Prices::default()));
+        let roi = serde_json::json!(Roi::new(&MEANS, USAGE.hits_beyond_baseline, None, &Prices::default()));
         let has_value =
             roi["figures"].as_array().unwrap().iter().filter(|figure| !figure["predis"].is_null());
         assert_eq!(has_value.count(), 2);

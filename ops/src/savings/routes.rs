@@ -1,7 +1,7 @@
 //! The HTTP routes of the Savings page.
 
 use super::{
-    comparison::{Comparison, DAY_S, Period},
+    comparison::{DAY_S, Period},
     origin,
     prices::{Baseline, Form, Prices, Problem},
     report::{Measurements, Report},
@@ -111,14 +111,8 @@ async fn get_timeline(State(console): State<Console>, _: Viewer, selection: Sele
     let Selection { prices, baseline, period, range } = selection;
     let history = console.ops.store.history();
     let means = usage::means(history, baseline, range).await;
-    let mean_per_day = Comparison::new(&means.usage, &prices, baseline).net_savings_per_day().value();
-    Json(Timeline::new(
-        &usage::points(history, baseline, range).await,
-        &prices,
-        baseline,
-        period,
-        mean_per_day,
-    ))
+    let points = usage::points(history, baseline, range).await;
+    Json(Timeline::new(&points, &means.usage, &prices, baseline, period))
 }
 
 /// The reply to a form that was not saved.
@@ -152,9 +146,10 @@ async fn post_prices(
 async fn get_roi(State(console): State<Console>, _: Viewer) -> Json<Roi> {
     let history = console.ops.store.history();
     let range = default_range();
-    let means = usage::means(history, Baseline::Lru, range).await;
+    let means = usage::means(history, Baseline::NoCache, range).await;
+    let hits_beyond_lru = usage::hits_beyond_lru(history, range).await;
     let gpu_utilization = usage::mean(history, Metric::GpuUtilization.id(), range).await;
-    Json(Roi::new(&means, gpu_utilization, &console.ops.savings.prices()))
+    Json(Roi::new(&means, hits_beyond_lru, gpu_utilization, &console.ops.savings.prices()))
 }
 
 async fn post_roi(State(console): State<Console>, viewer: Viewer, body: Bytes) -> Result<Redirect, ApiError> {

@@ -1,6 +1,7 @@
 //! Computes the charts: the savings over time, and the way to payback.
 
 use super::{
+    bounds::Bounds,
     comparison::{Comparison, DAY_S, Period},
     prices::{Baseline, Field, Prices},
     usage::{Points, Usage},
@@ -34,22 +35,23 @@ pub(super) struct Timeline {
 }
 
 impl Timeline {
-    /// `mean_per_day` is the net savings over the whole range. It also stands in where nothing was measured.
+    /// `means` cover the whole range. They also stand in where nothing was measured. Money is shown at the lower end.
     pub(super) fn new(
         points: &Points,
+        means: &Bounds<Usage>,
         prices: &Prices,
         baseline: Baseline,
         period: Period,
-        mean_per_day: Option<f64>,
     ) -> Timeline {
         let mut timeline = Timeline { step_s: points.step_s, ..Timeline::default() };
         for (at, usage) in &points.usage {
-            let comparison = Comparison::new(usage, prices, baseline);
+            let comparison = Comparison::new(&usage.at_lower_end(means), prices, baseline);
             let point = |per_day: f64| Point { at: *at, value: per_day * period.days() };
             timeline.origin_savings.extend(comparison.origin_savings_per_day().value().map(point));
             timeline.net_savings.extend(comparison.net_savings_per_day().value().map(point));
             timeline.add_origin_time(*at, usage);
         }
+        let mean_per_day = Comparison::new(&means.low, prices, baseline).net_savings_per_day().value();
         if let (Some(setup), Some(mean_per_day)) = (prices.get(Field::Setup), mean_per_day) {
             timeline.add_balance(setup, mean_per_day, period);
         }
@@ -57,8 +59,9 @@ impl Timeline {
     }
 
     fn add_origin_time(&mut self, at: UnixSeconds, usage: &Usage) {
-        let reads = usage.hits.zip(usage.misses).map(|(hits, misses)| hits + misses);
-        let Some((origin, reads)) = usage.origin.zip(reads.filter(|reads| *reads > 0.0)) else { return };
+        let Some((origin, reads)) = usage.origin.zip(usage.reads().filter(|reads| *reads > 0.0)) else {
+            return;
+        };
         let per_read = |seconds: f64| Point { at, value: 1e3 * seconds / reads };
         self.origin_ms.push(per_read(origin.spent_s));
         self.baseline_origin_ms.extend(origin.baseline_spent_s().map(per_read));
@@ -96,7 +99,24 @@ mod tests {
         let better = Usage { hits_beyond_baseline: Some(1_000.0), ..USAGE };
         let points =
             Points { step_s: DAY_S, usage: vec![(0.0, USAGE), (DAY_S, better), (4.0 * DAY_S, USAGE)] };
-        Timeline::new(&points, prices, Baseline::Lru, Period::Year, Some(mean_per_day))
+        // A lead of 500 hits saves 10.80 a day.
+        let mean = USAGE.with_lead(Some((mean_per_day + 7.0) / 10.8 * 500.0), None);
+        Timeline::new(
+            &points,
+            &Bounds { low: mean, estimate: mean, high: mean },
+            prices,
+            Baseline::Lru,
+            Period::Year,
+        )
+    }
+
+    #[test]
+    fn each_point_is_priced_at_its_share_of_the_lower_end() {
+        let busy = Usage { hits: Some(18_000.0), misses: Some(2_000.0), ..USAGE };
+        let points = Points { step_s: DAY_S, usage: vec![(0.0, USAGE), (DAY_S, busy), (2.0 * DAY_S, USAGE)] };
+        let means = Bounds { low: USAGE.with_lead(Some(250.0), None), estimate: USAGE, high: USAGE };
+        let timeline = Timeline::new(&points, &means, &prices(), Baseline::Lru, Period::Day);
+        assert_values(&timeline.origin_savings, [5.4, 0.0, 5.4]);
     }
 
     fn assert_values(points: &[Point], expected: [f64; 3]) {

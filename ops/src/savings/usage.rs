@@ -1,24 +1,32 @@
 //! Reads the measurements that savings are computed from out of the history.
 
-use super::{measure::NO_MEMORY, prices::Baseline};
+use super::{
+    bounds::{Bounds, Coverage},
+    measure::NO_MEMORY,
+    prices::Baseline,
+};
 use crate::{
     series::{Metric, SeriesId, TimeRange, UnixSeconds},
     store::{History, Mean},
 };
-use predis_model::baselines::{MEMORY_MULTIPLES, SIZES};
-use std::collections::BTreeMap;
+use predis_model::baselines::{BesideRedis, MEMORY_MULTIPLES, SIZES};
 
 /// The maximum number of points in a chart.
 const MAX_POINTS: usize = 240;
 
-/// Two means whose weights differ by less than this share describe the same polls.
-const WEIGHT_TOLERANCE: f64 = 0.01;
-
 /// The measured origin time replaces the entered latency if at least this share of the misses were measured.
 const MIN_MEASURED_SHARE: f64 = 0.5;
 
-const ORIGIN_RATES: [Metric; 4] =
-    [Metric::OriginSpent, Metric::OriginSaved, Metric::MeasuredMisses, Metric::MeasuredHits];
+const ORIGIN_RATES: [Metric; 5] = [
+    Metric::OriginSpent,
+    Metric::OriginUncertain,
+    Metric::OriginSaved,
+    Metric::MeasuredMisses,
+    Metric::MeasuredHits,
+];
+
+/// The series of the lead over Redis, in hits and in origin time.
+const LEADS: [Metric; 2] = [Metric::HitsBeyondRedis, Metric::OriginSavedBeyondRedis];
 
 /// The cluster's rates and levels at one time, or their means, without the traffic of drills. What was not measured is `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -46,39 +54,43 @@ pub(super) struct Usage {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct OriginUsage {
     pub(super) spent_s: f64,
+    /// The share of `spent_s` that is a guess, or that may have been counted twice.
+    pub(super) uncertain_share: f64,
     /// The time that the hits on keys with a miss cost have saved.
     pub(super) saved_s: f64,
+    /// The same, if each of the other hits has saved a mean miss.
+    all_saved_s: f64,
     /// The time that the baseline would not have saved.
-    pub(super) saved_beyond_baseline_s: Option<f64>,
+    saved_beyond_baseline_s: Option<f64>,
     /// The misses per second that `spent_s` is the time of.
     pub(super) measured_misses: f64,
 }
 
 impl OriginUsage {
-    /// Returns the usage, given the hits per second and a function that returns the rate of each series about origin time.
-    fn new(
-        baseline: Baseline,
-        hits: f64,
-        saved_beyond_redis_s: Option<f64>,
-        rate: impl Fn(Metric) -> f64,
-    ) -> OriginUsage {
-        let [spent_s, saved_s, measured_misses, measured_hits] = ORIGIN_RATES.map(rate);
-        // A key that was written without a miss has no cost. As in the simulations of Redis, it counts as a typical one.
+    /// Returns the usage without a baseline, given the hits per second and the values of [`ORIGIN_RATES`].
+    pub(super) fn new(hits: f64, rates: [f64; 5]) -> OriginUsage {
+        let [spent_s, uncertain_s, saved_s, measured_misses, measured_hits] = rates;
         let miss_s = if measured_misses > 0.0 { spent_s / measured_misses } else { 0.0 };
-        let all_saved_s = saved_s + (hits - measured_hits).max(0.0) * miss_s;
-        let saved_beyond_baseline_s = match baseline {
-            Baseline::NoCache => Some(all_saved_s),
-            // The estimate comes from a sample, so it can exceed what is possible.
-            Baseline::Lru | Baseline::Lfu => {
-                saved_beyond_redis_s.map(|seconds| seconds.min(all_saved_s).max(-spent_s))
-            }
-        };
-        OriginUsage { spent_s, saved_s, saved_beyond_baseline_s, measured_misses }
+        OriginUsage {
+            spent_s,
+            uncertain_share: if spent_s > 0.0 { (uncertain_s / spent_s).min(1.0) } else { 0.0 },
+            saved_s,
+            all_saved_s: saved_s + (hits - measured_hits).max(0.0) * miss_s,
+            saved_beyond_baseline_s: None,
+            measured_misses,
+        }
+    }
+
+    /// Returns the time that all hits have saved.
+    pub(super) fn saved_bounds_s(&self) -> Bounds {
+        Bounds { low: self.saved_s, ..Bounds::exactly(self.all_saved_s) }
+            .with_uncertain_share(self.uncertain_share)
     }
 
     /// Returns the time that the baseline would have spent.
     pub(super) fn baseline_spent_s(&self) -> Option<f64> {
-        Some(self.spent_s + self.saved_beyond_baseline_s?)
+        // The estimate comes from a sample, so it can exceed what is possible.
+        Some((self.spent_s + self.saved_beyond_baseline_s?.min(self.all_saved_s)).max(0.0))
     }
 }
 
@@ -90,11 +102,37 @@ impl Usage {
             origin.spent_s + origin.saved_s > 0.0 && origin.measured_misses >= MIN_MEASURED_SHARE * misses
         })
     }
+
+    pub(super) fn reads(&self) -> Option<f64> {
+        Some(self.hits? + self.misses?)
+    }
+
+    /// Returns the usage with this lead over the baseline, in hits and in origin time.
+    pub(super) fn with_lead(self, hits: Option<f64>, saved_s: Option<f64>) -> Usage {
+        let origin = self.origin.map(|origin| OriginUsage { saved_beyond_baseline_s: saved_s, ..origin });
+        Usage { hits_beyond_baseline: hits, origin, ..self }
+    }
+
+    fn lead(&self) -> [Option<f64>; 2] {
+        [self.hits_beyond_baseline, self.origin.and_then(|origin| origin.saved_beyond_baseline_s)]
+    }
+
+    /// Lowers the lead of one moment by its part of the distance from the estimate to the lower end of `means`.
+    pub(super) fn at_lower_end(self, means: &Bounds<Usage>) -> Usage {
+        let part = self.reads().zip(means.estimate.reads()).filter(|(_, mean)| *mean > 0.0);
+        let part = part.map_or(0.0, |(reads, mean)| reads / mean);
+        let [hits, saved_s] = [0, 1].map(|measure| {
+            let distance = means.estimate.lead()[measure].zip(means.low.lead()[measure]);
+            Some(self.lead()[measure]? - part * distance.map_or(0.0, |(estimate, low)| estimate - low))
+        });
+        self.with_lead(hits, saved_s)
+    }
 }
 
 /// The means over a time range.
 pub(super) struct Means {
-    pub(super) usage: Usage,
+    /// The usage, with the lead over the baseline as it is estimated and at both ends of its range.
+    pub(super) usage: Bounds<Usage>,
     /// For how long hits were measured.
     pub(super) measured_s: Option<f64>,
     /// For how long the baseline's hits were.
@@ -126,21 +164,13 @@ impl Points {
     }
 }
 
-/// Returns the series of the hits that a baseline would have missed.
-fn series_of(baseline: Baseline) -> SeriesId {
+/// Returns the subject of a baseline's series, or `None` if it is not simulated.
+fn redis_policy(baseline: Baseline) -> Option<&'static str> {
+    let [lru, lfu] = BesideRedis::POLICIES;
     match baseline {
-        Baseline::NoCache => Metric::Hits.id(),
-        Baseline::Lru => Metric::HitsBeyondLru.id(),
-        Baseline::Lfu => Metric::HitsBeyondLfu.id(),
-    }
-}
-
-/// Returns the series of the origin time that a baseline would not have saved.
-fn origin_series_of(baseline: Baseline) -> SeriesId {
-    match baseline {
-        Baseline::NoCache => Metric::OriginSaved.id(),
-        Baseline::Lru => Metric::OriginSavedBeyondLru.id(),
-        Baseline::Lfu => Metric::OriginSavedBeyondLfu.id(),
+        Baseline::NoCache => None,
+        Baseline::Lru => Some(lru),
+        Baseline::Lfu => Some(lfu),
     }
 }
 
@@ -160,34 +190,23 @@ pub(super) async fn mean(history: &History, id: SeriesId, range: TimeRange) -> O
     history.mean(&id, range).await.map(|mean| mean.value)
 }
 
-/// Extends the mean of a baseline's series to the whole range, parts of which may not have been simulated.
-///
-/// The simulated part may have been much busier than the rest, so the lead is kept as a share of the hits. That needs
-/// `simulated_hits`, the hits of the same polls. Without them, the rest of the range counts as no difference.
-fn extend(lead: &Mean, hits: &Mean, simulated_hits: Option<&Mean>) -> f64 {
-    let is_of_same_polls = |mean: &&Mean| (mean.weight - lead.weight).abs() <= WEIGHT_TOLERANCE * lead.weight;
-    match simulated_hits.filter(is_of_same_polls).filter(|mean| mean.value > 0.0) {
-        Some(simulated_hits) => lead.value * hits.value / simulated_hits.value,
-        None => lead.value * (lead.weight / hits.weight).min(1.0),
-    }
+async fn coverage(history: &History, range: TimeRange) -> Option<Coverage> {
+    Some(Coverage {
+        hits: without_drills(history, Metric::Hits, Metric::DrillHits, range).await?,
+        simulated_hits: history.mean(&Metric::HitsBeyondScaledLru.of(NO_MEMORY), range).await,
+    })
+}
+
+/// Returns the hits per second that an exact LRU with the same budget would have missed.
+pub(super) async fn hits_beyond_lru(history: &History, range: TimeRange) -> Option<f64> {
+    let lead = history.mean(&Metric::HitsBeyondLru.id(), range).await?;
+    Some(coverage(history, range).await?.extend(lead, 0.0).estimate)
 }
 
 pub(super) async fn means(history: &History, baseline: Baseline, range: TimeRange) -> Means {
-    let hits = without_drills(history, Metric::Hits, Metric::DrillHits, range).await;
+    let coverage = coverage(history, range).await;
+    let hits = coverage.as_ref().map(|coverage| coverage.hits);
     let misses = without_drills(history, Metric::Misses, Metric::DrillMisses, range).await;
-    let simulated_hits = history.mean(&Metric::HitsBeyondScaledLru.of(NO_MEMORY), range).await;
-    let extended = |lead: Option<&Mean>| {
-        let (lead, hits) = lead.zip(hits.as_ref())?;
-        Some(if baseline == Baseline::NoCache {
-            lead.value
-        } else {
-            extend(lead, hits, simulated_hits.as_ref())
-        })
-    };
-    let beyond = match baseline {
-        Baseline::NoCache => hits,
-        Baseline::Lru | Baseline::Lfu => history.mean(&series_of(baseline), range).await,
-    };
     let nodes = history.mean(&Metric::NodesUp.id(), range).await;
     let nodes_down = match &nodes {
         Some(nodes) => spread_over(nodes, history, Metric::NodesDown, range).await,
@@ -199,40 +218,58 @@ pub(super) async fn means(history: &History, baseline: Baseline, range: TimeRang
     let scale = lookups
         .filter(|mean| mean.value > 0.0 && all_lookups > 0.0)
         .map_or(1.0, |mean| all_lookups / mean.value);
-    let mut rates = BTreeMap::new();
-    for metric in ORIGIN_RATES {
-        rates.insert(metric, scale * mean(history, metric.id(), range).await.unwrap_or(0.0));
+    let mut rates = [0.0; ORIGIN_RATES.len()];
+    for (rate, metric) in rates.iter_mut().zip(ORIGIN_RATES) {
+        *rate = scale * mean(history, metric.id(), range).await.unwrap_or(0.0);
     }
-    let saved_beyond_s = extended(history.mean(&origin_series_of(baseline), range).await.as_ref());
-    let origin = OriginUsage::new(baseline, hits.map_or(0.0, |hits| hits.value), saved_beyond_s, |metric| {
-        rates[&metric]
-    });
+    let origin = OriginUsage::new(hits.map_or(0.0, |hits| hits.value), rates);
+    let usage = Usage {
+        hits: hits.map(|mean| mean.value),
+        misses: misses.map(|mean| mean.value),
+        hits_beyond_baseline: None,
+        nodes: nodes.map(|mean| mean.value),
+        nodes_down,
+        memory_bytes: mean(history, Metric::MemoryBytes.id(), range).await,
+        overhead_bytes: mean(history, Metric::MemoryOverheadBytes.id(), range).await,
+        latency_us: mean(history, Metric::LatencyUs.id(), range).await,
+        origin: lookups.map(|_| origin),
+    };
+
+    let (hits_lead, time_lead, compared) = match redis_policy(baseline) {
+        None => (usage.hits.map(Bounds::exactly), Some(origin.saved_bounds_s()), hits),
+        Some(policy) => {
+            let lead = async |lead: Metric, margin: Metric| {
+                let margin = mean(history, margin.of(policy), range).await?;
+                Some(coverage.as_ref()?.extend(history.mean(&lead.of(policy), range).await?, margin))
+            };
+            let time_lead = lead(Metric::OriginSavedBeyondRedis, Metric::OriginSavedBeyondRedisMargin).await;
+            (
+                lead(Metric::HitsBeyondRedis, Metric::HitsBeyondRedisMargin).await,
+                time_lead.map(|lead| lead.with_uncertain_share(origin.uncertain_share)),
+                history.mean(&Metric::HitsBeyondRedis.of(policy), range).await,
+            )
+        }
+    };
+    let at = |end: fn(Bounds) -> f64| usage.with_lead(hits_lead.map(end), time_lead.map(end));
     Means {
-        usage: Usage {
-            hits: hits.map(|mean| mean.value),
-            misses: misses.map(|mean| mean.value),
-            hits_beyond_baseline: extended(beyond.as_ref()),
-            nodes: nodes.map(|mean| mean.value),
-            nodes_down,
-            memory_bytes: mean(history, Metric::MemoryBytes.id(), range).await,
-            overhead_bytes: mean(history, Metric::MemoryOverheadBytes.id(), range).await,
-            latency_us: mean(history, Metric::LatencyUs.id(), range).await,
-            origin: lookups.map(|_| origin),
+        usage: Bounds {
+            low: at(|lead| lead.low),
+            estimate: at(|lead| lead.estimate),
+            high: at(|lead| lead.high),
         },
         measured_s: hits.map(|mean| mean.weight),
-        baseline_measured_s: beyond.map(|mean| mean.weight),
+        baseline_measured_s: compared.map(|mean| mean.weight),
         origin_measured_s: lookups.map(|mean| mean.weight / scale),
     }
 }
 
 pub(super) async fn lru_curve(history: &History, range: TimeRange) -> Option<LruCurve> {
     let scaled_bytes = mean(history, Metric::ScaledMemoryBytes.id(), range).await.unwrap_or(0.0);
-    let hits = without_drills(history, Metric::Hits, Metric::DrillHits, range).await?;
-    let simulated_hits = history.mean(&Metric::HitsBeyondScaledLru.of(NO_MEMORY), range).await;
+    let coverage = coverage(history, range).await?;
     let mut lead = [0.0; SIZES];
     for (lead, multiple) in lead.iter_mut().zip(MEMORY_MULTIPLES) {
         let measured = history.mean(&Metric::HitsBeyondScaledLru.of(multiple.label), range).await?;
-        *lead = extend(&measured, &hits, simulated_hits.as_ref());
+        *lead = coverage.extend(measured, 0.0).estimate;
     }
     Some(LruCurve { lead, scaled_bytes })
 }
@@ -246,7 +283,8 @@ pub(super) async fn points(history: &History, baseline: Baseline, range: TimeRan
 
     let levels = [Metric::NodesUp, Metric::NodesDown, Metric::MemoryBytes, Metric::MemoryOverheadBytes];
     let rates = [Metric::Misses, Metric::DrillHits, Metric::DrillMisses];
-    let mut ids = vec![hits_id.clone(), series_of(baseline), origin_series_of(baseline)];
+    let mut ids = vec![hits_id.clone()];
+    ids.extend(redis_policy(baseline).into_iter().flat_map(|policy| LEADS.map(|lead| lead.of(policy))));
     ids.extend(levels.into_iter().chain(rates).chain(ORIGIN_RATES).map(Metric::id));
     let query = history.query(&ids, TimeRange { from, to: range.to }, MAX_POINTS).await;
     let points_of = |wanted: &SeriesId| {
@@ -270,10 +308,10 @@ pub(super) async fn points(history: &History, baseline: Baseline, range: TimeRan
 fn usage_at(all_hits: f64, baseline: Baseline, value: impl Fn(SeriesId) -> Option<f64>) -> Usage {
     let or_zero = |metric: Metric| value(metric.id()).unwrap_or(0.0);
     let hits = Some((all_hits - or_zero(Metric::DrillHits)).max(0.0));
-    Usage {
+    let usage = Usage {
         hits,
         misses: value(Metric::Misses.id()).map(|misses| (misses - or_zero(Metric::DrillMisses)).max(0.0)),
-        hits_beyond_baseline: if baseline == Baseline::NoCache { hits } else { value(series_of(baseline)) },
+        hits_beyond_baseline: None,
         nodes: value(Metric::NodesUp.id()),
         nodes_down: or_zero(Metric::NodesDown),
         memory_bytes: value(Metric::MemoryBytes.id()),
@@ -281,8 +319,13 @@ fn usage_at(all_hits: f64, baseline: Baseline, value: impl Fn(SeriesId) -> Optio
         latency_us: None,
         origin: value(Metric::OriginSpent.id())
             .and(hits)
-            .map(|hits| OriginUsage::new(baseline, hits, value(origin_series_of(baseline)), or_zero)),
-    }
+            .map(|hits| OriginUsage::new(hits, ORIGIN_RATES.map(or_zero))),
+    };
+    let [hits, saved_s] = match redis_policy(baseline) {
+        Some(policy) => LEADS.map(|lead| value(lead.of(policy))),
+        None => [hits, usage.origin.map(|origin| origin.all_saved_s)],
+    };
+    usage.with_lead(hits, saved_s)
 }
 
 #[cfg(test)]
@@ -300,7 +343,8 @@ mod tests {
             let mut signals = Signals::new(10.0);
             signals.set(Metric::Hits.id(), if poll < 10 { 100.0 } else { 9_100.0 });
             if poll == 10 {
-                signals.set(Metric::HitsBeyondLru.id(), 910.0);
+                signals.set(Metric::HitsBeyondRedis.of("allkeys-lru"), 910.0);
+                signals.set(Metric::HitsBeyondRedisMargin.of("allkeys-lru"), 91.0);
                 signals.set(Metric::HitsBeyondScaledLru.of(NO_MEMORY), has_simulated_hits.then_some(9_100.0));
             }
             store.history().record(START + 10.0 * f64::from(poll), &signals);
@@ -312,8 +356,10 @@ mod tests {
     async fn the_lead_of_a_busy_moment_is_not_applied_to_a_quiet_range() {
         for (has_simulated_hits, expected) in [(true, 100.0), (false, 91.0)] {
             let means = means(store(has_simulated_hits).history(), Baseline::Lru, RANGE).await;
-            assert_close(means.usage.hits, 1_000.0);
-            assert_close(means.usage.hits_beyond_baseline, expected);
+            assert_close(means.usage.estimate.hits, 1_000.0);
+            assert_close(means.usage.estimate.hits_beyond_baseline, expected);
+            assert_close(means.usage.low.hits_beyond_baseline, 0.9 * 91.0);
+            assert_close(means.usage.high.hits_beyond_baseline, 1.1 * expected);
             assert_eq!((means.measured_s, means.baseline_measured_s), (Some(100.0), Some(10.0)));
         }
     }
@@ -331,7 +377,7 @@ mod tests {
             store.history().record(START + 10.0 * f64::from(poll), &signals);
         }
         let points = points(store.history(), Baseline::NoCache, RANGE).await;
-        let mean = means(store.history(), Baseline::NoCache, RANGE).await.usage;
+        let mean = means(store.history(), Baseline::NoCache, RANGE).await.usage.low;
         for usage in points.usage.iter().map(|(_, usage)| usage).chain([&mean]) {
             assert_close(usage.hits, 100.0);
             assert_close(usage.hits_beyond_baseline, 100.0);
@@ -359,7 +405,9 @@ mod tests {
             store.history().record(START + 10.0 * f64::from(poll), &signals);
         }
         let means = means(store.history(), Baseline::NoCache, RANGE).await;
-        let origin = means.usage.representative_origin().unwrap();
+        let lower_end = means.usage.low.representative_origin().unwrap();
+        assert_eq!(lower_end.baseline_spent_s(), Some(lower_end.spent_s), "the hits may have saved nothing");
+        let origin = means.usage.estimate.representative_origin().unwrap();
         assert!((origin.baseline_spent_s().unwrap() - 200.0 * 0.01).abs() < 1e-4, "{origin:?}");
         assert!((origin.spent_s * means.origin_measured_s.unwrap() - 11.0).abs() < 1e-4, "{origin:?}");
     }

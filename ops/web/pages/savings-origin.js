@@ -12,18 +12,39 @@ import { card, grid, meter, notice, numberColumn, quantity, stats, table } from 
 /** @import { Marker } from "../lib/plot.js" */
 /** @import { Report, Timeline } from "./savings.js" */
 
-/** @typedef {{ tenant: string, pattern: string, spent_s: number, misses: number }} Pattern */
+/** @typedef {{ tenant: string, pattern: string | null, spent_s: number, misses: number | null }} Pattern */
 
 /**
  * Totals over the measured time.
  * @typedef {object} OriginTime
  * @property {number} spent_s
  * @property {number} saved_s
+ * @property {number[]} saved_range_s
  * @property {number | null} baseline_spent_s
+ * @property {number[] | null} baseline_spent_range_s
  * @property {number | null} miss_ms
  * @property {number | null} measured_share
+ * @property {number} uncertain_share
  * @property {Pattern[]} patterns
+ * @property {number} other_spent_s
  */
+
+/**
+ * Joins the ends of a range, unless they read the same.
+ * @param {string[]} ends
+ * @returns {string}
+ */
+function span([low, high]) {
+  return low === high ? low : `${low} to ${high}`;
+}
+
+/**
+ * @param {number[]} range
+ * @returns {string}
+ */
+function secondsRange(range) {
+  return span(range.map((seconds) => format(seconds, "seconds")));
+}
 
 /**
  * Says by how much Predis has spent less or more origin time than the baseline, or returns `null` if that is not known.
@@ -31,10 +52,15 @@ import { card, grid, meter, notice, numberColumn, quantity, stats, table } from 
  * @returns {Content}
  */
 export function originDifference(origin) {
-  if (!origin?.baseline_spent_s) return null;
-  const change = origin.spent_s / origin.baseline_spent_s - 1;
-  const text = `${format(Math.abs(change), "ratio")} ${change > 0 ? "more" : "less"}`;
-  return change === 0 ? "The same" : h("data", { value: change, class: change > 0 ? "bad" : "good" }, text);
+  if (!origin?.baseline_spent_s || !origin.baseline_spent_range_s) return null;
+  const [worst, best] = origin.baseline_spent_range_s.map((seconds) => origin.spent_s / seconds - 1);
+  if (worst === 0 && best === 0) return "The same";
+  const size = (/** @type {number} */ change) => format(Math.abs(change), "ratio");
+  const data = (/** @type {string} */ text, /** @type {string | null} */ tone) =>
+    h("data", { value: origin.spent_s / Number(origin.baseline_spent_s) - 1, class: tone }, text);
+  if (!Number.isFinite(worst)) return data("Too uncertain", null);
+  if (worst <= 0) return data(`${span([size(worst), size(best)])} less`, "good");
+  return best >= 0 ? data(`${span([size(best), size(worst)])} more`, "bad") : data(`${size(worst)} more to ${size(best)} less`, null);
 }
 
 /**
@@ -51,13 +77,14 @@ function totals({ origin_time: origin, baseline_label: baseline, measured_s: mea
     {
       label: "Origin time beside the baseline",
       value: originDifference(origin) ?? MISSING,
-      detail: `${baseline}: ${origin.baseline_spent_s === null ? "not simulated" : format(origin.baseline_spent_s, "seconds")}`,
+      detail: `${baseline}: ${origin.baseline_spent_range_s ? secondsRange(origin.baseline_spent_range_s) : "not simulated"}`,
     },
-    { label: "Origin time saved", value: quantity(origin.saved_s, "seconds"), detail: "The miss costs of all hits" },
+    { label: "Origin time saved", value: h("data", { value: origin.saved_s }, secondsRange(origin.saved_range_s)), detail: "The miss costs of all hits" },
+    { label: "Mean miss", value: quantity(origin.miss_ms, "milliseconds"), detail: "Of those that were measured" },
     {
-      label: "Mean miss",
-      value: quantity(origin.miss_ms, "milliseconds"),
-      detail: origin.measured_share !== null && `${format(origin.measured_share, "ratio")} of the misses were measured`,
+      label: "Misses of unknown cost",
+      value: quantity(origin.measured_share === null ? null : 1 - origin.measured_share, "ratio"),
+      detail: `Besides, ${format(origin.uncertain_share, "ratio")} of the measured time is uncertain`,
     },
   );
 }
@@ -66,7 +93,7 @@ function totals({ origin_time: origin, baseline_label: baseline, measured_s: mea
  * @param {OriginTime} origin
  * @returns {HTMLElement}
  */
-function patternsCard({ patterns, spent_s: spentS }) {
+function patternsCard({ patterns, spent_s: spentS, other_spent_s: otherS }) {
   const title = "Misses that cost most";
   const hasTenants = new Set(patterns.map((row) => row.tenant)).size > 1;
   const share = (/** @type {Pattern} */ row) => Math.min(1, row.spent_s / spentS);
@@ -74,13 +101,13 @@ function patternsCard({ patterns, spent_s: spentS }) {
     { title, note: "By key pattern. A pattern is listed once at least eight of its keys have missed." },
     table({
       label: title,
-      rows: patterns,
+      rows: patterns.length > 0 ? [...patterns, { tenant: "", pattern: null, spent_s: otherS, misses: null }] : [],
       whenEmpty: "No key pattern has enough measured misses.",
       columns: [
-        { title: "Pattern", cell: (row) => h("code", null, row.pattern), wraps: true },
+        { title: "Pattern", cell: (row) => (row.pattern === null ? "Other keys" : h("code", null, row.pattern)), wraps: true },
         hasTenants && { title: "Tenant", cell: (row) => row.tenant },
         numberColumn("Misses", "count", (/** @type {Pattern} */ row) => row.misses, { isOptional: true }),
-        numberColumn("Each", "seconds", (/** @type {Pattern} */ row) => (row.misses > 0 ? row.spent_s / row.misses : null)),
+        numberColumn("Each", "seconds", (/** @type {Pattern} */ row) => (row.misses ? row.spent_s / row.misses : null)),
         { title: "Origin time", cell: (row) => [meter(share(row), "Share of the origin time"), quantity(row.spent_s, "seconds")], isNumber: true },
       ],
     }),

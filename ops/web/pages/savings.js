@@ -56,7 +56,7 @@ import { fieldLink, pricesCard } from "./savings-prices.js";
  * @property {Record<"measured" | "simulated" | "entered", string[]>} sources
  * @property {OriginTime | null} origin_time
  * @property {Row[]} rows
- * @property {{ value: number | null, missing: Input[] }} net_savings
+ * @property {{ value: number | null, upper_end: number | null, missing: Input[] }} net_savings
  * @property {{ state: "after", days: number } | { state: "never" } | { state: "unknown", missing: Input[] }} payback
  * @property {MeasuredLruMemory | { state: "not_full" } | { state: "unknown", missing: Input }} lru_memory
  * @property {{ net_savings: string, payback: string, lru_memory: string }} formulas
@@ -134,10 +134,12 @@ function missingNote(missing) {
  * @param {Report} report
  * @returns {Stat}
  */
-function netSavingsStat({ net_savings: { value, missing }, currency, period, baseline_label: baseline }) {
+function netSavingsStat({ net_savings: { value, upper_end: upper, missing }, currency, period, baseline_label: baseline }) {
   const label = `Net ${value !== null && value < 0 ? "loss" : "savings"} per ${period}`;
   if (value === null) return { label, value: MISSING, detail: missingNote(missing) };
-  const detail = `Baseline: ${baseline}${value < 0 ? ", which costs less" : ""}`;
+  const hasRange = upper !== null && money(upper, currency) !== money(value, currency);
+  const best = hasRange ? `. At best, ${upper < 0 ? "a loss" : "savings"} of ${money(Math.abs(upper), currency)}` : "";
+  const detail = `Baseline: ${baseline}${value < 0 && (upper ?? value) < 0 ? ", which costs less" : ""}${best}`;
   return { label, value: h("data", { value }, money(Math.abs(value), currency)), detail, tone: value < 0 ? "bad" : "good" };
 }
 
@@ -211,7 +213,7 @@ function notices({ is_example: isExample, measured_s: measuredS, baseline_measur
       notice(
         "info",
         "The nodes have not simulated this baseline in this time. A simulation needs a tenant with a memory limit and a policy " +
-          "that may evict any key, and warms up for a while after a change. Nodes of an older release simulate only LRU.",
+          "that may evict any key, and warms up for a while after a change. Nodes of an older release do not simulate it.",
       ),
   ];
 }
@@ -236,7 +238,7 @@ function comparisonCard(report) {
     .filter(([, inputs]) => inputs.length > 0)
     .map(([source, inputs]) => `${source}: ${inputs.join(", ")}.`);
   const element = card(
-    { title: "Comparison", note: `${sources.join(" ")} Every miss counts as one read from the origin.` },
+    { title: "Comparison", note: `${sources.join(" ")} Every miss counts as one read from the origin. The baseline is at the end of its range that saves least.` },
     table({
       label: "Comparison",
       rows: report.rows,

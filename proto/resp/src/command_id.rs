@@ -211,6 +211,7 @@ commands! {
     PartitionLen = "partition|len",
     PartitionLock = "partition|lock",
     PartitionRandomkey = "partition|randomkey",
+    PartitionRebuilds = "partition|rebuilds",
     PartitionResubscribe = "partition|resubscribe",
     PartitionSearch = "partition|search",
     PartitionUnlock = "partition|unlock",

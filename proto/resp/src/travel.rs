@@ -130,10 +130,9 @@ fn listed_travel(id: CommandId) -> Option<Travel> {
         | Watch | Unwatch | ClientCaching | ClientGetname | ClientGetredir | ClientId | ClientInfo
         | ClientNoEvict | ClientNoTouch | ClientSetinfo | ClientSetname | ClientTracking
         | ClientTrackinginfo | PartitionAcquire | PartitionAwait | PartitionCall | PartitionCommit
-        | PartitionLock | PartitionResubscribe | PartitionUnlock | PredisContainsids | PredisEvent
-        | PredisLookup | PredisLookupids | PredisPut | PredisPutids | PredisRing | PredisTrace | Replconf => {
-            Travel::Stateful
-        }
+        | PartitionLock | PartitionRebuilds | PartitionResubscribe | PartitionUnlock | PredisContainsids
+        | PredisEvent | PredisLookup | PredisLookupids | PredisPut | PredisPutids | PredisRing
+        | PredisTrace | Replconf => Travel::Stateful,
 
         Subscribe | Psubscribe | Ssubscribe | Unsubscribe | Punsubscribe | Sunsubscribe | Monitor
         | ClientReply | Sync | Psync => Travel::Unpaired,

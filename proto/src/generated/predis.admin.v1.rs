@@ -1235,6 +1235,13 @@ pub struct SampledTraffic {
     /// Older releases leave the whole field empty.
     #[prost(bytes = "bytes", tag = "9")]
     pub miss_costs: ::prost::bytes::Bytes,
+    /// What else is known about each miss cost, as the byte that follows the cost in a key's record. Older releases leave the whole
+    /// field empty.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub miss_cost_traits: ::prost::bytes::Bytes,
+    /// Whether the key may be the only copy of its data. Older releases leave the whole field empty.
+    #[prost(bool, repeated, tag = "11")]
+    pub is_protected: ::prost::alloc::vec::Vec<bool>,
 }
 /// How a node combines a model's table with its own training statistics.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

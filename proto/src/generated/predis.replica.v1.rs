@@ -577,8 +577,7 @@ pub enum Topic {
     Gap = 22,
     /// Reports that a client has asked SENTINEL for the replicas. The argument is its IP address.
     SentinelClient = 23,
-    /// Reports that one MGET at a proxy has missed several keys, which therefore share the time until they are written. The
-    /// argument has the hash of each key, as 8 bytes in little-endian order.
+    /// Only older releases send it, for an MGET across slots that has missed several keys. It is ignored.
     MissedTogether = 24,
     /// Tells a replica how its primary's keys have been read. Each argument is a partition in 2 little-endian bytes, followed
     /// by 17 bytes for each key: its hash in little-endian order, and its profile as in `Change.profiles`.

@@ -68,6 +68,9 @@ pub const ROLE_RENEWAL_VERSION: u32 = 8;
 /// The first version whose members lock single keys for a script across slots, and can undo its writes.
 pub const KEY_LOCKS_VERSION: u32 = 9;
 
+/// The first version whose members know PARTITION REBUILDS.
+pub const REBUILDS_VERSION: u32 = 9;
+
 /// Encodes `body` for members that support metadata versions up to `version`.
 pub(crate) fn write_at<T>(body: &T, version: u32) -> Result<Vec<u8>, VersionTooOld>
 where

@@ -48,6 +48,7 @@ mod one_node;
 mod pieces;
 mod pipeline;
 mod plan;
+mod preamble;
 mod redirect;
 #[cfg(any(feature = "redis", test))]
 pub mod redis_rs;
@@ -80,6 +81,7 @@ pub use mark::{EXCLUSIVE_CONNECTION, ORDERED_CONNECTION};
 pub use metrics::{Metrics, Sample};
 pub use net::{BoxedStream, Connecting, Connector, Stream, Tcp};
 pub use pipeline::RoutedCommand;
+pub use preamble::with_preamble;
 pub use predis_resp::{CommandSpec, Protocol, Reply};
 pub use predis_router::{CrossSlot, Endpoint, NodeInfo, Owner, Route, Topology, WriteEpochs};
 pub use predis_types::{

@@ -1,23 +1,27 @@
-//! Measures the baselines that savings are counted against: LRU at several sizes, and Redis's `allkeys-lfu`.
+//! Measures the baselines that savings are counted against: LRU at several sizes, and Redis.
 //!
 //! ```text
-//!   a sample of the keys --> LruCurve (a quarter of the budget up to eight times it) --> hits of each
-//!                        '-> RedisLfu (the same budget)                              --'
+//!   a sample of the keys --> LruCurve (a quarter of the budget up to eight times it)  --> hits of each
+//!                        |-> Redis's LFU (the same budget)                            --|
+//!                        '-> EqualMemory (Redis with the same resident memory)        --'
 //! ```
 //! Each simulated cache sees a share of the keys and has that share of the budget (Waldspurger, Park, Garthwaite,
 //! Ahmad: "Efficient MRC Construction with SHARDS", FAST 2015). A few hot keys decide the hit ratio of a sample, but
 //! they hit under every policy. So the real cache's hits are counted on the same sample, and only differences from
 //! them are meaningful.
 
+mod equal_memory;
 mod lru_curve;
-mod redis_lfu;
+mod redis_cache;
 #[cfg(test)]
 mod tests;
 
-use predis_policy::{AccessKind, SampledAccess};
+use predis_policy::{AccessKind, MissCost, SampledAccess};
 
+use equal_memory::EqualMemory;
+pub use equal_memory::{Benefit, BesideRedis, Estimate};
 use lru_curve::LruCurve;
-use redis_lfu::RedisLfu;
+use redis_cache::{RedisCache, RedisPolicy};
 
 /// The size of a simulated LRU cache, relative to the real cache.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -41,6 +45,9 @@ pub const MEMORY_MULTIPLES: [MemoryMultiple; SIZES] =
 
 /// The position in [`MEMORY_MULTIPLES`] of the LRU cache that is as large as the real cache.
 pub const SAME_SIZE: usize = 4;
+
+/// What a Redis process takes beyond its keys. `docs/reference/benchmarks.md` has the measurement.
+pub const REDIS_OVERHEAD_BYTES: u64 = 12 << 20;
 
 /// The sample is halved when the largest LRU cache holds more entries than this. They take about 4 MB.
 const MAX_ENTRIES: usize = 32_768;
@@ -75,6 +82,8 @@ pub struct Hits {
     pub redis_lfu: f64,
     /// The origin time that the hits of each cache with the real cache's memory have saved.
     pub saved: SavedTime,
+    /// The comparison with Redis at the same resident memory.
+    pub beside_redis: BesideRedis,
 }
 
 /// The sums of the miss costs of the hits, in seconds.
@@ -124,15 +133,15 @@ impl Hits {
         lru_equivalent(&self.lru.map(|hits| self.actual - hits), self.reads)
     }
 
-    fn add(&mut self, read: &Outcome, weight: f64) {
-        let weigh = |is_hit: bool| if is_hit { weight } else { 0.0 };
-        self.reads += weight;
-        self.actual += weigh(read.actual);
-        self.redis_lfu += weigh(read.redis_lfu);
-        self.lru.iter_mut().zip(read.lru).for_each(|(hits, is_hit)| *hits += weigh(is_hit));
-        self.saved.actual_s += weigh(read.actual) * read.cost_s;
-        self.saved.lru_s += weigh(read.lru[SAME_SIZE]) * read.cost_s;
-        self.saved.redis_lfu_s += weigh(read.redis_lfu) * read.cost_s;
+    fn add(&mut self, lookup: &Lookup, weight: f64) {
+        let of = |is_hit: bool| lookup.benefit * if is_hit { weight } else { 0.0 };
+        self.reads += of(true).hits;
+        self.actual += of(lookup.actual).hits;
+        self.redis_lfu += of(lookup.redis_lfu).hits;
+        self.lru.iter_mut().zip(lookup.lru).for_each(|(hits, is_hit)| *hits += of(is_hit).hits);
+        self.saved.actual_s += of(lookup.actual).saved_s;
+        self.saved.lru_s += of(lookup.lru[SAME_SIZE]).saved_s;
+        self.saved.redis_lfu_s += of(lookup.redis_lfu).saved_s;
     }
 
     fn halve(&mut self) {
@@ -142,12 +151,48 @@ impl Hits {
     }
 }
 
-/// Which caches found the key of one read.
-struct Outcome {
+/// An access to the real cache, as the baselines see it.
+pub(crate) struct RealAccess<'a> {
+    /// The access, with the last known cost of its key.
+    pub(crate) seen: &'a SampledAccess,
+    /// Whether it is the write that ends a rebuild.
+    pub(crate) is_rebuild: bool,
+    /// The cost that is assumed for a key without one.
+    pub(crate) typical_cost: MissCost,
+    /// Whether a simulation of the real cache's policy had the key.
+    pub(crate) is_in_simulation: bool,
+}
+
+impl RealAccess<'_> {
+    /// Returns what it is worth to have the key.
+    ///
+    /// The time of a miss counts when the key is written. Only that shows that the origin was used, and how often, whereas the reads
+    /// depend on the real cache: an application does not ask for a page whose index key it has missed.
+    fn benefit(&self) -> Benefit {
+        let cost = self.seen.miss_cost;
+        let (is_read, is_timed) = match self.seen.kind {
+            _ if cost.is_index() => (false, false),
+            AccessKind::Hit => (true, true),
+            AccessKind::Missed => (!cost.is_behind_index(), false),
+            AccessKind::Inserted if self.is_rebuild => (cost.is_behind_index(), true),
+            _ => (false, false),
+        };
+        let time_us = if is_timed { cost.or(self.typical_cost).own_micros() } else { 0 };
+        Benefit { hits: u8::from(is_read).into(), saved_s: time_us as f64 / 1e6 }
+    }
+}
+
+/// Which caches had the key of one access, and what that was worth.
+struct Lookup {
     actual: bool,
+    simulated: bool,
     lru: [bool; SIZES],
     redis_lfu: bool,
-    cost_s: f64,
+    /// The Redis servers with the same resident memory.
+    redis: [bool; 2],
+    benefit: Benefit,
+    /// Whether the key has a cost of its own.
+    is_priced: bool,
 }
 
 /// The memory that LRU would need for the real cache's hit ratio, as a multiple of the real cache's memory.
@@ -202,7 +247,10 @@ pub struct BaselineReport {
 /// The simulated baselines of one tenant on one node.
 pub(crate) struct Baselines {
     lru: LruCurve,
-    lfu: RedisLfu,
+    lfu: RedisCache,
+    equal_memory: EqualMemory,
+    /// The memory that Redis gets in addition to the budget.
+    extra_bytes: u64,
     /// The real cache's budget.
     budget: u64,
     /// The smallest budget since the last warm-up began.
@@ -221,7 +269,9 @@ impl Baselines {
     pub(crate) fn new(budget: u64, has_keys: bool) -> Baselines {
         Baselines {
             lru: LruCurve::new(budget),
-            lfu: RedisLfu::new(budget),
+            lfu: RedisCache::new(RedisPolicy::Lfu, budget),
+            equal_memory: EqualMemory::new(budget),
+            extra_bytes: 0,
             budget,
             warmed_budget: budget,
             share: 1.0,
@@ -253,6 +303,13 @@ impl Baselines {
         }
     }
 
+    /// Sets the memory that a Redis would have for keys beyond the budget.
+    pub(crate) fn set_extra_bytes(&mut self, extra_bytes: u64) {
+        if std::mem::replace(&mut self.extra_bytes, extra_bytes) != extra_bytes {
+            self.set_share(self.share);
+        }
+    }
+
     /// Forgets all keys, and samples `share` of the keys from now on.
     pub(crate) fn restart(&mut self, share: f64) {
         self.set_share(0.0);
@@ -261,34 +318,51 @@ impl Baselines {
     }
 
     /// Applies an access to the key whose position in the sample is `hash`.
-    pub(crate) fn see(&mut self, hash: u64, seen: &SampledAccess, now_ms: u64) {
+    pub(crate) fn see(&mut self, hash: u64, access: &RealAccess<'_>, now_ms: u64) {
         if hash >= self.end_hash() {
             return;
         }
-        let actual = seen.kind == AccessKind::Hit;
-        let lru = self.lru.see(hash, seen, now_ms);
-        let redis_lfu = self.lfu.see(hash, seen, now_ms);
+        let seen = access.seen;
+        let lookup = Lookup {
+            actual: seen.kind == AccessKind::Hit,
+            simulated: access.is_in_simulation,
+            lru: self.lru.see(hash, seen, now_ms),
+            redis_lfu: self.lfu.see(hash, seen, now_ms),
+            redis: self.equal_memory.see(hash, seen, now_ms),
+            benefit: access.benefit(),
+            is_priced: seen.miss_cost.is_known(),
+        };
         if self.is_warming_up {
             self.is_warming_up = self.lru.turnovers() < WARM_UP_TURNOVERS;
-        } else if matches!(seen.kind, AccessKind::Hit | AccessKind::Missed) {
-            self.count(&Outcome { actual, lru, redis_lfu, cost_s: seen.miss_cost.own_micros() as f64 / 1e6 });
+        } else if lookup.benefit != Benefit::default() {
+            self.count(hash, &lookup);
         }
-        if self.lru.len() > MAX_ENTRIES || self.lfu.len() > MAX_ENTRIES {
+        if self.max_len() > MAX_ENTRIES {
             self.lru.forget_expired();
             // The margin keeps the search for expired entries rare.
-            if self.lru.len().max(self.lfu.len()) > MAX_ENTRIES / 8 * 7 {
+            if self.max_len() > MAX_ENTRIES / 8 * 7 {
                 self.set_share(self.share / 2.0);
             }
         }
     }
 
-    fn count(&mut self, read: &Outcome) {
+    /// Returns the number of entries in the largest cache.
+    fn max_len(&self) -> usize {
+        self.lru.len().max(self.lfu.len()).max(self.equal_memory.len())
+    }
+
+    fn count(&mut self, hash: u64, lookup: &Lookup) {
         let weight = self.share.recip();
-        self.total.add(read, weight);
-        self.recent.add(read, weight);
+        self.total.add(lookup, weight);
+        self.recent.add(lookup, weight);
+        self.equal_memory.count(hash, lookup, self.share, &mut self.total.beside_redis);
+        if lookup.benefit.hits == 0.0 {
+            return;
+        }
         self.counted_reads += 1;
         if self.counted_reads.is_multiple_of(HALF_LIFE_READS) {
             self.recent.halve();
+            self.equal_memory.fade();
         }
     }
 
@@ -299,6 +373,7 @@ impl Baselines {
         self.counted_reads = 0;
         self.lru.reset_evictions();
         self.lfu.reset_evictions();
+        self.equal_memory.warm_up();
     }
 
     /// Returns the first hash that is not sampled.
@@ -311,5 +386,7 @@ impl Baselines {
         let budget = (self.budget as f64 * share) as u64;
         self.lru.resize(self.end_hash(), budget);
         self.lfu.resize(self.end_hash(), budget);
+        self.equal_memory
+            .resize(self.end_hash(), budget.saturating_add((self.extra_bytes as f64 * share) as u64));
     }
 }

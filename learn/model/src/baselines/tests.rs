@@ -7,6 +7,17 @@ use proptest::prelude::*;
 use super::*;
 use crate::miniature::Miniature;
 
+/// Shows an access to the baselines. The simulation of the real cache is exact.
+fn see(baselines: &mut Baselines, seen: &SampledAccess, now_ms: u64) {
+    let access = RealAccess {
+        seen,
+        is_rebuild: seen.miss_cost.is_known(),
+        typical_cost: MissCost::from_micros(8_192),
+        is_in_simulation: seen.kind == AccessKind::Hit,
+    };
+    baselines.see(seen.hash, &access, now_ms);
+}
+
 /// A whole cache with its baselines.
 struct Rig {
     cache: Miniature,
@@ -30,7 +41,7 @@ impl Rig {
             for kind in
                 if is_hit { &[AccessKind::Hit][..] } else { &[AccessKind::Missed, AccessKind::Inserted] }
             {
-                self.baselines.see(hash, &SampledAccess::new(hash, *kind, 1, None), self.now_ms);
+                see(&mut self.baselines, &SampledAccess::new(hash, *kind, 1, None), self.now_ms);
             }
         }
     }
@@ -143,7 +154,7 @@ fn nothing_counts_until_the_caches_have_warmed_up() {
 #[test]
 fn an_expired_key_frees_its_memory_and_is_missed_unless_it_was_given_more_time() {
     let mut lru = LruCurve::new(2);
-    let mut lfu = RedisLfu::new(2);
+    let mut lfu = RedisCache::new(RedisPolicy::Lfu, 2);
     let mut finds = |hash, kind, expire_at_ms, now_ms| {
         let seen = SampledAccess::new(hash, kind, 1, expire_at_ms);
         [lru.see(hash, &seen, now_ms)[SAME_SIZE], lfu.see(hash, &seen, now_ms)]
@@ -163,7 +174,7 @@ fn expired_keys_do_not_shrink_the_sample() {
     let mut baselines = Baselines::new(1_000, false);
     for now_ms in 0..3 * MAX_ENTRIES as u64 {
         let hash = mix64(now_ms);
-        baselines.see(hash, &SampledAccess::new(hash, AccessKind::Inserted, 1, Some(now_ms + 10)), now_ms);
+        see(&mut baselines, &SampledAccess::new(hash, AccessKind::Inserted, 1, Some(now_ms + 10)), now_ms);
     }
     assert!(baselines.share == 1.0 && baselines.lru.len() <= MAX_ENTRIES);
 }
@@ -181,4 +192,65 @@ fn redis_lfu_protects_frequent_keys_from_a_scan_until_their_counters_decay() {
     };
     assert!(hits_after_a_scan(0) > 190.0);
     assert!(hits_after_a_scan(30 * 60_000) < 10.0);
+}
+
+/// Reads pages of 960 bytes from a real cache that holds 100 of them and has no eviction. Redis takes 1,088 bytes for each.
+fn read_pages(baselines: &mut Baselines, pages: impl Iterator<Item = u64>, cost: MissCost) {
+    for (now_s, page) in (0..).zip(pages) {
+        let kinds =
+            if page < 100 { &[AccessKind::Hit][..] } else { &[AccessKind::Missed, AccessKind::Inserted] };
+        for kind in kinds {
+            see(
+                baselines,
+                &SampledAccess::new(mix64(page), *kind, 960, None).with_miss_cost(cost),
+                1_000 * now_s,
+            );
+        }
+    }
+}
+
+#[test]
+fn redis_gets_the_memory_that_the_process_takes_beyond_the_budget() {
+    let lead_with = |extra_bytes| {
+        let mut baselines = Baselines::new(96_000, false);
+        baselines.set_extra_bytes(extra_bytes);
+        read_pages(&mut baselines, (0..15_000).map(|read| read % 150), MissCost::from_micros(8_192));
+        let BesideRedis { actual, redis: [lru, _] } = baselines.report().hits.beside_redis;
+        actual - lru.benefit
+    };
+    assert!(lead_with(0).hits > 5_000.0, "a loop is too long for LRU");
+    assert!(lead_with(150 * 960 - 96_000).hits > -4_000.0, "Redis needs more than that for the same keys");
+    let lead = lead_with(150 * 1_088 - 96_000);
+    assert_eq!(lead.hits, -50.0 * 99.0);
+    assert!((lead.saved_s / lead.hits - 0.008_192).abs() < 1e-9, "{lead:?}");
+}
+
+#[test]
+fn only_a_miss_that_is_followed_by_a_rebuild_costs_time() {
+    let mut baselines = Baselines::new(96_000, false);
+    let cost = MissCost::from_micros(8_192);
+    read_pages(&mut baselines, [500].into_iter(), cost);
+    for _ in 0..10 {
+        see(
+            &mut baselines,
+            &SampledAccess::new(mix64(500), AccessKind::Missed, 0, None).with_miss_cost(cost),
+            0,
+        );
+    }
+    assert_eq!(baselines.report().hits.saved.lru_s, 0.0);
+    read_pages(&mut baselines, [500].into_iter(), cost);
+    assert_eq!(baselines.report().hits.saved.lru_s, 0.008_192);
+}
+
+#[test]
+fn the_margin_covers_a_lead_on_keys_without_a_cost() {
+    let mut baselines = Baselines::new(96_000, false);
+    read_pages(&mut baselines, (0..60_000).map(|read| read % 300), MissCost::UNKNOWN);
+    let BesideRedis { actual, redis: [lru, _] } = baselines.report().hits.beside_redis;
+    let lead = actual - lru.benefit;
+    assert!(
+        lead.saved_s > 50.0 && (lru.margin.saved_s / lead.saved_s - 1.0).abs() < 0.05,
+        "{lead:?}, {lru:?}"
+    );
+    assert!(lru.margin.hits < lead.hits / 20.0);
 }

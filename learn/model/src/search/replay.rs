@@ -41,16 +41,18 @@ pub(super) struct Replay<'a> {
     pub(super) current: Stages,
 }
 
+/// Returns true for a read that counts. Finding an index key is worth nothing without its result.
 fn is_read(access: &Access) -> bool {
-    matches!(access.kind, AccessKind::Hit | AccessKind::Missed)
+    matches!(access.kind, AccessKind::Hit | AccessKind::Missed) && !access.miss_cost.is_index()
 }
 
 /// Sends an access to a cache, and returns true if it is a read that hits.
 fn send(cache: &mut Miniature, access: &Access) -> bool {
     let now_ms = u64::from(access.at_s) * 1_000;
     let expire_at_ms = (access.ttl_s > 0).then(|| now_ms + u64::from(access.ttl_s) * 1_000);
-    let seen = SampledAccess::new(access.hash, access.kind, access.cost.into(), expire_at_ms)
+    let mut seen = SampledAccess::new(access.hash, access.kind, access.cost.into(), expire_at_ms)
         .with_miss_cost(access.miss_cost);
+    seen.is_protected = access.is_protected;
     cache.see(access.hash, &seen, now_ms).is_some() && is_read(access)
 }
 
@@ -64,7 +66,7 @@ fn play(cache: &mut Miniature, accesses: &[Access]) {
 fn total<'a>(reads: impl Iterator<Item = &'a Access>, typical_cost_us: u64) -> Reads {
     let mut total = Reads::default();
     reads.for_each(|read| {
-        total.add(if read.miss_cost.is_known() { read.miss_cost.micros() } else { typical_cost_us })
+        total.add(if read.miss_cost.is_known() { read.miss_cost.own_micros() } else { typical_cost_us })
     });
     total
 }

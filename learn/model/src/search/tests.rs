@@ -15,6 +15,7 @@ fn recording(keys: impl Iterator<Item = u64>, snapshot: Option<Model>) -> Record
         kind: AccessKind::Hit,
         cost: 1,
         miss_cost: MissCost::UNKNOWN,
+        is_protected: false,
         at_s: 0,
         ttl_s: 0,
     };
@@ -176,7 +177,15 @@ fn the_same_samples_give_the_same_result_and_a_trained_winner() {
 
 #[test]
 fn an_expired_key_is_no_hit() {
-    let access = |kind, at_s| Access { hash: 1, kind, cost: 1, miss_cost: MissCost::UNKNOWN, at_s, ttl_s: 5 };
+    let access = |kind, at_s| Access {
+        hash: 1,
+        kind,
+        cost: 1,
+        miss_cost: MissCost::UNKNOWN,
+        is_protected: false,
+        at_s,
+        ttl_s: 5,
+    };
     let hits = |read_at_s| {
         let accesses = vec![access(AccessKind::Inserted, 0), access(AccessKind::Missed, read_at_s)];
         Replay::prepare(

@@ -1,36 +1,6 @@
 //! Weighs an entry's expected hits by the cost of missing it: the factor is `(cost / typical cost) ^ exponent`.
 
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-
 use crate::miss_cost::MissCost;
-
-/// The number of recent costs that the typical cost averages.
-const AVERAGED_COSTS: f32 = 256.0;
-
-/// The mean cost of the recently written keys. It stands in for the cost of a key that has none.
-#[derive(Debug, Default)]
-pub(super) struct TypicalCost(AtomicU32);
-
-impl TypicalCost {
-    fn micros(&self) -> f32 {
-        f32::from_bits(self.0.load(Relaxed))
-    }
-
-    /// Adds a known cost. An update that is lost in a race does not matter to a mean.
-    pub(super) fn add(&self, cost: MissCost) {
-        let (mean, micros) = (self.micros(), cost.micros() as f32);
-        let mean = if mean == 0.0 { micros } else { mean + (micros - mean) / AVERAGED_COSTS };
-        self.0.store(mean.to_bits(), Relaxed);
-    }
-
-    pub(super) fn get(&self) -> MissCost {
-        MissCost::from_micros(self.micros() as u64)
-    }
-
-    pub(super) fn copy_from(&self, other: &TypicalCost) {
-        self.0.store(other.0.load(Relaxed), Relaxed);
-    }
-}
 
 /// Returns the factor for an entry's expected hits. It is exactly 1 for an unknown cost, and for an exponent of 0.
 #[inline(always)]

@@ -1,134 +1,285 @@
-//! What each connection has done lately: the batches in which it has missed keys, the keys that it has read, and its rebuilds.
+//! Derives what a write means from the other commands of its client. This happens on the node to which the client is connected.
 //!
-//! Connections share a fixed number of cells by their IDs. Two busy connections in one cell look like one that is used
-//! concurrently, so their keys are still measured, but each on its own.
+//! Only the commands of one thread can be related to each other. A connection usually has one thread, and a pool of connections
+//! may have one too. Where threads share connections, `lookups.rs` relates their commands as far as that is possible.
+//!
+//! Connections share a fixed number of cells by their IDs. Two busy connections in one cell look like one with several threads.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use predis_types::lock;
 
+use super::chunked::Chunked;
+use super::context::{EarlierRead, Role, Share};
+use super::lookups::{LookupId, Lookups, Span};
+use super::patterns::{KeyShape, PatternId};
+use super::pending::Pending;
+use super::runs::{Batch, RunMember, Runs};
 use super::timeline::Timeline;
-use super::{BURST_US, Moment};
+use super::totals::{Totals, Wait};
+use super::{ADJACENT_US, BURST_US, ClientId, MAX_BURST_US, Moment, ROUND_TRIP_US, Write};
 
-/// Misses belong to one run if they follow each other within this time.
-const RUN_GAP_US: u64 = 1_000;
-
-/// The number of runs that are remembered. A batch may have nested ones.
-const RUNS: usize = 4;
+/// The number of cells for connections.
+const CONNECTIONS: usize = 1024;
 
 /// The number of hits that are remembered.
 const HITS: usize = 8;
 
-/// The position of a miss in a run: consecutive misses of one connection, without a rebuild in between.
+/// A result is at least this many times as large as the index key that leads to it.
+const RESULT_TO_INDEX_RATIO: usize = 8;
+
+/// The position of a miss among the others of its client.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct RunMember {
-    run: u8,
-    index: u8,
+pub(super) struct MissPosition {
+    /// The lookup, if the connection has several threads. `run` then belongs to the lookup.
+    lookup: Option<LookupId>,
+    run: RunMember,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
-struct Run {
-    number: u8,
-    misses: u16,
-    /// The index of the first miss that arrived together with the next. The application cannot have needed one of those keys in
-    /// order to rebuild the other, so a batch begins there. The keys before it may enclose the batch.
-    batch_start: Option<u8>,
-    /// The index of the key that was written last, and when.
-    last_write: Option<(u8, Moment)>,
+/// A rebuild that has just ended. The keys that are created right after it get its cost.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rebuild {
+    ended_us: u64,
+    share: Share,
+    pub(super) pattern: PatternId,
+    /// The hash of the first identifier in the key that was missed, and the size of that key's value.
+    pub(super) identifier: Option<u64>,
+    size_bytes: usize,
+    /// Whether the key was only an index, and the key that holds the result has yet to be written.
+    awaits_result: bool,
 }
 
-/// How a rebuilt key relates to the others of its run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Batch {
-    /// It was rebuilt on its own, or inside or around the others.
-    None,
-    /// It is one of this many keys that were rebuilt together.
-    Shared(u16),
-    /// It was missed together with the others, but rebuilt after them.
-    Later,
+impl Rebuild {
+    /// Returns true if a value is so much larger than the missed key's that it must be the real result.
+    fn leads_to(&self, size_bytes: usize) -> bool {
+        size_bytes / RESULT_TO_INDEX_RATIO > self.size_bytes
+    }
+
+    /// Returns the rebuild as it was before `write`, if that is within `burst_us` of it.
+    fn claim(&mut self, write: &Write<'_>, burst_us: u64) -> Option<Rebuild> {
+        let claimed = Some(*self).filter(|_| write.now_us <= self.ended_us + burst_us)?;
+        self.awaits_result &= !self.leads_to(write.size_bytes);
+        Some(claimed)
+    }
 }
 
 #[derive(Debug, Default)]
-struct Runs {
-    runs: [Run; RUNS],
-    newest: u8,
-    /// The time of the last miss, unless its run has ended.
-    last_miss_us: Option<u64>,
+struct Rebuilds {
+    runs: Runs,
+    timeline: Timeline,
+    last: Option<Rebuild>,
+    /// The lookup to which the last miss or rebuild belonged, and when that was.
+    lookup: Option<(LookupId, u64)>,
 }
 
 /// The recent activity of one connection, or of a pool of connections that one thread uses.
 #[derive(Debug, Default)]
-pub(super) struct Client {
-    runs: Mutex<Runs>,
+struct Activity {
+    rebuilds: Mutex<Rebuilds>,
     /// The high half of a key's hash and the time of its last hit, by the low bits of the hash.
     hits: [AtomicU64; HITS],
     /// The hash of the last key that was missed.
-    pub(super) last_missed: AtomicU64,
+    last_missed: AtomicU64,
     /// The time at which the last lock was taken.
     locked_at: AtomicU32,
-    pub(super) timeline: Mutex<Timeline>,
 }
 
-impl Client {
-    /// Adds a miss to the current run, or begins another.
-    pub(super) fn join_run(&self, now_us: u64) -> RunMember {
-        let state = &mut *lock(&self.runs);
-        let gap_us = state.last_miss_us.replace(now_us).map(|last_us| now_us.saturating_sub(last_us));
-        if gap_us.is_none_or(|gap_us| gap_us > RUN_GAP_US) {
-            state.newest = state.newest.wrapping_add(1);
-            state.runs[usize::from(state.newest) % RUNS] = Run { number: state.newest, ..Run::default() };
-        }
-        let run = &mut state.runs[usize::from(state.newest) % RUNS];
-        let index = u8::try_from(run.misses).unwrap_or(u8::MAX);
-        run.misses = run.misses.saturating_add(1);
-        if gap_us == Some(0) {
-            run.batch_start.get_or_insert(index.saturating_sub(1));
-        }
-        RunMember { run: state.newest, index }
+/// The clients of one tenant on one node.
+#[derive(Debug, Default)]
+pub(super) struct Clients {
+    connections: Chunked<Activity, CONNECTIONS>,
+    /// All connections together.
+    pool: Activity,
+    /// Whether the connections behave like a pool that one thread uses.
+    is_one_pool: AtomicBool,
+    lookups: Lookups,
+    /// The end of the last burst of writes.
+    burst_until_us: AtomicU64,
+}
+
+impl Clients {
+    fn connection(&self, client: ClientId) -> &Activity {
+        self.connections.get_or_init(client.0.get() as usize)
     }
 
-    /// Records that a missed key has been written, and returns how it relates to the others of its run.
-    pub(super) fn leave_run(&self, member: RunMember, now_us: u64) -> Batch {
-        let state = &mut *lock(&self.runs);
-        if member.run == state.newest {
-            state.last_miss_us = None;
+    /// Returns the sequence of commands to which a connection's belong.
+    fn sequence(&self, client: ClientId) -> &Activity {
+        if self.is_one_pool.load(Relaxed) { &self.pool } else { self.connection(client) }
+    }
+
+    pub(super) fn note_miss(&self, hash: u64, client: ClientId, now_us: u64) -> MissPosition {
+        self.sequence(client).last_missed.store(hash, Relaxed);
+        let rebuilds = &mut *lock(&self.connection(client).rebuilds);
+        if rebuilds.timeline.is_sequential() || self.is_one_pool.load(Relaxed) {
+            return MissPosition { lookup: None, run: rebuilds.runs.join(now_us) };
         }
-        let run = &mut state.runs[usize::from(member.run) % RUNS];
-        if run.number != member.run
-            || run.misses < 2
-            || run.batch_start.is_some_and(|start| member.index < start)
-        {
-            return Batch::None;
-        }
-        let batch = Batch::Shared(run.misses - u16::from(run.batch_start.unwrap_or(0)));
-        match run.last_write.replace((member.index, Moment::at(now_us))) {
-            None if run.batch_start.is_some() => batch,
-            None => Batch::None,
-            // Nested keys are written in the reverse order of their misses.
-            Some((index, _)) if run.batch_start.is_none() && member.index < index => Batch::None,
-            Some((_, at)) if at.elapsed_us(now_us) <= BURST_US => batch,
-            Some(_) => Batch::Later,
-        }
+        let previous = rebuilds.lookup.filter(|(_, at_us)| now_us <= at_us + ADJACENT_US);
+        let (lookup, run) = self.lookups.add_miss(previous.map(|(lookup, _)| lookup), now_us);
+        rebuilds.lookup = Some((lookup, now_us));
+        MissPosition { lookup: Some(lookup), run }
     }
 
     #[inline]
-    pub(super) fn note_hit(&self, hash: u64, now_us: u64) {
-        self.hits[hash as usize % HITS].store(hash >> 32 << 32 | u64::from(Moment::at(now_us).0), Relaxed);
+    pub(super) fn note_hit(&self, hash: u64, client: ClientId, now_us: u64) {
+        let hit = hash >> 32 << 32 | u64::from(Moment::at(now_us).0);
+        self.sequence(client).hits[hash as usize % HITS].store(hit, Relaxed);
     }
 
-    /// Forgets the last hit of a key, and returns its time.
-    pub(super) fn take_hit(&self, hash: u64) -> Option<Moment> {
-        let cell = &self.hits[hash as usize % HITS];
-        (cell.load(Relaxed) >> 32 == hash >> 32).then(|| Moment(cell.swap(0, Relaxed) as u32))
+    /// Records that a client takes a lock, and returns the hash of the key that it has missed last.
+    pub(super) fn note_lock(&self, client: ClientId, now_us: u64) -> u64 {
+        let sequence = self.sequence(client);
+        sequence.locked_at.store(Moment::at(now_us).0, Relaxed);
+        sequence.last_missed.load(Relaxed)
     }
 
-    pub(super) fn note_lock(&self, now_us: u64) {
-        self.locked_at.store(Moment::at(now_us).0, Relaxed);
+    /// Returns the writer's last hit of the key, and forgets it.
+    pub(super) fn take_read(&self, write: &Write<'_>) -> Option<EarlierRead> {
+        let sequence = self.sequence(write.client?);
+        let cell = &sequence.hits[write.hash as usize % HITS];
+        (cell.load(Relaxed) >> 32 == write.hash >> 32).then(|| {
+            let read_at = Moment(cell.swap(0, Relaxed) as u32);
+            EarlierRead {
+                elapsed_us: read_at.elapsed_us(write.now_us),
+                is_locked: read_at.until_us(Moment(sequence.locked_at.load(Relaxed))) <= BURST_US,
+            }
+        })
     }
 
-    /// Returns true if the last lock was taken right after `read_at`.
-    pub(super) fn has_locked_after(&self, read_at: Moment) -> bool {
-        read_at.until_us(Moment(self.locked_at.load(Relaxed))) <= BURST_US
+    /// Ends a rebuild that has taken `wait`, and returns the key's share of that time. A refresh has no `miss`.
+    pub(super) fn finish(
+        &self,
+        totals: &mut Totals,
+        write: &Write<'_>,
+        shape: KeyShape,
+        wait: Wait,
+        miss: Option<&Pending>,
+    ) -> Share {
+        let pattern = totals.patterns.get(shape);
+        pattern.note_rebuild();
+        let is_index = pattern.is_index();
+        let began_us = write.now_us.saturating_sub(wait.time_us);
+        let span = Span { family: pattern.family(), began_us, ended_us: write.now_us };
+        let in_thread = self.add_to_timelines(totals, write, began_us, miss);
+        let nesting = miss.and_then(|miss| {
+            let MissPosition { lookup, run } = miss.position;
+            self.lookups.finish(lookup?, run, span, miss.sharers > 1)
+        });
+        let batch = match miss.and_then(|miss| miss.client.zip(Some(miss.position))) {
+            Some((client, MissPosition { lookup: None, run })) => {
+                lock(&self.connection(client).rebuilds).runs.leave(run, write.now_us)
+            }
+            _ => nesting.map_or(Batch::None, |nesting| nesting.batch),
+        };
+        let uncounted_us = in_thread.or(nesting.and_then(|nesting| nesting.uncounted_us));
+
+        let sharers = u64::from(batch.keys().max(miss.map_or(1, |miss| miss.sharers.into())));
+        let time_us = match batch {
+            Batch::Later if sharers == 1 => uncounted_us.unwrap_or(wait.time_us),
+            _ => wait.time_us.div_ceil(sharers),
+        };
+        let spent_us = uncounted_us.unwrap_or(time_us);
+        let mut uncertain_us = 0;
+        if in_thread.is_none() && wait.time_us >= ROUND_TRIP_US {
+            if uncounted_us.is_none() {
+                uncertain_us = totals.overlaps.claim(span, spent_us);
+            }
+            if !nesting.is_some_and(|nesting| nesting.is_nested) {
+                totals.overlaps.add(span, spent_us);
+            }
+        }
+        let share = Share {
+            wait,
+            time_us,
+            spent_us,
+            uncertain_us: if wait.is_guess { spent_us } else { uncertain_us },
+            is_divided: sharers > 1,
+            is_index,
+        };
+        self.begin_burst(totals, write, shape, share, miss.and_then(|miss| miss.position.lookup));
+        share
+    }
+
+    /// Returns the part of a rebuild that has not been counted yet, or `None` unless the client has a single thread.
+    fn add_to_timelines(
+        &self,
+        totals: &mut Totals,
+        write: &Write<'_>,
+        began_us: u64,
+        miss: Option<&Pending>,
+    ) -> Option<u64> {
+        let client = write.client?;
+        let reader = miss.filter(|miss| miss.misses == 1).and_then(|miss| miss.client);
+        let is_hand_off = reader.is_some_and(|reader| reader != client);
+        if reader.is_some() {
+            totals.hand_offs.add(is_hand_off);
+        }
+        let add = |activity: &Activity, is_hand_off: bool| {
+            let timeline = &mut lock(&activity.rebuilds).timeline;
+            let uncounted_us = timeline.add(began_us, write.now_us, is_hand_off);
+            timeline.is_sequential().then_some(uncounted_us)
+        };
+        let in_pool = add(&self.pool, false).filter(|_| totals.hand_offs.exceeds(8));
+        if self.is_one_pool.load(Relaxed) != in_pool.is_some() {
+            self.is_one_pool.store(in_pool.is_some(), Relaxed);
+        }
+        in_pool.or(add(self.connection(client), is_hand_off))
+    }
+
+    /// Lets the writes and the misses that follow a rebuild find it.
+    fn begin_burst(
+        &self,
+        totals: &mut Totals,
+        write: &Write<'_>,
+        shape: KeyShape,
+        share: Share,
+        lookup: Option<LookupId>,
+    ) {
+        if let Some((client, lookup)) = write.client.zip(lookup) {
+            lock(&self.connection(client).rebuilds).lookup = Some((lookup, write.now_us));
+        }
+        if share.wait.time_us < ROUND_TRIP_US {
+            return;
+        }
+        let rebuild = Rebuild {
+            ended_us: write.now_us,
+            share,
+            pattern: shape.pattern,
+            identifier: shape.identifier,
+            size_bytes: write.size_bytes,
+            awaits_result: share.is_index,
+        };
+        totals.remember(rebuild);
+        if let Some(client) = write.client {
+            lock(&self.sequence(client).rebuilds).last = Some(rebuild);
+        }
+        self.burst_until_us.fetch_max(write.now_us + MAX_BURST_US, Relaxed);
+    }
+
+    /// Returns true if a write at this time may belong to the burst of a rebuild.
+    pub(super) fn may_be_in_burst(&self, now_us: u64) -> bool {
+        now_us <= self.burst_until_us.load(Relaxed)
+    }
+
+    /// Returns the rebuild in whose burst a key is written that was not missed. Only a new key can show that another is an index.
+    pub(super) fn join_burst(
+        &self,
+        totals: &mut Totals,
+        write: &Write<'_>,
+        shape: KeyShape,
+        is_new: bool,
+    ) -> Option<(Role, Share)> {
+        let related = totals.related(shape).and_then(|rebuild| rebuild.claim(write, MAX_BURST_US));
+        let own = write.client.and_then(|client| {
+            let rebuilds = &mut *lock(&self.sequence(client).rebuilds);
+            let rebuild = rebuilds.last.as_mut()?;
+            rebuild.claim(write, (rebuild.share.time_us / 10).clamp(BURST_US, MAX_BURST_US))
+        });
+        let rebuild = related.or(own)?;
+        let is_result = rebuild.leads_to(write.size_bytes) && rebuild.pattern != shape.pattern;
+        if is_result && is_new {
+            totals.patterns.note_index(rebuild.pattern, shape.pattern);
+        }
+        Some((if is_result && rebuild.awaits_result { Role::Result } else { Role::Companion }, rebuild.share))
     }
 }

@@ -124,8 +124,11 @@ pub(super) struct Pattern {
     /// How often a new key follows a miss of its own, and how often it is modified later.
     rebuilds: Rate,
     modifications: Rate,
-    /// How often a rebuild is followed by the write of a much larger key.
+    /// How often a rebuild is followed by the write of a much larger key, and the pattern of the last such key.
     leads: Rate,
+    result: Option<PatternId>,
+    /// Whether a key has been written as the result of an index key's rebuild.
+    pub(super) has_index: bool,
 }
 
 impl Pattern {
@@ -152,9 +155,11 @@ impl Pattern {
     pub(super) fn note_creation(&mut self, was_missed: bool) {
         self.rebuilds.add(was_missed);
         self.modifications.add(false);
-        if was_missed {
-            self.leads.add(false);
-        }
+    }
+
+    /// Counts a rebuild by a client of this node, after which [`Patterns::note_index`] may be called.
+    pub(super) fn note_rebuild(&mut self) {
+        self.leads.add(false);
     }
 
     /// Counts the first change of a key after its creation.
@@ -181,12 +186,22 @@ impl Pattern {
         self.leads.exceeds(2)
     }
 
+    /// Returns what an index pattern has in common with that of its results. Rebuilds of one family are never nested.
+    pub(super) fn family(&self) -> PatternId {
+        self.result.filter(|_| self.is_index()).unwrap_or(self.id)
+    }
+
     /// Counts a miss of the key with this hash that took `cost_us`, of which `spent_us` are attributed to this pattern.
     pub(super) fn count(&mut self, hash: u64, spent_us: u64, cost_us: u64) {
         self.misses += 1;
         self.spent_us += spent_us;
-        self.priority += cost_us;
         self.keys |= 1 << (hash % 64);
+        self.keep(cost_us);
+    }
+
+    /// Makes the pattern less likely to be displaced, after a rebuild that took `cost_us`.
+    pub(super) fn keep(&mut self, cost_us: u64) {
+        self.priority += cost_us;
     }
 }
 
@@ -228,9 +243,10 @@ impl Patterns {
     }
 
     /// Records that a rebuild of a key with this pattern was followed by the write of a much larger key.
-    pub(super) fn note_index(&mut self, id: PatternId) {
+    pub(super) fn note_index(&mut self, id: PatternId, result: PatternId) {
         if let Some(pattern) = self.patterns.iter_mut().find(|pattern| pattern.id == id) {
             pattern.leads.add_event();
+            pattern.result = Some(result);
         }
     }
 

@@ -5,11 +5,17 @@ use std::sync::Mutex;
 use predis_types::lock;
 
 use super::chunked::Chunked;
-use super::clients::RunMember;
-use super::{ClientId, Moment};
+use super::clients::MissPosition;
+use super::{BURST_US, ClientId, Moment};
 
 /// A write that comes later than this after a miss is not taken for its result.
 pub(super) const MAX_WAIT_US: u64 = 30_000_000;
+
+/// A key that is missed again within this time is probably still being rebuilt.
+const REPEAT_US: u64 = 1_000_000;
+
+/// Other clients that compute a key may take this many times as long as the first to write it.
+const DUPLICATE_FACTOR: u64 = 4;
 
 const BUCKETS: usize = 2048;
 const WAYS: usize = 4;
@@ -23,7 +29,7 @@ pub(super) enum Stage {
     Locked,
     /// The lock is the key itself, which holds a placeholder.
     Placeholder,
-    /// The key has its value. Further writes until `last_at` still belong to the rebuild.
+    /// The key has its value, and was last missed at `first_at`. Further writes until `last_at` still belong to the rebuild.
     Written,
 }
 
@@ -34,12 +40,13 @@ pub(super) struct Pending {
     pub(super) stage: Stage,
     /// The number of keys that one command has missed or written together with this one, including itself.
     pub(super) sharers: u8,
-    /// The number of misses, and how many of them came from `client`. Both saturate.
+    /// The number of misses, and how many of them came from `client`. Both saturate. Once the key has been written, `misses` is the
+    /// number of other clients that may still be computing it.
     pub(super) misses: u8,
     pub(super) client_misses: u8,
     /// The client that missed the key first, and the position of that miss among its others.
     pub(super) client: Option<ClientId>,
-    pub(super) run: RunMember,
+    pub(super) position: MissPosition,
     pub(super) first_at: Moment,
     pub(super) last_at: Moment,
 }
@@ -53,7 +60,7 @@ impl Pending {
             misses: 1,
             client_misses: 1,
             client: None,
-            run: RunMember::default(),
+            position: MissPosition::default(),
             first_at,
             last_at,
         }
@@ -93,10 +100,16 @@ fn free_way(bucket: &Bucket, now_us: u64) -> Option<usize> {
 pub(super) struct PendingKeys(Chunked<Mutex<Bucket>, BUCKETS>);
 
 impl PendingKeys {
-    /// Records a miss. If the key's bucket is full, it displaces another miss. Returns the key's stage.
-    pub(super) fn insert(&self, hash: u64, client: Option<ClientId>, run: RunMember, now_us: u64) -> Stage {
+    /// Records a miss. If the key's bucket is full, it displaces another miss. Returns false if the key is being rebuilt already.
+    pub(super) fn insert(
+        &self,
+        hash: u64,
+        client: Option<ClientId>,
+        position: MissPosition,
+        now_us: u64,
+    ) -> bool {
         let now = Moment::at(now_us);
-        let new = Pending { client, run, ..Pending::new(hash, Stage::Missed, now, now) };
+        let new = Pending { client, position, ..Pending::new(hash, Stage::Missed, now, now) };
         let bucket = &mut *lock(self.0.get_or_init(hash as usize));
         match find(bucket, hash) {
             Some(earlier) if earlier.is_waiting(now_us) && earlier.stage != Stage::Placeholder => {
@@ -104,7 +117,7 @@ impl PendingKeys {
                 earlier.misses = earlier.misses.saturating_add(1);
                 earlier.client_misses =
                     earlier.client_misses.saturating_add((client == earlier.client).into());
-                return earlier.stage;
+                return earlier.stage != Stage::Locked && earlier.first_at.elapsed_us(now_us) > REPEAT_US;
             }
             Some(earlier) => *earlier = new,
             None => {
@@ -113,12 +126,42 @@ impl PendingKeys {
                 bucket[way] = Some(new);
             }
         }
-        Stage::Missed
+        true
+    }
+
+    /// Assigns a miss that has arrived without its client to that client, which has sent it at `sent_us`.
+    pub(super) fn adopt(&self, hash: u64, client: ClientId, position: MissPosition, sent_us: u64) {
+        let Some(bucket) = self.0.get(hash as usize) else { return };
+        if let Some(miss) = find(&mut lock(bucket), hash).filter(|miss| miss.stage == Stage::Missed) {
+            let sent_at = Moment::at(sent_us);
+            *miss = Pending { client: Some(client), position, first_at: sent_at, last_at: sent_at, ..*miss };
+        }
+    }
+
+    /// Records that a missed key has got its value after `wait_us`.
+    pub(super) fn mark_rebuilt(&self, hash: u64, miss: &Pending, wait_us: u64, now_us: u64) {
+        let duplicates = if miss.stage == Stage::Missed { miss.misses - 1 } else { 0 };
+        let settle_us = wait_us.max(BURST_US) * if duplicates > 0 { DUPLICATE_FACTOR } else { 1 };
+        let written =
+            Pending::new(hash, Stage::Written, miss.last_at, Moment::at(now_us + settle_us.min(MAX_WAIT_US)));
+        self.replace(hash, Pending { misses: duplicates, ..written }, now_us);
+    }
+
+    /// Returns the time since the last miss of a key that has just been rebuilt, if another client may have computed it too.
+    pub(super) fn take_duplicate(&self, hash: u64, now_us: u64) -> Option<u64> {
+        let bucket = &mut *lock(self.0.get(hash as usize)?);
+        let pending = find(bucket, hash).filter(|pending| pending.is_settling(now_us))?;
+        pending.misses = pending.misses.checked_sub(1)?;
+        Some(pending.first_at.elapsed_us(now_us))
     }
 
     /// Records that a key has got its value, and that further writes within `settle_us` belong to the same rebuild.
     pub(super) fn mark_written(&self, hash: u64, settle_us: u64, now_us: u64) {
         let written = Pending::new(hash, Stage::Written, Moment::at(now_us), Moment::at(now_us + settle_us));
+        self.replace(hash, Pending { misses: 0, ..written }, now_us);
+    }
+
+    fn replace(&self, hash: u64, written: Pending, now_us: u64) {
         let bucket = &mut *lock(self.0.get_or_init(hash as usize));
         if let Some(pending) = find(bucket, hash) {
             *pending = written;

@@ -7,34 +7,10 @@
 //! One thread can only nest its rebuilds, or begin or end them together. Rebuilds that cross come from concurrent requests that
 //! share a connection. Their times are all spent at the origin, so they must be added up.
 
-use super::patterns::PatternId;
-use super::{BURST_US, MissCost, Rate};
+use super::{BURST_US, Rate};
 
 /// The number of disjoint intervals that are kept.
 const INTERVALS: usize = 8;
-
-/// A result is at least this many times as large as the index key that leads to it.
-const RESULT_TO_INDEX_RATIO: usize = 8;
-
-/// A rebuild that has just ended. The keys that are created right after it get its cost.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Rebuild {
-    pub(super) ended_us: u64,
-    pub(super) cost: MissCost,
-    pub(super) pattern: PatternId,
-    /// The hash of the first identifier in the key that was missed, and the size of that key's value.
-    pub(super) identifier: Option<u64>,
-    pub(super) size_bytes: usize,
-    /// Its time, if the key was only an index, and the key that holds the result has yet to be written.
-    pub(super) unassigned_us: Option<u64>,
-}
-
-impl Rebuild {
-    /// Returns true if a value is so much larger than the missed key's that it must be the real result.
-    pub(super) fn leads_to(&self, size_bytes: usize) -> bool {
-        size_bytes / RESULT_TO_INDEX_RATIO > self.size_bytes
-    }
-}
 
 #[derive(Clone, Copy, Debug)]
 struct Interval {
@@ -49,7 +25,6 @@ pub(super) struct Timeline {
     /// Disjoint intervals, in order.
     intervals: Vec<Interval>,
     crossings: Rate,
-    pub(super) last_rebuild: Option<Rebuild>,
 }
 
 impl Timeline {
@@ -58,8 +33,9 @@ impl Timeline {
         !self.crossings.exceeds(8)
     }
 
-    /// Adds a rebuild, and returns the part of its time that has not been counted yet.
-    pub(super) fn add(&mut self, began_us: u64, ended_us: u64) -> u64 {
+    /// Adds a rebuild, and returns the part of its time that has not been counted yet. One that has begun on another connection
+    /// also shows that threads share this one.
+    pub(super) fn add(&mut self, began_us: u64, ended_us: u64, is_hand_off: bool) -> u64 {
         let first = self.intervals.partition_point(|interval| interval.ended_us <= began_us);
         let mut union = Interval { began_us, ended_us, counted_us: 0 };
         let mut overlap_us = 0;
@@ -73,7 +49,7 @@ impl Timeline {
             union.began_us = union.began_us.min(earlier.began_us);
             union.ended_us = union.ended_us.max(earlier.ended_us);
         }
-        self.crossings.add(is_crossing);
+        self.crossings.add(is_crossing || is_hand_off);
         union.counted_us = union.ended_us - union.began_us;
         self.intervals.push(union);
         if self.intervals.len() > INTERVALS {

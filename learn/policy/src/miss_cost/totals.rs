@@ -2,23 +2,23 @@
 
 use predis_types::Database;
 
+use super::clients::Rebuild;
+use super::context::Share;
+use super::lookups::Overlaps;
 use super::patterns::{KeyShape, Pattern, Patterns};
 use super::pending::{MAX_WAIT_US, Pending, Stage};
 use super::stall::StallDetector;
-use super::timeline::{Rebuild, Timeline};
+use super::typical::TypicalCost;
 use super::{ClientId, MissCost, ROUND_TRIP_US, Rate};
 
 /// The number of recent rebuilds that can be found by their identifiers.
 const RECENT_REBUILDS: usize = 32;
 
-/// The number of recent costs that the typical cost averages.
-const AVERAGED_COSTS: u64 = 64;
-
 /// If the typical cost is at least this, a rebuild that took only a round trip did not come from the origin.
 const MIN_REAL_TYPICAL_US: u64 = 4 * ROUND_TRIP_US;
 
 /// How long a key has waited for its value.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Wait {
     pub(super) time_us: u64,
     /// Whether the time is a guess, so that it must not change what counts as usual.
@@ -26,6 +26,10 @@ pub(super) struct Wait {
 }
 
 impl Wait {
+    pub(super) fn exactly(time_us: u64) -> Wait {
+        Wait { time_us, is_guess: false }
+    }
+
     /// Returns how long `writer` has taken to rebuild a key that has been missed.
     ///
     /// Repeated misses come from clients that compute the key or wait for it, or from one that polls it. If neither a lock nor
@@ -39,7 +43,7 @@ impl Wait {
             || writer.is_some() && writer == pending.client && pending.client_misses <= 2;
         // A key that is missed all the time and never written stays pending, however long ago its first miss was.
         if is_first_miss_certain && longest_us <= MAX_WAIT_US || longest_us <= 2 * shortest_us {
-            return Wait { time_us: longest_us, is_guess: false };
+            return Wait::exactly(longest_us);
         }
         let plausible_us = pattern.highest_usual_us().saturating_mul(pending.sharers.into());
         Wait { time_us: plausible_us.clamp(shortest_us, longest_us), is_guess: true }
@@ -50,13 +54,13 @@ impl Wait {
 pub(super) struct Totals {
     pub(super) misses: u64,
     pub(super) spent_us: u64,
+    pub(super) uncertain_us: u64,
     pub(super) patterns: Patterns,
-    typical_us: u64,
+    typical: TypicalCost,
     stall: StallDetector,
     /// How often a key is written on another connection than the one that missed it.
     pub(super) hand_offs: Rate,
-    /// The rebuilds of all clients. They do not cross if one thread uses a pool of connections.
-    pub(super) timeline: Timeline,
+    pub(super) overlaps: Overlaps,
     /// Recent rebuilds by the identifiers in their keys. It is allocated with the first.
     recent: Vec<Option<Rebuild>>,
 }
@@ -67,27 +71,37 @@ impl Totals {
         self.patterns.shape_of(Database::split(key).1)
     }
 
-    /// Counts a rebuild that took `cost_us`, of which `spent_us` have not been counted yet. Returns its cost, corrected for a
-    /// stall of the origin.
-    pub(super) fn add(&mut self, shape: KeyShape, wait: Wait, spent_us: u64, now_us: u64) -> MissCost {
+    /// Counts the rebuild of the key with this hash, and returns the key's cost.
+    pub(super) fn add(&mut self, hash: u64, shape: KeyShape, share: Share, now_us: u64) -> MissCost {
         self.misses += 1;
-        self.spent_us += spent_us;
-        let averaged = self.misses.min(AVERAGED_COSTS);
-        self.typical_us = (self.typical_us * (averaged - 1) + wait.time_us) / averaged;
-        if wait.is_guess {
-            return MissCost::from_micros(wait.time_us);
-        }
+        self.spent_us += share.spent_us;
+        self.uncertain_us += share.uncertain_us;
+        self.typical.add(MissCost::from_micros(share.time_us));
         let pattern = self.patterns.get(shape);
-        let octaves = (wait.time_us.max(1) as f32).log2();
-        if let Some(usual_octaves) = pattern.usual_octaves() {
-            self.stall.add(octaves - usual_octaves, now_us);
+        if share.is_index {
+            pattern.keep(share.time_us);
+        } else {
+            pattern.count(hash, share.spent_us, share.time_us);
         }
-        match self.stall.slowdown_octaves(now_us) {
-            Some(slowdown_octaves) => MissCost::from_micros((octaves - slowdown_octaves).exp2() as u64),
-            None => {
-                pattern.learn(octaves);
-                MissCost::from_micros(wait.time_us)
+        let octaves = (share.time_us.max(1) as f32).log2();
+        if !share.wait.is_guess {
+            if let Some(usual_octaves) = pattern.usual_octaves() {
+                self.stall.add(octaves - usual_octaves, now_us);
             }
+            if self.stall.slowdown_octaves(now_us).is_none() {
+                pattern.learn(octaves);
+            }
+        }
+        let has_index = pattern.has_index;
+        let cost = share.attribute(self.cost_of(share, now_us));
+        if share.is_index { cost.of_index() } else { cost.behind_index(has_index) }
+    }
+
+    /// Returns the cost of a key's share, corrected for a stall of the origin.
+    pub(super) fn cost_of(&self, share: Share, now_us: u64) -> MissCost {
+        match self.stall.slowdown_octaves(now_us).filter(|_| !share.wait.is_guess) {
+            Some(octaves) => MissCost::from_micros((share.time_us as f32 / octaves.exp2()) as u64),
+            None => MissCost::from_micros(share.time_us),
         }
     }
 
@@ -96,7 +110,7 @@ impl Totals {
     /// A counter is also missed and then written, but at once. Where all keys are written at once, as in a benchmark, that says
     /// nothing.
     pub(super) fn is_from_origin(&mut self, shape: KeyShape, wait_us: u64) -> bool {
-        (wait_us >= ROUND_TRIP_US || self.typical_us < MIN_REAL_TYPICAL_US)
+        (wait_us >= ROUND_TRIP_US || self.typical.get().micros() < MIN_REAL_TYPICAL_US)
             && !self.patterns.get(shape).holds_state()
     }
 

@@ -63,7 +63,7 @@ impl Pool {
     /// not measured, because the write goes to the primary.
     #[inline]
     pub fn miss(&self, hash: u64, client: Option<ClientId>, now_us: u64) {
-        // A cache that had the key would not have seen the misses behind its lock, so they must not count as hits for it.
+        // A simulated cache is refilled at once, so the misses during a rebuild would count only against the real one.
         if !self.is_for_replicas && self.meter.note_miss(hash, client, now_us) && self.sample.has(hash) {
             self.sample.record(SampledAccess::new(hash, AccessKind::Missed, 0, None));
         }

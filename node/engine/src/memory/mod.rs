@@ -23,6 +23,7 @@ mod counters;
 mod device_reads;
 mod evict;
 mod expire;
+mod forwarded;
 mod models;
 mod profile_sync;
 mod shadows;
@@ -33,6 +34,7 @@ mod tiers;
 
 pub use admission::MoveEviction;
 pub use expire::ExpiryOutcome;
+pub use forwarded::ForwardedCommands;
 pub use models::{ModelExperiment, Models, NamedModel};
 pub use profile_sync::{ProfileBatch, ProfileSync};
 pub use shadows::{ActiveModels, ShadowReport};
@@ -60,7 +62,7 @@ use std::{
     sync::{
         Arc, Mutex,
         atomic::{
-            AtomicBool,
+            AtomicBool, AtomicU64,
             Ordering::{AcqRel, Release},
         },
     },
@@ -92,6 +94,8 @@ pub struct Memory {
     shadows: Arc<Mutex<BTreeMap<TenantId, TenantShadows>>>,
     /// Whether [`Memory::learn`] is called by an external driver instead of the node's background task.
     is_learning_manual: AtomicBool,
+    /// The resident memory beyond the keys, or 0 if it is unknown.
+    overhead_bytes: AtomicU64,
     /// The reads that the device has served, and that the eviction policies have yet to see.
     pub(crate) device_reads: DeviceReads,
     /// The counts that have been collected from shards, in this incarnation and earlier ones.
@@ -120,6 +124,7 @@ impl Memory {
             expiry_paused: Mutex::default(),
             shadows: previous.map(|previous| previous.shadows.clone()).unwrap_or_default(),
             is_learning_manual: AtomicBool::new(false),
+            overhead_bytes: AtomicU64::new(0),
             device_reads: DeviceReads::default(),
             counters: previous.map(|previous| previous.counters.clone()).unwrap_or_default(),
         }

@@ -8,7 +8,7 @@
 
 use super::{Memory, models::Models, table::TenantTable};
 use predis_model::{
-    baselines::BaselineReport,
+    baselines::{BaselineReport, REDIS_OVERHEAD_BYTES},
     comparison::Objective,
     drift::{Scores, Thresholds},
     shadows::{ProbationScore, Score, Shadows},
@@ -122,6 +122,7 @@ impl Memory {
         let mut shadows = lock(&self.shadows);
         assign_shadows(&mut shadows, &table);
         let requests_per_tenant = REQUESTS_PER_CALL / shadows.len().max(1);
+        let extra_per_byte = self.redis_extra_per_byte(&table);
         let mut fallback_changes = Vec::new();
         for (&id, tenant) in &table.tenants {
             let pool = &tenant.primary_pool;
@@ -142,6 +143,7 @@ impl Memory {
             let (_, drifts_before) = caches.drift();
             caches.set_thresholds(thresholds);
             caches.set_objective(tenant.objective);
+            caches.set_redis_extra_bytes((extra_per_byte * pool.used() as f64) as u64);
             caches.follow(pool, requests_per_tenant, now_ms);
             let (scores, drifts) = caches.drift();
             if drifts != drifts_before {
@@ -156,6 +158,19 @@ impl Memory {
         for (id, fallback) in fallback_changes {
             self.set_fallback(id, fallback);
         }
+    }
+
+    /// Sets the resident memory that this node needs beyond its keys. It affects only the estimates for Redis.
+    pub fn set_overhead_bytes(&self, overhead_bytes: u64) {
+        self.overhead_bytes.store(overhead_bytes, Relaxed);
+    }
+
+    /// Returns the memory that a Redis of this node's size would have in addition for each byte of keys.
+    fn redis_extra_per_byte(&self, table: &TenantTable) -> f64 {
+        let extra_bytes = self.overhead_bytes.load(Relaxed).saturating_sub(REDIS_OVERHEAD_BYTES);
+        let budgets = table.ids().filter_map(|id| self.budget(id));
+        let key_bytes: u64 = budgets.map(|budget| budget.used_bytes + budget.replica_bytes).sum();
+        extra_bytes as f64 / key_bytes.max(1) as f64
     }
 
     /// Sets a tenant's fallback policy; `None` switches back to `learned`.

@@ -39,14 +39,6 @@ impl Memory {
         self.tenants.load().pool(tenant).map(|pool| pool.meter().origin_time())
     }
 
-    /// Records that one command has missed the keys with these hashes, some of which may belong to other nodes.
-    pub fn note_missed_together(&self, tenant: TenantId, hashes: &[u64]) {
-        if let Some(pool) = self.tenants.load().pool(tenant) {
-            let now_us = self.partitions.clock.mono_us();
-            hashes.iter().for_each(|hash| pool.meter().note_batch_member(*hash, hashes.len(), now_us));
-        }
-    }
-
     /// Collects a tenant's counts from all local replicas, and returns the other statistics of its primaries.
     fn collect_stats(&self, tenant: TenantId) -> Stats {
         let mut sum = Stats::default();

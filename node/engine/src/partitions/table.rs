@@ -41,7 +41,7 @@ pub(crate) struct NodeEnvironment {
 /// This node's state for every partition of the cluster.
 pub struct Partitions {
     count: PartitionCount,
-    hasher: KeyHasher,
+    pub(crate) hasher: KeyHasher,
     /// The partitions, indexed by partition ID.
     all: Box<[Partition]>,
     /// Lets keys be prefetched without their partition's lock.

@@ -61,5 +61,7 @@ fn encode(sample: &Sample) -> SampledTraffic {
         times_s: accesses().map(|access| access.at_s).collect(),
         ttls_s: accesses().map(|access| access.ttl_s.into()).collect(),
         miss_costs: accesses().map(|access| access.miss_cost.level()).collect(),
+        miss_cost_traits: accesses().map(|access| access.miss_cost.to_bytes()[1]).collect(),
+        is_protected: accesses().map(|access| access.is_protected).collect(),
     }
 }

@@ -79,7 +79,6 @@ impl Server {
 
             // Eviction.
             (Topic::AccessProfiles, _) => self.receive_access_profiles(tenant, &message.args),
-            (Topic::MissedTogether, Some(hashes)) => self.receive_shared_misses(tenant, hashes),
 
             // Replication.
             (Topic::Acknowledged, _) => reply.counts = self.report_holders(Goal::Replicated, &message.args),

@@ -190,7 +190,7 @@ pub struct ClusterBus {
 
 /// Returns true if a message only guides eviction. It must not add to a backlog, and its loss does not count.
 fn is_advisory(message: &Note) -> bool {
-    matches!(message.topic(), Topic::MissedTogether | Topic::AccessProfiles)
+    message.topic() == Topic::AccessProfiles
 }
 
 /// Builds a cluster bus message that does not refer to a sharded channel.
@@ -202,11 +202,6 @@ impl ClusterBus {
     /// Queues a message for all other members, without waiting.
     pub fn broadcast(&self, message: &Note) {
         self.enqueue(message, Recipients::All, None);
-    }
-
-    /// Queues a message for the other members in this node's region, without waiting.
-    pub(crate) fn broadcast_in_region(&self, message: &Note) {
-        self.enqueue(message, Recipients::Within(Scope::Region), None);
     }
 
     /// Queues a message for one other member, without waiting.

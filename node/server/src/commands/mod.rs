@@ -130,6 +130,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         PartitionFlush | PartitionFlushdb | PartitionKeys | PartitionLen | PartitionRandomkey
         | PartitionScan => partition::run(request).await,
         PartitionAcks => wait::report_acks(request),
+        PartitionRebuilds => crate::proxy::receive_rebuilds(request),
         PartitionResubscribe => pubsub::resubscribe(request),
         ClientTracking | ClientCaching | ClientTrackinginfo | ClientGetredir => tracking::run(request).await,
         // UNWATCH only gets here inside a transaction, and EXEC has already cleared the watched keys.

@@ -202,6 +202,8 @@ pub(crate) fn over_quota(
     identity: Option<&Identity>,
     now_us: u64,
 ) -> Option<Error> {
+    // The proxy adds this command by itself, so it must not use up the client's quota.
+    let identity = identity.filter(|_| spec.id != CommandId::PartitionRebuilds);
     let exceeded = identity?.tenant_state.admit(now_us).err()?;
     let is_exempt = spec.flags.contains(Flag::NoAuth)
         || matches!(

@@ -74,10 +74,10 @@ impl<'p> Pipeline<'p> {
         let primary = topology.primary(command.partition);
         let known = self.forwarded.iter().position(|run| run.primary == primary && run.is_pending());
         let index = known.unwrap_or_else(|| {
-            self.forwarded.push(NodeRun::new(primary, self.end - self.next));
+            self.forwarded.push(NodeRun::new(self.connection, primary, self.end - self.next, self.batch_us));
             self.forwarded.len() - 1
         });
-        self.forwarded[index].commands.push(command);
+        self.forwarded[index].push(command);
         ReplySource::Forwarded(index as u16)
     }
 

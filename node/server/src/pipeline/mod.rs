@@ -101,6 +101,8 @@ struct Pipeline<'p> {
     buffered: SmallVec<[BufferedReply; 2]>,
     /// The commands of the current batch that other nodes serve.
     forwarded: Vec<NodeRun<'p>>,
+    /// The time at which the current batch has begun.
+    batch_us: u64,
     /// The partitions for which the engine has rejected a command. The rest of the pipeline forwards their commands, so that none
     /// overtakes that one.
     unserved: Vec<PartitionId>,
@@ -195,6 +197,7 @@ impl<'p> Pipeline<'p> {
             end: range.end,
             buffered: if range.len() > 1 { SmallVec::with_capacity(range.len()) } else { SmallVec::new() },
             forwarded: Vec::new(),
+            batch_us: 0,
             unserved: Vec::new(),
             retried: None,
         }
@@ -282,6 +285,7 @@ impl<'p> Pipeline<'p> {
 
     /// Executes commands on keys, from the next request on, until the batch has to end.
     fn execute_batch(&mut self, now_us: u64) -> FinishedBatch {
+        self.batch_us = now_us;
         let server = self.connection.server.clone();
         let context = &server.context;
         let session = &self.connection.session;

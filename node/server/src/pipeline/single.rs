@@ -205,10 +205,11 @@ pub(crate) async fn execute_on_node(
     }
     let nanos = connection.lap_ns(connection.now_us());
     connection.record_calls(spec.id, 1, nanos);
-    // PREDIS.TRACE only labels the next command.
+    // These two only label the commands that follow.
     let is_trace = spec.id == CommandId::PredisTrace;
-    insight::observe(connection, usize::from(!is_trace), nanos / 1000, |_| {
-        (!is_trace).then_some(Executed { spec, args, reply: &[] })
+    let is_label = is_trace || spec.id == CommandId::PartitionRebuilds;
+    insight::observe(connection, usize::from(!is_label), nanos / 1000, |_| {
+        (!is_label).then_some(Executed { spec, args, reply: &[] })
     });
     connection.trace = is_trace
         .then(|| commands::insight::trace_parent(args).ok())

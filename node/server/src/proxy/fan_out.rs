@@ -1,6 +1,7 @@
 //! Commands that the proxy splits across nodes, such as MGET or DBSIZE.
 
 use super::{
+    MeasuredCommands,
     local_reads::{LocalReader, is_replica_read},
     record_forwarded,
     upstream::with_trace,
@@ -12,7 +13,7 @@ use crate::{
 };
 use predis_engine::OwnedCommand;
 use predis_resp::Reply;
-use std::{io, slice};
+use std::{io, pin::pin, slice};
 
 /// Executes one command through the cluster client, which splits it across nodes, and buffers the reply.
 pub(crate) async fn fan_out(connection: &mut Connection, command: OwnedCommand) -> io::Result<()> {
@@ -35,16 +36,17 @@ async fn execute(connection: &mut Connection, command: &OwnedCommand) -> Result<
         && spec.is_splittable(args)
         && connection.session.colocated_partition().is_none();
     let trace = connection.trace.take();
+    let mut measured = MeasuredCommands::new(connection, slice::from_ref(command));
     let Connection { server, session, .. } = &*connection;
     let upstream = server.proxy.upstream(session)?;
     let reply = if is_local_read {
         let reader = LocalReader { context: &server.context, upstream: &upstream };
         with_trace(trace, Box::pin(reader.read_across_slots(session.caller(), command))).await
     } else {
-        with_trace(trace, upstream.call(args)).await
+        measured.send(pin!(with_trace(trace, upstream.call(args)))).await
     };
     record_forwarded(server, session.id, command, session.tracked_reader());
-    server.report_shared_misses(session.tenant(), command, &reply);
+    measured.finish(slice::from_ref(&reply));
     if !reply.is_error()
         && let Err(error) = drop_indexes_after_flush(&Request { server, session, spec, args }).await
     {

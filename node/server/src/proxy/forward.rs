@@ -1,12 +1,12 @@
 //! Forwards the commands of a batch that this node does not serve. Each node gets its commands in one round trip, and all nodes work
 //! concurrently.
 
-use super::{Upstream, local_reads::LocalReader, upstream::with_trace};
-use crate::{Server, Session};
+use super::{Upstream, local_reads::LocalReader, miss_costs, upstream::with_trace};
+use crate::{Server, Session, connection::Connection};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_client::{Relayed, RoutedCommand};
-use predis_engine::publishes;
+use predis_engine::{ForwardedCommands, publishes};
 use predis_resp::Reply;
 use predis_types::{NodeId, TraceParent};
 use std::{pin::pin, sync::Arc, vec};
@@ -20,11 +20,52 @@ pub(crate) struct NodeRun<'r> {
     pub(crate) replies: vec::IntoIter<Relayed>,
     /// How long the node took. A rollout's health gate must not blame it for the delay of another.
     pub(crate) took_us: u64,
+    /// The commands as the cost meter sees them, and whether this node is their primary.
+    measured: Option<ForwardedCommands>,
+    is_local: bool,
 }
 
-impl NodeRun<'_> {
-    pub(crate) fn new(primary: Option<NodeId>, capacity: usize) -> Self {
-        NodeRun { primary, commands: Vec::with_capacity(capacity), replies: Default::default(), took_us: 0 }
+impl<'r> NodeRun<'r> {
+    /// Creates a run for the commands that a client has sent at `now_us`.
+    pub(crate) fn new(
+        connection: &Connection,
+        primary: Option<NodeId>,
+        capacity: usize,
+        now_us: u64,
+    ) -> Self {
+        let Connection { server, session, .. } = connection;
+        NodeRun {
+            primary,
+            commands: Vec::with_capacity(capacity),
+            replies: Default::default(),
+            took_us: 0,
+            measured: miss_costs::begin(server, session, now_us),
+            is_local: primary == Some(server.context.node()),
+        }
+    }
+
+    pub(crate) fn push(&mut self, command: RoutedCommand<'r>) {
+        if let Some(measured) = &mut self.measured {
+            measured.note_request(command.spec, command.args, |_| self.is_local);
+        }
+        self.commands.push(command);
+    }
+
+    /// Shows the replies to the cost meter.
+    fn note_replies(&self) {
+        let Some(measured) = &self.measured else { return };
+        let empty = Reply::Array(Vec::new());
+        for (command, reply) in self.commands.iter().zip(self.replies.as_slice()) {
+            let reply = match reply {
+                Relayed::Decoded(reply) => Some(reply),
+                Relayed::Plain(plain) => match plain.as_bytes() {
+                    b"*0\r\n" => Some(&empty),
+                    [b'$' | b'*', ..] => None,
+                    _ => continue,
+                },
+            };
+            measured.note_reply(command.spec, command.args, reply, |_| self.is_local);
+        }
     }
 
     /// Returns true until the run has its replies.
@@ -73,15 +114,23 @@ impl Forwarder<'_> {
         if run.commands.iter().any(|command| publishes(command.spec.id)) {
             server.context.channels.bus.flush_region(run.primary).await;
         }
+        let announcement = run.measured.as_mut().and_then(ForwardedCommands::take_announcement);
         let replies = match upstream {
             Ok(upstream) if self.reads_from_replicas => {
-                Box::pin(self.read_nearby(upstream, &run.commands)).await
+                miss_costs::announced(
+                    announcement,
+                    Box::pin(self.read_nearby(upstream, &run.commands)).as_mut(),
+                )
+                .await
             }
-            Ok(upstream) => upstream.relay(&run.commands, self.owned).await,
+            Ok(upstream) => {
+                miss_costs::announced(announcement, pin!(upstream.relay(&run.commands, self.owned))).await
+            }
             // The client lost its identity after these commands were planned.
             Err(error) => run.commands.iter().map(|_| Relayed::Decoded(error.clone())).collect(),
         };
         run.replies = replies.into_iter();
+        run.note_replies();
         run.took_us = server.context.clock.mono_us().saturating_sub(started_us);
     }
 

@@ -13,8 +13,8 @@ mod failover;
 mod fan_out;
 mod forward;
 mod local_reads;
+mod miss_costs;
 mod replies;
-mod shared_misses;
 mod upstream;
 
 pub(crate) use disconnect::disconnect_on_failover_error;
@@ -22,6 +22,7 @@ pub use failover::Failovers;
 pub(crate) use fan_out::fan_out;
 pub(crate) use forward::{Forwarder, NodeRun};
 pub(crate) use local_reads::{is_primary_near, is_replica_read, reads_own_replica};
+pub(crate) use miss_costs::{MeasuredCommands, receive_rebuilds};
 pub(crate) use replies::{invalidate_reads, record_forwarded};
 pub(crate) use upstream::{FAILURE_PREFIX, Upstream};
 

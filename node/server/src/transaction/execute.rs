@@ -19,7 +19,7 @@ use predis_engine::{
     OwnedCommand, Rejection, Transaction, TransactionCommand, TransactionReplies, WatchVersion, publishes,
 };
 use predis_resp::{CommandId, CommandSpec, Protocol, Reply, encode_array_len};
-use std::io;
+use std::{io, pin::pin};
 
 /// A unit of atomic execution: the commands of a transaction, or a single script.
 #[derive(Clone)]
@@ -252,6 +252,7 @@ pub(super) async fn resolve_commands<'u>(
 /// Forwards the atomic part of a unit to the primary of its partition.
 async fn run_upstream(connection: &mut Connection, unit: &Unit, is_exec: bool) -> Result<Outcome, Error> {
     connection.record_forwarded_writes(&unit.commands);
+    let mut measured = proxy::MeasuredCommands::new(connection, &unit.commands);
     let Connection { server, session, .. } = connection;
     let commands = &unit.commands;
     let upstream = server.proxy.upstream(session)?;
@@ -264,8 +265,9 @@ async fn run_upstream(connection: &mut Connection, unit: &Unit, is_exec: bool) -
 
     let args = if is_exec { &partition_exec_request(unit) } else { &commands[0].args };
     let has_script = commands.iter().any(|command| command.spec.runs_script());
-    let reply = if has_script { upstream.call_script(args).await } else { upstream.call(args).await };
-    let replies = match reply {
+    let call =
+        async { if has_script { upstream.call_script(args).await } else { upstream.call(args).await } };
+    let replies = match measured.send(pin!(call)).await {
         reply if !is_exec => vec![reply],
         Reply::Array(replies) if replies.len() == commands.len() => replies,
         // The upstream connection speaks RESP3, which has only one nil.
@@ -276,6 +278,7 @@ async fn run_upstream(connection: &mut Connection, unit: &Unit, is_exec: bool) -
     commands
         .iter()
         .for_each(|command| proxy::record_forwarded(server, session.id, command, caller.tracked_reader));
+    measured.finish(&replies);
     Ok(Outcome::forwarded(commands, replies, caller.protocol))
 }
 

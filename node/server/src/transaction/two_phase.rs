@@ -22,7 +22,7 @@ use futures_util::future::join_all;
 use predis_engine::{OwnedCommand, TransactionReplies};
 use predis_resp::{CommandId, Reply};
 use predis_types::{NodeId, PartitionId};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, pin::pin};
 use tokio::time::Instant;
 
 /// Executes the parts of a transaction, whose commands are `commands`.
@@ -42,7 +42,8 @@ pub(super) async fn run(
         upstream: &upstream,
         locking: Locking::Keys,
     });
-    let results = retry(&mut coordinator, parts).await;
+    let mut measured = proxy::MeasuredCommands::new(connection, commands);
+    let results = measured.send(pin!(retry(&mut coordinator, parts))).await;
     server.stats.cross_slot.record(CommandId::Exec, "", coordinator.usage);
     let results = match results {
         Ok(results) => results,
@@ -70,6 +71,7 @@ pub(super) async fn run(
         }
     }
     let replies = parts.assemble(by_partition).ok_or_else(|| Failure::Ambiguous.into_error(true))?;
+    measured.finish(&replies);
     Ok(Outcome::forwarded(commands, replies, caller.protocol))
 }
 

@@ -300,6 +300,8 @@ catalog! {
     "Learned eviction" {
         ORIGIN_SPENT_SECONDS_TOTAL = Counter("predis_origin_spent_seconds_total", "seconds", ["tenant"])
             "Time between misses and the writes that followed them, which applications spent at their origin.";
+        ORIGIN_UNCERTAIN_SECONDS_TOTAL = Counter("predis_origin_uncertain_seconds_total", "seconds", ["tenant"])
+            "The part of that time which is a guess, or which may have been counted for two keys.";
         ORIGIN_SAVED_SECONDS_TOTAL = Counter("predis_origin_saved_seconds_total", "seconds", ["tenant"])
             "Sum of the miss costs of the keys that reads have found. A key whose cost is unknown adds nothing.";
         MEASURED_HITS_TOTAL = Counter("predis_measured_hits_total", "reads", ["tenant"])
@@ -317,6 +319,13 @@ catalog! {
             Counter("predis_shadow_baseline_saved_seconds_total", "seconds", ["tenant", "policy"])
             "Origin time that a simulated cache (lru or redis-lfu) would have saved with the tenant's memory. \
              Compare it only with the policy actual, which counts the real hits on the same sample.";
+        REDIS_HITS_TOTAL = Counter("predis_redis_hits_total", "reads", ["tenant", "policy", "figure"])
+            "Hits that a Redis (allkeys-lru or allkeys-lfu) with the node's resident memory would have had. The figure \
+             is the estimate, or its margin in either direction. Compare the estimate only with that of the policy \
+             actual, which counts the real hits on the same sample of keys.";
+        REDIS_SAVED_SECONDS_TOTAL =
+            Counter("predis_redis_saved_seconds_total", "seconds", ["tenant", "policy", "figure"])
+            "Origin time that those hits would have saved, with the same labels.";
         SHADOW_HIT_RATIO = Gauge("predis_shadow_hit_ratio", "ratio", ["tenant", "policy"])
             "Hit ratio that the tenant would have had under this policy, as estimated by a shadow cache.";
         SHADOW_GAIN_RATIO = Gauge("predis_shadow_gain_ratio", "ratio", ["tenant", "policy"])

@@ -4,7 +4,9 @@ use super::{ContinuedCounters, catalog, page::Page};
 use predis_cluster::Running;
 use predis_engine::ShadowReport;
 use predis_meta::ClusterState;
-use predis_model::{comparison::Objective, document::short, drift::Scores, shadows::Score};
+use predis_model::{
+    baselines::Benefit, comparison::Objective, document::short, drift::Scores, shadows::Score,
+};
 
 /// Writes the metrics of the tenants that have eviction models or shadow caches, which simulate other eviction policies.
 pub(super) fn write(page: &mut Page, running: &Running, continued: &mut ContinuedCounters) {
@@ -21,6 +23,7 @@ pub(super) fn write(page: &mut Page, running: &Running, continued: &mut Continue
     }
     scores(page, &reports);
     counters(page, &reports, continued);
+    beside_redis(page, &reports, continued);
     drift(page, &reports);
     let by_tenant = |value: fn(&ShadowReport) -> u64| -> Vec<([(&str, &str); 1], u64)> {
         reports.iter().map(|(name, report)| ([("tenant", *name)], value(report))).collect()
@@ -82,6 +85,21 @@ fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut C
     page.family(&catalog::SHADOW_EXTRA_HITS, &extra_hits);
     page.family(&catalog::SHADOW_BASELINE_HITS_TOTAL, &baselines);
     page.family(&catalog::SHADOW_BASELINE_SAVED_SECONDS_TOTAL, &saved);
+}
+
+fn beside_redis(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut ContinuedCounters) {
+    let mut write = |metric, value: fn(Benefit) -> f64| {
+        let mut samples = Vec::new();
+        for (tenant, report) in reports {
+            for (policy, figure, benefit) in report.baselines.hits.beside_redis.rows() {
+                let total = continued.next(metric, tenant, &[policy, figure], value(benefit));
+                samples.push(([("tenant", *tenant), ("policy", policy), ("figure", figure)], total));
+            }
+        }
+        page.family(metric, &samples);
+    };
+    write(&catalog::REDIS_HITS_TOTAL, |benefit| benefit.hits);
+    write(&catalog::REDIS_SAVED_SECONDS_TOTAL, |benefit| benefit.saved_s);
 }
 
 fn resets(page: &mut Page, running: &Running, state: &ClusterState, continued: &mut ContinuedCounters) {

@@ -12,12 +12,14 @@ pub(super) fn write(page: &mut Page, running: &Running) {
     let seconds = |micros: u64| micros as f64 / 1e6;
 
     let mut spent = Vec::new();
+    let mut uncertain = Vec::new();
     let mut misses = Vec::new();
     let mut spent_by_pattern = Vec::new();
     let mut misses_by_pattern = Vec::new();
     for (tenant, time) in &times {
         let label = ("tenant", *tenant);
         spent.push(([label], seconds(time.spent_us)));
+        uncertain.push(([label], seconds(time.uncertain_us)));
         misses.push(([label], time.misses));
         for pattern in &time.patterns {
             let labels = [label, ("pattern", pattern.pattern.as_str())];
@@ -26,6 +28,7 @@ pub(super) fn write(page: &mut Page, running: &Running) {
         }
     }
     page.family(&catalog::ORIGIN_SPENT_SECONDS_TOTAL, &spent);
+    page.family(&catalog::ORIGIN_UNCERTAIN_SECONDS_TOTAL, &uncertain);
     page.family(&catalog::MEASURED_MISSES_TOTAL, &misses);
     if !spent_by_pattern.is_empty() {
         page.family(&catalog::PATTERN_ORIGIN_SECONDS_TOTAL, &spent_by_pattern);

@@ -27,7 +27,9 @@ pub(super) fn unsupported(spec: &CommandSpec) -> Option<&'static str> {
         Asking | Quit | Readonly | Readwrite | Reset | ClientCaching | ClientNoEvict | ClientNoTouch
         | ClientReply | ClientSetinfo | ClientSetname | ClientTracking | PredisTrace | PredisRing
         | PredisEvent | PredisLookup | PredisLookupids | PredisContainsids | PredisPut | PredisPutids
-        | PartitionResubscribe => "It applies to its own connection, and each command has a new one.",
+        | PartitionRebuilds | PartitionResubscribe => {
+            "It applies to its own connection, and each command has a new one."
+        }
         _ => return None,
     })
 }

@@ -102,6 +102,12 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace]),
+    CommandSpec::new(CommandId::PartitionRebuilds, 3, Group::Generic, "0.2.2")
+        .syntax("records")
+        .summary("Tells a primary what a proxy has measured about the misses behind the writes that follow")
+        .complexity("O(1) for every record")
+        .flags(&[Flag::Noscript, Flag::Fast])
+        .role(Role::ReadWrite),
     CommandSpec::new(CommandId::PartitionResubscribe, 2, Group::Generic, "0.2.2")
         .summary("Withholds from this connection the messages that an earlier one may have received")
         .complexity("O(1)")

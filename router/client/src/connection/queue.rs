@@ -166,7 +166,7 @@ impl Queue {
 
     /// Puts a command in; `None` when there is no room yet.
     pub(super) fn push(&self, command: Args<'_>, due: Instant) -> Result<Option<PendingReply>, Closed> {
-        let Some(mut inner) = self.enter()? else { return Ok(None) };
+        let Some(mut inner) = self.enter(due)? else { return Ok(None) };
         if let Some(parent) = crate::trace::header() {
             // Nobody waits for its answer, which from an older node is an error.
             drop(inner.put((&[b"PREDIS.TRACE", parent.as_bytes()], &[]), due));
@@ -183,19 +183,23 @@ impl Queue {
         commands: &[impl AsRef<[&'a [u8]]>],
         due: Instant,
     ) -> Result<Option<Vec<PendingReply>>, Closed> {
-        let Some(mut inner) = self.enter()? else { return Ok(None) };
+        let Some(mut inner) = self.enter(due)? else { return Ok(None) };
         let answers = commands.iter().map(|command| inner.put((command.as_ref(), &[]), due)).collect();
         self.leave(inner);
         Ok(Some(answers))
     }
 
-    fn enter(&self) -> Result<Option<MutexGuard<'_, Inner>>, Closed> {
-        let inner = self.lock();
+    /// Locks the queue if it has room, and puts the caller's preamble in.
+    fn enter(&self, due: Instant) -> Result<Option<MutexGuard<'_, Inner>>, Closed> {
+        let mut inner = self.lock();
         if !inner.open {
             return Err(Closed);
         }
-        let has_room = inner.waiting.len() < self.most_waiting && inner.unsent_bytes() <= MOST_UNSENT_BYTES;
-        Ok(has_room.then_some(inner))
+        if inner.waiting.len() >= self.most_waiting || inner.unsent_bytes() > MOST_UNSENT_BYTES {
+            return Ok(None);
+        }
+        crate::preamble::send_once(std::ptr::from_ref(self).addr(), |args| drop(inner.put((args, &[]), due)));
+        Ok(Some(inner))
     }
 
     fn leave(&self, inner: MutexGuard<'_, Inner>) {

@@ -11,7 +11,8 @@ const ROUND_TRIP: u64 = 160;
 
 /// A cache that stores only costs, and an application that sends each command on the next of its connections.
 struct App {
-    meter: CostMeter,
+    /// The meter of each node. The application is connected to the first.
+    meters: Vec<CostMeter>,
     costs: BTreeMap<String, MissCost>,
     now_us: u64,
     connections: Vec<u64>,
@@ -22,7 +23,7 @@ impl App {
     fn with_connections(count: u64) -> App {
         let connections = (1..=count).collect();
         App {
-            meter: CostMeter::default(),
+            meters: vec![CostMeter::default()],
             costs: BTreeMap::new(),
             now_us: 0,
             connections,
@@ -30,12 +31,25 @@ impl App {
         }
     }
 
-    fn send(&mut self) -> Option<ClientId> {
+    fn at_proxy(self) -> App {
+        App { meters: (0..3).map(|_| CostMeter::default()).collect(), ..self }
+    }
+
+    /// Returns the meter of a key's primary, and the proxy's view if that is another node.
+    fn route(&self, key: &str, client: ClientId) -> (&CostMeter, Option<Forwarding<'_>>) {
+        let node = (hash(key) >> 40) as usize % self.meters.len();
+        (
+            &self.meters[node],
+            (node > 0).then_some(Forwarding { meter: &self.meters[0], client, now_us: self.now_us }),
+        )
+    }
+
+    fn send(&mut self) -> ClientId {
         if !self.is_pipelining {
             self.now_us += ROUND_TRIP;
             self.connections.rotate_left(1);
         }
-        Some(ClientId::new(self.connections[0]))
+        ClientId::new(self.connections[0])
     }
 
     fn pipeline(&mut self, commands: impl FnOnce(&mut App)) {
@@ -54,21 +68,39 @@ impl App {
 
     fn get(&mut self, key: &str) -> bool {
         let client = self.send();
-        match self.costs.get(key) {
-            Some(cost) => self.meter.note_hit(hash(key), *cost, client, self.now_us),
-            None => _ = self.meter.note_miss(hash(key), client, self.now_us),
+        let (meter, proxy) = self.route(key, client);
+        let client = Some(client).filter(|_| proxy.is_none());
+        if let Some(cost) = self.costs.get(key) {
+            meter.note_hit(hash(key), *cost, client, self.now_us);
+            proxy.iter().for_each(|proxy| proxy.note_hit(hash(key)));
+        } else {
+            meter.note_miss(hash(key), client, self.now_us);
+            proxy.iter().for_each(|proxy| proxy.note_miss(hash(key), false));
         }
         self.costs.contains_key(key)
     }
 
     fn write(&mut self, key: &str, size_bytes: usize, kind: WriteKind) -> MissCost {
         let client = self.send();
-        let write =
-            Write { hash: hash(key), key: key.as_bytes(), size_bytes, kind, client, now_us: self.now_us };
+        let (meter, proxy) = self.route(key, client);
+        let mut write = Write {
+            hash: hash(key),
+            key: key.as_bytes(),
+            size_bytes,
+            kind,
+            client: Some(client),
+            now_us: self.now_us,
+        };
+        if let Some(proxy) = proxy {
+            let mut records = Vec::new();
+            proxy.note_write(&write, false, &mut records);
+            assert!(records.is_empty() || meter.announce(&records, self.now_us));
+            write.client = None;
+        }
         let cost = match self.costs.get(key) {
             Some(cost) if cost.is_empty() => *cost,
-            Some(cost) => self.meter.note_change(&write, *cost),
-            None => self.meter.note_creation(&write),
+            Some(cost) => meter.note_change(&write, *cost),
+            None => meter.note_creation(&write),
         };
         self.costs.insert(key.to_owned(), cost);
         cost
@@ -100,16 +132,25 @@ impl App {
         [header, page]
     }
 
+    fn total_ms(&self, time_us: fn(OriginTime) -> u64) -> u64 {
+        self.meters.iter().map(|meter| time_us(meter.origin_time())).sum::<u64>() / MS
+    }
+
     #[track_caller]
     fn assert_spent_ms(&self, expected_ms: u64) {
-        let spent_ms = self.meter.origin_time().spent_us / MS;
+        let spent_ms = self.total_ms(|time| time.spent_us);
         assert!(spent_ms.abs_diff(expected_ms) <= expected_ms / 20, "{spent_ms} ms for {expected_ms}");
     }
 }
 
-/// Returns an application with one connection, and one with a pool.
-fn apps() -> [App; 2] {
-    [1, 3].map(App::with_connections)
+/// Returns an application with this many connections to a single node, and one at a proxy endpoint.
+fn apps_with(connections: u64) -> [App; 2] {
+    [App::with_connections(connections), App::with_connections(connections).at_proxy()]
+}
+
+/// Returns applications with one connection, and with a pool.
+fn apps() -> impl Iterator<Item = App> {
+    [1, 3].into_iter().flat_map(apps_with)
 }
 
 #[test]
@@ -123,7 +164,7 @@ fn a_page_gets_the_cost_of_its_index_key_and_the_time_counts_once() {
                 (app.costs[header].own_micros(), app.costs[page].own_micros()),
                 (0, app.costs[page].micros())
             );
-            assert!(app.costs[header].is_index() && !app.costs[page].is_index());
+            assert!(app.costs[header].is_index() && app.costs[page].is_behind_index());
             assert!(!app.costs[page].is_rebuildable(), "no such page has been missed yet");
         }
         for (url, [_, page]) in (0..).zip(&keys).take(50) {
@@ -139,16 +180,19 @@ fn a_page_gets_the_cost_of_its_index_key_and_the_time_counts_once() {
         app.cache_page(1_000);
         assert!(app.costs[&page].is_rebuildable(), "writing it again is part of the rebuild");
 
-        let patterns = app.meter.origin_time().patterns;
-        assert_eq!(patterns.len(), 1);
-        assert_eq!(patterns[0].pattern, ":*:views.decorators.cache.cache_page..GET.*");
+        for patterns in app.meters.iter().map(|meter| meter.origin_time().patterns) {
+            assert_eq!(patterns.len(), 1);
+            assert_eq!(patterns[0].pattern, ":*:views.decorators.cache.cache_page..GET.*");
+        }
     }
 }
 
 #[test]
 fn a_session_that_is_saved_with_a_page_is_not_rebuildable() {
-    for kind in [WriteKind::Replace, WriteKind::IfAbsent] {
-        let mut app = App::with_connections(1);
+    for (kind, mut app) in [WriteKind::Replace, WriteKind::IfAbsent]
+        .into_iter()
+        .flat_map(|kind| apps_with(1).map(|app| (kind, app)))
+    {
         for user in 0..100 {
             assert!(app.fill(&format!("page:{user}"), 50).is_rebuildable());
             let session = app.write(&format!("session:{user}"), 300, kind);
@@ -216,9 +260,7 @@ fn nested_fragments_count_once_and_the_outer_one_costs_the_whole() {
 
 #[test]
 fn a_batch_divides_its_time() {
-    for (mut app, is_pipelined) in
-        apps().into_iter().map(|app| (app, true)).chain([(App::with_connections(1), false)])
-    {
+    for (mut app, is_pipelined) in apps().map(|app| (app, true)).chain(apps_with(1).map(|app| (app, false))) {
         for batch in 0..30 {
             let keys: Vec<String> = (0..20).map(|row| format!("row:{batch}:{row}")).collect();
             let read = |app: &mut App| keys.iter().for_each(|key| _ = app.get(key));
@@ -238,51 +280,54 @@ fn a_batch_divides_its_time() {
 
 #[test]
 fn a_fragment_around_a_batch_is_not_part_of_it() {
-    let mut app = App::with_connections(1);
-    app.get("page:1");
-    app.pipeline(|app| (0..4).for_each(|row| _ = app.get(&format!("row:{row}"))));
-    app.work(200);
-    (0..4).for_each(|row| assert_near(app.set(&format!("row:{row}")), 50 * MS));
-    assert_near(app.set("page:1"), 200 * MS);
-    app.assert_spent_ms(200);
+    for mut app in apps_with(1) {
+        app.get("page:1");
+        app.pipeline(|app| (0..4).for_each(|row| _ = app.get(&format!("row:{row}"))));
+        app.work(200);
+        (0..4).for_each(|row| assert_near(app.set(&format!("row:{row}")), 50 * MS));
+        assert_near(app.set("page:1"), 200 * MS);
+        app.assert_spent_ms(200);
+    }
 }
 
 #[test]
 fn keys_that_are_read_together_but_computed_in_turn_have_their_own_times() {
-    let mut app = App::with_connections(1);
-    app.pipeline(|app| (0..10).for_each(|row| _ = app.get(&format!("row:{row}"))));
-    for row in 0..10 {
-        app.work(10 + row);
-        let cost = app.set(&format!("row:{row}"));
-        if row > 0 {
-            assert_near(cost, (10 + row) * MS);
+    for mut app in apps_with(1) {
+        app.pipeline(|app| (0..10).for_each(|row| _ = app.get(&format!("row:{row}"))));
+        for row in 0..10 {
+            app.work(10 + row);
+            let cost = app.set(&format!("row:{row}"));
+            if row > 0 {
+                assert_near(cost, (10 + row) * MS);
+            }
         }
+        app.assert_spent_ms(145);
     }
-    app.assert_spent_ms(145);
 }
 
 #[test]
 fn concurrent_requests_on_one_connection_add_up() {
-    let mut app = App::with_connections(1);
-    let mut rng = SplitMix64::new(1);
-    let mut due = BTreeMap::<u64, Vec<String>>::new();
-    let mut total_ms = 0;
-    for step in 0..4_000 {
-        due.remove(&step).into_iter().flatten().for_each(|key| _ = app.set(&key));
-        if step < 3_900 {
-            let steps = 5 + rng.below(30);
-            app.get(&format!("row:{step}"));
-            due.entry(step + steps).or_default().push(format!("row:{step}"));
-            total_ms += 5 * steps;
+    for mut app in apps_with(1) {
+        let mut rng = SplitMix64::new(1);
+        let mut due = BTreeMap::<u64, Vec<String>>::new();
+        let mut total_ms = 0;
+        for step in 0..4_000 {
+            due.remove(&step).into_iter().flatten().for_each(|key| _ = app.set(&key));
+            if step < 3_900 {
+                let steps = 5 + rng.below(30);
+                app.get(&format!("row:{step}"));
+                due.entry(step + steps).or_default().push(format!("row:{step}"));
+                total_ms += 5 * steps;
+            }
+            app.now_us = (step + 1) * 5 * MS;
         }
-        app.now_us = (step + 1) * 5 * MS;
+        app.assert_spent_ms(total_ms);
     }
-    app.assert_spent_ms(total_ms);
 }
 
 #[test]
 fn a_key_behind_a_lock_costs_the_time_since_its_first_miss() {
-    for (mut app, waiter) in apps().into_iter().flat_map(|app| [(App::with_connections(1), 1), (app, 9)]) {
+    for (mut app, waiter) in apps_with(1).map(|app| (app, 1)).into_iter().chain(apps().map(|app| (app, 9))) {
         app.fill("warm-up:1", 300);
         for key in (0..10).map(|number| format!("report:{number}")) {
             app.get(&key);
@@ -291,7 +336,8 @@ fn a_key_behind_a_lock_costs_the_time_since_its_first_miss() {
                 app.elsewhere(waiter, |app| _ = app.get(&key));
                 app.work(30);
             }
-            assert!(!app.meter.note_miss(hash(&key), None, app.now_us), "a waiter causes no rebuild");
+            let (primary, _) = app.route(&key, ClientId::new(waiter));
+            assert!(!primary.note_miss(hash(&key), None, app.now_us), "a waiter causes no rebuild");
             assert_near(app.set(&key), 300 * MS);
         }
         app.assert_spent_ms(11 * 300);
@@ -341,5 +387,135 @@ fn a_refresh_before_expiry_is_measured_and_an_unrelated_write_is_not() {
         app.work(200);
         assert_near(app.set("report:1"), 200 * MS);
         app.assert_spent_ms(300);
+    }
+}
+
+#[test]
+fn a_page_that_two_clients_render_at_once_counts_twice_and_stays_rebuildable() {
+    for mut app in apps_with(1) {
+        for url in 0..200 {
+            let [_, page] = app.cache_page(url);
+            app.costs.remove(&page);
+            app.cache_page(url);
+        }
+        let [header, page] = app.cache_page(1_000);
+        app.costs.retain(|key, _| *key != header && *key != page);
+        app.work(5_000);
+        let before_ms = app.total_ms(|time| time.spent_us);
+        let store = |app: &mut App| {
+            app.write(&header, 20, WriteKind::Replace);
+            assert!(app.write(&page, 30_000, WriteKind::Replace).is_rebuildable());
+        };
+        app.get(&header);
+        app.work(50);
+        app.elsewhere(9, |app| _ = app.get(&header));
+        app.work(50);
+        store(&mut app);
+        app.work(70);
+        app.elsewhere(9, store);
+        assert!((220..225).contains(&(app.total_ms(|time| time.spent_us) - before_ms)));
+    }
+}
+
+#[test]
+fn a_miss_that_another_proxy_has_ended_does_not_prolong_the_next() {
+    let mut app = App::with_connections(1).at_proxy();
+    for key in (0..9).map(|row| format!("row:{row}")) {
+        app.get(&key);
+        app.work(30);
+        let write = Write {
+            hash: hash(&key),
+            key: key.as_bytes(),
+            size_bytes: 1,
+            kind: WriteKind::Replace,
+            client: None,
+            now_us: app.now_us,
+        };
+        assert_near(app.route(&key, ClientId::new(1)).0.note_creation(&write), 30 * MS);
+        app.work(10_000);
+        assert_near(app.fill(&key, 30), 30 * MS);
+    }
+}
+
+/// One step of a thread.
+enum Step {
+    Get(Vec<String>),
+    Set(String),
+    Work(u64),
+}
+
+/// Runs 3,000 overlapping requests on a pool that hands out the connection which was returned last. Returns their origin time.
+fn run_threads(app: &mut App, request: impl Fn(u64, u64) -> Vec<Step>) -> u64 {
+    let mut rng = SplitMix64::new(1);
+    let mut threads: Vec<_> =
+        (0..3_000).map(|number| request(number, 20 + rng.below(80)).into_iter()).collect();
+    // Each event resumes a thread, which returns the connection that it has used.
+    let mut events: BTreeMap<(u64, usize), Option<u64>> =
+        (0..threads.len()).map(|thread| ((rng.below(20_000 * MS), thread), None)).collect();
+    let mut idle: Vec<u64> = (1..=50).collect();
+    let mut total_ms = 0;
+    app.is_pipelining = true;
+    while let Some(((now_us, thread), connection)) = events.pop_first() {
+        idle.extend(connection);
+        app.now_us = now_us;
+        app.connections = vec![*idle.last().unwrap()];
+        match threads[thread].next() {
+            Some(Step::Get(keys)) => keys.iter().for_each(|key| _ = app.get(key)),
+            Some(Step::Set(key)) => _ = app.set(&key),
+            Some(Step::Work(time_ms)) => {
+                total_ms += time_ms;
+                events.insert((now_us + time_ms * MS, thread), None);
+                continue;
+            }
+            None => continue,
+        }
+        events.insert((now_us + ROUND_TRIP, thread), idle.pop());
+    }
+    total_ms
+}
+
+/// Returns the steps for a page around four rows, which take half of `time_ms` and are read after `delay_ms`.
+fn fragments(number: u64, time_ms: u64, delay_ms: Option<u64>) -> Vec<Step> {
+    let rows: Vec<String> = (0..4).map(|row| format!("row:{number}x{row}")).collect();
+    let mut steps = vec![Step::Get(vec![format!("page:{number}")])];
+    steps.extend(delay_ms.map(Step::Work));
+    steps.extend([Step::Get(rows.clone()), Step::Work(time_ms / 2)]);
+    steps.extend(rows.into_iter().map(Step::Set));
+    steps.extend([Step::Work(time_ms / 2), Step::Set(format!("page:{number}"))]);
+    steps
+}
+
+#[test]
+fn the_nested_fragments_of_threads_that_share_a_pool_count_once() {
+    for mut app in apps_with(1) {
+        let total_ms = run_threads(&mut app, |number, time_ms| fragments(number, time_ms, None));
+        app.assert_spent_ms(total_ms);
+        assert!(app.total_ms(|time| time.uncertain_us) < total_ms / 20);
+    }
+}
+
+#[test]
+fn independent_rebuilds_of_threads_that_share_a_pool_add_up() {
+    for (mut app, patterns) in [1, 2].into_iter().flat_map(|patterns| apps_with(1).map(|app| (app, patterns)))
+    {
+        let total_ms = run_threads(&mut app, |number, time_ms| {
+            let key = format!("{}:{number}", ["row", "report"][number as usize % patterns]);
+            vec![Step::Get(vec![key.clone()]), Step::Work(time_ms), Step::Set(key)]
+        });
+        app.assert_spent_ms(total_ms);
+        assert_eq!(app.total_ms(|time| time.uncertain_us) > 0, patterns > 1);
+    }
+}
+
+#[test]
+fn time_that_may_count_twice_is_uncertain() {
+    for mut app in apps_with(1) {
+        let total_ms = run_threads(&mut app, |number, time_ms| fragments(number, time_ms, Some(10)));
+        let spent_ms = app.total_ms(|time| time.spent_us);
+        let certain_ms = spent_ms - app.total_ms(|time| time.uncertain_us);
+        assert!(
+            spent_ms > total_ms && certain_ms.abs_diff(total_ms) < total_ms / 10,
+            "{certain_ms}, {total_ms}"
+        );
     }
 }

@@ -1,15 +1,19 @@
-//! A simulation of Redis's `allkeys-lfu` with its default settings.
+//! A simulation of Redis's `allkeys-lru` and `allkeys-lfu` with their default settings.
 //!
-//! Redis keeps a logarithmic counter for each key, lowers it for every minute without a use, and evicts the best of a
-//! few random keys. The policy `lfu` counts exactly and never forgets, so its hit ratio can be tens of points away. A
-//! sample of the keys sees each key as often as Redis would, so the decay needs no scaling.
+//! Redis evicts the best of a few random keys: the one that has been idle for the most seconds, or the one with the lowest logarithmic
+//! counter. The counter falls for every minute without a use. A sample of the keys sees each key as often as Redis would, so the times
+//! need no scaling.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use predis_policy::{AccessKind, BestSamples, LfuCounter, LfuSettings, SampledAccess};
 use predis_types::{Rng, SplitMix64};
 
-const MINUTE_MS: u64 = 60_000;
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RedisPolicy {
+    Lru,
+    Lfu,
+}
 
 #[derive(Clone, Copy)]
 struct Entry {
@@ -17,19 +21,20 @@ struct Entry {
     cost: u64,
     expire_at_ms: Option<u64>,
     counter: LfuCounter,
-    /// The minute of the last use.
-    used_in: u64,
+    /// The second of the last use.
+    used_at_s: u64,
     /// Whether the real cache missed the key last time. The write that follows would not have happened here.
     was_missed: bool,
 }
 
 impl Entry {
-    fn decayed_counter(&self, minute: u64) -> LfuCounter {
-        self.counter.decayed(minute.saturating_sub(self.used_in), LfuSettings::DECAY_MINUTES)
+    fn decayed_counter(&self, now_s: u64) -> LfuCounter {
+        self.counter.decayed((now_s / 60).saturating_sub(self.used_at_s / 60), LfuSettings::DECAY_MINUTES)
     }
 }
 
-pub(super) struct RedisLfu {
+pub(super) struct RedisCache {
+    policy: RedisPolicy,
     budget: u64,
     used: u64,
     entries: Vec<Entry>,
@@ -39,22 +44,22 @@ pub(super) struct RedisLfu {
     expiring: BTreeSet<(u64, u64)>,
     /// The hashes of the candidates for eviction.
     pool: BestSamples<u64>,
-    /// The current minute.
-    minute: u64,
+    now_s: u64,
     has_evicted: bool,
     rng: SplitMix64,
 }
 
-impl RedisLfu {
-    pub(super) fn new(budget: u64) -> RedisLfu {
-        RedisLfu {
+impl RedisCache {
+    pub(super) fn new(policy: RedisPolicy, budget: u64) -> RedisCache {
+        RedisCache {
+            policy,
             budget,
             used: 0,
             entries: Vec::new(),
             positions: BTreeMap::new(),
             expiring: BTreeSet::new(),
             pool: BestSamples::default(),
-            minute: 0,
+            now_s: 0,
             has_evicted: false,
             // The seed is a constant, so that every run is the same.
             rng: SplitMix64::new(0),
@@ -84,7 +89,16 @@ impl RedisLfu {
     ///
     /// An application stores what it missed, so a key that only the real cache had enters at once.
     pub(super) fn see(&mut self, hash: u64, seen: &SampledAccess, now_ms: u64) -> bool {
-        self.minute = now_ms / MINUTE_MS;
+        self.now_s = now_ms / 1_000;
+        // Most accesses are hits that change neither the size nor the expiry time.
+        if let Some(&position) = self.positions.get(&hash).filter(|_| seen.kind == AccessKind::Hit)
+            && let entry = self.entries[position]
+            && entry.cost == seen.cost
+            && entry.expire_at_ms.is_none_or(|at_ms| now_ms < at_ms)
+        {
+            self.entries[position] = self.after_use(entry, seen);
+            return true;
+        }
         let is_in_real_cache = matches!(seen.kind, AccessKind::Hit | AccessKind::Written);
         let entry = self.remove(hash).and_then(|entry| match entry.expire_at_ms {
             // A key that the real cache still has was given more time.
@@ -103,7 +117,7 @@ impl RedisLfu {
                 cost: seen.cost,
                 expire_at_ms: seen.expire_at_ms,
                 counter: LfuCounter::INITIAL,
-                used_in: self.minute,
+                used_at_s: self.now_s,
                 was_missed: false,
             }),
         };
@@ -126,8 +140,8 @@ impl RedisLfu {
         }
         if !is_refill {
             entry.counter =
-                entry.decayed_counter(self.minute).incremented(LfuSettings::LOG_FACTOR, self.rng.next_u64());
-            entry.used_in = self.minute;
+                entry.decayed_counter(self.now_s).incremented(LfuSettings::LOG_FACTOR, self.rng.next_u64());
+            entry.used_at_s = self.now_s;
         }
         entry
     }
@@ -171,7 +185,11 @@ impl RedisLfu {
         while self.lacks_memory_for(cost) && !self.entries.is_empty() {
             for _ in 0..LfuSettings::SAMPLES {
                 let entry = self.entries[self.rng.below(self.entries.len() as u64) as usize];
-                self.pool.offer(entry.decayed_counter(self.minute).0.into(), entry.hash);
+                let score = match self.policy {
+                    RedisPolicy::Lru => u64::MAX - self.now_s.saturating_sub(entry.used_at_s),
+                    RedisPolicy::Lfu => entry.decayed_counter(self.now_s).0.into(),
+                };
+                self.pool.offer(score, entry.hash);
             }
             // A candidate may have been removed since it was sampled.
             while let Some(hash) = self.pool.pop() {
