@@ -92,28 +92,83 @@ def test_keys_that_are_missed_together_share_the_time(node):
     assert all(is_close(cost_ms(node.client, key), true_ms / len(keys)) for key in keys)
 
 
-@pytest.mark.parametrize("connections", [1, 3])
-def test_nested_and_pipelined_rebuilds_count_once(standalone, connections):
-    pool = itertools.cycle([standalone.connect() for _ in range(connections)])
+@pytest.fixture
+def total(request, node):
+    """Returns a function that adds up a metric over all nodes."""
+    nodes = [node] if "standalone" in request.node.name else request.getfixturevalue("cluster")
+    return lambda name: sum(sum(member.samples(name)) for member in nodes)
+
+
+@pytest.mark.parametrize(("connections", "transaction", "db"), [(1, False, 0), (3, False, 0), (1, True, 0), (1, False, 2)])
+def test_nested_and_pipelined_rebuilds_count_once(node, total, connections, transaction, db):
+    clients = [node.connect(db=db) for _ in range(connections)]
+    pool = itertools.cycle(clients)
     true_ms = 0
     for number in range(10):
         rows = [f"row:{number}:{row}" for row in range(10)]
         next(pool).get(f"page:{number}")
-        with next(pool).pipeline(transaction=False) as pipeline:
+        with next(pool).pipeline(transaction=transaction) as pipeline:
             assert not any(functools.reduce(lambda commands, row: commands.get(row), rows, pipeline).execute())
         rows_ms = spend(200)
-        with next(pool).pipeline(transaction=False) as pipeline:
+        with next(pool).pipeline(transaction=transaction) as pipeline:
             functools.reduce(lambda commands, row: commands.set(row, "value"), rows, pipeline).execute()
         next(pool).set(f"page:{number}", "value")
         true_ms += rows_ms
-        assert is_close(cost_ms(standalone.client, rows[0]), rows_ms / len(rows))
-        assert is_close(cost_ms(standalone.client, f"page:{number}"), rows_ms)
-    wait_until(lambda: standalone.samples("predis_measured_misses_total") == [110], "the metrics are current")
-    assert 1e3 * sum(standalone.samples("predis_origin_spent_seconds_total")) == pytest.approx(true_ms, rel=0.2)
+        assert all(is_close(cost_ms(clients[0], row), rows_ms / len(rows)) for row in rows)
+        assert is_close(cost_ms(clients[0], f"page:{number}"), rows_ms)
+    wait_until(lambda: total("predis_measured_misses_total") == 110, "the metrics are current")
+    assert 1e3 * total("predis_origin_spent_seconds_total") == pytest.approx(true_ms, rel=0.2)
 
 
-def test_a_key_behind_the_lock_of_dogpile_has_its_whole_cost(standalone):
-    arguments = {"port": standalone.port, "distributed_lock": True, "thread_local_lock": False, "lock_sleep": 0.02}
+def test_the_fragments_of_threads_that_share_a_pool_count_once_or_are_uncertain(node, total):
+    client = node.connect()
+
+    def request(number):
+        rows = [f"row:{number}:{row}" for row in range(4)]
+        client.get(f"page:{number}")
+        client.mget(rows)
+        true_ms = spend(100 + number % 90)
+        client.mset(dict.fromkeys(rows, "value"))
+        true_ms += spend(100 + number % 70)
+        client.set(f"page:{number}", "value")
+        return true_ms
+
+    with ThreadPoolExecutor(8) as pool:
+        true_s = sum(pool.map(request, range(0, 1400, 7))) / 1e3
+    wait_until(lambda: total("predis_measured_misses_total") == 1000, "the metrics are current")
+    spent_s, uncertain_s = (total(f"predis_origin_{name}_seconds_total") for name in ("spent", "uncertain"))
+    print(f"{spent_s:.1f} s, of which {uncertain_s:.1f} s are uncertain, for {true_s:.1f} s")
+    assert spent_s - uncertain_s < 1.1 * true_s and spent_s > 0.9 * true_s
+
+
+def test_a_page_gets_the_cost_of_its_index_key(node, total):
+    true_ms = 0
+    for number in range(20):
+        node.client.get(f"header:{number}")
+        page_ms = spend(ORIGIN_MS)
+        node.client.set(f"header:{number}", "[]")
+        node.client.set(f"page:{number}", "p" * 10_000)
+        true_ms += page_ms
+        assert is_close(cost_ms(node.client, f"page:{number}"), page_ms)
+    assert 1e3 * total("predis_origin_spent_seconds_total") == pytest.approx(true_ms, rel=0.2)
+
+
+def test_the_proxy_measures_for_a_user_who_may_only_get_and_set(cluster):
+    cluster[0].client.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~*", "+get", "+set")
+    client = cluster[0].connect(username="app", password="secret", lib_name=None, lib_version=None)
+    for number in range(10):
+        client.get(f"header:{number}")
+        true_ms = spend(ORIGIN_MS)
+        client.set(f"header:{number}", "[]")
+        client.set(f"page:{number}", "p" * 10_000)
+        assert is_close(cost_ms(cluster[0].client, f"page:{number}"), true_ms)
+    assert not any("partition" in entry["object"] for node in cluster for entry in node.client.acl_log())
+    with pytest.raises(redis.ResponseError, match="syntax"):
+        cluster[0].client.execute_command("PARTITION", "REBUILDS", "damaged")
+
+
+def test_a_key_behind_the_lock_of_dogpile_has_its_whole_cost(node):
+    arguments = {"port": node.port, "distributed_lock": True, "thread_local_lock": False, "lock_sleep": 0.02}
     region = make_region().configure("dogpile.cache.redis", arguments=arguments | {"host": "127.0.0.1"})
 
     def request(delay_ms, key):
@@ -124,7 +179,7 @@ def test_a_key_behind_the_lock_of_dogpile_has_its_whole_cost(standalone):
     with ThreadPoolExecutor(6) as pool:
         for key in keys:
             list(pool.map(request, range(0, 300, 50), itertools.repeat(key)))
-    assert all(is_close(cost_ms(standalone.client, key), 300) for key in keys)
+    assert all(is_close(cost_ms(node.client, key), 300) for key in keys)
 
 
 def test_sessions_outlast_a_loop_that_the_policy_would_rather_keep(lab):
@@ -231,9 +286,11 @@ def test_the_console_and_the_metrics_show_where_the_time_goes(lab, browser):
         assert 0.9 * true_s < sum(node.samples(metric)) < 2 * true_s
     origin = ops.api.json("/api/savings")["origin_time"]
     assert [pattern["pattern"] for pattern in origin["patterns"]] == ["report:*", "user:*:name"]
+    assert sum(pattern["spent_s"] for pattern in origin["patterns"]) + origin["other_spent_s"] == pytest.approx(origin["spent_s"])
     visit(browser, f"{ops.url}/savings")
+    assert figure(browser, "Misses of unknown cost") == pytest.approx(0, abs=0.01)
     assert figure(browser, "Origin time spent") == pytest.approx(sum(node.samples("predis_origin_spent_seconds_total")), rel=0.05)
-    for text in ("Cluster shop-prod", "report:*", "command time, origin time.", "is extrapolated from the"):
+    for text in ("Cluster shop-prod", "report:*", "Other keys", "command time, origin time.", "is extrapolated from the"):
         assert text in browser.inner_text("main")
     check_appearance(browser, "savings-origin")
 

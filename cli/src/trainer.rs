@@ -10,7 +10,7 @@ use predis_ctl::{
     members::ClusterArgs,
     time::{millis, parse_duration},
 };
-use predis_learn::{Terms, Trainer};
+use predis_learn::{Trainer, TrainerSettings};
 use predis_node::system::SystemClock;
 use predis_runtime::threads;
 use std::{sync::Arc, time::Duration};
@@ -63,15 +63,15 @@ fn points(text: &str) -> Result<f64, &'static str> {
 /// Trains until a signal.
 pub(crate) fn run(args: &TrainerArgs) -> Result<(), Failure> {
     logging::init(logging::Format::Text)?;
-    let terms = Terms {
-        least_gain: args.min_gain / 100.0,
+    let settings = TrainerSettings {
+        min_gain: args.min_gain / 100.0,
         share: args.share,
-        longest_ms: millis(args.max_duration),
-        every_ms: millis(args.every),
-        ..Terms::default()
+        max_duration_ms: millis(args.max_duration),
+        interval_ms: millis(args.every),
+        ..TrainerSettings::default()
     };
     let members = args.cluster.members()?.with_seeds(&args.seeds);
-    let trainer = Trainer::new(members, args.key.read()?.to_vec(), Arc::new(SystemClock), terms);
+    let trainer = Trainer::new(members, args.key.read()?.to_vec(), Arc::new(SystemClock), settings);
     let runtime = threads::start("trainer").map_err(Failure::failed)?;
     runtime.block_on(async {
         let mut signals = Signals::install().map_err(Failure::failed)?;

@@ -14,7 +14,7 @@ use predis_cli_common::logging;
 use predis_cli_common::output;
 use predis_cli_common::stop::Signals;
 use predis_kernels::{Cuda, Device, Layout};
-use predis_learn::{Terms, Trainer};
+use predis_learn::{Trainer, TrainerSettings};
 use predis_node::{BootstrapConfig, Io, Start, config::TenantPlacement, system::SystemClock};
 use std::{
     path::{Path, PathBuf},
@@ -195,7 +195,8 @@ fn begin_training(args: &UpArgs, main: &Runtime, root: &Path) -> Result<(), Fail
     let key = key_file::signing(&root.join("signing.key"))?;
     let members = predis_ctl::members::open_members(grpc(args, 1))?;
     main.spawn(
-        Trainer::new(members, key.to_vec(), Arc::new(SystemClock), Terms::default()).run(trainer::EVERY),
+        Trainer::new(members, key.to_vec(), Arc::new(SystemClock), TrainerSettings::default())
+            .run(trainer::EVERY),
     );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Takes the sampled commands of all nodes, and writes them into files.
+//! Collects the sampled commands of all nodes, and writes them to access logs.
 //!
 //! ```text
 //!   Models.Collect, each second --> batch: CSV, gzip --each minute--> AES-256-GCM --> spool: retries, retention --> folder
@@ -25,8 +25,8 @@ use crate::time::Time;
 pub use folder::{ExportError, Folder};
 pub use spool::{Counts, Limits, Spool};
 
-/// How often nodes are asked, unless they have more.
-const PACE: Duration = Duration::from_secs(1);
+/// The interval at which nodes are polled, unless they have a backlog.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The export of one cluster.
 pub struct Export {
@@ -34,15 +34,15 @@ pub struct Export {
     one_in: u32,
     spool: Spool,
     time: Time,
-    /// Each node's incarnation, and how many events it has given or dropped in it.
+    /// Each node's incarnation, and the number of events that it has delivered or dropped in it.
     totals: BTreeMap<u64, (u64, u64)>,
 }
 
 impl Export {
-    /// Has the nodes that answer sample one command in so many.
+    /// Makes the nodes that reply sample their commands.
     ///
     /// # Errors
-    /// When none does.
+    /// Returns an error if no node replies.
     pub fn begin(
         members: Members,
         one_in: u32,
@@ -59,20 +59,20 @@ impl Export {
         })
     }
 
-    /// Writes a file so often until `stop`, and a last one then. What goes wrong is logged and tried again.
-    pub fn run(mut self, every_ms: u64, mut stop: BoxFuture<'_, ()>) -> BoxFuture<'_, Counts> {
+    /// Writes a file every `interval_ms` until `stop` completes, and a last one then. Errors are logged and retried.
+    pub fn run(mut self, interval_ms: u64, mut stop: BoxFuture<'_, ()>) -> BoxFuture<'_, Counts> {
         Box::pin(async move {
             let (mut of_nodes, mut of_disk) = (Warnings::default(), Warnings::default());
             let mut closed_ms = self.time.steady_ms();
-            let mut pause = PACE;
+            let mut pause = POLL_INTERVAL;
             loop {
                 let is_last = tokio::time::timeout(pause, &mut stop).await.is_ok();
                 Warnings::default().note(self.time.check());
                 let taken = self.take().await;
-                pause = if matches!(taken, Ok(true)) { Duration::ZERO } else { PACE };
+                pause = if matches!(taken, Ok(true)) { Duration::ZERO } else { POLL_INTERVAL };
                 of_nodes.note(taken);
                 let now_ms = self.time.steady_ms();
-                if is_last || now_ms - closed_ms >= every_ms || self.spool.is_batch_full() {
+                if is_last || now_ms - closed_ms >= interval_ms || self.spool.is_batch_full() {
                     of_disk.note(self.spool.close_batch(&self.time));
                     closed_ms = now_ms;
                 }
@@ -83,11 +83,11 @@ impl Export {
         })
     }
 
-    /// Asks every node once; whether one has more.
+    /// Polls every node once. Returns true if one of them has more events.
     async fn take(&mut self) -> Result<bool, LearnError> {
         let (nodes, request) = (self.members.find().await?, CollectRequest { one_in: self.one_in });
         let (mut has_more, mut failed) = (false, None);
-        for (node, reply) in nodes.ask(|mut node| async move { node.collect(request).await }).await {
+        for (node, reply) in nodes.call_all(|mut node| async move { node.collect(request).await }).await {
             match reply {
                 Ok(CollectReply { events, more, total, incarnation }) => {
                     let before = self.totals.insert(node, (incarnation, total));

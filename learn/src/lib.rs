@@ -23,8 +23,8 @@ mod time;
 mod trainer;
 
 pub use error::LearnError;
-pub use members::{Members, Nodes, Reach};
+pub use members::{AdminConnector, Members, Nodes};
 pub use merging::merge_training_stats;
-pub use plan::{Step, Terms};
+pub use plan::{Step, TrainerSettings};
 pub use retraining::{NoReplay, Trained, train_now};
 pub use trainer::Trainer;

@@ -1,4 +1,4 @@
-//! The nodes of a cluster, found through any one of them and asked all at once. Does not know what they are asked.
+//! Finds the nodes of a cluster through any one of them, and calls them concurrently.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -13,12 +13,12 @@ use tonic::{Response, Status};
 
 use crate::LearnError;
 
-/// How long a node may take to answer.
-const LIMIT: Duration = Duration::from_secs(5);
+/// The timeout of a call.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How nodes are reached.
-pub trait Reach: Send + Sync {
-    /// A connection to the node at this address, as the user who trains.
+/// Opens connections to the admin API.
+pub trait AdminConnector: Send + Sync {
+    /// Connects to the node at this address, with the trainer's credentials.
     fn connect<'a>(
         &'a self,
         addr: &'a str,
@@ -30,19 +30,19 @@ pub trait Reach: Send + Sync {
     }
 }
 
-/// The answer to a call, if it comes in time.
-pub(crate) async fn answer<T>(
+/// Waits for the reply to a call until it times out.
+pub(crate) async fn reply_to<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, LearnError> {
-    let late = |_| LearnError::Unreachable(format!("a node did not respond within {LIMIT:?}"));
-    Ok(tokio::time::timeout(LIMIT, call).await.map_err(late)??.into_inner())
+    let late = |_| LearnError::Unreachable(format!("a node did not respond within {REPLY_TIMEOUT:?}"));
+    Ok(tokio::time::timeout(REPLY_TIMEOUT, call).await.map_err(late)??.into_inner())
 }
 
 /// The nodes that are up.
 pub struct Nodes {
-    /// The one that has named the others.
+    /// The node that has listed the others.
     pub(crate) first: ModelsClient<AdminChannel>,
-    /// Each with a connection, or why there is none.
+    /// Each node's connection, or the error that prevented it.
     all: BTreeMap<u64, Result<AdminChannel, String>>,
 }
 
@@ -57,34 +57,34 @@ impl Nodes {
         self.all.keys().filter_map(|&node| Some((node, self.client(node)?)))
     }
 
-    /// Makes the same call on each.
-    pub async fn ask<T, F: Future<Output = Result<Response<T>, Status>>>(
+    /// Makes the same call on every node.
+    pub async fn call_all<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         call: impl Fn(ModelsClient<AdminChannel>) -> F,
     ) -> BTreeMap<u64, Result<T, LearnError>> {
         let calls: Vec<_> =
             self.all.values().map(|channel| channel.clone().map(ModelsClient::new).map(&call)).collect();
-        let answers =
-            calls.into_iter().map(|call| async { answer(call.map_err(LearnError::Unreachable)?).await });
-        let answers = join_all(answers).await;
-        self.all.keys().copied().zip(answers).collect()
+        let replies =
+            calls.into_iter().map(|call| async { reply_to(call.map_err(LearnError::Unreachable)?).await });
+        let replies = join_all(replies).await;
+        self.all.keys().copied().zip(replies).collect()
     }
 }
 
 /// The members of a cluster, as they were last known.
 pub struct Members {
-    reach: Arc<dyn Reach>,
+    connector: Arc<dyn AdminConnector>,
     /// The addresses that were given, which may outlive all members.
     seeds: Vec<String>,
-    /// Who answered last comes first.
+    /// The node that replied last comes first.
     addrs: Vec<String>,
     channels: BTreeMap<String, AdminChannel>,
 }
 
 impl Members {
-    /// Those that the node at this address knows.
-    pub fn new(reach: Arc<dyn Reach>, addr: String) -> Members {
-        Members { reach, addrs: vec![addr.clone()], seeds: vec![addr], channels: BTreeMap::new() }
+    /// Starts with the members that the node at this address lists.
+    pub fn new(connector: Arc<dyn AdminConnector>, addr: String) -> Members {
+        Members { connector, addrs: vec![addr.clone()], seeds: vec![addr], channels: BTreeMap::new() }
     }
 
     /// Adds addresses to try if the first node does not reply.
@@ -99,18 +99,18 @@ impl Members {
         self
     }
 
-    /// Asks whoever answers who is up.
+    /// Returns the nodes that are up, according to the first member that replies.
     ///
     /// # Errors
-    /// Why the last one did not answer.
+    /// Returns the last member's error if none replies.
     pub fn find(&mut self) -> BoxFuture<'_, Result<Nodes, LearnError>> {
         Box::pin(async move {
-            if self.reach.reload_credentials() {
+            if self.connector.reload_credentials() {
                 self.channels.clear();
             }
             let mut failed = LearnError::Unreachable("no node address is known".to_owned());
             for addr in self.addrs.clone() {
-                match self.ask(&addr).await {
+                match self.list_nodes(&addr).await {
                     Ok(nodes) => return Ok(nodes),
                     Err(error) => failed = error,
                 }
@@ -120,9 +120,9 @@ impl Members {
         })
     }
 
-    async fn ask(&mut self, addr: &str) -> Result<Nodes, LearnError> {
+    async fn list_nodes(&mut self, addr: &str) -> Result<Nodes, LearnError> {
         let first = self.channel(addr).await.map_err(LearnError::Unreachable)?;
-        let status = answer(ClusterClient::new(first.clone()).status(StatusRequest::default())).await?;
+        let status = reply_to(ClusterClient::new(first.clone()).status(StatusRequest::default())).await?;
         let mut all = BTreeMap::new();
         for node in status.up_nodes() {
             all.insert(node.id, self.channel(&node.grpc_addr).await);
@@ -141,7 +141,7 @@ impl Members {
         if let Some(known) = self.channels.get(addr) {
             return Ok(known.clone());
         }
-        let channel = self.reach.connect(addr).await?;
+        let channel = self.connector.connect(addr).await?;
         self.channels.insert(addr.to_owned(), channel.clone());
         Ok(channel)
     }

@@ -9,7 +9,7 @@ use predis_policy::Model;
 use predis_proto::admin::{LessonReply, LessonRequest, ListModelsRequest, ModelStatus};
 
 use crate::LearnError;
-use crate::members::{Nodes, answer};
+use crate::members::{Nodes, reply_to};
 
 /// The part that the nodes' statistics have in a model.
 const RECENT: f32 = 0.8;
@@ -24,8 +24,9 @@ pub fn merge_training_stats<'a>(
     tenant: &'a str,
 ) -> BoxFuture<'a, Result<(Model, Draft), LearnError>> {
     Box::pin(async move {
-        let asked = nodes
-            .ask(|mut node| async move { node.lesson(LessonRequest { tenant: tenant.to_owned() }).await });
+        let asked = nodes.call_all(|mut node| async move {
+            node.lesson(LessonRequest { tenant: tenant.to_owned() }).await
+        });
         let (mut replies, mut failed) = (Vec::new(), None);
         for reply in asked.await.into_values() {
             match reply {
@@ -35,7 +36,7 @@ pub fn merge_training_stats<'a>(
         }
         let since_change = replies.iter().any(|reply| reply.since_change);
         replies.retain(|reply| reply.since_change == since_change && !reply.table.is_empty());
-        let known = answer(nodes.first.clone().list(ListModelsRequest {})).await?.models;
+        let known = reply_to(nodes.first.clone().list(ListModelsRequest {})).await?.models;
         let parent =
             known.iter().find(|model| model.tenant == tenant && model.status() == ModelStatus::Production);
         let parent = parent.and_then(|parent| Document::read(&parent.document).ok());
@@ -62,13 +63,13 @@ fn blend(replies: &[LessonReply], older: &Model) -> Option<Model> {
 mod tests {
     use super::*;
 
-    /// A model in which all intervals end in one cell.
+    /// Returns a model in which all intervals end in one cell.
     fn only(cell: usize) -> Model {
         Model::from_cells((0..Model::BYTES).map(|at| f32::from(at == cell)).collect()).unwrap()
     }
 
     #[test]
-    fn nodes_weigh_by_what_they_saw_and_the_older_model_a_fifth() {
+    fn nodes_are_weighted_by_their_intervals_and_the_older_model_by_a_fifth() {
         let reply = |cell, intervals| LessonReply {
             table: only(cell).to_bytes().into(),
             intervals,

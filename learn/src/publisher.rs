@@ -13,8 +13,8 @@ use predis_proto::admin::{
 };
 
 use crate::LearnError;
-use crate::members::{Nodes, answer};
-use crate::plan::{Look, Reports};
+use crate::members::{Nodes, reply_to};
+use crate::plan::{Reports, Snapshot};
 
 /// How often a node is asked what it holds while there is nothing to send. It may have restarted.
 const CHECK_MS: u64 = 10_000;
@@ -22,7 +22,7 @@ const CHECK_MS: u64 = 10_000;
 /// The maximum number of reports in one request.
 const REPORTS_PER_CALL: usize = 32;
 
-/// What a node said it holds.
+/// The reports that a node has listed.
 struct Holdings {
     checked_at_ms: u64,
     /// The `updated_at_ms` of each report, by the id of its model.
@@ -44,28 +44,35 @@ impl Publisher {
         self.holdings.values_mut().for_each(|holdings| holdings.checked_at_ms = 0);
     }
 
-    /// Exchanges reports with the nodes that replied in `look`.
-    pub(crate) async fn publish(&mut self, nodes: &Nodes, look: &Look, token: u64, reports: &mut Reports) {
-        self.holdings.retain(|node, _| look.nodes.contains_key(node));
-        if look.have_all_replied() {
-            let tenants = look.tenants();
+    /// Exchanges reports with the nodes that replied in `snapshot`.
+    pub(crate) async fn publish(
+        &mut self,
+        nodes: &Nodes,
+        snapshot: &Snapshot,
+        token: u64,
+        reports: &mut Reports,
+    ) {
+        self.holdings.retain(|node, _| snapshot.nodes.contains_key(node));
+        if snapshot.have_all_replied() {
+            let tenants = snapshot.tenants();
             self.searches.retain(|tenant, _| tenants.contains(tenant.as_str()));
         }
-        let exchanges = look.nodes.iter().filter(|(_, reply)| reply.is_some()).filter_map(|(&node, _)| {
-            let request = ReportExperimentsRequest {
-                reports: self.due(node, reports, look.at_ms)?,
-                token,
-                searches: self.searches.values().cloned().collect(),
-            };
-            let exchange = exchange(nodes.client(node)?, request, reports);
-            Some(async move { (node, exchange.await) })
-        });
+        let exchanges =
+            snapshot.nodes.iter().filter(|(_, reply)| reply.is_some()).filter_map(|(&node, _)| {
+                let request = ReportExperimentsRequest {
+                    reports: self.due(node, reports, snapshot.at_ms)?,
+                    token,
+                    searches: self.searches.values().cloned().collect(),
+                };
+                let exchange = exchange(nodes.client(node)?, request, reports);
+                Some(async move { (node, exchange.await) })
+            });
         let exchanges: Vec<_> = exchanges.collect();
         let results = join_all(exchanges).await;
         for (node, result) in results {
             match result {
                 Ok(Exchanged { held, unknown }) => {
-                    self.note(node, held, look.at_ms);
+                    self.note(node, held, snapshot.at_ms);
                     unknown.into_iter().for_each(|report| reports.adopt(report));
                 }
                 // A node of an older release does not have the method.
@@ -103,10 +110,10 @@ async fn exchange(
     request: ReportExperimentsRequest,
     reports: &Reports,
 ) -> Result<Exchanged, LearnError> {
-    let held = answer(client.report(request)).await?.held;
+    let held = reply_to(client.report(request)).await?.held;
     let known: Vec<ReportVersion> = held.iter().filter(|version| reports.has(version)).cloned().collect();
     let unknown = if known.len() < held.len() {
-        answer(client.experiments(ListExperimentsRequest { known })).await?.reports
+        reply_to(client.experiments(ListExperimentsRequest { known })).await?.reports
     } else {
         Vec::new()
     };

@@ -19,9 +19,9 @@ use predis_policy::Model;
 use predis_proto::admin::{self, ListModelsRequest, ModelStatus, SearchReport, SearchRow};
 use serde::Serialize;
 
-use crate::members::{Nodes, answer};
+use crate::members::{Nodes, reply_to};
 use crate::merging::merge_training_stats;
-use crate::{LearnError, Terms};
+use crate::{LearnError, TrainerSettings};
 use archive::Archive;
 use samples::Survey;
 pub(crate) use searches::Searches;
@@ -150,11 +150,11 @@ pub fn train_now<'a>(nodes: &'a Nodes, tenant: &'a str) -> BoxFuture<'a, Result<
                 return Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await;
             }
         };
-        let models = answer(nodes.first.clone().list(ListModelsRequest {})).await?.models;
+        let models = reply_to(nodes.first.clone().list(ListModelsRequest {})).await?.models;
         let mut archive = Archive::default();
         archive.update(&models);
         let earlier = archive.models_of(tenant, &survey.trusted_signers);
-        match survey.search(windows, earlier, Terms::default().least_gain).await? {
+        match survey.search(windows, earlier, TrainerSettings::default().min_gain).await? {
             Some(outcome) => Ok(Trained::from_search(tenant, false, &models, outcome)),
             None => Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await,
         }

@@ -1,4 +1,4 @@
-//! A time for periods, which does not jump with the wall clock. Does not know what is timed.
+//! A clock for intervals, which does not jump with the wall clock.
 
 use std::sync::Arc;
 
@@ -6,13 +6,13 @@ use predis_types::Clock;
 
 use crate::LearnError;
 
-/// A wall clock that moves by so much against the time that has passed has jumped.
+/// The wall clock has jumped if it moves by this much against the monotonic clock.
 const JUMP_MS: u64 = 5_000;
 
-/// The wall time at its start, and what has passed since.
+/// The wall time at its creation, plus the monotonic time since.
 pub(crate) struct Time {
     clock: Arc<dyn Clock>,
-    /// How far the wall clock was ahead of the monotonic one at the start, and at the last look.
+    /// How far the wall clock was ahead of the monotonic one at the start, and at the last check.
     first_ms: i64,
     last_ms: i64,
 }
@@ -49,7 +49,7 @@ mod tests {
     use predis_types::ManualClock;
 
     #[test]
-    fn a_jump_is_said_once_and_moves_no_period() {
+    fn a_jump_is_reported_once_and_moves_no_interval() {
         let clock = Arc::new(ManualClock::new(9_000_000));
         let mut time = Time::new(clock.clone());
         clock.advance_ms(60_000);

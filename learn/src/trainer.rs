@@ -12,8 +12,8 @@ use predis_proto::admin::{
 use predis_types::Clock;
 
 use crate::error::{LearnError, Warnings};
-use crate::members::{Members, Nodes, answer};
-use crate::plan::{Look, Plan, Step, Terms};
+use crate::members::{Members, Nodes, reply_to};
+use crate::plan::{Plan, Snapshot, Step, TrainerSettings};
 use crate::publisher::Publisher;
 use crate::retraining::Searches;
 use crate::time::Time;
@@ -35,12 +35,12 @@ pub struct Trainer {
 
 impl Trainer {
     /// Creates a trainer that signs its models with a PKCS#8 private key.
-    pub fn new(members: Members, key: Vec<u8>, clock: Arc<dyn Clock>, terms: Terms) -> Trainer {
+    pub fn new(members: Members, key: Vec<u8>, clock: Arc<dyn Clock>, settings: TrainerSettings) -> Trainer {
         Trainer {
             members,
             key,
             time: Time::new(clock),
-            plan: Plan::new(terms),
+            plan: Plan::new(settings),
             searches: Searches::default(),
             publisher: Publisher::default(),
             token: 0,
@@ -76,7 +76,7 @@ impl Trainer {
             let mut nodes = self.members.find().await?;
             let at_ms = self.time.steady_ms();
             if self.renewed_ms.is_none_or(|renewed_ms| at_ms >= renewed_ms + RENEW_MS) {
-                let token = answer(nodes.first.train(TrainRequest { token: self.token })).await?.token;
+                let token = reply_to(nodes.first.train(TrainRequest { token: self.token })).await?.token;
                 if token != self.token {
                     // Another trainer may have published reports in the meantime.
                     self.publisher = Publisher::default();
@@ -84,23 +84,24 @@ impl Trainer {
                 }
                 self.renewed_ms = Some(at_ms);
             }
-            let models = answer(nodes.first.list(ListModelsRequest {})).await?.models;
-            let replies = nodes.ask(|mut node| async move { node.judge(JudgeModelsRequest {}).await }).await;
-            let look = Look {
+            let models = reply_to(nodes.first.list(ListModelsRequest {})).await?.models;
+            let replies =
+                nodes.call_all(|mut node| async move { node.judge(JudgeModelsRequest {}).await }).await;
+            let snapshot = Snapshot {
                 at_ms,
                 models,
                 nodes: replies.into_iter().map(|(id, reply)| (id, reply.ok())).collect(),
             };
-            let mut steps = self.plan.next(&look);
-            self.searches.update(&look, &steps);
+            let mut steps = self.plan.next(&snapshot);
+            self.searches.update(&snapshot, &steps);
             // A rollback must not wait for another tenant's retraining.
-            steps.sort_by_key(|step| matches!(step, Step::Learn { .. }));
+            steps.sort_by_key(|step| matches!(step, Step::Train { .. }));
             let mut done = Vec::new();
             let mut failed = None;
             for step in steps {
-                match self.execute(&nodes, &look, step).await {
+                match self.execute(&nodes, &snapshot, step).await {
                     Ok(Some(step)) => {
-                        tracing::info!("{}", step.words());
+                        tracing::info!("{}", step.describe());
                         self.plan.done(&step, at_ms);
                         done.push(step);
                     }
@@ -109,31 +110,37 @@ impl Trainer {
                     Err(error) => failed = Some(error),
                 }
             }
-            self.publisher.publish(&nodes, &look, self.token, &mut self.plan.reports).await;
+            self.publisher.publish(&nodes, &snapshot, self.token, &mut self.plan.reports).await;
             failed.filter(|_| done.is_empty()).map_or(Ok(done), Err)
         })
     }
 
     /// Returns the step as it was completed, or `None` if it is pending. The plan then asks for it again.
-    async fn execute(&mut self, nodes: &Nodes, look: &Look, step: Step) -> Result<Option<Step>, LearnError> {
+    async fn execute(
+        &mut self,
+        nodes: &Nodes,
+        snapshot: &Snapshot,
+        step: Step,
+    ) -> Result<Option<Step>, LearnError> {
         let mut client = nodes.first.clone();
         let token = self.token;
         match step.clone() {
-            Step::Learn { tenant, has_changed } => {
-                return self.retrain(nodes, look, tenant, has_changed).await;
+            Step::Train { tenant, is_after_drift } => {
+                return self.retrain(nodes, snapshot, tenant, is_after_drift).await;
             }
             Step::KeepModel { .. } => {}
-            Step::Try { id, share, longest_ms, .. } => {
-                answer(client.r#try(TryModelRequest { id, share, longest_ms, token })).await?;
+            Step::StartExperiment { id, share, max_duration_ms, .. } => {
+                reply_to(client.r#try(TryModelRequest { id, share, longest_ms: max_duration_ms, token }))
+                    .await?;
             }
             Step::Promote { id, reason } => {
-                answer(client.promote(PromoteModelRequest { id, reason, token })).await?;
+                reply_to(client.promote(PromoteModelRequest { id, reason, token })).await?;
             }
-            Step::Refuse { id, reason } => {
-                answer(client.refuse(RefuseModelRequest { id, reason, token })).await?;
+            Step::Reject { id, reason } => {
+                reply_to(client.refuse(RefuseModelRequest { id, reason, token })).await?;
             }
             Step::RollBack { id, reason } => {
-                answer(client.roll_back(RollBackModelRequest { id, reason, token })).await?;
+                reply_to(client.roll_back(RollBackModelRequest { id, reason, token })).await?;
             }
         }
         Ok(Some(step))
@@ -143,12 +150,13 @@ impl Trainer {
     async fn retrain(
         &mut self,
         nodes: &Nodes,
-        look: &Look,
+        snapshot: &Snapshot,
         tenant: String,
-        has_changed: bool,
+        is_after_drift: bool,
     ) -> Result<Option<Step>, LearnError> {
-        let min_gain = self.plan.terms().least_gain;
-        let Some(finding) = self.searches.poll(nodes, look, &tenant, has_changed, min_gain).await? else {
+        let min_gain = self.plan.settings().min_gain;
+        let Some(finding) = self.searches.poll(nodes, snapshot, &tenant, is_after_drift, min_gain).await?
+        else {
             return Ok(None);
         };
         let now_ms = self.time.wall_ms();
@@ -157,8 +165,8 @@ impl Trainer {
                 let draft = Draft { made_at_ms: now_ms, ..trained.draft.clone() };
                 let document = sign(&draft, &trained.model, &self.key)?;
                 let request = AddModelRequest { tenant: tenant.clone(), document, token: self.token };
-                let id = answer(nodes.first.clone().add(request)).await?.id;
-                (id, Step::Learn { tenant: tenant.clone(), has_changed })
+                let id = reply_to(nodes.first.clone().add(request)).await?.id;
+                (id, Step::Train { tenant: tenant.clone(), is_after_drift })
             }
             None => (String::new(), Step::KeepModel { tenant: tenant.clone(), reason: finding.summary() }),
         };

@@ -176,7 +176,7 @@ def show_savings(customer, page, run):
     costliest = max(origin["patterns"], key=lambda pattern: pattern["spent_s"] / pattern["misses"])
     assert costliest["pattern"] == "sale:*"
     hours = 24 * 30.4
-    saved_share = (origin["baseline_spent_s"] - origin["spent_s"]) / report["measured_s"]
+    saved_share = (origin["baseline_spent_range_s"][0] - origin["spent_s"]) / report["measured_s"]
     assert figure(page, "Net savings per month") == pytest.approx(
         saved_share * hours * 0.4 + 44 - len(NODES) * hours * 0.02, rel=0.05
     )

@@ -1,4 +1,4 @@
-"""The Savings page: its estimates against real LRU nodes, the form, CSV, print, and the routes of /roi."""
+"""The Savings page: its estimates against real LRU nodes and a real Redis, the form, CSV, print, and the routes of /roi."""
 
 import json
 import random
@@ -11,6 +11,7 @@ import pytest
 from harness import wait_until
 from harness.browser import check_appearance, figure, submit, visit
 from harness.ops import Ops
+from harness.peers import Peer
 from lab import Resp
 
 from .clusters import MARKUP, read_through
@@ -25,7 +26,7 @@ TYPED = {
     "origin_million": ("0,4", 0.4),
     "node_hour": ("$0.02", 0.02),
     "gigabyte_month": ("$3", 3),
-    "redis_month": ("15", 15),
+    "redis_month": ("1500", 1500),
     "setup": ("1,000.50", 1000.5),
     "origin_ms": ("12 ms", 12),
     "network_ms": ("0.3", 0.3),
@@ -90,15 +91,47 @@ def priced(ops, hit_ratio, browser):
 def test_the_estimates_for_lru_match_real_nodes(lab, ops, hit_ratio):
     report = ops.api.json("/api/savings", baseline="lru")
     shown = report["rows"][0]
+    same_budget = report["lru_memory"]["curve"][4]["hit_ratio"]
     multiple = report["lru_memory"]["key_multiple"]
     lru = send_reads(start_node(lab, "lru"))
     larger_lru = send_reads(start_node(lab, "lru", round(MEMORY_BYTES * multiple)))
-    print(f"Predis: {hit_ratio:.4f}, shown as {shown['predis']:.4f}. LRU: {lru:.4f}, shown as {shown['baseline']:.4f}.")
+    print(f"Predis: {hit_ratio:.4f}, shown as {shown['predis']:.4f}. LRU: {lru:.4f}, shown as {same_budget:.4f}.")
     print(f"LRU with {multiple:.2f} times the memory: {larger_lru:.4f}.")
     assert hit_ratio - lru > 0.02, "this traffic does not tell the policies apart"
     assert shown["predis"] == pytest.approx(hit_ratio, abs=0.002)
-    assert shown["baseline"] == pytest.approx(lru, abs=0.01)
+    assert same_budget == pytest.approx(lru, abs=0.01)
     assert larger_lru == pytest.approx(hit_ratio, abs=0.01)
+
+
+def test_the_origin_time_of_redis_matches_a_real_one_with_the_same_resident_memory(lab):
+    node = start_node(lab, "learned", 32 << 20)
+    ops = Ops(lab, node).start()
+    ops.wait_polls(2)
+    flags = ["--maxmemory", "32mb", "--maxmemory-policy"]
+    peers = {name: Peer(lab, *flags, f"allkeys-{name}", programs=["redis-server"]) for name in ("lru", "lfu")}
+    ports = {"predis": node.cluster_port} | {name: peer.port for name, peer in peers.items()}
+    clients = {name: lab.cleanup.enter_context(Resp(port, 60)) for name, port in ports.items()}
+    misses = dict.fromkeys(clients, 0)
+    chance = random.Random(1)
+    for batch in range(3000):
+        keys = list({f"page:{int(40_000 * chance.random() ** 3)}" for _ in range(20)})
+        for name, client in clients.items():
+            values = client.pipeline([("GET", key) for key in keys])
+            missed = [key for key, value in zip(keys, values, strict=True) if value is None]
+            time.sleep(0.001 * len(missed) * (name == "predis"))
+            client.pipeline([("SET", key, "v" * 12_000) for key in missed])
+            misses[name] += len(missed)
+        for peer in peers.values() if batch % 50 == 0 else []:
+            memory = peer.client.info("memory")
+            peer.client.config_set("maxmemory", node.memory_bytes() - (memory["used_memory_rss"] - memory["used_memory"]))
+    ops.wait_polls(2)
+    for name in peers:
+        origin = ops.api.json("/api/savings", baseline=name)["origin_time"]
+        low_s, high_s = origin["baseline_spent_range_s"]
+        claimed = origin["spent_s"] / origin["baseline_spent_s"]
+        print(f"{name}: {claimed:.3f} for {misses['predis'] / misses[name]:.3f}; {low_s:.1f} to {high_s:.1f} s")
+        assert claimed == pytest.approx(misses["predis"] / misses[name], abs=0.05)
+        assert low_s < origin["baseline_spent_s"] < high_s
 
 
 def test_a_cache_that_is_not_full_claims_no_gain(lab, browser):
@@ -137,7 +170,7 @@ def test_prices_are_entered_by_keyboard_validated_and_kept(lab, browser):
     browser.go_back()
     assert browser.input_value("#price-setup") == "1,000.50"
 
-    submit(browser.locator("#price-redis_month"), "15")
+    submit(browser.locator("#price-redis_month"), "1500")
     browser.get_by_text("Saved the prices.").wait_for()
     prices = {name: value for name, (_, value) in TYPED.items()}
     prices["origin_hour"] = None
@@ -152,7 +185,7 @@ def test_the_figures_follow_from_the_prices_on_screen_in_print_and_as_csv(priced
     visit(browser, f"{priced.url}/savings?period=year")
     rows = {row["name"]: row for row in priced.api.json("/api/savings")["rows"]}
     # The means move a little between two requests. The memory costs a few cents a month.
-    per_day = -rows["origin_reads"]["difference"] * MILLION_SECONDS_PER_DAY * 0.4 + 15 / 30.4 - 24 * 0.02
+    per_day = -rows["origin_reads"]["difference"] * MILLION_SECONDS_PER_DAY * 0.4 + 1500 / 30.4 - 24 * 0.02
     assert figure(browser, "Net savings per year") == pytest.approx(365 * per_day, rel=0.1)
     assert figure(browser, "Payback") == pytest.approx(1000.5 / per_day, rel=0.1)
     for title in ("Savings over time", "Way to payback", "Origin time of a read"):
@@ -160,7 +193,7 @@ def test_the_figures_follow_from_the_prices_on_screen_in_print_and_as_csv(priced
     check_appearance(browser, "savings-priced")
     assert len(re.findall(rb"/Type /Page\b", browser.pdf())) == 1
     table = {line["Figure"]: line for line in download_csv(browser)}
-    assert float(table["Cache cost per year"]["Redis with LRU"]) == pytest.approx(15 / 30.4 * 365, rel=1e-9)
+    assert float(table["Cache cost per year"]["Redis with LRU"]) == pytest.approx(1500 / 30.4 * 365, rel=1e-9)
 
     submit(browser.locator("#price-node_hour"), "100")
     browser.locator('[data-stat="Payback"]').get_by_text("Never").wait_for()
@@ -186,7 +219,7 @@ def test_the_released_roi_routes_set_prices_and_report_figures(priced):
 
     roi = priced.api.json("/api/roi")
     assert {price["name"]: price["value"] for price in roi["assumptions"]} == prices
-    assert saved_prices(priced)["redis_month"] == 15
+    assert saved_prices(priced)["redis_month"] == 1500
     figures = {row["name"]: row["predis"] for row in roi["figures"]}
     per_day = figures["Reads that the origin is spared, a second"] * MILLION_SECONDS_PER_DAY * 0.4
     assert figures["Savings a year"] == pytest.approx(365 * per_day, rel=1e-9)

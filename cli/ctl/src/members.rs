@@ -7,7 +7,7 @@ use crate::{
 use clap::Args;
 use predis_cli_common::failure::Failure;
 use predis_client::AdminChannel;
-use predis_learn::{Members, Reach};
+use predis_learn::{AdminConnector, Members};
 use predis_types::lock;
 use std::{
     path::PathBuf,
@@ -53,13 +53,13 @@ struct RotatingTarget {
     token_file: Option<PathBuf>,
 }
 
-impl Reach for RotatingTarget {
+impl AdminConnector for RotatingTarget {
     fn connect<'a>(
         &'a self,
         addr: &'a str,
     ) -> Pin<Box<dyn Future<Output = Result<AdminChannel, String>> + Send + 'a>> {
         let target = lock(&self.target).clone();
-        Box::pin(async move { Reach::connect(&target, addr).await })
+        Box::pin(async move { AdminConnector::connect(&target, addr).await })
     }
 
     fn reload_credentials(&self) -> bool {
@@ -73,7 +73,7 @@ impl Reach for RotatingTarget {
     }
 }
 
-impl Reach for Target {
+impl AdminConnector for Target {
     fn connect<'a>(
         &'a self,
         addr: &'a str,

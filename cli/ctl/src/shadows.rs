@@ -26,8 +26,10 @@ pub(crate) async fn scores(session: &Session) -> Result<Answer, Failure> {
 pub(crate) async fn status(session: &Session) -> Result<Answer, Failure> {
     let nodes = members::members(session.target.clone()).find().await.map_err(Failure::failed)?;
     let (mut rows, mut silent, mut json) = (Vec::new(), String::new(), Vec::new());
-    for (node, said) in nodes.ask(|mut node| async move { node.judge(JudgeModelsRequest {}).await }).await {
-        let in_force = said.map(|said| said.in_force).unwrap_or_else(|error| {
+    for (node, reply) in
+        nodes.call_all(|mut node| async move { node.judge(JudgeModelsRequest {}).await }).await
+    {
+        let in_force = reply.map(|reply| reply.in_force).unwrap_or_else(|error| {
             silent += &format!("\nnode {node}: {error}");
             json.push(json!({ "node_id": node, "error": error.to_string() }));
             Vec::new()

@@ -10,7 +10,7 @@ use crate::{
 use predis_cli_common::failure::Failure;
 use predis_client::connect_admin;
 use predis_ctl::members::open_members;
-use predis_learn::{Step, Terms, Trainer};
+use predis_learn::{Step, Trainer, TrainerSettings};
 use predis_model::document::{Draft, key_of_seed, short, sign};
 use predis_policy::Model;
 use predis_proto::admin::{
@@ -55,22 +55,22 @@ impl Learned {
 
 /// The demo's trainer. The run is short, and shares its cores with the load: it pauses less, and latency says nothing.
 pub(crate) fn trainer(observer: &dyn Observer, seed: u64, clock: Arc<dyn Clock>) -> Result<Trainer, Failure> {
-    let terms = Terms { pause_ms: 20_000, heeds_health: false, ..Terms::default() };
-    Ok(Trainer::new(open_members(observer.admin_addr())?, key_of_seed(seed), clock, terms))
+    let settings = TrainerSettings { pause_ms: 20_000, checks_health: false, ..TrainerSettings::default() };
+    Ok(Trainer::new(open_members(observer.admin_addr())?, key_of_seed(seed), clock, settings))
 }
 
 /// Notes what the trainer did after so many requests.
 fn note(journal: &Journal, step: &Step, after_requests: u64) -> Learned {
     let (name, severity) = match step {
-        Step::Learn { .. } => ("learn", Severity::Plain),
+        Step::Train { .. } => ("learn", Severity::Plain),
         Step::KeepModel { .. } => ("keep_model", Severity::Plain),
-        Step::Try { .. } => ("try", Severity::Plain),
+        Step::StartExperiment { .. } => ("try", Severity::Plain),
         Step::Promote { .. } => ("promote", Severity::Good),
-        Step::Refuse { .. } => ("refuse", Severity::Bad),
+        Step::Reject { .. } => ("refuse", Severity::Bad),
         Step::RollBack { .. } => ("roll_back", Severity::Bad),
     };
-    journal.note(severity, step.words());
-    Learned { after_requests, step: name, words: step.words() }
+    journal.note(severity, step.describe());
+    Learned { after_requests, step: name, words: step.describe() }
 }
 
 /// A model that is wrong in everything: what comes back soon goes first.

@@ -1,4 +1,4 @@
-//! Federated rounds: participants learn the sum of their models, and nothing of a single one; pure.
+//! Federated rounds: participants learn the sum of their models, and nothing about a single one. This crate is pure.
 //!
 //! ```text
 //!   counts    a model --> length 1, noise, whole numbers                     the sum --> a model
@@ -6,8 +6,8 @@
 //!   round                              '--sealed--> each adds up the shares that it got --sealed--^
 //!   privacy   what all rounds together give away
 //! ```
-//! Participants are taken to follow the protocol, and at most a third of them to work with whoever carries messages. Does not know how
-//! messages travel. Whoever calls gives chance that nobody can guess.
+//! Participants are assumed to follow the protocol, and at most a third of them may collude with the relay of the messages.
+//! The caller transports the messages, and supplies cryptographically secure randomness.
 
 mod counts;
 mod privacy;

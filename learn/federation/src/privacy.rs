@@ -1,29 +1,30 @@
-//! What rounds give away of one participant: differential privacy of the Gaussian mechanism, composed exactly.
+//! Accounts for what the rounds reveal about one participant: differential privacy of the Gaussian mechanism, composed
+//! exactly.
 //!
-//! Gaussian mechanisms compose to one (Dong, Roth, Su: "Gaussian Differential Privacy"), whose epsilon for a delta is known
-//! (Balle, Wang: "Improving the Gaussian Mechanism for Differential Privacy"). Does not know what is released.
+//! Gaussian mechanisms compose to one (Dong, Roth, Su: "Gaussian Differential Privacy"), whose epsilon for a given delta is
+//! known (Balle, Wang: "Improving the Gaussian Mechanism for Differential Privacy").
 
 use crate::FederationError;
 
-/// Beyond this an epsilon promises nothing, and is taken to be infinite.
-const MOST: f64 = 500.0;
+/// A larger epsilon guarantees nothing, and counts as infinite.
+const MAX_EPSILON: f64 = 500.0;
 
 /// The noise of each round, and the budget of all.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Privacy {
     /// The deviation of the noise in a sum, where one participant's model has a length of 1.
     pub noise: f64,
-    /// No round is taken part in that would bring all together above this.
+    /// The privacy budget. A round that would exceed it is rejected.
     pub epsilon: f64,
-    /// The chance that more is given away.
+    /// The probability that more is revealed.
     pub delta: f64,
 }
 
 impl Privacy {
-    /// The epsilon after one more round, given the noise of each before.
+    /// Returns the epsilon after one more round, given the noise of each earlier one.
     ///
     /// # Errors
-    /// When that is beyond the budget.
+    /// Returns an error if that exceeds the budget.
     pub fn spend(&self, before: impl Iterator<Item = f64>) -> Result<f64, FederationError> {
         let spent = epsilon(before.chain([self.noise]), self.delta);
         if spent <= self.epsilon {
@@ -34,21 +35,21 @@ impl Privacy {
     }
 }
 
-/// The epsilon of rounds with these noises together.
+/// Returns the combined epsilon of rounds with these noises.
 fn epsilon(noises: impl Iterator<Item = f64>, delta: f64) -> f64 {
     // Two models of length 1 without negative cells are the root of 2 apart at most.
     let mu = noises.map(|noise| 2.0 / noise.powi(2)).sum::<f64>().sqrt();
     let tail = |from: f64| 0.5 * libm::erfc(from / std::f64::consts::SQRT_2);
     let holds =
         |epsilon: f64| tail(epsilon / mu - mu / 2.0) - epsilon.exp() * tail(epsilon / mu + mu / 2.0) <= delta;
-    if !holds(MOST) {
+    if !holds(MAX_EPSILON) {
         return f64::INFINITY;
     }
     let halve = |(low, high): (f64, f64), _| {
         let middle = low.midpoint(high);
         if holds(middle) { (low, middle) } else { (middle, high) }
     };
-    (0..60).fold((0.0, MOST), halve).1
+    (0..60).fold((0.0, MAX_EPSILON), halve).1
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What all participants must have agreed on before a round: who they are, how many suffice, and how much noise there is.
+//! The parameters on which all participants must agree before a round: the members, the threshold and the noise.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,28 +6,28 @@ use x25519_dalek::{PublicKey, StaticSecret};
 
 use crate::Privacy;
 
-/// With fewer contributions, one of them gives the other away.
-const FEWEST: usize = 3;
+/// With fewer contributions, one participant could derive another's.
+const MIN_PARTICIPANTS: usize = 3;
 
-/// Each sends a quarter of a megabyte to each other, twice.
-const MOST: usize = 128;
+/// Each participant sends a quarter of a megabyte to every other, twice.
+const MAX_PARTICIPANTS: usize = 128;
 
-/// Why a round does not go on.
+/// Why a round has failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum FederationError {
     /// A field of the roster, its rule and its value.
     #[error("{0}: must be {1}, got {2}")]
     Invalid(&'static str, String, String),
-    /// The key is nobody's.
+    /// The key belongs to no participant.
     #[error("this key does not belong to any participant in the roster")]
     Stranger,
-    /// A message of this participant cannot be opened.
+    /// This participant's message cannot be decrypted.
     #[error("the message from {0} is corrupt, or belongs to another roster or round")]
     Damaged(String),
-    /// So many took part, and so many must.
+    /// The number of participants, and the number that is required.
     #[error("too few participants: {0} took part, but the threshold is {1}")]
     TooFew(usize, usize),
-    /// The sum says nothing.
+    /// The sum is not a usable model.
     #[error("the aggregated result is not a valid model")]
     NoModel,
     /// The budget is used up.
@@ -38,7 +38,7 @@ pub enum FederationError {
     Spent {
         /// The epsilon with this round.
         spent: f64,
-        /// The most that it may be.
+        /// The budget.
         budget: f64,
     },
 }
@@ -46,15 +46,15 @@ pub enum FederationError {
 /// A federation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Roster {
-    /// Names and X25519 keys. A participant's place is that of its name among them.
+    /// The names and the X25519 keys. A participant's index is the position of its name.
     pub participants: BTreeMap<String, [u8; 32]>,
-    /// So many must contribute, and so many must stay until the sums.
+    /// The number of participants that must contribute, and that must stay until the sums are exchanged.
     pub threshold: usize,
-    /// `None`: the sum is exact.
+    /// With `None`, the sum is exact.
     pub privacy: Option<Privacy>,
 }
 
-/// By what others know the holder of a secret.
+/// Returns the public key of a secret.
 pub fn public_key(secret: &[u8; 32]) -> [u8; 32] {
     PublicKey::from(&StaticSecret::from(*secret)).to_bytes()
 }
@@ -71,7 +71,12 @@ fn ensure(
 impl Roster {
     pub(crate) fn check(&self) -> Result<(), FederationError> {
         let count = self.participants.len();
-        ensure((FEWEST..=MOST).contains(&count), "participants", &format!("{FEWEST} to {MOST}"), count)?;
+        ensure(
+            (MIN_PARTICIPANTS..=MAX_PARTICIPANTS).contains(&count),
+            "participants",
+            &format!("{MIN_PARTICIPANTS} to {MAX_PARTICIPANTS}"),
+            count,
+        )?;
         let mut keys = BTreeSet::new();
         for (name, key) in &self.participants {
             let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
@@ -90,8 +95,9 @@ impl Roster {
                 name,
             )?;
         }
-        // Each answers once a round: two different sums can be had only with the help of 2 * threshold - count of them.
-        let least = FEWEST.max(count * 2 / 3 + 1);
+        // Each participant replies once in a round, so two different sums would need 2 * threshold - count colluding
+        // participants.
+        let least = MIN_PARTICIPANTS.max(count * 2 / 3 + 1);
         ensure(
             (least..=count).contains(&self.threshold),
             "threshold",
@@ -104,7 +110,8 @@ impl Roster {
         ensure((1e-15..=0.01).contains(&delta), "delta", "1e-15 to 0.01", delta)
     }
 
-    /// The deviation of the noise that each adds: the fewest who may contribute make up all that is accounted.
+    /// Returns the standard deviation of each participant's noise. The minimum number of contributors together add what is
+    /// accounted for.
     pub(crate) fn deviation(&self) -> f64 {
         self.privacy.map_or(0.0, |privacy| privacy.noise / (self.threshold as f64).sqrt())
     }

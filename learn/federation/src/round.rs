@@ -3,8 +3,8 @@
 //! ```text
 //!   a message:  | salt 32 | ChaCha20-Poly1305 of a number for each cell | tag 16 |
 //! ```
-//! Its key comes by HKDF from the salt, the X25519 secret of sender and receiver, and all that they must agree on. So whoever
-//! carries messages can neither read nor forge one, nor use it elsewhere. Does not know who is late.
+//! Its key is derived by HKDF from the salt, the X25519 secret of the sender and the receiver, and the round's parameters.
+//! So a relay can neither read nor forge a message, nor replay it in another round.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,13 +18,13 @@ use crate::{FederationError, Roster, counts, public_key, shares};
 
 const SALT_BYTES: usize = 32;
 
-/// How long every message is.
+/// The length of every message.
 pub const MESSAGE_BYTES: usize = SALT_BYTES + 8 * Model::BYTES + 16;
 
 /// Messages, by the name of the receiver or of the sender.
 type Messages = BTreeMap<String, Vec<u8>>;
 
-/// A round as one participant sees it. Each may add up shares only once in a round: two sums give away their difference.
+/// One participant's view of a round. It may add up shares only once, because two sums would reveal their difference.
 pub struct Round<'a> {
     roster: &'a Roster,
     number: u64,
@@ -33,10 +33,10 @@ pub struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    /// The round of this number, for whoever has this secret.
+    /// Creates the round with this number, for the participant that has `secret`.
     ///
     /// # Errors
-    /// What is wrong with the roster.
+    /// Returns an error if the roster is invalid.
     pub fn new(roster: &'a Roster, number: u64, secret: &[u8; 32]) -> Result<Round<'a>, FederationError> {
         roster.check()?;
         let own = public_key(secret);
@@ -45,27 +45,27 @@ impl<'a> Round<'a> {
         Ok(Round { roster, number, secret: StaticSecret::from(*secret), name })
     }
 
-    /// The participant's name.
+    /// Returns the participant's name.
     pub fn name(&self) -> &'a str {
         self.name
     }
 
-    /// Shares of a model with its noise, one for each participant.
+    /// Adds noise to a model, and returns a share of it for each participant.
     pub fn share(&self, model: &Model, rng: &mut dyn Rng) -> Messages {
         let contribution = counts::contribution(model, self.roster.deviation(), rng);
         let shares = shares::split(&contribution, self.roster.threshold, self.roster.participants.len(), rng);
         self.seal(shares.iter(), &BTreeSet::new(), rng)
     }
 
-    /// Whether a share is whole, and made for this roster and round.
+    /// Returns true if a share is intact, and was made for this roster and round.
     pub fn accepts(&self, from: &str, share: &[u8]) -> bool {
         self.open(from, share, &BTreeSet::new()).is_some()
     }
 
-    /// The sum of the shares that the contributors sent, for each participant.
+    /// Returns the sum of the contributors' shares, encrypted for each participant.
     ///
     /// # Errors
-    /// When they are too few, or one is damaged.
+    /// Returns an error if there are too few shares, or if one is damaged.
     pub fn add_up(&self, shares: &Messages, rng: &mut dyn Rng) -> Result<Messages, FederationError> {
         self.ensure_enough(shares.len())?;
         let mut sum = vec![0; Model::BYTES];
@@ -78,10 +78,10 @@ impl<'a> Round<'a> {
         Ok(self.seal(std::iter::repeat(&sum), &shares.keys().cloned().collect(), rng))
     }
 
-    /// The mean of the contributors' models, out of the sums of those who stayed. A damaged one is as one who left.
+    /// Returns the mean of the contributors' models, from the sums of the remaining participants. A damaged sum is ignored.
     ///
     /// # Errors
-    /// When too few stayed.
+    /// Returns an error if too few sums are left.
     pub fn finish(&self, contributors: &BTreeSet<String>, sums: &Messages) -> Result<Model, FederationError> {
         self.ensure_enough(contributors.len())?;
         let sums = sums.iter().filter_map(|(from, message)| self.open(from, message, contributors));
@@ -99,7 +99,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// The key of one message between this participant and another; no contributors are named for a share.
+    /// Derives the key of one message between this participant and another. For a share, `contributors` is empty.
     fn key(&self, other: &[u8; 32], from: &str, contributors: &BTreeSet<String>, salt: &[u8]) -> LessSafeKey {
         let Roster { participants, threshold, .. } = self.roster;
         let mut terms = format!(
@@ -132,7 +132,7 @@ impl<'a> Round<'a> {
         sealed.collect()
     }
 
-    /// The sender's place, and its numbers.
+    /// Decrypts a message, and returns the sender's index and the numbers.
     fn open(&self, from: &str, message: &[u8], contributors: &BTreeSet<String>) -> Option<(usize, Vec<u64>)> {
         let (place, (_, key)) =
             self.roster.participants.iter().enumerate().find(|(_, (name, _))| *name == from)?;
@@ -144,7 +144,7 @@ impl<'a> Round<'a> {
     }
 }
 
-/// The nonce of a key that is used once.
+/// Returns the nonce for a key that is used only once.
 fn once() -> Nonce {
     Nonce::assume_unique_for_key([0; 12])
 }
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_survives_one_who_never_came_and_one_who_left() {
+    fn a_round_survives_an_absent_participant_and_one_that_leaves() {
         let (roster, rng) = (roster(), &mut SplitMix64::new(1));
         let rounds = [1, 2, 3, 4, 5, 6].map(|at| Round::new(&roster, 7, &[at; 32]).unwrap());
         let only =
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_roster_is_named() {
+    fn the_error_names_the_invalid_field_of_a_roster() {
         let refused =
             |roster: Roster, secret| Round::new(&roster, 1, &[secret; 32]).err().unwrap().to_string();
         assert!(refused(roster(), 9).contains("does not belong to any participant"));

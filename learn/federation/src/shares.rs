@@ -1,6 +1,4 @@
 //! Shamir's secret sharing of vectors over the integers modulo 2^61 - 1. Shares of several secrets add up to shares of their sum.
-//!
-//! Does not know what the numbers mean.
 
 use predis_types::Rng;
 
@@ -15,13 +13,13 @@ fn multiply(one: u64, other: u64) -> u64 {
     add(product as u64 & PRIME, (product >> 61) as u64)
 }
 
-/// By Fermat's little theorem.
+/// Computes the inverse by Fermat's little theorem.
 fn inverse(number: u64) -> u64 {
     let bits = (0..61).rev().map(|bit| (PRIME - 2) >> bit & 1 == 1);
     bits.fold(1, |power, is_set| multiply(multiply(power, power), if is_set { number } else { 1 }))
 }
 
-/// A share for each of `holders`: any `threshold` of them give the secret, fewer say nothing of it.
+/// Returns a share for each of `holders`. Any `threshold` of them give the secret, and fewer reveal nothing.
 pub(crate) fn split(secret: &[i64], threshold: usize, holders: usize, rng: &mut dyn Rng) -> Vec<Vec<u64>> {
     let mut shares = vec![Vec::new(); holders];
     for number in secret {
@@ -34,7 +32,7 @@ pub(crate) fn split(secret: &[i64], threshold: usize, holders: usize, rng: &mut 
     shares
 }
 
-/// The secret, out of the shares of distinct holders with their places (Lagrange).
+/// Recovers the secret from the shares of distinct holders and their indexes, by Lagrange interpolation.
 pub(crate) fn join(shares: &[(usize, Vec<u64>)]) -> Vec<i64> {
     let mut secret = vec![0; shares.first().map_or(0, |(_, share)| share.len())];
     for (holder, share) in shares {

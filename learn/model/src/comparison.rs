@@ -1,13 +1,11 @@
-//! Which of two caches hits more often, by what both made of the same requests: a test that stays valid however often
-//! somebody looks at it.
+//! A sequential test of which of two caches hits more often on the same requests. It stays valid however often it is read.
 //!
 //! ```text
 //!   block by block: requests, hits of one, hits of the other --> difference of the ratios, and bounds that hold at all times
 //! ```
-//! Hits are not independent, but what happens in blocks of requests nearly is: their differences are compared, and how much
-//! each resembles those shortly before it counts. The bounds are an asymptotic confidence sequence (Waudby-Smith, Arbour,
-//! Sinha, Kennedy, Ramdas: "Time-uniform central limit theory and asymptotic confidence sequences", Annals of Statistics
-//! 2024). Does not know what is compared.
+//! Hits are not independent, but blocks of requests nearly are. So the test uses the differences of blocks, and corrects for
+//! their autocorrelation. The bounds are an asymptotic confidence sequence (Waudby-Smith, Arbour, Sinha, Kennedy, Ramdas:
+//! "Time-uniform central limit theory and asymptotic confidence sequences", Annals of Statistics 2024).
 
 use serde::Serialize;
 
@@ -82,40 +80,40 @@ impl std::iter::Sum for Reads {
 /// The number of blocks before the first confidence interval.
 pub const MIN_BLOCKS: u64 = 30;
 
-/// The bounds are closest after about so many.
-const CLOSEST: f64 = 200.0;
+/// The bounds are tuned to be tightest after this many blocks.
+const TUNED_BLOCKS: f64 = 200.0;
 
-/// How many blocks back a resemblance counts.
+/// The number of lags in the autocorrelation.
 const LAGS: usize = 12;
 
-/// The requests of a block, and how many hits more than the one cache the other had.
+/// The requests of a block, and the second cache's hits minus the first's.
 type Block = (f64, f64);
 
-/// What can be said of the other cache's hit ratio less the one's.
+/// The second cache's hit ratio minus the first's, with its confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Difference {
     /// The most likely value.
     pub mean: f64,
-    /// It is not below this.
+    /// The lower bound.
     pub low: f64,
-    /// Nor above this.
+    /// The upper bound.
     pub high: f64,
 }
 
-/// What follows.
+/// The result of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing yet.
+    /// There is not enough evidence yet.
     Open,
-    /// The other one is better, by enough.
+    /// The second cache is better by at least the minimum gain.
     Better,
     /// It is worse.
     Worse,
-    /// It is not better by enough.
+    /// It is not better by the minimum gain.
     Alike,
 }
 
-/// Sums over pairs of blocks so far apart.
+/// Sums over the pairs of blocks at one lag.
 #[derive(Clone, Copy, Debug, Default)]
 struct Products {
     both: f64,
@@ -126,7 +124,7 @@ struct Products {
 /// Two caches side by side.
 #[derive(Clone, Debug)]
 pub struct Comparison {
-    /// How often one may be wrong.
+    /// The probability of a wrong verdict.
     alpha: f64,
     blocks: u64,
     requests: f64,
@@ -136,7 +134,7 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Nothing is known yet; the bounds may fail in this share of all comparisons.
+    /// Starts a comparison whose bounds fail with a probability of `alpha`.
     pub fn new(alpha: f64) -> Comparison {
         Comparison {
             alpha: alpha.clamp(1e-12, 0.5),
@@ -148,7 +146,7 @@ impl Comparison {
         }
     }
 
-    /// Adds a block: the requests, and how many of them each cache had. One without requests says nothing.
+    /// Adds a block: the requests, and the hits of each cache. A block without requests is ignored.
     pub fn add(&mut self, requests: u64, one: u64, other: u64) {
         if requests == 0 {
             return;
@@ -167,29 +165,29 @@ impl Comparison {
         self.more += more;
     }
 
-    /// What can be said now; `None`: nothing yet.
+    /// Returns the difference so far, or `None` if there are too few blocks.
     pub fn difference(&self) -> Option<Difference> {
         if self.blocks < MIN_BLOCKS {
             return None;
         }
         let mean = self.more / self.requests;
-        // How far blocks are from the mean, and how much that resembles those before (Newey and West).
+        // The variance of the blocks, corrected for autocorrelation (Newey and West).
         let covariance = |lag: &Products| lag.both - mean * lag.mixed + mean * mean * lag.requests;
         let own = covariance(&self.products[0]);
         let shared = self.products.iter().enumerate().skip(1);
         let shared: f64 =
             shared.map(|(lag, products)| (1.0 - lag as f64 / (LAGS + 1) as f64) * covariance(products)).sum();
         let blocks = self.blocks as f64;
-        // With few blocks the spread is known badly.
+        // With few blocks, the estimate of the variance is poor.
         let spread = (own + 2.0 * shared).max(own) / blocks * (1.0 + 120.0 / blocks);
         let double = -2.0 * self.alpha.ln();
-        let steps = blocks * (double + (double + 1.0).ln()) / CLOSEST + 1.0;
+        let steps = blocks * (double + (double + 1.0).ln()) / TUNED_BLOCKS + 1.0;
         let wide = 2.0 * steps / (steps - 1.0) * (steps.sqrt() / self.alpha).ln();
         let width = (blocks * spread * wide).sqrt() / self.requests;
         Some(Difference { mean, low: mean - width, high: mean + width })
     }
 
-    /// What follows, if the other one is to be better by so much at least.
+    /// Returns the verdict for this minimum gain.
     pub fn verdict(&self, least: f64) -> Verdict {
         match self.difference() {
             Some(difference) if difference.low > 0.0 && difference.mean >= least => Verdict::Better,
@@ -200,8 +198,8 @@ impl Comparison {
     }
 }
 
-/// A candidate beside its control. A gain that is large at first and then shrinks, as the control learns too, looks like noise
-/// around its mean: so who wins the blocks is tested as well, each test with half of the chance to be wrong.
+/// Compares a candidate with its control. A gain that shrinks as the control learns looks like noise around its mean. So the
+/// share of the blocks won is tested too, and each test gets half of the error probability.
 #[derive(Clone, Debug)]
 pub struct Contest {
     hits: Comparison,
@@ -210,7 +208,7 @@ pub struct Contest {
 }
 
 impl Contest {
-    /// Nothing is known yet; equals may be told apart in this share of all contests.
+    /// Starts a contest that finds a difference between equal caches with a probability of `alpha`.
     pub fn new(alpha: f64) -> Contest {
         Contest { hits: Comparison::new(alpha / 2.0), wins: Comparison::new(alpha / 2.0), won: 0 }
     }
@@ -238,7 +236,7 @@ impl Contest {
         1.0 - self.hits.alpha
     }
 
-    /// What follows, if the candidate is to be better by so much at least.
+    /// Returns the verdict for this minimum gain.
     pub fn verdict(&self, least: f64) -> Verdict {
         let mean = self.hits.difference().map_or(0.0, |difference| difference.mean);
         match (self.hits.verdict(least), self.wins.verdict(0.0)) {
@@ -250,7 +248,7 @@ impl Contest {
 }
 
 impl std::fmt::Display for Contest {
-    /// What was found.
+    /// Describes the result.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Some(found) = self.hits.difference() else {
             return f.write_str("too few reads to compare");
@@ -284,18 +282,18 @@ mod tests {
     }
     use predis_types::{Rng, SplitMix64};
 
-    /// Requests a minute, a million a day, as each minute has them; and the share of them that the caches disagree on.
+    /// The requests of a minute at a million a day, and the share of them on which the caches disagree.
     const REQUESTS: u64 = 694;
     const DISPUTED: f64 = 0.04;
 
-    /// A number around 0, spread nearly as the normal distribution is, with a variance of 1.
+    /// Returns an approximately normal number with a mean of 0 and a variance of 1.
     fn normal(rng: &mut SplitMix64) -> f64 {
         let sum: u64 = (0..3).map(|_| rng.next_u64() >> 11).sum();
         (sum as f64 / (1u64 << 53) as f64 - 1.5) * 2.0
     }
 
-    /// Looks every minute of so many; how often each verdict was the first one. What one minute favours, the next ones do,
-    /// too, a little.
+    /// Runs comparisons that are read every minute, and counts their first verdicts. Consecutive minutes are slightly
+    /// correlated.
     fn trials(count: u32, minutes: u64, gain: f64) -> [u32; 3] {
         let mut rng = SplitMix64::new(5);
         let mut first = [0; 3];

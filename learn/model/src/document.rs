@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn the_error_names_the_defect() {
         let text = written();
         let refused = |text: &str| Document::read(text).map(|read| read.id).unwrap_err();
         assert_eq!(refused(&text[..text.len() / 2]), Unusable::CutOff);

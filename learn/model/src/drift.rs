@@ -1,4 +1,4 @@
-//! Whether the traffic is still what it was, by several tests at once.
+//! Detects drift in the traffic, with several tests at once.
 //!
 //! ```text
 //!   reads --> windows of 1000, each beside the first ones
@@ -9,9 +9,9 @@
 //! ```
 //! Miss costs have a test of their own, in `costs.rs`, because they can change while the reads stay the same.
 //!
-//! With so many reads any change is significant: a test votes if the change is large, too, and larger than windows differ
-//! anyway. Where they differ much, a large change counts once it has lasted twice as long as those that passed. Does not
-//! know what follows from a drift.
+//! With this many reads any change is significant. So a test votes only if the change is also large, and larger than the
+//! usual difference between windows. In bursty traffic, a large change counts once it has lasted twice as long as the
+//! earlier ones that passed.
 
 mod adwin;
 mod ages;
@@ -27,25 +27,25 @@ pub use ks::{KolmogorovSmirnov, MAX_SAMPLES, distance, kolmogorov_smirnov};
 pub use psi::{LEAST_SAMPLES, TooFewSamples, population_stability};
 pub use thresholds::Thresholds;
 
-/// How many requests a window has.
+/// The number of reads in a window.
 pub const WINDOW: usize = 1_000;
 
-/// Of the first windows, so many are what later ones are compared with.
-const FIRST: usize = 4;
+/// The number of windows that form the baseline.
+const BASELINE_WINDOWS: usize = 4;
 
-/// So many more show how much windows differ anyway.
-const CALM: u32 = 5;
+/// The number of further windows that show the usual difference.
+const CALIBRATION_WINDOWS: u32 = 5;
 
-/// In so many windows in a row the tests must agree.
-const IN_A_ROW: u32 = 3;
+/// The number of consecutive windows in which the tests must agree.
+const CONSECUTIVE_WINDOWS: u32 = 3;
 
-/// For so many windows a change must last that is large but not unusual, at least and at most; and what is left of that after a
-/// window without one.
-const PATIENCE: (f64, f64) = (10.0, 512.0);
-const PATIENCE_KEPT: f64 = 0.999;
+/// The bounds on the number of windows for which a large but not unusual change must last, and the part of that number which
+/// is left after a window without one.
+const MIN_DURATION_BOUNDS: (f64, f64) = (10.0, 512.0);
+const MIN_DURATION_DECAY: f64 = 0.999;
 
-/// That ADWIN found a change counts for so many windows: it sees one once.
-const REMEMBERED: u32 = 4;
+/// ADWIN reports a change only once, so its vote lasts for this many windows.
+const ADWIN_VOTE_WINDOWS: u32 = 4;
 
 /// Sizes within this factor are the same. An entry's size includes its key, so equal values differ by a few bytes.
 const SIZE_TOLERANCE: f64 = 1.25;
@@ -53,15 +53,15 @@ const SIZE_TOLERANCE: f64 = 1.25;
 /// Ages fall into bins by their octave.
 const BINS: usize = 40;
 
-/// The chance below which a distance is significant: 5 % over a million tests (Bonferroni).
+/// The p-value below which a distance is significant: 5 % over a million tests (Bonferroni).
 const SIGNIFICANT: f64 = 5e-8;
 
 /// One read.
 #[derive(Clone, Copy, Debug)]
 pub struct Read {
-    /// How many requests before its key was last read, unless that is very long ago.
+    /// The number of reads since its key was last read, unless that was very long ago.
     pub age: Option<f64>,
-    /// What the key takes of the budget.
+    /// The key's share of the budget.
     pub size: u64,
     /// The hits that a model expects of it for each request that it stays.
     pub prediction: Option<f64>,
@@ -69,12 +69,12 @@ pub struct Read {
     pub hit: bool,
 }
 
-/// What the tests say of a window.
+/// The scores of the tests for one window.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Scores {
-    /// How far ages are from those of the first windows, and sizes; by Kolmogorov and Smirnov.
+    /// The Kolmogorov-Smirnov distance of the ages from the baseline.
     pub ages: f64,
-    /// The same of sizes.
+    /// The same for the sizes.
     pub sizes: f64,
     /// The population stability index of the ages.
     pub stability: f64,
@@ -84,11 +84,11 @@ pub struct Scores {
     pub loss: f64,
     /// By how many octaves miss costs have changed relative to each other.
     pub costs: f64,
-    /// Whether ADWIN found lately that the hit ratio has changed.
+    /// Whether ADWIN has recently found a change in the hit ratio.
     pub has_turned: bool,
 }
 
-/// How much a score used to be.
+/// The usual level of a score.
 #[derive(Clone, Copy, Debug, Default)]
 struct Usual {
     count: f64,
@@ -108,24 +108,24 @@ impl Usual {
         (self.squares / (self.count - 1.0).max(1.0)).sqrt()
     }
 
-    /// Adds a score that may be of a change that was not noticed: it counts as one that is a little high at most.
-    fn add_warily(&mut self, score: f64) {
+    /// Adds a score that may belong to an undetected change, so it is capped a little above the usual level.
+    fn add_capped(&mut self, score: f64) {
         self.add(score.min(self.mean + 2.0 * self.deviation()));
     }
 
-    /// Whether it is much more than it used to be.
+    /// Returns true if a score is far above the usual level.
     fn is_exceeded(&self, score: f64) -> bool {
         score > self.mean + 3.0 * self.deviation()
     }
 }
 
-/// Some requests.
+/// The reads of one window.
 #[derive(Clone, Debug, Default)]
 struct Window {
     ages: Vec<f64>,
     sizes: Vec<f64>,
     hits: u32,
-    /// How many predictions there were, and the sum of their octaves.
+    /// The number of predictions, and the sum of their octaves.
     predictions: (f64, f64),
 }
 
@@ -158,18 +158,18 @@ pub struct Drift {
     adwin: Adwin,
     usual: [Usual; 4],
     calm: u32,
-    /// In how many windows in a row the tests agreed.
+    /// The number of consecutive windows in which the tests have agreed.
     agreed: u32,
-    /// In how many in a row the change was large, and in how many it must be.
+    /// The number of consecutive windows with a large change, and the number that is required.
     lasted: f64,
-    patience: f64,
+    min_duration: f64,
     scores: Scores,
-    /// For how many windows more it counts that ADWIN found a change.
+    /// The number of windows for which ADWIN's vote still counts.
     turned: u32,
 }
 
 impl Drift {
-    /// Nothing was seen yet.
+    /// Creates a detector without a baseline.
     pub fn new(thresholds: Thresholds) -> Drift {
         Drift {
             thresholds,
@@ -180,13 +180,13 @@ impl Drift {
             calm: 0,
             agreed: 0,
             lasted: 0.0,
-            patience: PATIENCE.0,
+            min_duration: MIN_DURATION_BOUNDS.0,
             scores: Scores::default(),
             turned: 0,
         }
     }
 
-    /// What the tests said last.
+    /// Returns the latest scores.
     pub fn scores(&self) -> Scores {
         self.scores
     }
@@ -196,20 +196,21 @@ impl Drift {
         self.thresholds
     }
 
-    /// Changes from where on the tests vote.
+    /// Sets the thresholds above which the tests vote.
     pub fn set_thresholds(&mut self, thresholds: Thresholds) {
         self.thresholds = thresholds;
     }
 
-    /// Compares with what comes from now on.
-    pub fn begin_anew(&mut self) {
+    /// Makes the traffic that follows the baseline.
+    pub fn reset_baseline(&mut self) {
         self.note_end();
-        *self = Drift { scores: self.scores, patience: self.patience, ..Drift::new(self.thresholds) };
+        *self = Drift { scores: self.scores, min_duration: self.min_duration, ..Drift::new(self.thresholds) };
     }
 
-    /// Sees a read; whether the traffic has changed. It is compared with what it is from then on.
+    /// Adds a read. Returns true if the traffic has drifted, in which case the new traffic becomes the baseline.
     pub fn see(&mut self, read: &Read) -> bool {
-        let window = if self.first.ages.len() < FIRST * WINDOW { &mut self.first } else { &mut self.now };
+        let window =
+            if self.first.ages.len() < BASELINE_WINDOWS * WINDOW { &mut self.first } else { &mut self.now };
         window.ages.push(read.age.unwrap_or(NEVER));
         window.sizes.push(read.size as f64);
         window.hits += u32::from(read.hit);
@@ -217,30 +218,32 @@ impl Drift {
             window.predictions = (window.predictions.0 + 1.0, window.predictions.1 + prediction.log2());
         }
         if self.adwin.add(f64::from(u8::from(read.hit))) {
-            self.turned = REMEMBERED;
+            self.turned = ADWIN_VOTE_WINDOWS;
         }
         if self.now.ages.len() < WINDOW {
             return false;
         }
-        let is_drift = self.judge();
+        let is_drift = self.evaluate();
         self.now = Window::default();
         if is_drift {
-            self.begin_anew();
+            self.reset_baseline();
         }
         is_drift
     }
 
-    /// A large change is over, or there was none.
+    /// Records that a window had no large change.
     fn note_end(&mut self) {
         let lasted = std::mem::take(&mut self.lasted);
-        self.patience = (self.patience * PATIENCE_KEPT).max(2.0 * lasted).clamp(PATIENCE.0, PATIENCE.1);
+        self.min_duration = (self.min_duration * MIN_DURATION_DECAY)
+            .max(2.0 * lasted)
+            .clamp(MIN_DURATION_BOUNDS.0, MIN_DURATION_BOUNDS.1);
     }
 
-    fn judge(&mut self) -> bool {
+    fn evaluate(&mut self) -> bool {
         let (first, now) = (&self.first, &self.now);
-        // A part of the first ones suffices.
-        let [ages, sizes] =
-            [&first.ages, &first.sizes].map(|all| all.iter().copied().step_by(FIRST).collect::<Vec<_>>());
+        // A part of the baseline is enough.
+        let [ages, sizes] = [&first.ages, &first.sizes]
+            .map(|all| all.iter().copied().step_by(BASELINE_WINDOWS).collect::<Vec<_>>());
         let scores = Scores {
             ages: distance(&ages, &now.ages).unwrap_or_default(),
             sizes: ks::distance_beyond(SIZE_TOLERANCE, &sizes, &now.sizes),
@@ -255,7 +258,7 @@ impl Drift {
         };
         (self.scores, self.turned) = (scores, self.turned.saturating_sub(1));
         let found = [scores.ages.max(scores.sizes), scores.stability, scores.predictions, scores.loss];
-        if self.calm < CALM {
+        if self.calm < CALIBRATION_WINDOWS {
             self.calm += 1;
             self.usual.iter_mut().zip(found).for_each(|(usual, score)| usual.add(score));
             return false;
@@ -271,8 +274,8 @@ impl Drift {
         let is_agreed = (tests[0] || tests[1])
             && tests.into_iter().chain([scores.has_turned]).filter(|vote| *vote).count() >= votes;
         if !is_agreed {
-            // What changes slowly is usual in time.
-            self.usual.iter_mut().zip(found).for_each(|(usual, score)| usual.add_warily(score));
+            // A slow change becomes the usual level in time.
+            self.usual.iter_mut().zip(found).for_each(|(usual, score)| usual.add_capped(score));
         }
         self.agreed = if is_agreed { self.agreed + 1 } else { 0 };
         let large = found.into_iter().zip(least).filter(|(score, least)| score > least).count();
@@ -283,6 +286,6 @@ impl Drift {
         } else {
             self.note_end();
         }
-        self.agreed == IN_A_ROW || self.lasted >= self.patience
+        self.agreed == CONSECUTIVE_WINDOWS || self.lasted >= self.min_duration
     }
 }

@@ -360,7 +360,7 @@ impl Shadows {
     fn warm_up(&mut self) {
         self.warm_after = Some(self.lru().evictions());
         self.ages = Ages::default();
-        self.drift.begin_anew();
+        self.drift.reset_baseline();
         self.baselines.restart(self.share);
     }
 

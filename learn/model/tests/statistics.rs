@@ -1,4 +1,4 @@
-//! Holds the tests of drift against what SciPy and River say: `golden/make.py` makes the file.
+//! Checks the drift tests against the results of SciPy and River, which `golden/make.py` records.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_that_left_are_remembered_and_few_others() {
+    fn the_last_victims_are_remembered_with_few_false_positives() {
         for budget in [100u64, 20_000] {
             let pool = Pool::new(PolicyKind::S3fifo, 1, budget);
             let mut ghost = Ghost::<0>::default();
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn under_a_smaller_budget_it_is_made_for_those_that_stay() {
+    fn a_smaller_budget_shrinks_the_table_to_the_remaining_entries() {
         let (pool, mut ghost) = (Pool::new(PolicyKind::S3fifo, 1, 12_000), Ghost::<0>::default());
         pool.charge(0, 12_000, 12_000);
         ghost.set_entries(12_000);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_partition_remembers_is_forgotten_while_others_go_on() {
+    fn the_ghosts_of_an_idle_partition_expire_while_others_evict() {
         let pool = Pool::new(PolicyKind::S3fifo, 2, 64);
         let (mut still, mut busy) = (Ghost::<0>::default(), Ghost::<0>::default());
         let key = |hash| Key { hash, cost: 1, expire_at_ms: None };

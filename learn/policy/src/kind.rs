@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_parse_back_and_others_are_refused() {
+    fn names_parse_back_and_others_are_rejected() {
         for kind in PolicyKind::every() {
             assert_eq!((kind.to_string().parse(), kind.redis_name().parse()), (Ok(kind), Ok(kind)));
         }

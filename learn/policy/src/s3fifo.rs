@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn main_gives_way_when_it_is_over_its_share_or_small_is_empty() {
+    fn main_is_evicted_from_when_it_exceeds_its_share_or_small_is_empty() {
         let usage = |small, main| Usage { budget: 100, used: [small, main, 0], items: [small, main, 0] };
         assert_eq!(class(&usage(10, 90)), SMALL);
         assert_eq!(class(&usage(9, 91)), MAIN);

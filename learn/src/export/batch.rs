@@ -1,9 +1,9 @@
-//! The bytes of one access log.
+//! Encodes one access log.
 //!
 //! ```text
 //!   | "PREDISA1" | nonce 12 | AES-256-GCM of gzip of CSV, with the first 8 bytes as associated data | tag 16 |
 //! ```
-//! The CSV has numbers and names of commands, and no text of users. Does not know files.
+//! The CSV has only numbers and command names, and no text from users.
 
 use std::io::{self, BufWriter, Write};
 
@@ -14,9 +14,9 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 const MAGIC: &[u8; 8] = b"PREDISA1";
 
-const HEAD: &str = "time,key,size,command,hit,latency_ns,tenant,node,arm";
+const HEADER: &str = "time,key,size,command,hit,latency_ns,tenant,node,arm";
 
-/// Events on their way into a file.
+/// The events of one file.
 pub(super) struct Batch {
     csv: BufWriter<GzEncoder<Vec<u8>>>,
     pub(super) events: u64,
@@ -31,7 +31,7 @@ impl Default for Batch {
 impl Batch {
     pub(super) fn add(&mut self, node: u64, event: &AccessEvent) -> io::Result<()> {
         if self.events == 0 {
-            writeln!(self.csv, "{HEAD}")?;
+            writeln!(self.csv, "{HEADER}")?;
         }
         let AccessEvent { at_us, tenant_id, command, key_hash, hit, size_bytes, latency_ns, on_trial } =
             event;
@@ -46,7 +46,7 @@ impl Batch {
         Ok(())
     }
 
-    /// All that a file has.
+    /// Returns the contents of the file.
     pub(super) fn seal(self, key: &[u8; 32]) -> io::Result<Vec<u8>> {
         let (mut body, mut nonce) = (self.csv.into_inner()?.finish()?, [0; NONCE_LEN]);
         let sealed = SystemRandom::new().fill(&mut nonce).and_then(|()| {

@@ -1,5 +1,5 @@
-//! The folder of access logs. It is opened once, without following a link, and every file is named relative to that: nothing is
-//! written or removed elsewhere, whatever becomes of the path. Does not know what is in a file.
+//! The folder of access logs. It is opened once, without following a symbolic link, and every file is named relative to that
+//! handle. So nothing is written or removed elsewhere, even if the path changes.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -13,22 +13,22 @@ const PREFIX: &str = "access_log_";
 const STAMP: &str = "%Y%m%d_%H%M%S";
 const SUFFIX: &str = ".csv.gz.enc";
 
-/// What a file is called until it is whole.
+/// The name of a file until it is complete.
 const PARTIAL: &str = ".partial";
 
-/// Why nothing can be exported.
+/// Why an export has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
-    /// The path, named first, may lead out of the root.
+    /// The path may lead out of the root.
     #[error("the export path {0} must be inside {1} and must not contain `..` or a symbolic link")]
     Outside(PathBuf, PathBuf),
-    /// Another process writes there.
+    /// Another process has locked the folder.
     #[error("another collector is already writing to {0}")]
     InUse(PathBuf),
-    /// The disk must keep so many bytes free.
+    /// The disk must keep this many bytes free.
     #[error("writing to {0} would leave less than {1} bytes of free disk space: buffering files in memory")]
     Full(PathBuf, u64),
-    /// The system refused.
+    /// A system call has failed.
     #[error("cannot write to {0}: {1}")]
     Io(PathBuf, io::Error),
 }
@@ -42,14 +42,14 @@ pub(super) struct Log {
     pub(super) size_bytes: u64,
 }
 
-/// The folder, held for this process alone.
+/// A folder that this process has locked.
 pub struct Folder {
     directory: File,
     pub(super) path: PathBuf,
 }
 
 impl Folder {
-    /// Opens a folder within `root`; what is missing of it is made, for its owner alone.
+    /// Opens a folder within `root`. Missing directories are created, with access only for their owner.
     ///
     /// # Errors
     /// See [`ExportError`].
@@ -83,9 +83,9 @@ impl Folder {
         Ok(fs::fstatvfs(&self.directory).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))?)
     }
 
-    /// Writes a log whole or not at all, and over no other; its name.
+    /// Writes a log atomically, without replacing another, and returns its name.
     pub(super) fn write(&self, at_ms: u64, bytes: &[u8]) -> io::Result<String> {
-        // One may be left of a write that failed.
+        // A failed write may have left this file.
         let _ = self.remove(PARTIAL);
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let mut file = File::from(fs::openat(&self.directory, PARTIAL, flags, Mode::RUSR | Mode::WUSR)?);
@@ -101,7 +101,7 @@ impl Folder {
         Ok(name)
     }
 
-    /// The logs, the oldest first. Other files are nobody's business here.
+    /// Returns the logs, oldest first. Other files are ignored.
     pub(super) fn logs(&self) -> io::Result<Vec<Log>> {
         let log = |name: &str| {
             let (at, _) =

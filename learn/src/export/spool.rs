@@ -1,6 +1,4 @@
-//! From events to files: batches wait in memory while the disk fails, old files go, and what is lost is counted.
-//!
-//! Does not know where events come from.
+//! Turns events into files. Batches wait in memory while the disk fails, old files are removed, and lost events are counted.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,30 +9,30 @@ use super::batch::Batch;
 use super::folder::{ExportError, Folder};
 use crate::time::Time;
 
-/// A file is written early when it has so many events.
+/// A file is written early once it has this many events.
 const BATCH_EVENTS: u64 = 1_000_000;
 
-/// What files may take.
+/// The limits on the files.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// For how long one is kept.
+    /// The retention time of a file.
     pub keep_ms: u64,
-    /// How much all may take of the disk; the newest is always kept.
+    /// The maximum size of all files. The newest is always kept.
     pub keep_bytes: u64,
-    /// How much of the disk must stay free.
+    /// The disk space that must stay free.
     pub free_bytes: u64,
-    /// How much may wait in memory for the disk.
+    /// The maximum size of the files that wait in memory.
     pub waiting_bytes: usize,
 }
 
-/// What became of the events.
+/// The results of an export.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// The files that were written.
     pub files: u64,
     /// The events in them.
     pub written: u64,
-    /// Those that were sampled and are in no file.
+    /// The events that were sampled, but are in no file.
     pub dropped: u64,
 }
 
@@ -45,7 +43,7 @@ struct Waiting {
     bytes: Vec<u8>,
 }
 
-/// The way into one folder.
+/// Writes events to one folder.
 pub struct Spool {
     folder: Folder,
     key: [u8; 32],
@@ -56,7 +54,7 @@ pub struct Spool {
 }
 
 impl Spool {
-    /// One that encrypts with this key.
+    /// Creates a spool that encrypts with this key.
     pub fn new(folder: Folder, key: [u8; 32], limits: Limits) -> Spool {
         Spool {
             folder,
@@ -68,7 +66,7 @@ impl Spool {
         }
     }
 
-    /// Adds events of a node, before which so many were lost.
+    /// Adds a node's events. `lost` is the number that it has dropped before them.
     pub(super) fn add(&mut self, node: u64, events: &[AccessEvent], lost: u64) {
         self.count_dropped(
             lost,
@@ -82,7 +80,7 @@ impl Spool {
         self.batch.events >= BATCH_EVENTS
     }
 
-    /// Makes a file of what was added, writes all that waits, and removes what is too old or too much.
+    /// Ends the current batch, writes all waiting files, and removes those that exceed the limits.
     pub(super) fn close_batch(&mut self, time: &Time) -> Result<(), ExportError> {
         let events = self.batch.events;
         if events > 0 {
@@ -97,12 +95,12 @@ impl Spool {
         {
             self.count_dropped(oldest.events, "the in-memory buffer of unwritten files is full");
         }
-        // By the earlier of the two no jump of the clock, either way, removes a file before its time.
+        // With the earlier of the two times, no jump of the clock removes a file too soon.
         let removed = self.remove_old(time.steady_ms().min(time.wall_ms()));
         written.and(removed.map_err(|error| ExportError::Io(self.folder.path.clone(), error)))
     }
 
-    /// Gives up what still waits.
+    /// Drops the files that are still waiting.
     pub(super) fn finish(mut self) -> Counts {
         self.count_dropped(
             self.waiting.iter().map(|file| file.events).sum(),

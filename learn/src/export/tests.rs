@@ -1,4 +1,4 @@
-//! Files on a real disk: where they may be, what they have, and what a failure or a jump of the clock does.
+//! Tests of the access logs on a real disk: their location and contents, failures, and jumps of the clock.
 
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
@@ -46,7 +46,7 @@ impl Rig {
 }
 
 #[test]
-fn a_file_is_its_owners_and_opens_as_described() {
+fn a_file_is_private_and_has_the_documented_format() {
     let mut rig = Rig::new();
     rig.export().unwrap();
     let path = rig.root.path().join("access_log_20000229_000000.csv.gz.enc");
@@ -98,7 +98,7 @@ fn files_wait_while_the_disk_fails_and_what_cannot_wait_is_counted() {
 }
 
 #[test]
-fn old_logs_go_but_not_for_a_jump_of_the_clock_and_other_files_never() {
+fn only_expired_logs_are_removed_even_if_the_clock_jumps() {
     let mut rig = Rig::new();
     fs::write(rig.root.path().join("access_log_19990101_000000.txt"), "notes").unwrap();
     rig.export().unwrap();

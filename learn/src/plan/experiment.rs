@@ -3,9 +3,9 @@
 use predis_model::comparison::{Contest, MIN_BLOCKS, Objective, Verdict};
 use predis_proto::admin::{ExperimentCriteria, ExperimentReport, ModelOrigin};
 
-use super::look::{Blocks, Look, sum_protected_reads};
 use super::progress::{Block, History, MAX_POINTS, compare_origin_times, explain};
-use super::{Step, Terms};
+use super::snapshot::{Blocks, Snapshot, sum_protected_reads};
+use super::{Step, TrainerSettings};
 use crate::evidence::{self, Origin};
 
 /// The probability that a verdict is wrong.
@@ -42,13 +42,13 @@ pub(super) struct Experiment {
 }
 
 impl Experiment {
-    pub(super) fn new(id: &str, tenant: &str, look: &Look) -> Experiment {
+    pub(super) fn new(id: &str, tenant: &str, snapshot: &Snapshot) -> Experiment {
         Experiment {
             id: id.to_owned(),
-            control: look.model_in_force(tenant).map(str::to_owned),
-            objective: look.objective(tenant),
-            began_ms: look.at_ms,
-            ready_ms: look.at_ms,
+            control: snapshot.model_in_force(tenant).map(str::to_owned),
+            objective: snapshot.objective(tenant),
+            began_ms: snapshot.at_ms,
+            ready_ms: snapshot.at_ms,
             blocks: Blocks::default(),
             contest: Contest::new(ALPHA),
             trial_blocks: 0,
@@ -56,7 +56,7 @@ impl Experiment {
             trial_extra_saved_us: 0,
             history: History::new(MAX_POINTS),
             trial_began_at_ms: None,
-            origin: look.model(id).and_then(|model| Origin::of_document(&model.document)).map(Into::into),
+            origin: snapshot.model(id).and_then(|model| Origin::of_document(&model.document)).map(Into::into),
         }
     }
 
@@ -66,9 +66,9 @@ impl Experiment {
 
     /// Returns true if the blocks so far no longer count: the objective has changed, or the production model has, in which case
     /// the nodes have restarted both arms.
-    pub(super) fn is_outdated(&self, tenant: &str, look: &Look) -> bool {
-        self.control.as_deref() != look.model_in_force(tenant)
-            || look.have_all_replied() && self.objective != look.objective(tenant)
+    pub(super) fn is_outdated(&self, tenant: &str, snapshot: &Snapshot) -> bool {
+        self.control.as_deref() != snapshot.model_in_force(tenant)
+            || snapshot.have_all_replied() && self.objective != snapshot.objective(tenant)
     }
 
     /// Returns true if the model has been behind its control since it began to manage real keys.
@@ -95,54 +95,57 @@ impl Experiment {
     /// Adds the reads since the last poll, and returns the step that follows from them.
     pub(super) fn next(
         &mut self,
-        terms: &Terms,
+        settings: &TrainerSettings,
         tenant: &str,
-        look: &Look,
+        snapshot: &Snapshot,
         has_real_keys: bool,
         has_drifted: bool,
     ) -> Option<Step> {
-        self.compare(tenant, look);
+        self.compare(tenant, snapshot);
         if !has_real_keys {
             self.trial_blocks = 0;
             self.trial_extra_hits = 0;
             self.trial_extra_saved_us = 0;
         }
-        self.trial_began_at_ms = look.model(&self.id).and_then(|model| Some(model.trial?.began_at_ms));
+        self.trial_began_at_ms = snapshot.model(&self.id).and_then(|model| Some(model.trial?.began_at_ms));
         let id = self.id.clone();
         let reason = self.results();
-        let age_ms = look.at_ms - self.began_ms;
-        if let Some(node) = look.node_without(&id) {
+        let age_ms = snapshot.at_ms - self.began_ms;
+        if let Some(node) = snapshot.node_without(&id) {
             let reason = format!("node {node} could not verify the model");
-            return (look.at_ms >= self.ready_ms + VERIFY_TIMEOUT_MS).then_some(Step::Refuse { id, reason });
+            return (snapshot.at_ms >= self.ready_ms + VERIFY_TIMEOUT_MS)
+                .then_some(Step::Reject { id, reason });
         }
-        self.ready_ms = look.at_ms;
-        let scores =
-            look.judgements(tenant).filter(|(_, of)| of.candidate == id).flat_map(|(_, of)| &of.scores);
+        self.ready_ms = snapshot.at_ms;
+        let scores = snapshot
+            .shadow_reports(tenant)
+            .filter(|(_, of)| of.candidate == id)
+            .flat_map(|(_, of)| &of.scores);
         let protected = scores.filter(|score| score.name == "candidate").map(|score| score.protected_reads);
         if let Some(reason) = sum_protected_reads(protected).describe_loss() {
-            return Some(Step::Refuse { id, reason });
+            return Some(Step::Reject { id, reason });
         }
-        let &Terms { share, longest_ms, .. } = terms;
-        match self.contest.verdict(terms.least_gain) {
-            Verdict::Better if look.have_all_replied() && !has_real_keys => {
-                Some(Step::Try { id, share, longest_ms, reason })
+        let &TrainerSettings { share, max_duration_ms, .. } = settings;
+        match self.contest.verdict(settings.min_gain) {
+            Verdict::Better if snapshot.have_all_replied() && !has_real_keys => {
+                Some(Step::StartExperiment { id, share, max_duration_ms, reason })
             }
             Verdict::Better
-                if look.have_all_replied()
+                if snapshot.have_all_replied()
                     && self.trial_blocks >= TRIAL_BLOCKS
                     && !self.is_behind_on_real_keys() =>
             {
                 Some(Step::Promote { id, reason })
             }
-            Verdict::Worse | Verdict::Alike => Some(Step::Refuse { id, reason }),
+            Verdict::Worse | Verdict::Alike => Some(Step::Reject { id, reason }),
             // The cluster's leader ends an experiment on real keys when its time is up.
             _ if has_real_keys => None,
-            _ if age_ms >= longest_ms => Some(Step::Refuse {
+            _ if age_ms >= max_duration_ms => Some(Step::Reject {
                 id,
                 reason: format!("no conclusive result before the timeout: {reason}"),
             }),
-            _ if has_drifted && age_ms >= terms.pause_ms => {
-                Some(Step::Refuse { id, reason: format!("the workload drifted again: {reason}") })
+            _ if has_drifted && age_ms >= settings.pause_ms => {
+                Some(Step::Reject { id, reason: format!("the workload drifted again: {reason}") })
             }
             _ => None,
         }
@@ -151,8 +154,8 @@ impl Experiment {
     /// Returns the state of the test on which [`Experiment::next`] has decided. `updated_at_ms` is left at 0.
     pub(super) fn report(
         &self,
-        terms: &Terms,
-        look: &Look,
+        settings: &TrainerSettings,
+        snapshot: &Snapshot,
         promotion_obstacle: Option<&str>,
     ) -> ExperimentReport {
         let &Experiment { trial_blocks, trial_extra_hits, .. } = self;
@@ -162,16 +165,16 @@ impl Experiment {
             began_at_ms: self.began_ms,
             trial_began_at_ms: self.trial_began_at_ms,
             ended_at_ms: None,
-            verdict: evidence::Verdict::from(self.contest.verdict(terms.least_gain)).name().to_owned(),
-            explanation: explain(&self.contest, terms.least_gain),
-            waiting_for: self.waiting_for(terms, look, promotion_obstacle).unwrap_or_default(),
+            verdict: evidence::Verdict::from(self.contest.verdict(settings.min_gain)).name().to_owned(),
+            explanation: explain(&self.contest, settings.min_gain),
+            waiting_for: self.waiting_for(settings, snapshot, promotion_obstacle).unwrap_or_default(),
             criteria: Some(ExperimentCriteria {
-                min_gain: terms.least_gain,
+                min_gain: settings.min_gain,
                 confidence: self.contest.confidence(),
                 min_blocks: MIN_BLOCKS,
                 min_block_reads: BLOCK_READS,
                 min_trial_blocks: TRIAL_BLOCKS,
-                max_duration_ms: terms.longest_ms,
+                max_duration_ms: settings.max_duration_ms,
             }),
             history: self.history.points().to_vec(),
             trial_blocks,
@@ -183,20 +186,25 @@ impl Experiment {
     }
 
     /// Says what keeps the trainer from its next step, or `None` if it is taking that step.
-    fn waiting_for(&self, terms: &Terms, look: &Look, promotion_obstacle: Option<&str>) -> Option<String> {
-        if let Some(node) = look.node_without(&self.id) {
+    fn waiting_for(
+        &self,
+        settings: &TrainerSettings,
+        snapshot: &Snapshot,
+        promotion_obstacle: Option<&str>,
+    ) -> Option<String> {
+        if let Some(node) = snapshot.node_without(&self.id) {
             return Some(format!("node {node} to verify the model"));
         }
         let blocks = self.history.totals().blocks;
         let &Experiment { trial_blocks, trial_extra_hits, .. } = self;
         let more_blocks = |count: u64| format!("{count} more block{}", if count == 1 { "" } else { "s" });
-        match self.contest.verdict(terms.least_gain) {
+        match self.contest.verdict(settings.min_gain) {
             Verdict::Worse | Verdict::Alike => None,
             Verdict::Open if blocks < MIN_BLOCKS => {
                 Some(format!("{} of reads", more_blocks(MIN_BLOCKS - blocks)))
             }
             Verdict::Open => Some("more reads, which narrow the interval".to_owned()),
-            Verdict::Better if !look.have_all_replied() => Some("all nodes to reply".to_owned()),
+            Verdict::Better if !snapshot.have_all_replied() => Some("all nodes to reply".to_owned()),
             Verdict::Better if self.trial_began_at_ms.is_none() => None,
             Verdict::Better if trial_blocks < TRIAL_BLOCKS => Some(format!(
                 "{} while the model manages real keys",
@@ -215,9 +223,9 @@ impl Experiment {
         }
     }
 
-    fn compare(&mut self, tenant: &str, look: &Look) {
-        let counters =
-            look.judgements(tenant).filter(|(_, of)| of.candidate == self.id).filter_map(|(node, of)| {
+    fn compare(&mut self, tenant: &str, snapshot: &Snapshot) {
+        let counters = snapshot.shadow_reports(tenant).filter(|(_, of)| of.candidate == self.id).filter_map(
+            |(node, of)| {
                 let score = |name: &str| of.scores.iter().find(|score| score.name == name);
                 let (control, candidate) = score("control").zip(score("candidate"))?;
                 let counters = [
@@ -229,9 +237,10 @@ impl Experiment {
                     candidate.saved_us,
                 ];
                 Some((node, counters))
-            });
+            },
+        );
         if let Some(counters) = self.blocks.add(counters, BLOCK_READS) {
-            let block = Block::new(look.at_ms, self.objective, counters);
+            let block = Block::new(snapshot.at_ms, self.objective, counters);
             block.add_to(&mut self.contest);
             self.history.add(block, Some(&self.contest));
             self.trial_blocks += 1;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::look::{Blocks, Look};
+use super::snapshot::{Blocks, Snapshot};
 
 /// The minimum number of commands in a block.
 const BLOCK_COMMANDS: u64 = 200;
@@ -45,10 +45,10 @@ impl Health {
 
     /// Adds the commands since the last poll, and describes the harm if there is any. `is_exposed` is true while a new model
     /// evicts real keys.
-    pub(super) fn harm(&mut self, look: &Look, is_exposed: bool) -> Option<String> {
-        let is_recovering = self.is_recovering(look);
+    pub(super) fn harm(&mut self, snapshot: &Snapshot, is_exposed: bool) -> Option<String> {
+        let is_recovering = self.is_recovering(snapshot);
         let counters =
-            look.replies().map(|(node, of)| (node, [of.commands + of.errors, of.command_ns, of.errors]));
+            snapshot.replies().map(|(node, of)| (node, [of.commands + of.errors, of.command_ns, of.errors]));
         let block = self.blocks.add(counters, BLOCK_COMMANDS)?.map(|count| count as f64);
         if !is_exposed || self.baseline[0] == 0.0 {
             self.baseline = std::array::from_fn(|at| self.baseline[at] * BASELINE_DECAY + block[at]);
@@ -73,11 +73,11 @@ impl Health {
     }
 
     /// Records which nodes are up, and returns true if that has changed recently.
-    fn is_recovering(&mut self, look: &Look) -> bool {
-        let before = std::mem::replace(&mut self.nodes, look.nodes.keys().copied().collect());
+    fn is_recovering(&mut self, snapshot: &Snapshot) -> bool {
+        let before = std::mem::replace(&mut self.nodes, snapshot.nodes.keys().copied().collect());
         if !before.is_empty() && before != self.nodes {
-            self.recovering_until_ms = look.at_ms + RECOVERY_MS;
+            self.recovering_until_ms = snapshot.at_ms + RECOVERY_MS;
         }
-        look.at_ms < self.recovering_until_ms
+        snapshot.at_ms < self.recovering_until_ms
     }
 }

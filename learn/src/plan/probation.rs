@@ -10,8 +10,8 @@ use predis_model::comparison::{Contest, Objective, Verdict};
 use predis_proto::admin::{ExperimentPoint, Judgement, ProbationReport, ProbationScore};
 
 use super::experiment::{ALPHA, BLOCK_READS};
-use super::look::{Blocks, Look, sum_protected_reads};
 use super::progress::{Block, History, MAX_PROBATION_POINTS, compare_origin_times, with_intervals};
+use super::snapshot::{Blocks, Snapshot, sum_protected_reads};
 use crate::evidence::origin_time_scale_us;
 
 /// The smallest loss of hit ratio, weighted by the objective, that is worth a rollback, which discards what the nodes have learned.
@@ -97,9 +97,9 @@ impl Probation {
     }
 
     /// Adds the reads since the last poll. Returns the reason for a rollback, if there is one.
-    pub(super) fn evaluate(&mut self, tenant: &str, look: &Look) -> Option<String> {
-        let objective = look.objective(tenant);
-        if look.have_all_replied() && objective != self.objective {
+    pub(super) fn evaluate(&mut self, tenant: &str, snapshot: &Snapshot) -> Option<String> {
+        let objective = snapshot.objective(tenant);
+        if snapshot.have_all_replied() && objective != self.objective {
             // Hits and times cannot be added up.
             *self = Probation::new(
                 &self.id,
@@ -108,8 +108,8 @@ impl Probation {
                 std::mem::take(&mut self.earlier_fallbacks),
             );
         }
-        let scores: Vec<(u64, &ProbationScore)> = look
-            .judgements(tenant)
+        let scores: Vec<(u64, &ProbationScore)> = snapshot
+            .shadow_reports(tenant)
             .filter_map(|(node, judgement)| Some((node, self.score_in(judgement)?)))
             .collect();
         if self.objective == Objective::OriginTime {
@@ -129,13 +129,13 @@ impl Probation {
             )
         });
         if let Some(counters) = self.blocks.add(counters, BLOCK_READS) {
-            self.add(Block::new(look.at_ms, self.objective, counters));
+            self.add(Block::new(snapshot.at_ms, self.objective, counters));
         }
         let protected = sum_protected_reads(scores.iter().map(|(_, score)| score.protected_reads));
         protected
             .describe_loss()
             .or_else(|| self.significant_loss())
-            .or_else(|| self.unexplained_fallback(tenant, look))
+            .or_else(|| self.unexplained_fallback(tenant, snapshot))
     }
 
     /// Returns true if the model is losing, whether or not that is significant yet.
@@ -200,8 +200,8 @@ impl Probation {
 
     /// A fallback shows only that a conventional policy beats `learned`, which the replaced model might not change. It is
     /// therefore a reason only on a node that cannot compare the two models: one that restarted, or runs an older release.
-    fn unexplained_fallback(&self, tenant: &str, look: &Look) -> Option<String> {
-        let (node, judgement) = look.judgements(tenant).find(|(node, judgement)| {
+    fn unexplained_fallback(&self, tenant: &str, snapshot: &Snapshot) -> Option<String> {
+        let (node, judgement) = snapshot.shadow_reports(tenant).find(|(node, judgement)| {
             !judgement.stand_in.is_empty()
                 && !self.earlier_fallbacks.contains(node)
                 && self.score_in(judgement).is_none()
@@ -216,7 +216,7 @@ impl Probation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Terms;
+    use crate::TrainerSettings;
     use predis_model::shadows::PROBATION_SHADOW_MS;
     use predis_types::{Rng, SplitMix64};
 
@@ -310,6 +310,6 @@ mod tests {
 
     #[test]
     fn the_nodes_simulate_the_replaced_model_for_the_whole_probation() {
-        assert!(Terms::default().probation_ms + 60_000 <= PROBATION_SHADOW_MS);
+        assert!(TrainerSettings::default().probation_ms + 60_000 <= PROBATION_SHADOW_MS);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use predis_proto::admin::{ExperimentReport, ModelStatus, ProbationReport, ReportVersion};
 
-use super::Look;
+use super::Snapshot;
 use crate::evidence::is_under_test;
 
 /// The reports by the id of their model. `updated_at_ms` rises with every change of a report, even if the clocks of two
@@ -30,12 +30,12 @@ impl Reports {
     }
 
     /// Records the reports of the `running` experiments, and brings the others up to date with their models' status.
-    pub(super) fn update(&mut self, look: &Look, mut running: Vec<ExperimentReport>) {
-        self.0.retain(|id, _| look.model(id).is_some());
+    pub(super) fn update(&mut self, snapshot: &Snapshot, mut running: Vec<ExperimentReport>) {
+        self.0.retain(|id, _| snapshot.model(id).is_some());
         let is_running = |report: &ExperimentReport| running.iter().any(|it| it.model_id == report.model_id);
         let idle = self.iter().filter(|report| report.ended_at_ms.is_none() && !is_running(report));
         let idle = idle.filter_map(|report| {
-            let model = look.model(&report.model_id)?;
+            let model = snapshot.model(&report.model_id)?;
             let mut report = report.clone();
             if is_under_test(model.status()) {
                 "its turn: another model is being tested, or the tenant has no shadow cache for learned"
@@ -49,17 +49,21 @@ impl Reports {
         let idle: Vec<ExperimentReport> = idle.collect();
         running.extend(idle);
         for report in running {
-            self.set(report, look.at_ms);
+            self.set(report, snapshot.at_ms);
         }
     }
 
     /// Adds the figures of the `running` probations, by model id, and marks all other probations as ended.
-    pub(super) fn update_probations(&mut self, look: &Look, mut running: BTreeMap<String, ProbationReport>) {
+    pub(super) fn update_probations(
+        &mut self,
+        snapshot: &Snapshot,
+        mut running: BTreeMap<String, ProbationReport>,
+    ) {
         let changed = self.iter().filter_map(|report| {
             let probation = running.remove(&report.model_id).or_else(|| {
                 let mut ended = report.probation.clone().filter(|probation| probation.is_running)?;
                 ended.is_running = false;
-                let model = look.model(&report.model_id)?;
+                let model = snapshot.model(&report.model_id)?;
                 if model.status() != ModelStatus::Production {
                     ended.ends_at_ms = ended.ends_at_ms.min(model.changed_at_ms);
                 }
@@ -68,7 +72,7 @@ impl Reports {
             Some(ExperimentReport { probation: Some(probation), ..report.clone() })
         });
         for report in changed.collect::<Vec<_>>() {
-            self.set(report, look.at_ms);
+            self.set(report, snapshot.at_ms);
         }
     }
 

@@ -6,7 +6,7 @@ use predis_model::miniature::Miniature;
 use predis_policy::{Model, PolicyKind};
 use predis_proto::admin::{self, JudgeModelsReply, Judgement, ModelsInForce, ProbationScore, ShadowScore};
 
-use super::{Look, Plan, Step, Terms};
+use super::{Plan, Snapshot, Step, TrainerSettings};
 use crate::drill::{self, CACHE_ENTRIES, JOB_GAP_READS, Workload, hash_key};
 
 const ID: &str = "ab";
@@ -33,7 +33,7 @@ impl Simulation {
         let treatment = cache.fork();
         treatment.pool().reset_to_model(candidate, false);
         Simulation {
-            plan: Plan::new(Terms::default()),
+            plan: Plan::new(TrainerSettings::default()),
             control: cache.fork(),
             treatment,
             counts: ProbationScore { model_id: ID.into(), ..Default::default() },
@@ -60,24 +60,24 @@ impl Simulation {
                 return None;
             }
             self.now_ms += POLL_INTERVAL_MS;
-            let look = self.look();
-            let Some(step) = self.plan.next(&look).pop() else { continue };
+            let snapshot = self.snapshot();
+            let Some(step) = self.plan.next(&snapshot).pop() else { continue };
             let status = match step {
-                Step::Try { .. } => "trial",
+                Step::StartExperiment { .. } => "trial",
                 Step::Promote { .. } => "production",
-                Step::Refuse { .. } => "refused",
+                Step::Reject { .. } => "refused",
                 Step::RollBack { .. } => "rolled_back",
-                Step::Learn { .. } | Step::KeepModel { .. } => continue,
+                Step::Train { .. } | Step::KeepModel { .. } => continue,
             };
             self.model.status = status.into();
             self.model.changed_at_ms = self.now_ms;
-            if !matches!(step, Step::Try { .. }) {
+            if !matches!(step, Step::StartExperiment { .. }) {
                 return Some(step);
             }
         }
     }
 
-    fn look(&self) -> Look {
+    fn snapshot(&self) -> Snapshot {
         let ProbationScore { reads, hits, previous_hits, .. } = self.counts;
         let score =
             |name: &str, hits| ShadowScore { name: name.into(), requests: reads, hits, ..Default::default() };
@@ -90,7 +90,7 @@ impl Simulation {
         };
         let in_force = vec![ModelsInForce { candidate: ID.into(), ..Default::default() }];
         let reply = JudgeModelsReply { judgements: vec![judgement], in_force, ..Default::default() };
-        Look { at_ms: self.now_ms, models: vec![self.model.clone()], nodes: [(1, Some(reply))].into() }
+        Snapshot { at_ms: self.now_ms, models: vec![self.model.clone()], nodes: [(1, Some(reply))].into() }
     }
 }
 

@@ -6,13 +6,13 @@ use predis_model::document::short;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     /// Train a candidate model on a tenant's traffic.
-    Learn {
+    Train {
         /// The tenant's name.
         tenant: String,
         /// True after drift, when earlier traffic does not count. False for a scheduled retraining.
-        has_changed: bool,
+        is_after_drift: bool,
     },
-    /// Submit nothing. A [`Step::Learn`] ends as this if the search finds no better model.
+    /// Submit nothing. A [`Step::Train`] ends as this if the search finds no better model.
     KeepModel {
         /// The tenant's name.
         tenant: String,
@@ -20,13 +20,13 @@ pub enum Step {
         reason: String,
     },
     /// Start an experiment in which a model manages a share of the keys.
-    Try {
+    StartExperiment {
         /// The model's id.
         id: String,
         /// The share of the keys, out of 10,000.
         share: u32,
         /// The maximum duration of the experiment.
-        longest_ms: u64,
+        max_duration_ms: u64,
         /// The measurements that led to this step.
         reason: String,
     },
@@ -38,7 +38,7 @@ pub enum Step {
         reason: String,
     },
     /// Reject a model.
-    Refuse {
+    Reject {
         /// The model's id.
         id: String,
         /// The measurements that led to this step.
@@ -55,14 +55,14 @@ pub enum Step {
 
 impl Step {
     /// Describes the step for the log.
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
-            Step::Learn { tenant, has_changed } => {
-                let why = if *has_changed { "drift detected" } else { "scheduled retraining" };
+            Step::Train { tenant, is_after_drift } => {
+                let why = if *is_after_drift { "drift detected" } else { "scheduled retraining" };
                 format!("tenant {tenant}: trained a candidate model ({why})")
             }
             Step::KeepModel { tenant, reason } => format!("tenant {tenant}: no better model found: {reason}"),
-            Step::Try { id, share, reason, .. } => {
+            Step::StartExperiment { id, share, reason, .. } => {
                 format!(
                     "model {} started an experiment on {}% of the keys: {reason}",
                     short(id),
@@ -70,7 +70,7 @@ impl Step {
                 )
             }
             Step::Promote { id, reason } => format!("model {} was promoted: {reason}", short(id)),
-            Step::Refuse { id, reason } => format!("model {} was rejected: {reason}", short(id)),
+            Step::Reject { id, reason } => format!("model {} was rejected: {reason}", short(id)),
             Step::RollBack { id, reason } => format!("model {} was rolled back: {reason}", short(id)),
         }
     }

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use tonic::Code;
 
 use crate::LearnError;
-use crate::members::answer;
+use crate::members::reply_to;
 
 /// The maximum size of a reply. The largest sample can exceed gRPC's default of 4 MiB.
 const MAX_REPLY_BYTES: usize = 16 << 20;
@@ -35,7 +35,7 @@ pub(super) struct Survey {
 
 async fn request(client: Client, tenant: &str, summary_only: bool) -> Result<TrafficSampleReply, LearnError> {
     let request = TrafficSampleRequest { tenant: tenant.to_owned(), summary_only };
-    answer(client.max_decoding_message_size(MAX_REPLY_BYTES).sample(request)).await
+    reply_to(client.max_decoding_message_size(MAX_REPLY_BYTES).sample(request)).await
 }
 
 /// Returns the successful results, or the last error if there are only errors.

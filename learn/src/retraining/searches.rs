@@ -13,7 +13,7 @@ use super::samples::Survey;
 use super::{Finding, NoReplay, Trained};
 use crate::LearnError;
 use crate::members::Nodes;
-use crate::plan::{Look, Step};
+use crate::plan::{Snapshot, Step};
 
 /// The pause after a search that has failed or found too few reads. Each attempt transfers megabytes.
 const RETRY_MS: u64 = 60_000;
@@ -55,14 +55,14 @@ pub(crate) struct Searches {
 
 impl Searches {
     /// Remembers the cluster's models, and forgets the progress that is outdated or that `steps` no longer ask for.
-    pub(crate) fn update(&mut self, look: &Look, steps: &[Step]) {
-        self.archive.update(&look.models);
+    pub(crate) fn update(&mut self, snapshot: &Snapshot, steps: &[Step]) {
+        self.archive.update(&snapshot.models);
         self.tenants.retain(|name, progress| {
             let is_due =
-                steps.iter().any(|step| matches!(step, Step::Learn { tenant, .. } if tenant == name));
+                steps.iter().any(|step| matches!(step, Step::Train { tenant, .. } if tenant == name));
             match progress {
                 Progress::Found { expires_at_ms: end_ms, .. } | Progress::Paused { until_ms: end_ms } => {
-                    is_due && look.at_ms < *end_ms
+                    is_due && snapshot.at_ms < *end_ms
                 }
                 Progress::Collecting(_) | Progress::Searching(_) => is_due,
             }
@@ -78,7 +78,7 @@ impl Searches {
     pub(crate) async fn poll(
         &mut self,
         nodes: &Nodes,
-        look: &Look,
+        snapshot: &Snapshot,
         tenant: &str,
         is_after_drift: bool,
         min_gain: f64,
@@ -89,7 +89,7 @@ impl Searches {
 
         if !is_busy && let Progress::Collecting(wait) = progress {
             // A node that has just failed to reply would cost each tenant another timeout.
-            let has_replied = |node: &u64| look.nodes.get(node).is_some_and(Option::is_some);
+            let has_replied = |node: &u64| snapshot.nodes.get(node).is_some_and(Option::is_some);
             let clients: Vec<_> = nodes.clients().filter(|(node, _)| has_replied(node)).collect();
             let Some(survey) = Survey::take(clients.into_iter(), tenant).await? else {
                 return Ok(Some(Finding(Err(NoReplay::OlderRelease))));
@@ -111,15 +111,15 @@ impl Searches {
             && (self.is_synchronous || task.is_finished())
         {
             let result = task.await.unwrap_or_else(|error| Err(LearnError::SearchFailed(error.to_string())));
-            *progress = Progress::Paused { until_ms: look.at_ms + RETRY_MS };
-            let trained =
-                result?.map(|outcome| Trained::from_search(tenant, is_after_drift, &look.models, outcome));
+            *progress = Progress::Paused { until_ms: snapshot.at_ms + RETRY_MS };
+            let trained = result?
+                .map(|outcome| Trained::from_search(tenant, is_after_drift, &snapshot.models, outcome));
             if trained.is_none() && is_after_drift {
                 return Ok(None);
             }
             *progress = Progress::Found {
                 finding: Box::new(Finding(trained.ok_or(NoReplay::TooLittleTraffic))),
-                expires_at_ms: look.at_ms + CANDIDATE_LIFETIME_MS,
+                expires_at_ms: snapshot.at_ms + CANDIDATE_LIFETIME_MS,
             };
         }
 
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     fn learn(tenant: &str) -> Step {
-        Step::Learn { tenant: tenant.to_owned(), has_changed: true }
+        Step::Train { tenant: tenant.to_owned(), is_after_drift: true }
     }
 
     #[tokio::test]
@@ -147,9 +147,9 @@ mod tests {
         });
         let mut searches = Searches::default();
         searches.tenants.insert("shop".to_owned(), Progress::Searching(Task(task)));
-        searches.update(&Look::default(), &[learn("shop")]);
+        searches.update(&Snapshot::default(), &[learn("shop")]);
         assert_eq!(searches.tenants.len(), 1);
-        searches.update(&Look::default(), &[learn("other")]);
+        searches.update(&Snapshot::default(), &[learn("other")]);
         assert!(searches.tenants.is_empty() && cancelled.await.is_err());
     }
 
@@ -158,7 +158,7 @@ mod tests {
         let mut searches = Searches::default();
         searches.tenants.insert("shop".to_owned(), Progress::Paused { until_ms: 100 });
         for (at_ms, is_paused) in [(99, true), (100, false)] {
-            searches.update(&Look { at_ms, ..Look::default() }, &[learn("shop")]);
+            searches.update(&Snapshot { at_ms, ..Snapshot::default() }, &[learn("shop")]);
             assert_eq!(searches.tenants.contains_key("shop"), is_paused);
         }
     }

@@ -138,11 +138,13 @@ mod tests {
 
     #[test]
     fn the_projection_is_bounded_and_needs_a_migration_cost() {
-        let days = |mean_per_day| {
-            timeline(&prices(), mean_per_day).projection.last().map(|end| end.at / DAY_S - 4.0)
+        let days = |prices: &Prices, mean_per_day| {
+            timeline(prices, mean_per_day).projection.last().map(|end| end.at / DAY_S - 4.0)
         };
-        assert_eq!([days(0.01), days(-5.0), days(5_000.0)], [Some(365.0), Some(30.0), None]);
         let mut prices = prices();
+        assert_eq!([days(&prices, 0.01), days(&prices, -5.0)], [Some(365.0), Some(30.0)]);
+        prices.values.insert(Field::Setup, 100.0);
+        assert_eq!(days(&prices, 50.0), None, "it has paid back already");
         prices.values.remove(&Field::Setup);
         let timeline = timeline(&prices, 10.0);
         assert_eq!(

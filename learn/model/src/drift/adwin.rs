@@ -5,19 +5,19 @@
 
 use std::collections::VecDeque;
 
-/// How many buckets of one length there are before two become one.
+/// The number of buckets of one length before two are merged.
 const BUCKETS: usize = 5;
 
-/// Looks for a change at every so many values.
+/// The window is tested after every this many values.
 const CLOCK: u64 = 32;
 
-/// With up to so many values it does not look.
+/// A window with at most this many values is not tested.
 const GRACE: f64 = 10.0;
 
-/// Neither part is shorter.
+/// The minimum length of both parts of a cut.
 const SHORTEST: f64 = 5.0;
 
-/// So many values that follow each other.
+/// A run of consecutive values.
 #[derive(Clone, Copy, Debug, Default)]
 struct Part {
     count: f64,
@@ -31,7 +31,7 @@ impl Part {
         self.total / self.count
     }
 
-    /// What the means of two parts add to the spread of both together.
+    /// Returns what the difference of two parts' means adds to their combined variance.
     fn between(&self, other: &Part) -> f64 {
         let apart = self.mean() - other.mean();
         self.count * other.count * apart * apart / (self.count + other.count)
@@ -56,32 +56,32 @@ pub struct Adwin {
     has_changed: bool,
     seen: u64,
     all: Part,
-    /// Those of one value each come first; in each row the oldest is in front.
+    /// The rows of buckets, beginning with those of one value. In each row, the oldest is first.
     rows: Vec<VecDeque<Part>>,
 }
 
 impl Adwin {
-    /// An empty window; `delta` is how often a change may be seen where there is none.
+    /// Creates an empty window. `delta` is the probability of a false detection.
     pub fn new(delta: f64) -> Adwin {
         Adwin { delta, has_changed: false, seen: 0, all: Part::default(), rows: vec![VecDeque::new()] }
     }
 
-    /// How many values the window has.
+    /// Returns the number of values in the window.
     pub fn len(&self) -> usize {
         self.all.count as usize
     }
 
-    /// Whether it has none.
+    /// Returns true if the window is empty.
     pub fn is_empty(&self) -> bool {
         self.all.count == 0.0
     }
 
-    /// The mean of the window; 0 without values.
+    /// Returns the mean of the window, or 0 if it is empty.
     pub fn mean(&self) -> f64 {
         if self.is_empty() { 0.0 } else { self.all.mean() }
     }
 
-    /// Adds a value; whether the mean has changed, as far as it looked. After a change the window begins anew.
+    /// Adds a value. Returns true if a change of the mean was detected, after which the window restarts.
     pub fn add(&mut self, value: f64) -> bool {
         if self.has_changed {
             *self = Adwin::new(self.delta);
@@ -114,7 +114,7 @@ impl Adwin {
         }
     }
 
-    /// Whether there is a place where the means before and after it differ.
+    /// Returns true if the means before and after some position differ.
     fn is_cut(&self) -> bool {
         let mut before = Part::default();
         for row in self.rows.iter().rev() {

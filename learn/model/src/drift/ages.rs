@@ -1,8 +1,8 @@
-//! How long ago keys were last read, whatever a cache has kept of them: a feature that no policy changes.
+//! Tracks how long ago each key was read, whether or not it is cached. No policy changes this feature.
 
 use predis_types::mix64;
 
-/// So many keys are remembered at most; one takes the place of another.
+/// The number of keys that are remembered. A key displaces another that has the same slot.
 const SLOTS: usize = 1 << 16;
 
 /// The last reads of sampled keys. Time is counted in reads of all keys.
@@ -13,7 +13,7 @@ pub(crate) struct Ages {
 }
 
 impl Ages {
-    /// Notes a read that stands for so many; how long ago the key's last one was, if that is known.
+    /// Records a read that stands for `weight` reads. Returns the time since the key's last one, if that is known.
     pub(crate) fn read(&mut self, hash: u64, weight: f64) -> Option<f64> {
         self.last.resize(SLOTS, (0, 0.0));
         self.now += weight;
@@ -21,7 +21,7 @@ impl Ages {
         (known == hash).then_some(self.now - at)
     }
 
-    /// No age can be longer.
+    /// Returns the longest possible age.
     pub(crate) fn longest(&self) -> f64 {
         self.now
     }

@@ -1,18 +1,18 @@
-//! The Kolmogorov-Smirnov test of two samples, with the exact chance of such a distance.
+//! The two-sample Kolmogorov-Smirnov test, with the exact p-value.
 
-/// With more samples the exact chance takes too long.
+/// With more samples, the exact p-value takes too long.
 pub const MAX_SAMPLES: usize = 10_000;
 
-/// What the test says.
+/// The result of the test.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct KolmogorovSmirnov {
-    /// How far the distributions are apart, from 0 to 1.
+    /// The distance between the distributions, from 0 to 1.
     pub statistic: f64,
-    /// How often samples of one distribution are so far apart.
+    /// The probability that samples of one distribution are this far apart.
     pub p_value: f64,
 }
 
-/// Compares two samples; `None` where one is empty, has more than [`MAX_SAMPLES`], or what is no number.
+/// Compares two samples. Returns `None` if one is empty, has more than [`MAX_SAMPLES`], or contains NaN.
 pub fn kolmogorov_smirnov(one: &[f64], other: &[f64]) -> Option<KolmogorovSmirnov> {
     let statistic = distance(one, other)?;
     let (m, n) = (one.len() as u64, other.len() as u64);
@@ -20,7 +20,7 @@ pub fn kolmogorov_smirnov(one: &[f64], other: &[f64]) -> Option<KolmogorovSmirno
     Some(KolmogorovSmirnov { statistic, p_value: chance(m.max(n), m.min(n), furthest) })
 }
 
-/// The statistic alone, which is soon found.
+/// Returns only the statistic, which is quick to compute.
 pub fn distance(one: &[f64], other: &[f64]) -> Option<f64> {
     let fits = |samples: &[f64]| {
         (1..=MAX_SAMPLES).contains(&samples.len()) && !samples.iter().any(|sample| sample.is_nan())
@@ -50,7 +50,7 @@ fn sorted(samples: &[f64]) -> Vec<f64> {
     samples
 }
 
-/// The largest distance between the distributions, times the numbers of both samples.
+/// Returns the largest distance between the distributions, multiplied by the sizes of both samples.
 fn furthest(one: &[f64], other: &[f64]) -> u64 {
     let (one, other) = (sorted(one), sorted(other));
     let (mut below, mut others, mut furthest) = (0, 0, 0);
@@ -63,13 +63,14 @@ fn furthest(one: &[f64], other: &[f64]) -> u64 {
     furthest as u64
 }
 
-/// Samples of one distribution are a random way over a grid from one corner to the other: how often one gets so far from the
-/// diagonal. Of the ways to a point, those that came from the left are as many in `x + y` as it has columns.
+/// Returns the p-value. Samples of one distribution are a random path between opposite corners of a grid, and the p-value is
+/// the share of paths that get this far from the diagonal. Of the paths to a point, the share `x / (x + y)` comes from the
+/// left.
 fn chance(m: u64, n: u64, furthest: u64) -> f64 {
     if furthest == 0 {
         return 1.0;
     }
-    // For each point of the last column that is near the diagonal, the share of the ways to it that were far from it.
+    // For each point of the last column that is near the diagonal, the share of the paths to it that have been far from it.
     let mut far = vec![1.0; n as usize + 1];
     for x in 0..=m {
         let lowest = (x * n + 1).saturating_sub(furthest).div_ceil(m).min(n + 1);

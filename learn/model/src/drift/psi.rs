@@ -1,6 +1,6 @@
 //! The population stability index: how differently two samples fall into the same bins.
 
-/// Fewer samples say nothing.
+/// The minimum size of a sample.
 pub const LEAST_SAMPLES: u64 = 500;
 
 /// There are too few samples.
@@ -10,11 +10,10 @@ pub const LEAST_SAMPLES: u64 = 500;
 )]
 pub struct TooFewSamples(pub u64);
 
-/// The index of two samples, by how many of each are in every bin. In a bin that has none of one sample, half a one is
-/// taken to be.
+/// Returns the index of two samples, given their counts in each bin. An empty bin counts as half a sample.
 ///
 /// # Errors
-/// [`TooFewSamples`], for either.
+/// Returns [`TooFewSamples`] if either is too small.
 pub fn population_stability(one: &[u64], other: &[u64]) -> Result<f64, TooFewSamples> {
     let (all, all_others) = (one.iter().sum::<u64>(), other.iter().sum::<u64>());
     let fewest = all.min(all_others);
@@ -35,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn alike_is_zero_and_few_are_refused() {
+    fn equal_samples_score_zero_and_small_ones_are_rejected() {
         assert_eq!(population_stability(&[300, 200, 0], &[600, 400, 0]), Ok(0.0));
         assert_eq!(population_stability(&[499], &[900]), Err(TooFewSamples(499)));
         assert_eq!(population_stability(&[], &[]), Err(TooFewSamples(0)));

@@ -1,11 +1,11 @@
-//! The verdict of all tests together, on generated traffic of a million reads a day.
+//! Tests of drift detection on generated traffic of a million reads a day.
 
 use super::*;
 use predis_types::{Rng, SplitMix64};
 
 const DAY: u64 = 1_000_000;
 
-/// Traffic for a cache that knows the keys of the last 4000 reads.
+/// Traffic for a cache that holds the keys of the last 4000 reads.
 struct Traffic {
     rng: SplitMix64,
     used_at: Vec<u64>,
@@ -19,8 +19,8 @@ impl Traffic {
         traffic
     }
 
-    /// A read of a catalogue that is skewed so much. Its favourites change slowly, it is a fifth larger at noon than at night,
-    /// and every hour a scan of 800 keys passes.
+    /// Returns a read of a catalogue with this skew. Its popular keys change slowly, it is a fifth larger at noon than at
+    /// night, and it is scanned for 800 keys every hour.
     fn read(&mut self, skew: u32) -> Read {
         self.now += 1;
         let noon = (self.now % DAY).min(DAY - self.now % DAY);

@@ -1,13 +1,13 @@
-//! From which change on a test of drift votes, and how operators write that. Does not know the tests.
+//! The thresholds of the drift tests, and their text form.
 
 use std::str::FromStr;
 
-/// From which change on a test votes.
+/// The changes above which the tests vote for drift.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Thresholds {
     /// The Kolmogorov-Smirnov distance.
     pub distance: f64,
-    /// The population stability index; above 0.25 a change is commonly taken to be large.
+    /// The population stability index. A value above 0.25 is commonly considered large.
     pub stability: f64,
     /// By how many octaves the mean prediction has moved.
     pub predictions: f64,
@@ -20,10 +20,10 @@ pub struct Thresholds {
 }
 
 impl Thresholds {
-    /// The default, as it is written.
+    /// The default thresholds as text.
     pub const DEFAULT: &str = "distance=0.15,stability=0.25,predictions=1,loss=0.05,votes=2";
 
-    /// What can be written.
+    /// The syntax of the text form.
     pub const RULE: &str = "comma-separated NAME=NUMBER pairs, each above 0: distance and loss up to 1, stability, \
                             predictions and costs up to 100, votes a whole number up to 5";
 }
@@ -35,10 +35,10 @@ impl Default for Thresholds {
 }
 
 impl FromStr for Thresholds {
-    /// The rule.
+    /// A description of the syntax.
     type Err = &'static str;
 
-    /// What is not named has its default.
+    /// A threshold that is not named has its default.
     fn from_str(text: &str) -> Result<Thresholds, &'static str> {
         let mut read = Thresholds::default();
         for pair in text.split(',') {

@@ -57,7 +57,7 @@ fn skewed(count: u64, bound: u64) -> impl Iterator<Item = u64> {
 }
 
 #[test]
-fn a_scan_that_repeats_is_nothing_for_lru() {
+fn lru_never_hits_in_a_long_loop() {
     let mut rig = Rig::new(PolicyKind::Learned, 1_000);
     rig.ask((0..60_000).map(|request| request % 1_500));
     assert_eq!(rig.score(ShadowKind::Policy(PolicyKind::Lru)).hits, 0);
@@ -73,7 +73,7 @@ fn the_shadows_of_a_cache_that_is_far_from_full_stay_small() {
 }
 
 #[test]
-fn a_share_of_the_keys_says_what_a_whole_cache_would_have_scored() {
+fn a_sample_of_the_keys_estimates_the_score_of_a_whole_cache() {
     const READS: u64 = 600_000;
     let [mut runs, mut other] = [PolicyKind::S3fifo, PolicyKind::Lru].map(|kind| Rig::new(kind, 40_000));
     [&mut runs, &mut other].into_iter().for_each(|rig| rig.ask(skewed(READS, 200_000)));
@@ -94,7 +94,7 @@ fn writes_are_no_hits() {
 }
 
 #[test]
-fn a_plain_policy_takes_over_from_a_model_that_is_wrong() {
+fn a_conventional_policy_takes_over_from_a_model_that_is_wrong() {
     let mut rig = Rig::new(PolicyKind::Learned, 1_000);
     rig.shadows.pool().reset_to_model(Arc::new(Model::wrong()), true);
     rig.ask(skewed(40_000, 5_000));
@@ -102,7 +102,7 @@ fn a_plain_policy_takes_over_from_a_model_that_is_wrong() {
 }
 
 #[test]
-fn a_trial_begins_with_equals() {
+fn both_arms_of_an_experiment_begin_equal() {
     let mut rig = Rig::new(PolicyKind::Learned, 1_000);
     let mut rng = SplitMix64::new(4);
     rig.ask((0..20_000).map(|_| rng.below(2_000)));

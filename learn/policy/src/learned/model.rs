@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn where_hardly_any_key_comes_back_there_is_still_a_model() {
+    fn traffic_with_hardly_any_reuse_still_gives_a_model() {
         let mut counts = Counts::default();
         (0..100_000).for_each(|_| counts.pass(class_of(0, 0), 0, AGES));
         counts.end(class_of(0, 0), 3);
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn of_nothing_there_is_no_model() {
+    fn empty_counts_give_no_model() {
         assert!(Model::mean(std::iter::empty()).is_none());
         assert!(Model::of([(&Counts::default(), 7, 1.0)].into_iter()).is_none());
     }

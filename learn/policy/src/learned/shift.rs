@@ -18,8 +18,8 @@ const MIN_SCORE: f32 = 60.0;
 const SCORE_CAP: f32 = 1.5;
 
 /// The repeated misses that a shift needs, as a share of the sampled entries, and at least.
-const REPEATED_MISS_SHARE: f32 = 0.012;
-const MIN_REPEATED_MISSES: f32 = 10.0;
+const REPEATED_MISS_SHARE: f32 = 0.004;
+const MIN_REPEATED_MISSES: f32 = 4.0;
 
 /// Another run begins after this many misses for each sampled entry. In a run that lasted for ever, every key would be new.
 const RUN_SPACING: f32 = 0.7;

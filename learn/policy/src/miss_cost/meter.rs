@@ -4,7 +4,7 @@
 //! key, because a pool may move a request to another connection. The connection only groups the keys of one request.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use predis_types::lock;
 
@@ -20,6 +20,9 @@ const REPORTED_PATTERNS: usize = 10;
 
 /// A lock that is taken this soon after a miss guards the key's rebuild.
 const LOCK_US: u64 = 5_000;
+
+/// A key that is missed again within this time is probably still being rebuilt.
+const REPEAT_US: u64 = 1_000_000;
 
 /// An overwrite after a hit is a refresh if the time between them is within this factor of the key's cost.
 const REFRESH_FACTOR: u64 = 4;
@@ -77,6 +80,8 @@ pub struct CostMeter {
     announcements: Announcements,
     /// After this time no key is waiting for its value, so a write needs no lookup.
     active_until_us: AtomicU64,
+    /// Whether any rebuild has taken longer than a round trip.
+    has_origin: AtomicBool,
     /// It may be held while another lock of the meter is taken, but not the other way round.
     pub(super) totals: Mutex<Totals>,
 }
@@ -100,7 +105,10 @@ impl CostMeter {
         self.activate(now_us);
         let position =
             client.map_or_else(MissPosition::default, |client| self.clients.note_miss(hash, client, now_us));
-        self.pending.insert(hash, client, position, now_us)
+        self.pending.insert(hash, client, position, now_us).is_none_or(|miss| {
+            let is_repeat = self.has_origin.load(Relaxed) && miss.first_at.elapsed_us(now_us) <= REPEAT_US;
+            miss.stage != Stage::Locked && !is_repeat
+        })
     }
 
     /// Records that a client has read a key that has this cost. The client may go on to refresh it.
@@ -195,6 +203,9 @@ impl CostMeter {
         totals.patterns.get(shape).note_creation(true);
         let is_from_origin = totals.is_from_origin(shape, share.wait.time_us);
         self.mark_written(write, miss, share.wait.time_us);
+        if share.wait.time_us >= ROUND_TRIP_US && !self.has_origin.load(Relaxed) {
+            self.has_origin.store(true, Relaxed);
+        }
         // Without any time in between, one script or pipeline has read and written the key.
         let cost = if share.wait.time_us == 0 {
             MissCost::UNKNOWN.measured()

@@ -174,9 +174,10 @@ impl Pattern {
     }
 
     /// Returns true if the application computes the keys when it misses them. A pattern without a word may mix all kinds of keys.
+    /// A key behind an index is seldom missed itself, because its index is missed first.
     pub(super) fn is_rebuilt_on_demand(&self) -> bool {
         self.measurements >= MIN_MEASUREMENTS
-            && self.rebuilds.exceeds(CREATIONS_PER_REBUILD)
+            && (self.has_index || self.rebuilds.exceeds(CREATIONS_PER_REBUILD))
             && !self.holds_state()
             && self.text.iter().any(u8::is_ascii_alphabetic)
     }

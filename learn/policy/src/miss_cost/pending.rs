@@ -11,9 +11,6 @@ use super::{BURST_US, ClientId, Moment};
 /// A write that comes later than this after a miss is not taken for its result.
 pub(super) const MAX_WAIT_US: u64 = 30_000_000;
 
-/// A key that is missed again within this time is probably still being rebuilt.
-const REPEAT_US: u64 = 1_000_000;
-
 /// Other clients that compute a key may take this many times as long as the first to write it.
 const DUPLICATE_FACTOR: u64 = 4;
 
@@ -100,14 +97,15 @@ fn free_way(bucket: &Bucket, now_us: u64) -> Option<usize> {
 pub(super) struct PendingKeys(Chunked<Mutex<Bucket>, BUCKETS>);
 
 impl PendingKeys {
-    /// Records a miss. If the key's bucket is full, it displaces another miss. Returns false if the key is being rebuilt already.
+    /// Records a miss. If the key's bucket is full, it displaces another miss. Returns the key's state if it was
+    /// waiting already.
     pub(super) fn insert(
         &self,
         hash: u64,
         client: Option<ClientId>,
         position: MissPosition,
         now_us: u64,
-    ) -> bool {
+    ) -> Option<Pending> {
         let now = Moment::at(now_us);
         let new = Pending { client, position, ..Pending::new(hash, Stage::Missed, now, now) };
         let bucket = &mut *lock(self.0.get_or_init(hash as usize));
@@ -117,7 +115,7 @@ impl PendingKeys {
                 earlier.misses = earlier.misses.saturating_add(1);
                 earlier.client_misses =
                     earlier.client_misses.saturating_add((client == earlier.client).into());
-                return earlier.stage != Stage::Locked && earlier.first_at.elapsed_us(now_us) > REPEAT_US;
+                return Some(*earlier);
             }
             Some(earlier) => *earlier = new,
             None => {
@@ -126,7 +124,7 @@ impl PendingKeys {
                 bucket[way] = Some(new);
             }
         }
-        true
+        None
     }
 
     /// Assigns a miss that has arrived without its client to that client, which has sent it at `sent_us`.

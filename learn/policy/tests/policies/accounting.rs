@@ -1,4 +1,4 @@
-//! The pool's sums stay right, and nothing panics, whatever the ticks, the keys and the threads do.
+//! The pool's totals stay correct, and nothing panics, with any ticks, keys and threads.
 
 use std::sync::Mutex;
 
@@ -62,7 +62,7 @@ proptest! {
             prop_assert_eq!(pool.items(), partition.table.0.len() as u64);
             prop_assert_eq!(pool.victim().is_some(), !partition.table.0.is_empty());
         }
-        // Everything that is there has its turn in the end, wherever ticks have put it.
+        // Every entry is evicted in the end, whatever its ticks were.
         while let Some((_, class)) = pool.victim() {
             partition.evict(&pool, class, 0);
             partition.publish(&pool, 0);

@@ -1,12 +1,12 @@
-//! A cache of bare keys over the crate's public interface: partitions, entries with their ranks, and the eviction loop as
-//! the owner of the shards runs it. Knows no policy by name and judges nothing but that the pool's sums are right.
+//! A cache of bare keys on the crate's public interface: partitions, entries with their ranks, and the eviction loop that a
+//! node runs. It checks the pool's totals after each step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use predis_policy::{Entries, EntryInfo, Eviction, Evictor, History, Key, MissCost, PolicyKind, Pool, Rank};
 use predis_types::mix64;
 
-/// How many entries a walk shows at a time: few, so that much happens in between.
+/// The number of entries in one batch of a walk. It is small, so that many changes happen during a scan.
 const STRIDE: usize = 7;
 
 #[derive(Clone, Copy)]
@@ -61,7 +61,7 @@ impl Partition {
         Partition { evictor: Evictor::new(kind), table: Table::default() }
     }
 
-    /// Inserts a key, or uses it when it is there.
+    /// Inserts a key, or records a hit if it exists.
     pub(crate) fn touch(&mut self, pool: &Pool, key: u64, cost: u64, tick: u64) {
         let hash = mix64(key);
         let rank = match self.table.0.get(&hash) {
@@ -98,7 +98,7 @@ impl Partition {
         }
     }
 
-    /// Judges one candidate; the key that went.
+    /// Evaluates one candidate.
     pub(crate) fn evict(&mut self, pool: &Pool, class: usize, tick: u64) -> Eviction<u64> {
         match self.evictor.evict(pool, class, tick, &mut self.table) {
             Eviction::Victim(hash) => {
@@ -113,7 +113,7 @@ impl Partition {
         self.table.0.clear();
     }
 
-    /// Whether it went on as before in another pool.
+    /// Returns true if the entries have kept their ranks in the other pool.
     pub(crate) fn move_to(&mut self, pool: &Pool, from: &Pool) -> bool {
         self.evictor.move_to(pool, from)
     }
@@ -154,7 +154,7 @@ impl Cache {
         self.held().map(|held| held.key).collect()
     }
 
-    /// Adds a key that is not held. Makes no room for it.
+    /// Adds a key that is not cached, without evicting for it.
     pub(crate) fn insert(&mut self, key: u64, cost: u64, tick: u64) {
         self.touch(key, cost, tick);
     }
@@ -200,7 +200,7 @@ impl Cache {
         self.check();
     }
 
-    /// The key expires then, or no more.
+    /// Sets or clears a key's expiry time.
     pub(crate) fn expire(&mut self, key: u64, expire_at_ms: Option<u64>, tick: u64) {
         let at = self.home(key);
         self.partitions[at].expire(&self.pool, key, expire_at_ms, tick);
@@ -213,7 +213,7 @@ impl Cache {
         self.publish(at);
     }
 
-    /// Evicts one key; `None` when nothing is left.
+    /// Evicts one key. Returns `None` if none is left.
     pub(crate) fn evict(&mut self, tick: u64) -> Option<u64> {
         loop {
             let (at, class) = self.pool.victim()?;
@@ -226,7 +226,7 @@ impl Cache {
         }
     }
 
-    /// Evicts until `incoming` fits; the keys in order.
+    /// Evicts until `incoming` fits, and returns the victims in order.
     pub(crate) fn make_room(&mut self, incoming: u64, tick: u64) -> Vec<u64> {
         let mut gone = Vec::new();
         while self.pool.over_with(incoming) {
@@ -238,7 +238,7 @@ impl Cache {
         gone
     }
 
-    /// One request of a read-through cache: whether it hit, and what was evicted.
+    /// Serves one request of a read-through cache. Returns whether it hit, and the evicted keys.
     pub(crate) fn request(&mut self, key: u64, cost: u64, tick: u64) -> (bool, Vec<u64>) {
         self.pool.learn();
         if self.holds(key) {
@@ -263,7 +263,7 @@ impl Cache {
         self.check();
     }
 
-    /// The pool's sums are those of the entries held, at all times.
+    /// Checks that the pool's totals are those of the entries.
     fn check(&self) {
         // Adding up thousands of entries after each step would take the time of the whole test.
         let held = self.pool.items();

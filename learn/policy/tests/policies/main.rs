@@ -1,5 +1,5 @@
-//! The policies through the crate's public interface: against plain models, split over partitions, and under
-//! threads. Knows nothing of how they are made.
+//! Tests of the policies through the crate's public interface: against reference models, across partitions, and with
+//! threads.
 
 mod accounting;
 mod driver;

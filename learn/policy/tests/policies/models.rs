@@ -1,6 +1,5 @@
-//! Each policy with one partition against a plain model of it, over random operations: the same victims in
-//! the same order, the same keys held, the same sums. The models are lists that are searched and shifted;
-//! they share nothing with the crate.
+//! Compares each policy on one partition with a reference model, over random operations. Both must have the same victims in
+//! the same order, the same keys and the same totals. The models are plain lists, and share no code with the crate.
 
 mod counts;
 mod queues;
@@ -9,10 +8,10 @@ use predis_policy::PolicyKind;
 use proptest::prelude::*;
 
 use crate::driver::Cache;
-use counts::{Admission, Counts};
-use queues::{Hand, Recencies, TwoLists};
+use counts::{LfuModel, WtinylfuModel};
+use queues::{LirsModel, SieveModel, TwoQueueModel};
 
-/// What is done to the cache and to its model.
+/// An operation on the cache and on its model.
 #[derive(Clone, Debug)]
 enum Step {
     /// Read or overwrite a key; insert it, after making room, if it is not held.
@@ -41,7 +40,7 @@ enum Step {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let key = 0..60u64;
-    // Below 16 the ghost lists know it exactly.
+    // Ghost lists store costs below 16 exactly.
     let cost = prop_oneof![4 => Just(1u64), 2 => 1..6u64, 1 => 0..16u64];
     let step = prop_oneof![
         200 => (key.clone(), cost.clone()).prop_map(|(key, cost)| Step::Request { key, cost }),
@@ -55,7 +54,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..500)
 }
 
-/// A policy said plainly.
+/// A reference model of a policy.
 trait Model {
     fn entries(&self) -> Vec<(u64, u64)>;
     fn insert(&mut self, key: u64, cost: u64, budget: u64);
@@ -67,12 +66,12 @@ trait Model {
 }
 
 /// One list of (key, cost), the next victim first.
-struct Line {
+struct QueueModel {
     list: Vec<(u64, u64)>,
     moves_on_hit: bool,
 }
 
-impl Model for Line {
+impl Model for QueueModel {
     fn entries(&self) -> Vec<(u64, u64)> {
         self.list.clone()
     }
@@ -102,14 +101,14 @@ impl Model for Line {
 
 /// S3-FIFO: (key, cost, uses) in two lists, (key, cost) in the ghost list.
 #[derive(Default)]
-struct ThreeLists {
+struct S3fifoModel {
     small: Vec<(u64, u64, u32)>,
     main: Vec<(u64, u64, u32)>,
     ghost: Vec<(u64, u64)>,
     was_full: bool,
 }
 
-impl ThreeLists {
+impl S3fifoModel {
     fn sum(list: &[(u64, u64, u32)]) -> u64 {
         list.iter().map(|entry| entry.1).sum()
     }
@@ -121,7 +120,7 @@ impl ThreeLists {
     }
 }
 
-impl Model for ThreeLists {
+impl Model for S3fifoModel {
     fn entries(&self) -> Vec<(u64, u64)> {
         self.small.iter().chain(&self.main).map(|entry| (entry.0, entry.1)).collect()
     }
@@ -235,7 +234,7 @@ fn compare(kind: PolicyKind, model: &mut dyn Model, steps: &[Step]) -> Result<()
         prop_assert_eq!(cache.keys(), entries.iter().map(|entry| entry.0).collect());
         prop_assert_eq!(cache.pool.used(), entries.iter().map(|entry| entry.1).sum::<u64>());
     }
-    // What is left leaves in the same order too.
+    // The remaining keys are evicted in the same order too.
     let last = steps.len() as u64;
     let rest = std::iter::from_fn(|| cache.evict(last)).collect::<Vec<_>>();
     prop_assert_eq!(rest, std::iter::from_fn(|| model.evict(budget)).collect::<Vec<_>>());
@@ -248,46 +247,46 @@ proptest! {
 
     #[test]
     fn lru_is_its_model(steps in steps()) {
-        compare(PolicyKind::Lru, &mut Line { list: Vec::new(), moves_on_hit: true }, &steps)?;
+        compare(PolicyKind::Lru, &mut QueueModel { list: Vec::new(), moves_on_hit: true }, &steps)?;
     }
 
     #[test]
     fn fifo_is_its_model(steps in steps()) {
-        compare(PolicyKind::Fifo, &mut Line { list: Vec::new(), moves_on_hit: false }, &steps)?;
+        compare(PolicyKind::Fifo, &mut QueueModel { list: Vec::new(), moves_on_hit: false }, &steps)?;
     }
 
     #[test]
     fn s3fifo_is_its_model(steps in steps()) {
-        compare(PolicyKind::S3fifo, &mut ThreeLists::default(), &steps)?;
+        compare(PolicyKind::S3fifo, &mut S3fifoModel::default(), &steps)?;
     }
 
     #[test]
     fn sieve_is_its_model(steps in steps()) {
-        compare(PolicyKind::Sieve, &mut Hand::default(), &steps)?;
+        compare(PolicyKind::Sieve, &mut SieveModel::default(), &steps)?;
     }
 
     #[test]
     fn two_queues_are_their_model(steps in steps()) {
-        compare(PolicyKind::TwoQueues, &mut TwoLists::default(), &steps)?;
+        compare(PolicyKind::TwoQueues, &mut TwoQueueModel::default(), &steps)?;
     }
 
     #[test]
     fn arc_is_its_model(steps in steps()) {
-        compare(PolicyKind::Arc, &mut TwoLists::arc(), &steps)?;
+        compare(PolicyKind::Arc, &mut TwoQueueModel::arc(), &steps)?;
     }
 
     #[test]
     fn lirs_is_its_model(steps in steps()) {
-        compare(PolicyKind::Lirs, &mut Recencies::default(), &steps)?;
+        compare(PolicyKind::Lirs, &mut LirsModel::default(), &steps)?;
     }
 
     #[test]
     fn lfu_is_its_model(steps in steps()) {
-        compare(PolicyKind::Lfu, &mut Counts::default(), &steps)?;
+        compare(PolicyKind::Lfu, &mut LfuModel::default(), &steps)?;
     }
 
     #[test]
     fn wtinylfu_is_its_model(steps in steps()) {
-        compare(PolicyKind::Wtinylfu, &mut Admission::default(), &steps)?;
+        compare(PolicyKind::Wtinylfu, &mut WtinylfuModel::default(), &steps)?;
     }
 }

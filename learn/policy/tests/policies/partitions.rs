@@ -25,7 +25,7 @@ fn zipf(keys: u64, requests: usize, seed: u64) -> Vec<u64> {
     std::iter::repeat_with(draw).take(requests).collect()
 }
 
-/// The share of requests that hit, and every eviction in order.
+/// Returns the hit ratio, and the victims in order.
 fn replay(kind: PolicyKind, partitions: usize, budget: u64, trace: &[u64]) -> (f64, Vec<u64>) {
     let mut cache = Cache::new(kind, partitions, budget);
     let mut hits = 0;
@@ -63,9 +63,9 @@ fn s3fifo_hits_as_often_and_more_than_fifo() {
 }
 
 #[test]
-fn learned_finds_what_is_worth_its_room() {
-    // Some keys come round in turn, more of them than fit, and others come once: whoever keeps some of the first for long
-    // enough hits.
+fn learned_keeps_a_part_of_a_long_loop() {
+    // A loop that is larger than the cache is mixed with keys that are read once. A policy hits only if it keeps a part of
+    // the loop for long enough.
     let trace: Vec<u64> =
         (0..300_000).map(|at| if at % 2 == 0 { at / 2 % 700 } else { 10_000 + at }).collect();
     let hits = |kind, partitions| replay(kind, partitions, 500, &trace).0;
@@ -78,10 +78,10 @@ fn learned_finds_what_is_worth_its_room() {
 }
 
 #[test]
-fn learned_goes_on_where_partitions_become_empty() {
+fn learned_continues_after_partitions_become_empty() {
     let mut cache = Cache::new(PolicyKind::Learned, 8, 100);
     (0..2_000).for_each(|key| drop(cache.request(key, 1, key)));
-    // Who would go next is among these.
+    // The next victim is among these.
     for key in cache.keys().into_iter().filter(|key| cache.home(*key) < 6).collect::<Vec<_>>() {
         cache.remove(key);
     }
@@ -92,7 +92,7 @@ fn learned_goes_on_where_partitions_become_empty() {
 }
 
 #[test]
-fn learned_goes_on_where_a_partition_began_anew() {
+fn learned_continues_after_a_partition_is_cleared() {
     let pool = Pool::new(PolicyKind::Learned, 4, 10);
     let mut partition = Partition::new(PolicyKind::Learned);
     let fill = |partition: &mut Partition, keys: std::ops::Range<u64>| {
@@ -107,7 +107,7 @@ fn learned_goes_on_where_a_partition_began_anew() {
     };
     fill(&mut partition, 0..50);
     assert!(!evict(&mut partition), "it looks at some first");
-    // The pool does not see it empty, and knows keys that are gone.
+    // The pool never sees the partition empty, so it still has candidates that no longer exist.
     partition.clear(&pool);
     fill(&mut partition, 100..150);
     let gone = (0..1_000).filter(|_| pool.items() > 0 && evict(&mut partition)).count();
@@ -172,7 +172,7 @@ fn entries_keep_their_order_in_another_pool() {
 }
 
 #[test]
-fn a_copy_under_learned_becomes_the_primarys_at_once() {
+fn a_replica_under_learned_is_promoted_in_constant_time() {
     let pool = Pool::new(PolicyKind::Learned, 1, 100);
     let (copies, mut partition) = (pool.for_replicas(), Partition::new(PolicyKind::Learned));
     (0..100).for_each(|key| partition.touch(&copies, key, 1, key));
@@ -192,10 +192,10 @@ fn while_models_are_suspended_recency_decides() {
 }
 
 #[test]
-fn a_lesson_counts_the_keys_that_have_not_come_back() {
+fn training_statistics_count_the_keys_that_have_not_returned() {
     let mut cache = Cache::new(PolicyKind::Learned, 1, 10_000);
     cache.pool.begin_training();
-    // One key in four comes twice, all before the first conclusions are drawn.
+    // One key in four is read twice, and all before the first table update.
     (0..3_200).chain(0..800).for_each(|key| cache.insert(key, 1, 0));
     cache.pool.learn();
     let model = cache.pool.training_stats().model.unwrap();

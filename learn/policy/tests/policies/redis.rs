@@ -1,4 +1,4 @@
-//! The policies that are there for whoever knows them from Redis: random, volatile, none.
+//! Tests of the policies that Redis users know: random, the volatile ones, LFU and noeviction.
 
 use std::collections::BTreeSet;
 
@@ -6,20 +6,20 @@ use predis_policy::PolicyKind;
 
 use crate::driver::Cache;
 
-/// Who goes when each of these is evicted in turn, until nobody can be.
+/// Evicts until no key can be evicted, and returns the victims in order.
 fn order(cache: &mut Cache) -> Vec<u64> {
     std::iter::from_fn(|| cache.evict(1_000)).collect()
 }
 
 #[test]
-fn random_takes_old_and_new_alike() {
+fn random_evicts_old_and_new_keys_alike() {
     let mut cache = Cache::new(PolicyKind::Random, 4, u64::MAX);
     let (mut next, mut old) = (0..4_000, 0);
     let mut fill = |cache: &mut Cache, keys: usize| {
         next.by_ref().take(keys).for_each(|key| cache.insert(key, 1, key));
     };
     fill(&mut cache, 2_000);
-    // Half of those who are there are of the first thousand.
+    // Half of the remaining keys are among the first thousand.
     for _ in 0..1_000 {
         old += usize::from(cache.evict(0).unwrap() < 1_000);
     }
@@ -34,7 +34,7 @@ fn random_takes_old_and_new_alike() {
 }
 
 #[test]
-fn volatile_policies_take_only_what_expires() {
+fn volatile_policies_evict_only_keys_that_expire() {
     for (kind, expected) in [
         (PolicyKind::VolatileTtl, Some([4, 1, 3, 2])),
         (PolicyKind::VolatileLru, Some([2, 3, 4, 1])),
@@ -65,7 +65,7 @@ fn volatile_policies_take_only_what_expires() {
 }
 
 #[test]
-fn noeviction_takes_nothing() {
+fn noeviction_evicts_nothing() {
     let mut cache = Cache::new(PolicyKind::Noeviction, 2, 3);
     (0..8).for_each(|key| cache.insert(key, 1, key));
     cache.hit(3, 9);

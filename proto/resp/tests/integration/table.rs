@@ -197,7 +197,8 @@ fn every_entry_satisfies_the_invariants() {
         let connects = name == "migrate";
         // These commands change no keys, but they affect other clients.
         let affects_others =
-            ["publish", "spublish", "script|flush", "script|kill", "function|kill"].contains(&name);
+            ["publish", "spublish", "script|flush", "script|kill", "function|kill", "partition|rebuilds"]
+                .contains(&name);
         assert_eq!(
             spec.flags.contains(Flag::Write) && !spec.flags.contains(Flag::Admin) && !connects
                 || affects_others,

@@ -93,6 +93,17 @@ fn a_write_that_reads_its_key_first_is_measured_from_the_earlier_miss() {
 }
 
 #[test]
+fn a_miss_during_a_rebuild_causes_no_other() {
+    let mut rig = Rig::default();
+    let is_new = |rig: &Rig, key| rig.meter.note_miss(hash(key), None, rig.now_us);
+    assert!(is_new(&rig, "a:1") && is_new(&rig, "a:1"), "this application may never write what it misses");
+    rig.fill("b:1", 50 * MS);
+    assert!(is_new(&rig, "c:1") && !is_new(&rig, "c:1"));
+    rig.now_us += 2 * SECOND;
+    assert!(is_new(&rig, "c:1"));
+}
+
+#[test]
 fn polling_does_not_make_a_key_expensive() {
     let mut rig = Rig::default();
     for job in 0..30 {

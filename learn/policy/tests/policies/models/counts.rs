@@ -1,12 +1,12 @@
-//! Plain models of the policies that count uses. Know nothing of the crate.
+//! Reference models of the policies that count accesses.
 
 use std::collections::BTreeMap;
 
 use super::Model;
 
-/// LFU: uses, then the time of the last one.
+/// LFU orders by the number of accesses, and then by the time of the last one.
 #[derive(Default)]
-pub(super) struct Counts {
+pub(super) struct LfuModel {
     list: Vec<Counted>,
     time: u64,
 }
@@ -18,7 +18,7 @@ struct Counted {
     last: u64,
 }
 
-impl Model for Counts {
+impl Model for LfuModel {
     fn entries(&self) -> Vec<(u64, u64)> {
         self.list.iter().map(|entry| (entry.key, entry.cost)).collect()
     }
@@ -48,7 +48,7 @@ impl Model for Counts {
     }
 }
 
-/// Where W-TinyLFU has an entry.
+/// The segment of W-TinyLFU that holds an entry.
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
     Window,
@@ -56,30 +56,30 @@ enum Part {
     Protected,
 }
 
-/// W-TinyLFU: all entries in the order in which they go, and how often those that left were used.
+/// W-TinyLFU: all entries in eviction order, and the access counts of evicted keys.
 #[derive(Default)]
-pub(super) struct Admission {
+pub(super) struct WtinylfuModel {
     list: Vec<(Part, Counted)>,
     left: BTreeMap<u64, u64>,
-    /// Uses since all counts were halved.
+    /// The accesses since the counts were last halved.
     seen: u64,
-    /// Those that count only with the next entry that comes or goes.
+    /// The accesses that count only at the next insertion or eviction.
     unseen: u64,
 }
 
-impl Admission {
+impl WtinylfuModel {
     fn used(&self, part: Part) -> u64 {
         self.list.iter().filter(|(its, _)| *its == part).map(|(_, entry)| entry.cost).sum()
     }
     fn next(&self, part: Part) -> Option<usize> {
         self.list.iter().position(|(its, _)| *its == part)
     }
-    /// To the end of another part.
-    fn moves(&mut self, at: usize, part: Part) {
+    /// Moves an entry to the end of another segment.
+    fn move_to(&mut self, at: usize, part: Part) {
         let (_, entry) = self.list.remove(at);
         self.list.push((part, entry));
     }
-    fn halve_in_time(&mut self) {
+    fn halve_if_due(&mut self) {
         self.seen += std::mem::take(&mut self.unseen);
         if self.seen >= 10 * (self.list.len() as u64).max(1) {
             self.seen = 0;
@@ -87,7 +87,7 @@ impl Admission {
             self.left.values_mut().for_each(|uses| *uses /= 2);
         }
     }
-    fn goes(&mut self, at: usize) -> Option<u64> {
+    fn evict_at(&mut self, at: usize) -> Option<u64> {
         let (_, gone) = self.list.remove(at);
         let left = self.left.entry(gone.key).or_default();
         *left = gone.uses.max(*left);
@@ -95,13 +95,13 @@ impl Admission {
     }
 }
 
-impl Model for Admission {
+impl Model for WtinylfuModel {
     fn entries(&self) -> Vec<(u64, u64)> {
         self.list.iter().map(|(_, entry)| (entry.key, entry.cost)).collect()
     }
     fn insert(&mut self, key: u64, cost: u64, budget: u64) {
         self.unseen += 1;
-        self.halve_in_time();
+        self.halve_if_due();
         let total: u64 = self.list.iter().map(|(_, entry)| entry.cost).sum();
         let early = self.used(Part::Window) > budget / 100 && total + cost <= budget;
         let uses = 15.min(self.left.get(&key).unwrap_or(&0) + 1);
@@ -113,7 +113,7 @@ impl Model for Admission {
         if let Some(at) = self.list.iter().position(|(_, entry)| entry.key == key) {
             let entry = &mut self.list[at].1;
             entry.uses = 15.min(entry.uses + 1);
-            self.moves(at, if self.list[at].0 == Part::Window { Part::Window } else { Part::Protected });
+            self.move_to(at, if self.list[at].0 == Part::Window { Part::Window } else { Part::Protected });
         }
     }
     fn resize(&mut self, key: u64, cost: u64) {
@@ -127,26 +127,26 @@ impl Model for Admission {
         if self.list.is_empty() {
             return None;
         }
-        self.halve_in_time();
+        self.halve_if_due();
         while self.used(Part::Protected) > (budget - budget / 100) / 5 * 4 {
-            self.moves(self.next(Part::Protected)?, Part::Probation);
+            self.move_to(self.next(Part::Protected)?, Part::Probation);
         }
         if self.next(Part::Probation).is_none()
             && let Some(at) = self.next(Part::Protected)
         {
-            self.moves(at, Part::Probation);
+            self.move_to(at, Part::Probation);
         }
-        let Some(old) = self.next(Part::Probation) else { return self.goes(0) };
+        let Some(old) = self.next(Part::Probation) else { return self.evict_at(0) };
         if self.used(Part::Window) <= budget / 100 {
-            return self.goes(old);
+            return self.evict_at(old);
         }
         let new = self.next(Part::Window)?;
         if self.list[new].1.uses <= self.list[old].1.uses {
-            return self.goes(new);
+            return self.evict_at(new);
         }
         let gone = self.list[old].1.key;
-        self.moves(new, Part::Probation);
-        self.goes(self.list.iter().position(|(_, entry)| entry.key == gone)?)
+        self.move_to(new, Part::Probation);
+        self.evict_at(self.list.iter().position(|(_, entry)| entry.key == gone)?)
     }
     fn clear(&mut self) {
         self.list.clear();

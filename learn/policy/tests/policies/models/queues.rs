@@ -1,8 +1,8 @@
-//! Plain models of the policies that move entries between queues. Know nothing of the crate.
+//! Reference models of the policies that move entries between queues.
 
 use super::Model;
 
-/// A key and what it costs.
+/// A key and its cost.
 type Entry = (u64, u64);
 
 fn sum(list: &[Entry]) -> u64 {
@@ -14,7 +14,7 @@ fn take(list: &mut Vec<Entry>, key: u64) -> Option<Entry> {
     Some(list.remove(at))
 }
 
-/// Remembers a key that left, and forgets the oldest beyond the capacity.
+/// Remembers an evicted key, and forgets the oldest ones beyond the capacity.
 fn remember(ghost: &mut Vec<Entry>, (key, cost): Entry, capacity: u64) {
     ghost.push((key, cost.max(1)));
     while sum(ghost) > capacity {
@@ -22,27 +22,27 @@ fn remember(ghost: &mut Vec<Entry>, (key, cost): Entry, capacity: u64) {
     }
 }
 
-/// SIEVE: one list, the oldest first, and the place of the hand in it.
+/// SIEVE: one list with the oldest entry first, and the position of the hand.
 #[derive(Default)]
-pub(super) struct Hand {
+pub(super) struct SieveModel {
     list: Vec<(Entry, bool)>,
     at: usize,
 }
 
-impl Hand {
-    fn come_around(&mut self) {
+impl SieveModel {
+    fn wrap_hand(&mut self) {
         if self.at == self.list.len() {
             self.at = 0;
         }
     }
 }
 
-impl Model for Hand {
+impl Model for SieveModel {
     fn entries(&self) -> Vec<Entry> {
         self.list.iter().map(|(entry, _)| *entry).collect()
     }
     fn insert(&mut self, key: u64, cost: u64, _: u64) {
-        self.come_around();
+        self.wrap_hand();
         self.list.push(((key, cost), false));
     }
     fn hit(&mut self, key: u64) {
@@ -59,7 +59,7 @@ impl Model for Hand {
     }
     fn evict(&mut self, _: u64) -> Option<u64> {
         while !self.list.is_empty() {
-            self.come_around();
+            self.wrap_hand();
             if !std::mem::take(&mut self.list[self.at].1) {
                 return Some(self.list.remove(self.at).0.0);
             }
@@ -68,14 +68,15 @@ impl Model for Hand {
         None
     }
     fn clear(&mut self) {
-        *self = Hand::default();
+        *self = SieveModel::default();
     }
 }
 
-/// 2Q and ARC: two lists, and of either who left it. They differ in which one gives way, and in what is remembered.
+/// 2Q and ARC: two lists, each with a ghost list. They differ in which list is evicted from, and in which keys become
+/// ghosts.
 #[derive(Default)]
-pub(super) struct TwoLists {
-    /// For how much of the budget the first list is meant; only with ARC.
+pub(super) struct TwoQueueModel {
+    /// The target size of the first list, for ARC.
     aim: Option<u64>,
     first: Vec<Entry>,
     second: Vec<Entry>,
@@ -83,13 +84,13 @@ pub(super) struct TwoLists {
     left_second: Vec<Entry>,
 }
 
-impl TwoLists {
-    pub(super) fn arc() -> TwoLists {
-        TwoLists { aim: Some(0), ..TwoLists::default() }
+impl TwoQueueModel {
+    pub(super) fn arc() -> TwoQueueModel {
+        TwoQueueModel { aim: Some(0), ..TwoQueueModel::default() }
     }
 }
 
-impl Model for TwoLists {
+impl Model for TwoQueueModel {
     fn entries(&self) -> Vec<Entry> {
         self.first.iter().chain(&self.second).copied().collect()
     }
@@ -141,23 +142,23 @@ impl Model for TwoLists {
     fn clear(&mut self) {
         self.first.clear();
         self.second.clear();
-        // Nobody is known again, but what was remembered takes its room until it is pushed out.
+        // No ghost is recognized afterwards, but each takes its space until it is pushed out.
         self.left_first.iter_mut().chain(self.left_second.iter_mut()).for_each(|left| left.0 = u64::MAX);
     }
 }
 
-/// Among what LIRS holds.
+/// An entry of LIRS.
 struct Block {
     entry: Entry,
-    lasts: bool,
-    /// When it was last used, or ceased to last.
+    is_lir: bool,
+    /// The time of its last access, or of its demotion from the LIR set.
     since: u64,
     is_used: bool,
 }
 
-/// LIRS: all blocks, of those that left when they were last used, and what is known of the stalest that lasts.
+/// LIRS: the resident entries, the last accesses of evicted keys, and the age of the oldest LIR entry.
 #[derive(Default)]
-pub(super) struct Recencies {
+pub(super) struct LirsModel {
     blocks: Vec<Block>,
     left: Vec<(Entry, u64)>,
     stalest: u64,
@@ -165,34 +166,34 @@ pub(super) struct Recencies {
     time: u64,
 }
 
-impl Recencies {
-    fn lasting(&self) -> u64 {
-        self.blocks.iter().filter(|block| block.lasts).map(|block| block.entry.1).sum()
+impl LirsModel {
+    fn lir_cost(&self) -> u64 {
+        self.blocks.iter().filter(|block| block.is_lir).map(|block| block.entry.1).sum()
     }
-    fn next(&self, lasts: bool) -> Option<usize> {
-        let all = (0..self.blocks.len()).filter(|at| self.blocks[*at].lasts == lasts);
+    fn next(&self, is_lir: bool) -> Option<usize> {
+        let all = (0..self.blocks.len()).filter(|at| self.blocks[*at].is_lir == is_lir);
         all.min_by_key(|at| self.blocks[*at].since)
     }
-    fn on_insert(&mut self, entry: Entry, lasts: bool) {
+    fn on_insert(&mut self, entry: Entry, is_lir: bool) {
         self.time += 1;
-        self.blocks.push(Block { entry, lasts, since: self.time, is_used: true });
+        self.blocks.push(Block { entry, is_lir, since: self.time, is_used: true });
     }
 }
 
-impl Model for Recencies {
+impl Model for LirsModel {
     fn entries(&self) -> Vec<Entry> {
         self.blocks.iter().map(|block| block.entry).collect()
     }
     fn insert(&mut self, key: u64, cost: u64, budget: u64) {
         let known = self.left.iter().position(|(left, _)| left.0 == key).map(|at| self.left.remove(at).1);
-        let fits = self.lasting() + cost <= budget.saturating_sub(1);
+        let fits = self.lir_cost() + cost <= budget.saturating_sub(1);
         self.on_insert((key, cost), fits || known.is_some_and(|since| since > self.stalest));
     }
     fn hit(&mut self, key: u64) {
         if let Some(at) = self.blocks.iter().position(|block| block.entry.0 == key) {
             let block = self.blocks.remove(at);
             let is_recent = block.is_used && block.since > self.stalest;
-            self.on_insert(block.entry, block.lasts || is_recent);
+            self.on_insert(block.entry, block.is_lir || is_recent);
         }
     }
     fn resize(&mut self, key: u64, cost: u64) {
@@ -204,7 +205,7 @@ impl Model for Recencies {
     }
     fn evict(&mut self, budget: u64) -> Option<u64> {
         loop {
-            let is_over = self.lasting() > budget.saturating_sub(1);
+            let is_over = self.lir_cost() > budget.saturating_sub(1);
             let passing = self.next(false);
             let Some(at) = self.next(true).filter(|_| is_over || self.is_old || passing.is_none()) else {
                 let gone = self.blocks.remove(passing?);
@@ -221,7 +222,7 @@ impl Model for Recencies {
             if is_over || passing.is_none() {
                 self.time += 1;
                 let block = &mut self.blocks[at];
-                (block.lasts, block.since, block.is_used) = (false, self.time, false);
+                (block.is_lir, block.since, block.is_used) = (false, self.time, false);
             }
         }
     }

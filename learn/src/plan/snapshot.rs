@@ -11,7 +11,7 @@ const DEFAULT_TENANT: &str = "default";
 
 /// The cluster's models and the nodes' replies at one time.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Look {
+pub(crate) struct Snapshot {
     /// The time of the poll, by a clock that does not jump.
     pub(crate) at_ms: u64,
     pub(crate) models: Vec<Model>,
@@ -19,7 +19,7 @@ pub(crate) struct Look {
     pub(crate) nodes: BTreeMap<u64, Option<JudgeModelsReply>>,
 }
 
-impl Look {
+impl Snapshot {
     pub(super) fn replies(&self) -> impl Iterator<Item = (u64, &JudgeModelsReply)> {
         self.nodes.iter().filter_map(|(node, reply)| Some((*node, reply.as_ref()?)))
     }
@@ -63,7 +63,7 @@ impl Look {
     }
 
     /// Returns the results of a tenant's shadow caches, by node.
-    pub(super) fn judgements(&self, tenant: &str) -> impl Iterator<Item = (u64, &Judgement)> {
+    pub(super) fn shadow_reports(&self, tenant: &str) -> impl Iterator<Item = (u64, &Judgement)> {
         self.replies().filter_map(move |(node, reply)| {
             Some((node, reply.judgements.iter().find(|of| of.tenant == tenant)?))
         })
@@ -72,7 +72,7 @@ impl Look {
     /// Returns what a tenant's models are compared by. Each node sees a part of the keys, so one that finds their costs to differ
     /// suffices. All of them must report costs, or the comparison would leave some nodes out.
     pub(super) fn objective(&self, tenant: &str) -> Objective {
-        let objectives = || self.judgements(tenant).map(|(_, judgement)| judgement.objective.as_str());
+        let objectives = || self.shadow_reports(tenant).map(|(_, judgement)| judgement.objective.as_str());
         let weighs_costs =
             objectives().any(|name| name == Objective::OriginTime.name()) && !objectives().any(str::is_empty);
         if weighs_costs { Objective::OriginTime } else { Objective::Hits }
@@ -80,7 +80,7 @@ impl Look {
 
     /// Returns the nodes on which a fallback policy evicts for a tenant.
     pub(super) fn nodes_in_fallback(&self, tenant: &str) -> BTreeSet<u64> {
-        self.judgements(tenant)
+        self.shadow_reports(tenant)
             .filter(|(_, judgement)| !judgement.stand_in.is_empty())
             .map(|(node, _)| node)
             .collect()
