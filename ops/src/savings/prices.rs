@@ -62,7 +62,7 @@ impl Field {
             Field::OriginMillion => "The origin is the database behind the cache.",
             Field::NodeHour => "For one Predis node.",
             Field::GigabyteMonth => "Enter 0 if the node's price includes its memory.",
-            Field::RedisMonth => "For a Redis with the same memory for keys, including replicas.",
+            Field::RedisMonth => "For a Redis with as much memory, including replicas.",
             Field::Setup => "What the savings must pay back.",
             Field::OriginMs => "The mean time of one read. Used only if origin time is not measured.",
             Field::NetworkMs => "From the application.",

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | the sample | twice the standard error between groups of keys |
 //! | the simulation | the difference between the real cache and a simulation of its own policy |
-//! | Redis's density | what a tenth more memory is worth to LRU |
+//! | Redis's density | what 15 % more memory is worth to LRU at Redis's size |
 //! | keys without a cost | they count as half a typical miss, give or take as much |
 
 use std::ops::{AddAssign, Mul, Sub};
@@ -18,11 +18,14 @@ use predis_policy::{AccessKind, SampledAccess};
 use predis_types::mix64;
 
 use super::redis_cache::{RedisCache, RedisPolicy};
-use super::{Lookup, SAME_SIZE};
+use super::{Lookup, MEMORY_MULTIPLES, SAME_SIZE, SIZES};
 
-/// What a key takes beyond its value in Predis and in Redis, for a key name of typical length.
-const PREDIS_KEY_BYTES: u64 = 48;
+/// The size of a record without its value in Predis, and what a key takes beyond its value in Redis, for a name of typical length.
+const RECORD_BYTES: u64 = 40;
 const REDIS_KEY_BYTES: u64 = 64;
+
+/// The margin allows for a Redis whose memory holds this many times as many keys as assumed, or as few.
+const DENSITY_ERROR: f64 = 1.15;
 
 /// The size of an index key in Redis.
 const INDEX_BYTES: u64 = 200;
@@ -93,9 +96,18 @@ impl BesideRedis {
     }
 }
 
+/// Estimates the size of a value from the cost of its entry. This reverses `node/shard/src/cost.rs`.
+fn value_bytes(cost: u64) -> u64 {
+    match cost {
+        0..4_000 => (cost.saturating_sub(21) * 10 / 11).saturating_sub(RECORD_BYTES),
+        4_000..1_100_000 => (cost - 200 - RECORD_BYTES) * 32 / 33,
+        _ => (cost / 11 * 10).saturating_sub(1_000),
+    }
+}
+
 /// Returns the memory that Redis allocates for an entry. Its allocator has four size classes for each power of two.
 fn size_in_redis(cost: u64) -> u64 {
-    let value_bytes = cost.saturating_sub(PREDIS_KEY_BYTES).max(1);
+    let value_bytes = value_bytes(cost).max(1);
     let step_bytes = (1 << (value_bytes - 1).max(1).ilog2() >> 2).max(8);
     value_bytes.div_ceil(step_bytes).saturating_mul(step_bytes).saturating_add(REDIS_KEY_BYTES)
 }
@@ -130,13 +142,15 @@ impl Errors {
 /// The two simulated Redis servers of one tenant on one node.
 pub(super) struct EqualMemory {
     caches: [RedisCache; 2],
+    /// The position in [`MEMORY_MULTIPLES`] of the first size above that of the caches, or of the largest.
+    next_size: usize,
     errors: Errors,
 }
 
 impl EqualMemory {
     pub(super) fn new(budget: u64) -> EqualMemory {
         let caches = [RedisPolicy::Lru, RedisPolicy::Lfu].map(|policy| RedisCache::new(policy, budget));
-        EqualMemory { caches, errors: Errors::default() }
+        EqualMemory { caches, next_size: SAME_SIZE + 1, errors: Errors::default() }
     }
 
     /// Returns the number of entries in the larger cache.
@@ -144,7 +158,11 @@ impl EqualMemory {
         self.caches[0].len().max(self.caches[1].len())
     }
 
-    pub(super) fn resize(&mut self, end_hash: u64, budget: u64) {
+    /// Keeps only the keys with a hash below `end_hash`, within the real cache's `budget` and `extra_bytes`.
+    pub(super) fn resize(&mut self, end_hash: u64, budget: u64, extra_bytes: u64) {
+        let factor = 1.0 + extra_bytes as f64 / budget.max(1) as f64;
+        self.next_size = MEMORY_MULTIPLES.partition_point(|size| size.factor <= factor).min(SIZES - 1);
+        let budget = budget.saturating_add(extra_bytes);
         self.caches.iter_mut().for_each(|cache| cache.resize(end_hash, budget));
     }
 
@@ -187,7 +205,9 @@ impl EqualMemory {
         let errors = &mut self.errors;
         errors.reads += benefit.hits;
         errors.simulation += of(lookup.actual) - of(lookup.simulated);
-        errors.density += of(lookup.lru[SAME_SIZE + 1]) - of(lookup.lru[SAME_SIZE]);
+        let [smaller, larger] = [self.next_size - 1, self.next_size];
+        let steps = DENSITY_ERROR.log(MEMORY_MULTIPLES[larger].factor / MEMORY_MULTIPLES[smaller].factor);
+        errors.density += (of(lookup.lru[larger]) - of(lookup.lru[smaller])) * steps;
         total.actual += of(lookup.actual);
         for (policy, estimate) in total.redis.iter_mut().enumerate() {
             let lead = of(lookup.actual) - of(lookup.redis[policy]);
@@ -203,12 +223,20 @@ impl EqualMemory {
 mod tests {
     use super::*;
 
-    /// The sizes are those of `docs/reference/benchmarks.md`, for keys of 16 bytes.
+    /// Each pair is what a node and Redis 8 charge for a string with a name of 16 bytes.
     #[test]
     fn an_entry_takes_about_as_much_as_in_a_real_redis() {
-        for (in_predis, in_redis) in [(54, 70), (110, 140), (563, 700)] {
-            assert!(size_in_redis(in_predis).abs_diff(in_redis) <= in_redis / 10, "{in_predis}");
+        let pairs = [
+            (61, 70),
+            (1_160, 1_090),
+            (3_360, 3_140),
+            (12_584, 12_350),
+            (31_130, 32_830),
+            (1_031_427, 1_048_640),
+        ];
+        for (in_predis, in_redis) in pairs {
+            assert!(size_in_redis(in_predis).abs_diff(in_redis) <= in_redis / 20, "{in_predis}");
         }
-        assert_eq!([0, 30_048, u64::MAX].map(size_in_redis), [72, 32_768 + 64, u64::MAX]);
+        assert!(size_in_redis(0) > 0 && size_in_redis(u64::MAX) > u64::MAX / 2);
     }
 }

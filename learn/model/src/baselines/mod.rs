@@ -386,7 +386,6 @@ impl Baselines {
         let budget = (self.budget as f64 * share) as u64;
         self.lru.resize(self.end_hash(), budget);
         self.lfu.resize(self.end_hash(), budget);
-        self.equal_memory
-            .resize(self.end_hash(), budget.saturating_add((self.extra_bytes as f64 * share) as u64));
+        self.equal_memory.resize(self.end_hash(), budget, (self.extra_bytes as f64 * share) as u64);
     }
 }

@@ -194,7 +194,7 @@ fn redis_lfu_protects_frequent_keys_from_a_scan_until_their_counters_decay() {
     assert!(hits_after_a_scan(30 * 60_000) < 10.0);
 }
 
-/// Reads pages of 960 bytes from a real cache that holds 100 of them and has no eviction. Redis takes 1,088 bytes for each.
+/// Reads pages that cost 1,060 bytes from a real cache that holds 100 of them and has no eviction. Redis takes 1,088 bytes for each.
 fn read_pages(baselines: &mut Baselines, pages: impl Iterator<Item = u64>, cost: MissCost) {
     for (now_s, page) in (0..).zip(pages) {
         let kinds =
@@ -202,7 +202,7 @@ fn read_pages(baselines: &mut Baselines, pages: impl Iterator<Item = u64>, cost:
         for kind in kinds {
             see(
                 baselines,
-                &SampledAccess::new(mix64(page), *kind, 960, None).with_miss_cost(cost),
+                &SampledAccess::new(mix64(page), *kind, 1_060, None).with_miss_cost(cost),
                 1_000 * now_s,
             );
         }
@@ -212,22 +212,22 @@ fn read_pages(baselines: &mut Baselines, pages: impl Iterator<Item = u64>, cost:
 #[test]
 fn redis_gets_the_memory_that_the_process_takes_beyond_the_budget() {
     let lead_with = |extra_bytes| {
-        let mut baselines = Baselines::new(96_000, false);
+        let mut baselines = Baselines::new(106_000, false);
         baselines.set_extra_bytes(extra_bytes);
         read_pages(&mut baselines, (0..15_000).map(|read| read % 150), MissCost::from_micros(8_192));
         let BesideRedis { actual, redis: [lru, _] } = baselines.report().hits.beside_redis;
         actual - lru.benefit
     };
     assert!(lead_with(0).hits > 5_000.0, "a loop is too long for LRU");
-    assert!(lead_with(150 * 960 - 96_000).hits > -4_000.0, "Redis needs more than that for the same keys");
-    let lead = lead_with(150 * 1_088 - 96_000);
+    assert!(lead_with(150 * 1_060 - 106_000).hits > -4_000.0, "Redis needs more than that for the same keys");
+    let lead = lead_with(150 * 1_088 - 106_000);
     assert_eq!(lead.hits, -50.0 * 99.0);
     assert!((lead.saved_s / lead.hits - 0.008_192).abs() < 1e-9, "{lead:?}");
 }
 
 #[test]
 fn only_a_miss_that_is_followed_by_a_rebuild_costs_time() {
-    let mut baselines = Baselines::new(96_000, false);
+    let mut baselines = Baselines::new(106_000, false);
     let cost = MissCost::from_micros(8_192);
     read_pages(&mut baselines, [500].into_iter(), cost);
     for _ in 0..10 {
@@ -244,7 +244,7 @@ fn only_a_miss_that_is_followed_by_a_rebuild_costs_time() {
 
 #[test]
 fn the_margin_covers_a_lead_on_keys_without_a_cost() {
-    let mut baselines = Baselines::new(96_000, false);
+    let mut baselines = Baselines::new(106_000, false);
     read_pages(&mut baselines, (0..60_000).map(|read| read % 300), MissCost::UNKNOWN);
     let BesideRedis { actual, redis: [lru, _] } = baselines.report().hits.beside_redis;
     let lead = actual - lru.benefit;

@@ -124,7 +124,8 @@ impl<'a> Link<'a> {
             }
             (Claim::Parts(units), Channel::Local(participant)) => {
                 // All parts reply in RESP3, as other nodes do, and the assembled replies are reshaped for the client.
-                let caller = Caller { protocol: Protocol::Resp3, ..session.caller() };
+                // The misses of all parts are assigned to the client together, once they have replied.
+                let caller = Caller { protocol: Protocol::Resp3, client: None, ..session.caller() };
                 let units = units.iter().copied().cloned().collect();
                 if !participant.prepare(&self.client.host(), caller, units, max_wait).await? {
                     return Err(Failure::WatchChanged);

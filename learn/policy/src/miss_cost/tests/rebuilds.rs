@@ -328,7 +328,7 @@ fn concurrent_requests_on_one_connection_add_up() {
 #[test]
 fn a_key_behind_a_lock_costs_the_time_since_its_first_miss() {
     for (mut app, waiter) in apps_with(1).map(|app| (app, 1)).into_iter().chain(apps().map(|app| (app, 9))) {
-        app.fill("warm-up:1", 300);
+        (0..10).for_each(|number| _ = app.fill(&format!("warm-up:{number}"), 300));
         for key in (0..10).map(|number| format!("report:{number}")) {
             app.get(&key);
             assert!(app.write(&format!("_lock{key}"), 16, WriteKind::IfAbsent).is_empty());
@@ -340,7 +340,7 @@ fn a_key_behind_a_lock_costs_the_time_since_its_first_miss() {
             assert!(!primary.note_miss(hash(&key), None, app.now_us), "a waiter causes no rebuild");
             assert_near(app.set(&key), 300 * MS);
         }
-        app.assert_spent_ms(11 * 300);
+        app.assert_spent_ms(20 * 300);
     }
 }
 
