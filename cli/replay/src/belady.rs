@@ -1,4 +1,4 @@
-//! Belady's optimal policy ("A begin_training of replacement algorithms for a virtual-storage computer", 1966): evicts the
+//! Belady's optimal policy ("A study of replacement algorithms for a virtual-storage computer", 1966): evicts the
 //! object whose next request is furthest in the future.
 //!
 //! It needs a first pass over the trace to find each key's next request, so it is a baseline only and no node can run

@@ -118,7 +118,7 @@ impl Cache {
         }
     }
 
-    /// Has its policy begin with a model, and go by that alone if it is `fixed`.
+    /// Makes the policy start from a model, which alone decides if it is `fixed`.
     pub(crate) fn reset_to_model(&self, model: Arc<Model>, fixed: bool) {
         self.pool.reset_to_model(model, fixed);
     }
@@ -166,12 +166,12 @@ impl Cache {
         }
     }
 
-    /// Has its policy count everything that comes, for [`Cache::training_stats`].
+    /// Makes the policy count every key, for [`Cache::training_stats`].
     pub(crate) fn begin_training(&self) {
         self.pool.begin_training();
     }
 
-    /// What the requests have taught.
+    /// Returns the statistics of the requests so far.
     pub(crate) fn training_stats(&self) -> TrainingStats {
         self.pool.training_stats()
     }

@@ -236,7 +236,31 @@ impl Miniature {
 
 #[cfg(test)]
 mod tests {
+    use predis_types::{Rng, SplitMix64, mix64};
+
     use super::*;
+
+    #[test]
+    fn index_keys_outlive_their_results_but_do_not_fill_the_cache() {
+        // The traits are those of measured keys in a pair; see `replica.proto`.
+        let [index, result] = [0xfd, 0x0d].map(|traits| MissCost::from_bytes([100, traits]));
+        let mut cache = Miniature::new(PolicyKind::Learned, 1_000 * 30_000);
+        let mut rng = SplitMix64::new(1);
+        let [mut hits, mut orphans] = [0, 0];
+        for _ in 0..150_000 {
+            let page = (0..4).fold(1_000_000, |bound, _| 1 + rng.below(bound));
+            let [has_index, has_result] = [(0, 250, index), (1, 30_000, result)].map(|(part, size, cost)| {
+                let hash = mix64(2 * page + part);
+                cache
+                    .see(hash, &SampledAccess::new(hash, AccessKind::Hit, size, None).with_miss_cost(cost), 0)
+                    .is_some()
+            });
+            hits += u32::from(has_result);
+            orphans += u32::from(has_result && !has_index);
+        }
+        assert!(orphans < hits / 100, "{orphans} of {hits} hits had lost their index");
+        assert!(cache.len() < 12_000, "{} keys", cache.len());
+    }
 
     #[test]
     fn it_holds_what_the_application_would_have_stored() {

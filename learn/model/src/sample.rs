@@ -160,7 +160,6 @@ impl Recorder {
             return;
         }
         self.budget = cache.pool().budget();
-        self.entries = cache.len();
         let now_s = now_ms / 1_000;
         if !self.segments.back().is_some_and(|segment| segment.has_room(now_s)) {
             self.begin_segment(now_s, cache.pool());
@@ -180,6 +179,12 @@ impl Recorder {
         if let Some(accesses) = &mut self.accesses_since_drift {
             *accesses += 1;
         }
+    }
+
+    /// Sets the number of sampled keys that LRU fits into the budget. `learned` may hold many more small ones, but those say nothing
+    /// about the traffic that it takes to replace the cache's contents.
+    pub(crate) fn set_entries(&mut self, entries: usize) {
+        self.entries = entries;
     }
 
     /// Records the cost that an application has stated for a key that it has just accessed.
@@ -366,6 +371,7 @@ mod tests {
         for (entries, capacity) in [(10, MIN_CAPACITY), (9_000, MAX_CAPACITY)] {
             let cache = cache(PolicyKind::Learned, entries, entries + 1);
             let mut recorder = Recorder::default();
+            recorder.set_entries(cache.len());
             record_keys(&mut recorder, &cache, 0..400_000);
             let accesses = recorder.to_sample().unwrap().accesses;
             assert!((capacity - SEGMENT_ACCESSES..=capacity).contains(&accesses.len()), "{}", accesses.len());

@@ -38,6 +38,9 @@ const CONVENTIONAL: [PolicyKind; 3] = [PolicyKind::Lru, PolicyKind::Lfu, PolicyK
 /// The maximum number of entries in a shadow cache.
 const MAX_ENTRIES: usize = 8_192;
 
+/// The same for the tenant's own policy, which may prefer small keys and then holds many more than LRU.
+const MAX_OWN_ENTRIES: usize = 4 * MAX_ENTRIES;
+
 /// A shadow cache that will clearly outgrow [`MAX_ENTRIES`] is halved at this size already. It ends with the same sampling
 /// rate, but takes little memory for as long as the real cache is far from full.
 const MAX_EARLY_ENTRIES: usize = MAX_ENTRIES / 8;
@@ -218,7 +221,7 @@ impl Shadows {
         let Some(model) = model else { return };
         let own = &self.runners[self.own()].cache;
         let [control, candidate] = [ShadowKind::Control, ShadowKind::Candidate]
-            .map(|kind| Runner::new(kind, own.fork(), WARM_UP_READS_PER_ENTRY * own.len() as u64));
+            .map(|kind| Runner::new(kind, own.fork(), WARM_UP_READS_PER_ENTRY * self.entries() as u64));
         candidate.cache.pool().reset_to_model(model.clone(), false);
         self.runners.extend([control, candidate]);
     }
@@ -337,6 +340,7 @@ impl Shadows {
 
     fn is_too_large(&self) -> bool {
         self.entries() > MAX_ENTRIES
+            || self.runners[self.own()].cache.len() > MAX_OWN_ENTRIES
             || self.entries() > MAX_EARLY_ENTRIES && self.entries_when_full() > (2 * MAX_ENTRIES) as f64
     }
 
@@ -410,6 +414,7 @@ impl Shadows {
         };
         self.baselines.see(!access.hash, &real, now_ms);
         let own = self.own();
+        self.sample.set_entries(self.entries());
         self.sample.record(!access.hash, access, now_ms, &self.runners[own].cache);
         let evictions = self.lru().evictions();
         self.warm_after.take_if(|after| evictions > *after);

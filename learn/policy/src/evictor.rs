@@ -139,7 +139,7 @@ impl Evictor {
 
     /// Records a new key, and returns its rank.
     pub fn insert(&mut self, pool: &Pool, key: Key, miss_cost: MissCost, tick: u64) -> Rank {
-        pool.note_miss_cost(miss_cost);
+        pool.note_miss_cost(miss_cost, Some(key.cost));
         self.policy.set_entries(self.entries() + 1);
         let rank = self.policy.on_insert(pool, key, tick);
         let rank = self.in_arm(pool, key.hash, rank);

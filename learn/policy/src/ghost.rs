@@ -18,7 +18,7 @@ const WAYS: usize = 16;
 /// The mean number of keys in a line that the list is sized for.
 const FILL: usize = 12;
 
-/// The number of extra lines. A small partition may evict more keys than it set_entries, because they may be smaller.
+/// The number of extra lines. A small partition may evict more keys than it holds, because they may be smaller.
 const EXTRA_LINES: usize = 8;
 
 /// A list with at most this many lines is kept when the budget shrinks, because its memory is negligible.

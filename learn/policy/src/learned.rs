@@ -32,7 +32,8 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use crate::history::{History, PolicyClock};
-use crate::miss_cost::{MissCost, TypicalCost};
+use crate::miss_cost::MissCost;
+use crate::moving_mean::MovingMean;
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
 use crate::rank::Rank;
@@ -66,6 +67,10 @@ const STALE_DISCOUNT: f32 = 0.001;
 
 /// In LRU order, an index key is kept this many times as long as other keys.
 const INDEX_LIFETIMES: u64 = 2;
+
+/// An index key is ranked as if it had one part in this many of a typical result's size. That is enough to outlive its result. By its
+/// own size, it would stay long after that, when it is worthless.
+const INDEX_SIZE_PARTS: u64 = 3;
 
 /// One arm of an experiment: a model, and the statistics that have been collected since it was applied.
 #[derive(Debug)]
@@ -118,8 +123,10 @@ pub(crate) struct Learning {
     is_suspended: AtomicBool,
     /// Whether the models' cost exponents have no effect for now.
     ignores_costs: AtomicBool,
-    /// It stands in for the cost of a key that has none.
-    typical_cost: TypicalCost,
+    /// The mean miss cost of new keys. It stands in for the cost of a key that has none.
+    typical_cost_us: MovingMean,
+    /// The mean binary logarithm of the sizes of the results that index keys lead to.
+    result_octaves: MovingMean,
     protection: Protection,
     sweep: Mutex<Sweep>,
 }
@@ -136,7 +143,8 @@ impl Default for Learning {
             split: Split::default(),
             is_suspended: AtomicBool::new(false),
             ignores_costs: AtomicBool::new(false),
-            typical_cost: TypicalCost::default(),
+            typical_cost_us: MovingMean::default(),
+            result_octaves: MovingMean::default(),
             protection: Protection::default(),
             sweep: Mutex::default(),
         }
@@ -192,7 +200,10 @@ impl Learning {
         Now {
             tables: arms.map(|arm| &arm.density),
             cost_exponents,
-            typical_cost: weighs_costs.then(|| self.typical_cost.get()),
+            typical_cost: weighs_costs.then(|| MissCost::from_micros(self.typical_cost_us.get() as u64)),
+            index_size: Some(self.result_octaves.get())
+                .filter(|octaves| *octaves > 0.0)
+                .map(|octaves| octaves.exp2() as u64 / INDEX_SIZE_PARTS),
             now,
             max_fresh_age: match self.shifted_at.load(Relaxed) {
                 0 => u64::MAX,
@@ -215,8 +226,11 @@ impl Learning {
         self.ignores_costs.store(ignores_costs, Relaxed);
     }
 
-    pub(crate) fn note_miss_cost(&self, cost: MissCost) {
-        self.typical_cost.add(cost);
+    pub(crate) fn note_miss_cost(&self, cost: MissCost, size: Option<u64>) {
+        self.typical_cost_us.add(cost.micros() as f32);
+        if let Some(size) = size.filter(|_| cost.is_behind_index()) {
+            self.result_octaves.add((size.max(1) as f32).log2());
+        }
     }
 
     pub(crate) fn split(&self) -> Option<(u16, u64)> {
@@ -289,7 +303,8 @@ impl Learning {
         fork.due.store(0, Relaxed);
         fork.shifted_at.store(self.shifted_at.load(Relaxed), Relaxed);
         fork.ignore_costs(self.ignores_costs.load(Relaxed));
-        fork.typical_cost.copy_from(&self.typical_cost);
+        fork.typical_cost_us.copy_from(&self.typical_cost_us);
+        fork.result_octaves.copy_from(&self.result_octaves);
         let learner = self.learner().clone();
         fork.arm(CONTROL).cost_exponent_percent.store(learner.cost_exponent_percent(), Relaxed);
         *fork.learner() = learner;
@@ -358,6 +373,8 @@ pub(crate) struct Now<'a> {
     cost_exponents: [u8; ARMS],
     /// `None` while miss costs play no part.
     typical_cost: Option<MissCost>,
+    /// The size by which an index key is ranked, if there are any.
+    index_size: Option<u64>,
     now: u64,
     /// An entry that has been idle for longer is from before the last workload shift.
     max_fresh_age: u64,
@@ -397,10 +414,13 @@ impl Priorities for Now<'_> {
         let density = if self.is_protected(rank) {
             f32::INFINITY
         } else {
-            let mut density = self.density(rank) / cost.max(1) as f32;
+            let needs_miss_cost = self.typical_cost.is_some() || self.index_size.is_some();
+            let miss_cost = if needs_miss_cost { miss_cost() } else { MissCost::UNKNOWN };
+            let min_size = self.index_size.filter(|_| miss_cost.is_index()).unwrap_or(0);
+            let mut density = self.density(rank) / cost.max(min_size).max(1) as f32;
             if let Some(typical) = self.typical_cost {
                 density *=
-                    weighting::factor(miss_cost(), typical, self.cost_exponents[rank.class().min(TREATMENT)]);
+                    weighting::factor(miss_cost, typical, self.cost_exponents[rank.class().min(TREATMENT)]);
             }
             if age > self.max_fresh_age { density * STALE_DISCOUNT } else { density }
         };

@@ -32,6 +32,7 @@ mod lfu;
 mod lirs;
 mod lru;
 mod miss_cost;
+mod moving_mean;
 mod noeviction;
 mod numbered;
 mod policy;

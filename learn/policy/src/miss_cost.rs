@@ -21,7 +21,6 @@ mod stall;
 mod tests;
 mod timeline;
 mod totals;
-mod typical;
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -29,7 +28,6 @@ use std::time::Duration;
 pub use forwarded::Forwarding;
 pub use meter::{CostMeter, OriginTime, Write, WriteKind};
 pub use patterns::PatternTime;
-pub(crate) use typical::TypicalCost;
 
 use crate::small_float;
 

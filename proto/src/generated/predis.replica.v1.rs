@@ -251,7 +251,7 @@ pub struct MissCost {
     #[prost(uint32, tag = "2")]
     pub level: u32,
     /// Bit 0: the application may be unable to compute the key. Bit 1: the key has not been changed since it was computed.
-    /// Bit 2: the time was measured for this key. Bit 3: the key only leads to another that holds the result.
+    /// Bit 2: the time was measured for this key. Bit 3: the key is an index, which has no part of the time, or its result.
     /// Bits 4 to 7: how many fifteenths of the time are attributed to other keys.
     #[prost(uint32, tag = "3")]
     pub traits: u32,

@@ -84,6 +84,21 @@ fn a_sample_of_the_keys_estimates_the_score_of_a_whole_cache() {
 }
 
 #[test]
+fn many_small_keys_neither_delay_the_trainer_nor_grow_without_bound() {
+    let pool = Pool::new(PolicyKind::Learned, 1, 20_000_000);
+    let mut shadows = Shadows::new(PolicyKind::Learned, &pool);
+    for hash in (0..200_000).map(mix64) {
+        let size = if hash % 2 == 0 { 20 } else { 20_000 };
+        shadows.see(&[SampledAccess::new(hash, AccessKind::Hit, size, None)], usize::MAX, 0);
+    }
+    let learned_entries = shadows.runners[shadows.own()].cache.len();
+    assert!((4 * shadows.entries()..=MAX_OWN_ENTRIES).contains(&learned_entries), "{learned_entries}");
+    assert!(
+        shadows.share() < 1.0 && shadows.sample().summary().entries.abs_diff(shadows.entries() as u64) < 50
+    );
+}
+
+#[test]
 fn writes_are_no_hits() {
     let mut rig = Rig::new(PolicyKind::Lru, 10);
     let seen = [AccessKind::Inserted, AccessKind::Written, AccessKind::Written, AccessKind::Hit]

@@ -8,8 +8,8 @@ use super::lookups::Overlaps;
 use super::patterns::{KeyShape, Pattern, Patterns};
 use super::pending::{MAX_WAIT_US, Pending, Stage};
 use super::stall::StallDetector;
-use super::typical::TypicalCost;
 use super::{ClientId, MissCost, ROUND_TRIP_US, Rate};
+use crate::moving_mean::MovingMean;
 
 /// The number of recent rebuilds that can be found by their identifiers.
 const RECENT_REBUILDS: usize = 32;
@@ -56,7 +56,7 @@ pub(super) struct Totals {
     pub(super) spent_us: u64,
     pub(super) uncertain_us: u64,
     pub(super) patterns: Patterns,
-    typical: TypicalCost,
+    typical_us: MovingMean,
     stall: StallDetector,
     /// How often a key is written on another connection than the one that missed it.
     pub(super) hand_offs: Rate,
@@ -76,7 +76,7 @@ impl Totals {
         self.misses += 1;
         self.spent_us += share.spent_us;
         self.uncertain_us += share.uncertain_us;
-        self.typical.add(MissCost::from_micros(share.time_us));
+        self.typical_us.add(share.time_us as f32);
         let pattern = self.patterns.get(shape);
         if share.is_index {
             pattern.keep(share.time_us);
@@ -110,7 +110,7 @@ impl Totals {
     /// A counter is also missed and then written, but at once. Where all keys are written at once, as in a benchmark, that says
     /// nothing.
     pub(super) fn is_from_origin(&mut self, shape: KeyShape, wait_us: u64) -> bool {
-        (wait_us >= ROUND_TRIP_US || self.typical.get().micros() < MIN_REAL_TYPICAL_US)
+        (wait_us >= ROUND_TRIP_US || (self.typical_us.get() as u64) < MIN_REAL_TYPICAL_US)
             && !self.patterns.get(shape).holds_state()
     }
 

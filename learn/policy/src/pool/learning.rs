@@ -35,19 +35,19 @@ impl Pool {
         self.is_for_replicas
     }
 
-    /// Counts the miss cost of a new key towards the typical cost.
+    /// Counts the miss cost of a key towards the typical cost. A new key also has a size.
     #[inline]
-    pub(crate) fn note_miss_cost(&self, cost: MissCost) {
+    pub(crate) fn note_miss_cost(&self, cost: MissCost, size: Option<u64>) {
         if cost.is_known()
             && let Some(learning) = &self.learning
         {
-            learning.note_miss_cost(cost);
+            learning.note_miss_cost(cost, size);
         }
     }
 
     /// Records that an existing key has been given a miss cost.
     pub fn note_stated_cost(&self, hash: u64, cost: MissCost) {
-        self.note_miss_cost(cost);
+        self.note_miss_cost(cost, None);
         if self.sample.has(hash) && !self.is_for_replicas {
             self.sample
                 .record(SampledAccess::new(hash, AccessKind::CostStated, 0, None).with_miss_cost(cost));
