@@ -23,6 +23,7 @@ mod logging;
 mod persistence;
 mod receive;
 mod retained;
+mod retained_profiles;
 mod retained_reads;
 mod switchover;
 mod update;

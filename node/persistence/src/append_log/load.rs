@@ -1,7 +1,7 @@
 //! Loads an existing log at startup. The node holds its lease meanwhile, and partitions that need the log's data wait.
 
 use super::{
-    POLL_INTERVAL, Shared, failure, owner_name, registration,
+    POLL_INTERVAL, Shared, failure, owner_name, profiles, registration,
     writer::{RESERVE_BYTES, Writer, wall_ahead_ms},
 };
 use crate::{NodeStorage, saving};
@@ -35,6 +35,7 @@ pub(super) async fn load(shared: &Shared) -> Result<(), String> {
     while !shared.serving().await.time.is_synchronized() {
         sleep(CLOCK_POLL_INTERVAL).await;
     }
+    let profiles = profiles::take(&*shared.directory).await;
     let writer = match replay(shared).await {
         Err(ReadError::Damaged(damage)) => {
             cut_if_replicated(shared, &damage).await?;
@@ -44,6 +45,7 @@ pub(super) async fn load(shared: &Shared) -> Result<(), String> {
     };
     *shared.writer.lock().await = Some(writer.map_err(failure)?);
     let serving = shared.serving().await;
+    serving.engine.replicas.import_retained_profiles(&profiles);
     // A disk that is only full must not keep the node from serving reads.
     if let Err(error @ WriteError::SyncFailed(_)) = shared.writer().await.flush(&serving, false).await {
         return Err(failure(error));

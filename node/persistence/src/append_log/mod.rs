@@ -9,6 +9,7 @@
 //! | `compaction.rs` | writes snapshots into the log, and deletes the segments that they replace |
 //! | `acknowledge.rs` | delays a replica's acknowledgements until its disk has caught up |
 //! | `superseded.rs` | loads a replica's old keys if its full sync is never completed |
+//! | `profiles.rs` | keeps the keys' access history over a clean restart |
 //! | `registration.rs` | recognizes a missing or an older log |
 //! | `removal.rs` | deletes the log when it is turned off |
 //!
@@ -18,6 +19,7 @@ mod acknowledge;
 mod compaction;
 mod group_commit;
 mod load;
+mod profiles;
 mod registration;
 mod removal;
 mod settings;
@@ -187,6 +189,7 @@ impl LogService {
             let Some(writer) = shared.writer.lock().await.take() else { return Ok(false) };
             writer.close(&serving).await.map_err(|error| io::Error::other(failure(error)))?;
             tracing::info!("synced and closed the append-only log");
+            profiles::save(&*shared.directory, serving.engine.replicas.export_retained_profiles()).await;
             Ok(true)
         })
     }

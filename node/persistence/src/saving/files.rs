@@ -31,7 +31,7 @@ const FORMAT_WITH_RDB: u32 = 2;
 const SEGMENT_BYTES: usize = 8 << 20;
 /// The index's field with the CRC-32 of its other fields. Older releases neither write nor read it.
 const CHECKSUM: &str = "checksum";
-pub(super) static CRC: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISO_HDLC);
+pub(crate) static CRC: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISO_HDLC);
 
 /// The name prefix of the folders in which the files of damaged saves are kept.
 pub const SET_ASIDE_PREFIX: &str = "damaged-";

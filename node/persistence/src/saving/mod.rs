@@ -19,6 +19,7 @@ mod status;
 mod stop;
 mod write;
 
+pub(crate) use files::CRC;
 pub use files::{INDEX, SET_ASIDE_PREFIX, has_replica_in_rdb, is_segment};
 pub use flush::persist_flushes;
 pub use load::begin_loading;
