@@ -62,6 +62,13 @@ def test_the_lfu_counter_and_its_settings_are_those_of_redis(lab):
         client.get("key")
     client.config_set("maxmemory-policy", "allkeys-lfu")
     assert client.object("freq", "key") == 35
+    client.set("lock", "holder")
+    assert not any([client.set("lock", "waiter", nx=True), client.setnx("lock", "waiter"), client.msetnx({"lock": "waiter"})])
+    assert client.object("freq", "lock") == 8
+    for _ in range(4):
+        client.sadd("seen", "member")
+        client.hsetnx("owners", "field", "holder")
+    assert [client.object("freq", key) for key in ("seen", "owners")] == [8, 8]
     client.config_set("lfu-log-factor", 1_000_000_000)
     for _ in range(30):
         client.get("key")
@@ -71,9 +78,9 @@ def test_the_lfu_counter_and_its_settings_are_those_of_redis(lab):
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "s3fifo", pytest.param("learned", marks=pytest.mark.quick)])
-@pytest.mark.parametrize("source", ["rdb", "log"])
+@pytest.mark.parametrize("source", ["rdb", "log", "closed log"])
 def test_hot_keys_and_costs_survive_a_restart(lab, policy, source):
-    node = lab.standalone(*limit(policy), "--appendonly", "yes" if source == "log" else "no")
+    node = lab.standalone(*limit(policy), "--appendonly", "no" if source == "rdb" else "yes")
     warm_up(node.client)
     node.client.execute_command("PREDIS.HINT", HOT[0], "COST", 250)
     if source == "log":
@@ -81,9 +88,12 @@ def test_hot_keys_and_costs_survive_a_restart(lab, policy, source):
         wait_until(
             lambda: node.persistence("aof_rewrites") and not node.persistence("aof_rewrite_in_progress"), "it is compacted"
         )
-    else:
+    elif source == "rdb":
         node.client.save()
-    node.kill()
+    if source == "closed log":
+        node.stop()
+    else:
+        node.kill()
     node.start()
     assert float(node.client.execute_command("PREDIS.COST", HOT[0])) == pytest.approx(250, rel=0.07)
     assert hot_keys_after_eviction(node.client) >= 0.97 * len(HOT)
@@ -135,6 +145,17 @@ def counts_accesses(client):
         return client.object("freq", "key:1") is not None
     except redis.ResponseError:
         return False
+
+
+def test_a_damaged_access_history_loses_no_key(lab):
+    node = lab.standalone(*limit("allkeys-lru"), "--appendonly", "yes")
+    node.client.set("key", "value")
+    node.stop()
+    (history,) = node.directory.rglob("access-profiles")
+    history.write_bytes(history.read_bytes()[:-7])
+    node.start()
+    assert node.client.get("key") == "value"
+    assert not history.exists()
 
 
 def test_hot_keys_survive_a_change_of_policy(lab):

@@ -162,9 +162,11 @@ impl Policy for RedisLfu {
         }
     }
 
-    fn restore(&mut self, pool: &Pool, _: u64, before: Rank, history: History, tick: u64) -> Rank {
+    fn restore(&mut self, pool: &Pool, _: u64, _: Rank, history: History, tick: u64) -> Rank {
         let decay_minutes = pool.lfu_settings().decay_minutes.load(Relaxed);
-        history.counter().map_or(before, |counter| rank(counter, tick, decay_minutes))
+        let idle_minutes = history.idle().unwrap_or(0) / TICKS_PER_MINUTE;
+        let counter = history.counter().unwrap_or(LfuCounter::INITIAL.decayed(idle_minutes, decay_minutes));
+        rank(counter, tick, decay_minutes)
     }
 }
 

@@ -148,6 +148,14 @@ impl Store<'_> {
         self.keyspace.touch(&self.cx, key.hash, at);
     }
 
+    /// Counts a write that changes nothing as an access to the key, if that exists. As in Redis, a lock then stays
+    /// cached while clients wait for it.
+    pub(crate) fn note_noop_write(&mut self, key: Key<'_>, found: Option<Place>) {
+        if let Some(at) = found {
+            self.touch(key, at);
+        }
+    }
+
     /// Returns the entry at a place.
     pub(crate) fn entry(&self, at: Place) -> Entry<'_> {
         self.keyspace.entry(at)

@@ -68,6 +68,16 @@ impl<'a> SetOptions<'a> {
     fn forbids(&self, found: Option<Place>) -> bool {
         if found.is_some() { self.nx } else { self.xx }
     }
+
+    /// Returns true if NX or XX forbids the write of one of these keys.
+    fn forbids_any(&self, store: &mut Store<'_>, keys: &[Key<'_>]) -> bool {
+        keys.iter().any(|key| {
+            let found = store.lookup(*key);
+            let is_forbidden = self.forbids(found);
+            store.note_noop_write(*key, found.filter(|_| is_forbidden));
+            is_forbidden
+        })
+    }
 }
 
 /// Returns true if the request is a SET or an MSETEX with KEEPTTL.
@@ -134,6 +144,7 @@ fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
             None => options.forbids(found),
         };
         if is_forbidden {
+            store.note_noop_write(key, found);
             return Ok(if options.get { reply } else { Reply::Null.into() });
         }
         if options.nx {
@@ -150,12 +161,13 @@ fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
 
 /// `SETNX key value`
 pub(crate) fn setnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let absent = store.lookup(request.key()).is_none();
-    if absent {
+    let found = store.lookup(request.key());
+    store.note_noop_write(request.key(), found);
+    if found.is_none() {
         store.declare(WriteKind::IfAbsent);
         set_or_expire(store, request.key(), request.value(2), None);
     }
-    Ok(Reply::Integer(i64::from(absent)))
+    Ok(Reply::Integer(i64::from(found.is_none())))
 }
 
 /// Implements SETEX and PSETEX. `name` is the command name for error messages.
@@ -221,7 +233,7 @@ pub(crate) fn mset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
 /// `MSETNX key value [key value ...]`
 pub(crate) fn msetnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let keys = mset_keys(store, request, "msetnx")?;
-    let absent = !keys.iter().any(|key| store.lookup(*key).is_some());
+    let absent = !SetOptions { nx: true, ..SetOptions::default() }.forbids_any(store, &keys);
     if absent {
         store_all(store, request, keys);
     }
@@ -241,7 +253,7 @@ pub(crate) fn msetex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     }
     let expire_at_ms =
         options.deadline.as_ref().map(|deadline| deadline.at_ms(&store.cx, "msetex")).transpose()?;
-    if (options.nx || options.xx) && keys.iter().any(|key| options.forbids(store.lookup(*key))) {
+    if (options.nx || options.xx) && options.forbids_any(store, &keys) {
         return Ok(Reply::Integer(0));
     }
     store.note_batch(&keys);

@@ -96,7 +96,12 @@ pub(crate) fn hset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
 
 /// `HSETNX key field value`
 pub(crate) fn hsetnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    if old_value(store, request)?.is_some() { Ok(Reply::Integer(0)) } else { hset(store, request) }
+    if old_value(store, request)?.is_none() {
+        return hset(store, request);
+    }
+    let found = store.lookup(request.key());
+    store.note_noop_write(request.key(), found);
+    Ok(Reply::Integer(0))
 }
 
 /// `HINCRBY key field increment`
