@@ -120,6 +120,18 @@ def test_nested_and_pipelined_rebuilds_count_once(node, total, connections, tran
     assert 1e3 * total("predis_origin_spent_seconds_total") == pytest.approx(true_ms, rel=0.2)
 
 
+def test_a_script_that_writes_a_batch_counts_once(node, total):
+    true_ms = 0
+    for number in range(5):
+        rows = [f"row:{number}:{row}" for row in range(6)]
+        for row in rows:
+            node.client.get(row)
+        true_ms += spend(ORIGIN_MS)
+        node.client.eval("for _, key in ipairs(KEYS) do redis.call('set', key, 'value') end", len(rows), *rows)
+    wait_until(lambda: total("predis_measured_misses_total") == 30, "the metrics are current")
+    assert 1e3 * total("predis_origin_spent_seconds_total") == pytest.approx(true_ms, rel=0.2)
+
+
 def test_the_fragments_of_threads_that_share_a_pool_count_once_or_are_uncertain(node, total):
     client = node.connect()
 

@@ -37,6 +37,9 @@ const ROUND_TRIP_US: u64 = 1_000;
 /// Commands that follow each other within this time belong to one burst.
 const BURST_US: u64 = 2_000;
 
+/// A lock that is taken this soon after a read guards the key's rebuild.
+const LOCK_US: u64 = 5_000;
+
 /// The burst of writes after a rebuild lasts for a tenth of its cost, but at least [`BURST_US`] and at most this.
 const MAX_BURST_US: u64 = 20_000;
 

@@ -239,7 +239,12 @@ fn origin_rows(origin: &OriginTime) -> Vec<Vec<Cell>> {
     for (end, baseline_s) in
         ["lower", "upper"].into_iter().zip(origin.baseline_spent_range_s.into_iter().flatten())
     {
-        rows.push(row(&format!("Origin time spent, {end} end"), origin.spent_s, Some(baseline_s), ""));
+        rows.push(row(
+            &format!("Origin time spent, with the {end} end of the baseline"),
+            origin.spent_s,
+            Some(baseline_s),
+            "",
+        ));
     }
     rows.push(row("Uncertain origin time", origin.uncertain_share * origin.spent_s, None, ""));
     rows.push(row("Origin time saved", origin.saved_s, None, "miss costs of the keys that were hit"));
@@ -290,7 +295,7 @@ mod tests {
             r#""Origin reads","per second",1000,1500,-500,"reads − hits","""#,
             r#""Payback","days",,,,"migration cost ÷ net savings per day","Missing: One-time migration cost""#,
             r#""Origin time spent","seconds",240,600,-360,"time from each miss to its write","Measured""#,
-            r#""Origin time spent, lower end","seconds",240,540,-300,"","Measured""#,
+            r#""Origin time spent, with the lower end of the baseline","seconds",240,540,-300,"","Measured""#,
             r#""Origin time of other keys","seconds",240,,,"","Measured""#,
             r#""Cost per node-hour","EUR",0.5,,,"","Example price: enter your own""#,
         ] {

@@ -18,7 +18,7 @@ use super::pending::Pending;
 use super::runs::{Batch, RunMember, Runs};
 use super::timeline::Timeline;
 use super::totals::{Totals, Wait};
-use super::{ADJACENT_US, BURST_US, ClientId, MAX_BURST_US, Moment, ROUND_TRIP_US, Write};
+use super::{ADJACENT_US, BURST_US, ClientId, LOCK_US, MAX_BURST_US, Moment, ROUND_TRIP_US, Write};
 
 /// The number of cells for connections.
 const CONNECTIONS: usize = 1024;
@@ -133,14 +133,19 @@ impl Clients {
         sequence.last_missed.load(Relaxed)
     }
 
-    /// Returns the writer's last hit of the key, and forgets it.
+    /// Returns the writer's last hit of the key, and forgets it. After a quick write it is kept, because that may only have
+    /// prolonged the old value for the time of a refresh, as Rails's `race_condition_ttl` does.
     pub(super) fn take_read(&self, write: &Write<'_>) -> Option<EarlierRead> {
         let sequence = self.sequence(write.client?);
         let cell = &sequence.hits[write.hash as usize % HITS];
         (cell.load(Relaxed) >> 32 == write.hash >> 32).then(|| {
-            let read_at = Moment(cell.swap(0, Relaxed) as u32);
+            let read_at = Moment(cell.load(Relaxed) as u32);
+            let elapsed_us = read_at.elapsed_us(write.now_us);
+            if elapsed_us > LOCK_US {
+                cell.store(0, Relaxed);
+            }
             EarlierRead {
-                elapsed_us: read_at.elapsed_us(write.now_us),
+                elapsed_us,
                 is_locked: read_at.until_us(Moment(sequence.locked_at.load(Relaxed))) <= BURST_US,
             }
         })

@@ -44,7 +44,7 @@ impl Forwarding<'_> {
     /// [`CostMeter::announce`] must get there.
     pub fn note_write(&self, write: &Write<'_>, is_local: bool, records: &mut Vec<u8>) {
         let meter = self.meter;
-        let read = (write.kind != WriteKind::Update).then(|| meter.clients.take_read(write)).flatten();
+        let read = write.kind.replaces().then(|| meter.clients.take_read(write)).flatten();
         let mut context = WriteContext { rebuild: None, read };
         if meter.is_active(write.now_us) {
             self.find_rebuild(write, is_local, &mut context);
@@ -68,6 +68,9 @@ impl Forwarding<'_> {
         let meter = self.meter;
         let pending = meter.pending.get(write.hash);
         if let Some(miss) = pending.filter(|pending| pending.is_waiting(write.now_us)) {
+            if write.kind == WriteKind::Count {
+                return meter.pending.mark_written(write.hash, 0, write.now_us);
+            }
             if miss.stage == Stage::Placeholder && write.kind != WriteKind::Replace {
                 return;
             }

@@ -13,13 +13,10 @@ use super::context::{Announcements, Role, Share, WriteContext};
 use super::patterns::{KeyShape, PatternTime};
 use super::pending::{MAX_WAIT_US, Pending, PendingKeys, Stage};
 use super::totals::{Totals, Wait};
-use super::{ClientId, MAX_BURST_US, MissCost, ROUND_TRIP_US};
+use super::{ClientId, LOCK_US, MAX_BURST_US, MissCost, ROUND_TRIP_US};
 
 /// The maximum number of patterns in a report.
 const REPORTED_PATTERNS: usize = 10;
-
-/// A lock that is taken this soon after a miss guards the key's rebuild.
-const LOCK_US: u64 = 5_000;
 
 /// A key that is missed again within this time is probably still being rebuilt.
 const REPEAT_US: u64 = 1_000_000;
@@ -51,8 +48,16 @@ pub enum WriteKind {
     Replace,
     /// It requires that there is none, like SET NX. That is how applications take locks.
     IfAbsent,
-    /// It builds on the value, like INCR, HSET or EXPIRE.
+    /// It builds on the value, like HSET or EXPIRE.
     Update,
+    /// It counts something, like INCR. A counter does not come from the origin, even if it was missed before.
+    Count,
+}
+
+impl WriteKind {
+    pub(super) fn replaces(self) -> bool {
+        matches!(self, WriteKind::Replace | WriteKind::IfAbsent)
+    }
 }
 
 /// A client's write to a key.
@@ -70,6 +75,13 @@ pub struct Write<'a> {
     pub client: Option<ClientId>,
     /// The monotonic time.
     pub now_us: u64,
+}
+
+impl Write<'_> {
+    /// Returns true if this write, `wait_us` after a miss of its key, may store a lock or a placeholder instead of a value.
+    fn may_be_lock(&self, wait_us: u64) -> bool {
+        self.kind == WriteKind::IfAbsent && wait_us <= LOCK_US
+    }
 }
 
 /// The measurement of one tenant's misses on one node. All of its partitions share it.
@@ -150,7 +162,12 @@ impl CostMeter {
     fn price_creation(&self, write: &Write<'_>) -> MissCost {
         let announced = self.announcements.take(write.hash, write.now_us).unwrap_or_default();
         match self.pending.get(write.hash).filter(|pending| pending.is_waiting(write.now_us)) {
+            Some(_) if write.kind == WriteKind::Count => {
+                self.pending.mark_written(write.hash, 0, write.now_us);
+                MissCost::UNKNOWN
+            }
             Some(pending) => self.finish_rebuild(write, &pending, announced),
+            None if write.kind == WriteKind::Count => MissCost::UNKNOWN,
             None if write.kind == WriteKind::IfAbsent => {
                 self.note_lock(write);
                 MissCost::UNKNOWN
@@ -185,7 +202,7 @@ impl CostMeter {
 
     /// Records that a missed key has been written after `wait_us`, with its value or with a placeholder.
     pub(super) fn mark_written(&self, write: &Write<'_>, miss: &Pending, wait_us: u64) {
-        if write.kind == WriteKind::IfAbsent && wait_us <= LOCK_US {
+        if write.may_be_lock(wait_us) {
             self.pending.update(write.hash, write.now_us, |pending| pending.stage = Stage::Placeholder);
         } else {
             self.pending.mark_rebuilt(write.hash, miss, wait_us, write.now_us);
@@ -201,7 +218,8 @@ impl CostMeter {
         let share = announced.own_share().filter(|share| share.wait.time_us <= 2 * longest_us + MAX_BURST_US);
         let share = share.unwrap_or_else(|| self.share_of(totals, write, shape, miss));
         totals.patterns.get(shape).note_creation(true);
-        let is_from_origin = totals.is_from_origin(shape, share.wait.time_us);
+        let is_from_origin =
+            totals.is_from_origin(shape, share.wait.time_us) && !write.may_be_lock(share.wait.time_us);
         self.mark_written(write, miss, share.wait.time_us);
         if share.wait.time_us >= ROUND_TRIP_US && !self.has_origin.load(Relaxed) {
             self.has_origin.store(true, Relaxed);
@@ -225,7 +243,7 @@ impl CostMeter {
             return MissCost::UNKNOWN;
         };
         self.pending.mark_written(write.hash, MAX_BURST_US, write.now_us);
-        let cost = totals.cost_of(share, write.now_us);
+        let cost = totals.cost_of(share, f32::INFINITY, write.now_us);
         let pattern = totals.patterns.get(shape);
         pattern.note_creation(false);
         // A session may be saved in a page's burst, so only similar keys can show that this one can be rebuilt.
@@ -245,7 +263,7 @@ impl CostMeter {
     #[inline(never)]
     pub fn note_change(&self, write: &Write<'_>, cost: MissCost) -> MissCost {
         let announced = self.announcements.take(write.hash, write.now_us).unwrap_or_default();
-        let replaces = write.kind != WriteKind::Update;
+        let replaces = write.kind.replaces();
         let may_refresh = replaces && cost.is_measured();
         let read = may_refresh.then(|| announced.read.or_else(|| self.clients.take_read(write))).flatten();
         if !cost.is_unmodified() && read.is_none() {

@@ -29,6 +29,20 @@ const CREATIONS_PER_MODIFICATION: u32 = 16;
 /// A pattern is rebuilt on demand if more than one of this many new keys follows a miss of its own.
 const CREATIONS_PER_REBUILD: u32 = 16;
 
+/// A pattern holds application state if one of its words begins like one of these.
+const STATE_WORDS: [&[u8]; 10] = [
+    b"sess",
+    b"mwsession",
+    b"lock",
+    b"redlock",
+    b"mutex",
+    b"throttl",
+    b"ratelimit",
+    b"limiter",
+    b"nonce",
+    b"idempoten",
+];
+
 const WILDCARD: u8 = b'*';
 
 /// The misses of the keys that match one pattern.
@@ -106,11 +120,21 @@ fn leading_word(segment: &[u8]) -> &[u8] {
     &segment[..segment.split_inclusive(is_joiner).take_while(is_word).map(<[u8]>::len).sum()]
 }
 
+fn names_state(pattern: &[u8]) -> bool {
+    let begins_with = |word: &[u8], start: &[u8]| {
+        word.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start))
+    };
+    pattern
+        .split(|byte| !byte.is_ascii_alphabetic())
+        .any(|word| STATE_WORDS.iter().any(|start| begins_with(word, start)))
+}
+
 /// What is known about one pattern.
 #[derive(Debug, Default)]
 pub(super) struct Pattern {
     id: PatternId,
     text: Vec<u8>,
+    names_state: bool,
     misses: u64,
     spent_us: u64,
     /// The recent origin time, plus that of the pattern that this one displaced.
@@ -167,10 +191,10 @@ impl Pattern {
         self.modifications.add_event();
     }
 
-    /// Returns true if the keys are often changed after their creation, as sessions and counters are. Those may begin with a
-    /// miss too.
+    /// Returns true if the keys are named like sessions, locks or counters, or are often changed after their creation as those
+    /// are. They may begin with a miss too.
     pub(super) fn holds_state(&self) -> bool {
-        self.modifications.exceeds(CREATIONS_PER_MODIFICATION)
+        self.names_state || self.modifications.exceeds(CREATIONS_PER_MODIFICATION)
     }
 
     /// Returns true if the application computes the keys when it misses them. A pattern without a word may mix all kinds of keys.
@@ -228,7 +252,12 @@ impl Patterns {
     }
 
     fn add(&mut self, id: PatternId) -> usize {
-        let mut new = Pattern { id, text: self.scratch.clone(), ..Pattern::default() };
+        let mut new = Pattern {
+            id,
+            text: self.scratch.clone(),
+            names_state: names_state(&self.scratch),
+            ..Pattern::default()
+        };
         if self.patterns.len() == MAX_PATTERNS
             && let Some(lowest) = (0..MAX_PATTERNS).min_by_key(|index| self.patterns[*index].priority)
         {

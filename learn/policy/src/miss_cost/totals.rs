@@ -45,8 +45,7 @@ impl Wait {
         if is_first_miss_certain && longest_us <= MAX_WAIT_US || longest_us <= 2 * shortest_us {
             return Wait::exactly(longest_us);
         }
-        let plausible_us = pattern.highest_usual_us().saturating_mul(pending.sharers.into());
-        Wait { time_us: plausible_us.clamp(shortest_us, longest_us), is_guess: true }
+        Wait { time_us: pattern.highest_usual_us().clamp(shortest_us, longest_us), is_guess: true }
     }
 }
 
@@ -76,31 +75,36 @@ impl Totals {
         self.misses += 1;
         self.spent_us += share.spent_us;
         self.uncertain_us += share.uncertain_us;
-        self.typical_us.add(share.time_us as f32);
+        self.typical_us.add(share.wait.time_us as f32);
         let pattern = self.patterns.get(shape);
         if share.is_index {
             pattern.keep(share.time_us);
         } else {
             pattern.count(hash, share.spent_us, share.time_us);
         }
-        let octaves = (share.time_us.max(1) as f32).log2();
+        // A batch is one query, whose time says more about the next query than a key's share does.
+        let octaves =
+            (if share.is_divided { share.wait.time_us } else { share.time_us }.max(1) as f32).log2();
+        let excess_octaves = pattern.usual_octaves().map(|usual_octaves| octaves - usual_octaves);
         if !share.wait.is_guess {
-            if let Some(usual_octaves) = pattern.usual_octaves() {
-                self.stall.add(octaves - usual_octaves, now_us);
+            if let Some(excess_octaves) = excess_octaves.filter(|_| !share.is_divided) {
+                self.stall.add(excess_octaves, now_us);
             }
-            if self.stall.slowdown_octaves(now_us).is_none() {
+            if excess_octaves.is_none() || self.stall.slowdown_octaves(now_us).is_none() {
                 pattern.learn(octaves);
             }
         }
         let has_index = pattern.has_index;
-        let cost = share.attribute(self.cost_of(share, now_us));
+        let cost = share.attribute(self.cost_of(share, excess_octaves.unwrap_or(0.0), now_us));
         if share.is_index { cost.of_index() } else { cost.behind_index(has_index) }
     }
 
-    /// Returns the cost of a key's share, corrected for a stall of the origin.
-    pub(super) fn cost_of(&self, share: Share, now_us: u64) -> MissCost {
-        match self.stall.slowdown_octaves(now_us).filter(|_| !share.wait.is_guess) {
-            Some(octaves) => MissCost::from_micros((share.time_us as f32 / octaves.exp2()) as u64),
+    /// Returns the cost of a key's share. During a stall of the origin, it is lowered by at most `max_octaves`.
+    pub(super) fn cost_of(&self, share: Share, max_octaves: f32, now_us: u64) -> MissCost {
+        match self.stall.slowdown_octaves(now_us).filter(|_| !share.wait.is_guess && max_octaves > 0.0) {
+            Some(octaves) => {
+                MissCost::from_micros((share.time_us as f32 / octaves.min(max_octaves).exp2()) as u64)
+            }
             None => MissCost::from_micros(share.time_us),
         }
     }

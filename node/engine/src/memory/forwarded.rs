@@ -54,11 +54,12 @@ fn is_empty(reply: &Reply) -> bool {
 }
 
 fn write_kind<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A]) -> WriteKind {
-    use CommandId::{Getset, Mset, Msetex, Msetnx, Psetex, Set, Setex, Setnx};
+    use CommandId::*;
     match spec.id {
         Set if args[3..].iter().any(|arg| arg.as_ref().eq_ignore_ascii_case(b"NX")) => WriteKind::IfAbsent,
         Setnx => WriteKind::IfAbsent,
         Set | Setex | Psetex | Getset | Mset | Msetex | Msetnx => WriteKind::Replace,
+        Incr | Incrby | Incrbyfloat | Decr | Decrby | Pfadd => WriteKind::Count,
         _ => WriteKind::Update,
     }
 }
@@ -81,8 +82,9 @@ impl ForwardedCommands {
         args: &[A],
         is_local: impl Fn(&[u8]) -> bool,
     ) {
-        // Only a command that needs memory can create a key.
-        if !spec.flags.contains(Flag::Denyoom) {
+        // Only a command that needs memory can create a key. A script may write any of those that it declares.
+        let is_script = spec.runs_script() && !spec.flags.contains(Flag::Readonly);
+        if !spec.flags.contains(Flag::Denyoom) && !is_script {
             return;
         }
         let has_pairs = !spec.has_one_key() && spec.is_splittable(args);
@@ -92,7 +94,7 @@ impl ForwardedCommands {
         let &mut ForwardedCommands { client, now_us, .. } = self;
         let kind = write_kind(spec, args);
         // A command that combines several keys writes the first.
-        for at in spec.keys_of(args).take(if has_pairs { usize::MAX } else { 1 }) {
+        for at in spec.keys_of(args).take(if has_pairs || is_script { usize::MAX } else { 1 }) {
             let key = args[at].as_ref();
             let values = args[at + 1..].iter().take(if has_pairs { 1 } else { usize::MAX });
             let size_bytes = values.map(|value| value.as_ref().len()).sum();

@@ -185,7 +185,7 @@ fn increment(
         }
     } else {
         // The expiry time is an effect of its own, because it has a keyspace event of its own.
-        store.declare(WriteKind::Update);
+        store.declare(WriteKind::Count);
         store.set(key, &value[..], old_expiry);
         if new_expiry != old_expiry {
             store.expire(key, new_expiry);

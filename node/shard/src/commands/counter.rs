@@ -16,7 +16,7 @@ fn add(store: &mut Store<'_>, key: Key<'_>, increment: i64) -> Result<Reply, Com
         None => 0,
     };
     let sum = value.checked_add(increment).ok_or(CommandError::Overflow)?;
-    store.declare(WriteKind::Update);
+    store.declare(WriteKind::Count);
     store.set(key, IntegerText::new(sum).as_bytes(), expire_at_ms);
     Ok(Reply::Integer(sum))
 }
@@ -48,7 +48,7 @@ pub(crate) fn incrbyfloat(store: &mut Store<'_>, request: &Request<'_>) -> Resul
     let expire_at_ms = found.and_then(|entry| entry.expire_at_ms());
     let value = found.map_or(Ok(&b"0"[..]), |entry| entry.string())?;
     let sum = decimal::add(value, request.args[2])?;
-    store.declare(WriteKind::Update);
+    store.declare(WriteKind::Count);
     store.set(request.key(), sum.as_bytes(), expire_at_ms);
     Ok(Reply::bulk(sum))
 }

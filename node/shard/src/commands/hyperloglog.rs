@@ -148,7 +148,7 @@ fn replace(store: &mut Store<'_>, key: Key<'_>, registers: &Registers) {
 
 fn set(store: &mut Store<'_>, key: Key<'_>, string: &[u8]) {
     let expire_at_ms = store.lookup(key).and_then(|at| store.entry(at).expire_at_ms());
-    store.declare(WriteKind::Update);
+    store.declare(WriteKind::Count);
     store.set(key, string, expire_at_ms);
 }
 

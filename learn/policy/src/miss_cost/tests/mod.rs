@@ -176,6 +176,7 @@ fn a_stalled_origin_changes_no_ranking_but_counts_as_time_spent() {
         }
     }
     assert_eq!(rig.meter.origin_time().spent_us - before_us, 10 * 50 * 402 * MS);
+    assert_near(rig.fill("unfamiliar:1", 300 * MS), 300 * MS);
     assert_near(rig.fill("row:200", 2 * MS), 2 * MS);
 }
 

@@ -195,7 +195,7 @@ fn a_session_that_is_saved_with_a_page_is_not_rebuildable() {
     {
         for user in 0..100 {
             assert!(app.fill(&format!("page:{user}"), 50).is_rebuildable());
-            let session = app.write(&format!("session:{user}"), 300, kind);
+            let session = app.write(&format!("visitor:{user}"), 300, kind);
             assert!(!session.is_rebuildable() && session.own_micros() == 0);
         }
         app.assert_spent_ms(100 * 50);
@@ -206,11 +206,11 @@ fn a_session_that_is_saved_with_a_page_is_not_rebuildable() {
 fn sessions_that_begin_with_a_miss_are_recognized_by_their_changes() {
     let mut app = App::with_connections(1);
     for user in 0..100 {
-        let session = app.fill(&format!("PHPREDIS_SESSION:{user}a"), 40);
+        let session = app.fill(&format!("visitor:{user}a"), 40);
         assert_eq!(session.is_rebuildable(), user == 0);
         app.work(1_000);
         if user % 5 == 0 {
-            assert!(!app.fill(&format!("PHPREDIS_SESSION:{user}a"), 40).is_rebuildable());
+            assert!(!app.fill(&format!("visitor:{user}a"), 40).is_rebuildable());
         }
         assert!(app.fill(&format!("row:{user}"), 10).is_rebuildable());
     }
@@ -221,7 +221,51 @@ fn a_counter_is_not_rebuildable_unless_all_keys_are_written_at_once() {
     let mut app = App::with_connections(1);
     assert!(app.fill("benchmark:1", 0).is_rebuildable());
     assert!(app.fill("row:1", 20).is_rebuildable());
-    assert!(!app.fill("throttle:1", 0).is_rebuildable());
+    assert!(!app.fill("visits:1", 0).is_rebuildable());
+}
+
+#[test]
+fn state_that_is_written_slowly_after_a_miss_is_recognized_by_its_name_or_its_command() {
+    for mut app in apps() {
+        for key in ["PHPREDIS_SESSION:7a", "wiki:MWSession:7a", "sess:7a", "api:RateLimit:7", "lock.order.7"]
+        {
+            assert!(!app.fill(key, 40).is_rebuildable(), "{key}");
+        }
+        assert!(app.fill("block:7", 40).is_rebuildable());
+        for (key, kind, time_ms) in [("leader:1", WriteKind::IfAbsent, 3), ("visits:1", WriteKind::Count, 40)]
+        {
+            app.get(key);
+            app.work(time_ms);
+            assert!(!app.write(key, 1, kind).is_rebuildable(), "{key}");
+        }
+        app.assert_spent_ms(6 * 40 + 3);
+    }
+}
+
+#[test]
+fn a_batch_is_no_measure_for_a_single_miss() {
+    for mut app in apps_with(1) {
+        for batch in 0..5 {
+            let keys: Vec<String> = (0..100).map(|row| format!("row:{batch}x{row}")).collect();
+            app.pipeline(|app| keys.iter().for_each(|key| _ = app.get(key)));
+            app.work(30);
+            app.pipeline(|app| keys.iter().for_each(|key| _ = app.set(key)));
+        }
+        assert!(!app.fill("visits:1", 0).is_rebuildable());
+        (0..100).for_each(|row| assert_near(app.fill(&format!("row:{row}"), 20), 20 * MS));
+    }
+}
+
+#[test]
+fn a_refresh_is_measured_although_the_old_value_is_prolonged_first() {
+    for mut app in apps() {
+        app.fill("report:1", 100);
+        app.work(60_000);
+        app.fill("report:1", 0);
+        app.work(200);
+        assert_near(app.set("report:1"), 200 * MS);
+        app.assert_spent_ms(300);
+    }
 }
 
 #[test]
@@ -348,7 +392,7 @@ fn a_key_behind_a_lock_costs_the_time_since_its_first_miss() {
 fn a_lock_after_the_first_of_endless_misses_proves_nothing() {
     let mut app = App::with_connections(1);
     app.get("flag:1");
-    app.write("throttle:1", 1, WriteKind::IfAbsent);
+    app.write("visits:1", 1, WriteKind::IfAbsent);
     for _ in 0..3_600 {
         app.work(1_000);
         app.get("flag:1");
@@ -369,10 +413,10 @@ fn a_placeholder_is_not_the_value() {
             assert!(cost.is_rebuildable());
         }
         app.assert_spent_ms(10 * 300);
-        app.get("throttle:1");
-        app.write("throttle:1", 1, WriteKind::IfAbsent);
+        app.get("visits:1");
+        app.write("visits:1", 1, WriteKind::IfAbsent);
         app.work(5_000);
-        assert!(!app.write("throttle:1", 1, WriteKind::Update).is_rebuildable());
+        assert!(!app.write("visits:1", 1, WriteKind::Update).is_rebuildable());
         app.assert_spent_ms(10 * 300);
     }
 }

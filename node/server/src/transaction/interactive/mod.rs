@@ -27,7 +27,8 @@ use super::{
     protocol::Locking,
 };
 use crate::{
-    Server, Session, connection::Connection, error::Error, pipeline::routing::Location, stats::insight,
+    Server, Session, connection::Connection, error::Error, pipeline::routing::Location,
+    proxy::MeasuredCommands, stats::insight,
 };
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -39,7 +40,7 @@ use predis_engine::{
 use predis_meta::KEY_LOCKS_VERSION;
 use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::key_slot;
-use std::{io, sync::Arc};
+use std::{io, pin::pin, sync::Arc};
 use tokio::time::Instant;
 
 /// The error of a script that cannot be undone, because the cluster is being upgraded to [`KEY_LOCKS_VERSION`].
@@ -103,13 +104,13 @@ pub(super) async fn execute_unit(
     if kind != JobKind::Exec {
         insight::monitor(connection, spec, &unit.commands[0].args);
     }
-    let outcome = match run(&connection.server, &connection.session, connection.session.caller(), &job).await
-    {
-        Ok(Some(replies)) => Ok(Outcome::Local(TransactionReplies::encode(
-            &unit.commands,
-            replies,
-            connection.session.protocol(),
-        ))),
+    let mut measured = MeasuredCommands::new(connection, &unit.commands);
+    let Connection { server, session, .. } = &*connection;
+    let outcome = match measured.send(pin!(run(server, session, session.caller(), &job))).await {
+        Ok(Some(replies)) => {
+            measured.finish(&replies);
+            Ok(Outcome::Local(TransactionReplies::encode(&unit.commands, replies, session.protocol())))
+        }
         Ok(None) => Ok(Outcome::Instead(Reply::NullArray)),
         Err(error) => Err(error),
     };
