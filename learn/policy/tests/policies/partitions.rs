@@ -107,7 +107,7 @@ fn learned_continues_after_a_partition_is_cleared() {
     };
     fill(&mut partition, 0..50);
     assert!(!evict(&mut partition), "it looks at some first");
-    // The pool never sees the partition empty, so it still has candidates that no longer exist.
+    // The pool never sees the partition empty, so its candidates include deleted entries.
     partition.clear(&pool);
     fill(&mut partition, 100..150);
     let gone = (0..1_000).filter(|_| pool.items() > 0 && evict(&mut partition)).count();

@@ -1,7 +1,7 @@
 //! Keeps the keys' access profiles from a clean shutdown to the next start, because the log has no record of reads.
 //!
 //! The file has a magic string with its version, the profiles, and the CRC-32 of both. It only guides eviction, so a failure is
-//! logged, and the node goes on without it.
+//! logged, and the node continues without it.
 
 use super::writer::RESERVE_BYTES;
 use crate::saving::CRC;
