@@ -132,6 +132,7 @@ impl Miniature {
             self.evictor.remove(&self.pool, hash, resident.rank, resident.cost);
         }
         self.pool.publish(0, &mut self.evictor);
+        self.pool.set_end_hash(end);
         self.pool.set_budget(budget);
         self.evict_to_fit(0);
     }

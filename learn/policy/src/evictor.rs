@@ -219,8 +219,15 @@ impl Evictor {
 
     /// Like [`Evictor::hit`], for a write. That is an access, but not a hit.
     #[inline(always)]
-    pub fn written(&mut self, pool: &Pool, entry: (u64, &dyn Fn() -> u64), rank: Rank, tick: u64) -> Rank {
-        self.used(pool, entry, rank, || MissCost::UNKNOWN, tick, AccessKind::Written)
+    pub fn written(
+        &mut self,
+        pool: &Pool,
+        entry: (u64, &dyn Fn() -> u64),
+        rank: Rank,
+        miss_cost: impl FnOnce() -> MissCost,
+        tick: u64,
+    ) -> Rank {
+        self.used(pool, entry, rank, miss_cost, tick, AccessKind::Written)
     }
 
     #[inline(always)]
@@ -246,7 +253,7 @@ impl Evictor {
                 kind,
                 cost,
                 expire_at_ms: None,
-                miss_cost,
+                miss_cost: if kind == AccessKind::Hit { miss_cost } else { MissCost::UNKNOWN },
                 is_protected: !miss_cost.is_rebuildable(),
                 rank: now,
             });

@@ -257,6 +257,11 @@ impl Learning {
         self.arms[CONTROL].get().map_or(learner::INITIAL_MAX_HASH, |arm| arm.learner().max_hash())
     }
 
+    /// Records that all keys have a hash below `end_hash`.
+    pub(crate) fn set_end_hash(&self, end_hash: u64) {
+        self.arms_in_use().for_each(|arm| arm.learner().set_end_hash(end_hash));
+    }
+
     /// Returns true if the tables are due for an update.
     pub(crate) fn is_due(&self) -> bool {
         self.now() >= self.due.load(Relaxed)
@@ -313,7 +318,8 @@ impl Learning {
 
     /// Discards the model and the statistics. From now on every key is counted, and nothing fades.
     pub(crate) fn begin_training(&self) {
-        *self.learner() = Learner::thorough();
+        let mut learner = self.learner();
+        *learner = learner.thorough();
         self.arm(CONTROL).cost_exponent_percent.store(0, Relaxed);
     }
 

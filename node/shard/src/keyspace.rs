@@ -250,7 +250,9 @@ impl Keyspace {
     #[inline(always)]
     pub(crate) fn touch(&mut self, cx: &Context<'_>, hash: u64, at: Place) {
         let old_rank = self.data.arena.rank(at);
-        let new_rank = self.evictor.written(cx.pool, (hash, &|| self.data.cost_of(at)), old_rank, cx.tick);
+        let miss_cost = || self.data.arena.record(at).miss_cost();
+        let new_rank =
+            self.evictor.written(cx.pool, (hash, &|| self.data.cost_of(at)), old_rank, miss_cost, cx.tick);
         if new_rank != old_rank {
             self.data.set_rank(at, new_rank);
         }

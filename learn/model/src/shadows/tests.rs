@@ -235,3 +235,25 @@ fn a_real_cache_that_loses_sessions_falls_back_to_lru() {
         assert!(learned.lru_hits > 1_000 && learned.lost == 0, "{learned:?}");
     }
 }
+
+#[test]
+fn a_shadow_cache_protects_keys_at_every_sampling_rate() {
+    let mut rig = Rig::new(PolicyKind::Learned, 16_000);
+    let mut pages = skewed(u64::MAX, 400_000);
+    for round in 0..12_000 {
+        if round % 3_000 == 0 {
+            rig.shadows.set_share(rig.shadows.share() / 2.0);
+        }
+        let pages = pages.by_ref().take(50).map(|page| (page, AccessKind::Hit, 1, false));
+        // Without protection, keys that are so large and so seldom read would be evicted first.
+        let sessions = [(round + 150, AccessKind::Inserted), (round, AccessKind::Hit)]
+            .map(|(number, kind)| (1 << 40 | number, kind, 4, true));
+        for (key, kind, size, is_protected) in pages.chain(sessions) {
+            let mut access = SampledAccess::new(mix64(key), kind, size, None);
+            access.is_protected = is_protected;
+            rig.shadows.see(&[access], usize::MAX, 0);
+        }
+    }
+    let learned = rig.score(ShadowKind::Policy(PolicyKind::Learned)).protected;
+    assert!(learned.lru_hits > 2_000 && learned.lost == 0, "{learned:?}");
+}

@@ -98,6 +98,8 @@ pub(super) struct Learner {
     max_hash: u64,
     hash_ceiling: u64,
     max_watched: usize,
+    /// The keys of the cache have hashes below this. It is lower than the maximum only in a cache that simulates a sample.
+    end_hash: u64,
     /// Whether the model alone decides, whatever is counted.
     is_fixed: bool,
     /// The share of the counts that is left after an epoch.
@@ -116,6 +118,7 @@ impl Default for Learner {
             max_hash: INITIAL_MAX_HASH,
             hash_ceiling: INITIAL_MAX_HASH,
             max_watched: MAX_WATCHED,
+            end_hash: u64::MAX,
             is_fixed: false,
             retention: Settings::DEFAULT.retention(),
             cost_exponent_percent: 0,
@@ -124,9 +127,10 @@ impl Default for Learner {
 }
 
 impl Learner {
-    /// Returns a learner for making a model. It has no prior, watches every key and forgets nothing.
-    pub(super) fn thorough() -> Learner {
+    /// Returns a learner for making a model of the same cache. It has no prior, watches every key and forgets nothing.
+    pub(super) fn thorough(&self) -> Learner {
         Learner {
+            end_hash: self.end_hash,
             current: Statistics { model_weight: 0.0, ..Statistics::new(Model::start(), 0) },
             detector: None,
             max_hash: u64::MAX,
@@ -151,6 +155,7 @@ impl Learner {
             detector: Some(self.detector.take().unwrap_or_default()),
             watched,
             max_hash: self.max_hash,
+            end_hash: self.end_hash,
             is_fixed: is_fixed || settings.is_frozen,
             retention: settings.retention(),
             cost_exponent_percent: settings.cost_exponent_percent,
@@ -174,6 +179,12 @@ impl Learner {
     /// Returns the highest hash that is watched.
     pub(super) fn max_hash(&self) -> u64 {
         self.max_hash
+    }
+
+    /// Records that the cache now has only keys with a hash below `end_hash`, and stops watching the others.
+    pub(super) fn set_end_hash(&mut self, end_hash: u64) {
+        self.end_hash = end_hash;
+        self.watched.retain(|watched| watched.hash() < end_hash);
     }
 
     /// Returns the time of the last workload shift. Entries that have not been used since are stale.
@@ -207,12 +218,12 @@ impl Learner {
         let at = watched.accessed_at(now);
         let access =
             Access { at, previous_at: self.watch(watched, now), is_miss: seen.kind == AccessKind::Inserted };
+        let sampled_entries = entries as f32 / self.keys_per_watched();
         let detector = self.detector.as_mut()?;
         if !is_full {
             detector.skip(&access);
             return None;
         }
-        let sampled_entries = entries as f32 * (self.max_hash as f32 / u64::MAX as f32);
         let change = detector.add(&access, sampled_entries)?;
         match change {
             Change::Shifted { at: shifted_at } => self.restart_statistics(shifted_at, at),
@@ -223,7 +234,7 @@ impl Learner {
 
     /// Returns the cost of all keys for which a sampled key stands, or 0 if it is not watched.
     pub(super) fn represented_cost(&self, seen: &SampledAccess) -> u64 {
-        if seen.hash <= self.max_hash { seen.cost.saturating_mul(self.keys_per_watched()) } else { 0 }
+        if seen.hash <= self.max_hash { (seen.cost as f32 * self.keys_per_watched()) as u64 } else { 0 }
     }
 
     /// Returns the age of each watched key, and the cost of all keys for which it stands.
@@ -231,11 +242,11 @@ impl Learner {
         let scale = self.keys_per_watched();
         self.watched
             .iter()
-            .map(move |watched| (Reuse::of(watched.rank).age(now), watched.cost().saturating_mul(scale)))
+            .map(move |watched| (Reuse::of(watched.rank).age(now), (watched.cost() as f32 * scale) as u64))
     }
 
-    fn keys_per_watched(&self) -> u64 {
-        u64::MAX / self.max_hash.max(1)
+    fn keys_per_watched(&self) -> f32 {
+        (self.end_hash as f32 / self.max_hash.max(1) as f32).max(1.0)
     }
 
     /// Ends the key's open interval and begins the next. Returns the time at which the ended one began.

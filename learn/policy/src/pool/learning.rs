@@ -21,6 +21,12 @@ impl Pool {
         }
     }
 
+    /// Records that the pool simulates a sample of a cache: the keys with a hash below `end_hash`. The policy watches the lowest
+    /// hashes too, so it must know how many keys each of those stands for.
+    pub fn set_end_hash(&self, end_hash: u64) {
+        self.learning.iter().for_each(|learning| learning.set_end_hash(end_hash));
+    }
+
     pub(super) fn update_sample_range(&self) {
         self.sample.set_range(self.learner().map_or(0, Learning::max_hash), self.shadowed.load(Relaxed));
     }
