@@ -76,6 +76,8 @@ def run(args: argparse.Namespace, framework: str, keys: list[str], lab: Any) -> 
     peers = [start_redis(lab, args.redis_server, policy, args.memory) for policy in ("allkeys-lru", "allkeys-lfu")]
     ops = Ops(lab, lab.nodes[0]).start()
     ops.wait_polls(2)
+    for _ in range(args.busy):
+        lab.spawn("busy", sys.executable, "-c", "while True: pass")
     caches = [predis, *peers]
     results = [lab.directory / f"{cache.port}.json" for cache in caches]
     apps = [
@@ -109,6 +111,7 @@ def main() -> None:
     parser.add_argument("--frameworks", nargs="+", choices=COMMANDS, default=list(COMMANDS))
     parser.add_argument("--memory", default="256mb")
     parser.add_argument("--equal-budget", action="store_true", help="give Redis the same maxmemory instead")
+    parser.add_argument("--busy", type=int, default=0, metavar="N", help="run N processes that compete for the CPUs")
     parser.add_argument("--rate", type=int, default=300, help="requests per second")
     parser.add_argument("--duration", type=int, default=900, metavar="SECONDS")
     args = parser.parse_args()

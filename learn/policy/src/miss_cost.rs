@@ -98,9 +98,14 @@ impl Rate {
         self.events += u16::from(has_happened);
     }
 
-    /// Counts an event in a case that has been added before.
-    fn add_event(&mut self) {
-        self.events = (self.events + 1).min(self.cases);
+    /// Counts events in cases that have been added before.
+    fn add_events(&mut self, events: u16) {
+        self.events = self.events.saturating_add(events).min(self.cases);
+    }
+
+    /// Returns true if it has happened in more than two of three cases.
+    fn is_usual(self) -> bool {
+        3 * self.events > 2 * self.cases
     }
 
     /// Returns true if it has happened in more than one of `cases` cases.

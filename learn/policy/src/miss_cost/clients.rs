@@ -12,13 +12,13 @@ use predis_types::lock;
 
 use super::chunked::Chunked;
 use super::context::{EarlierRead, Role, Share};
-use super::lookups::{LookupId, Lookups, Span};
+use super::lookups::{LastCommand, LookupId, Lookups, Nesting, Span};
 use super::patterns::{KeyShape, PatternId};
-use super::pending::Pending;
+use super::pending::{Duplicate, Pending};
 use super::runs::{Batch, RunMember, Runs};
 use super::timeline::Timeline;
 use super::totals::{Totals, Wait};
-use super::{ADJACENT_US, BURST_US, ClientId, LOCK_US, MAX_BURST_US, Moment, ROUND_TRIP_US, Write};
+use super::{BURST_US, ClientId, LOCK_US, MAX_BURST_US, Moment, ROUND_TRIP_US, Write};
 
 /// The number of cells for connections.
 const CONNECTIONS: usize = 1024;
@@ -35,6 +35,17 @@ pub(super) struct MissPosition {
     /// The lookup, if the connection has several threads. `run` then belongs to the lookup.
     lookup: Option<LookupId>,
     run: RunMember,
+}
+
+/// Why a client has computed a key.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Cause<'p> {
+    /// The key was missing.
+    Miss(&'p Pending),
+    /// The key was missing, but another client has written it first.
+    Duplicate(Duplicate),
+    /// The client has found the key, and replaces it this long afterwards.
+    Refresh { elapsed_us: u64 },
 }
 
 /// A rebuild that has just ended. The keys that are created right after it get its cost.
@@ -69,8 +80,7 @@ struct Rebuilds {
     runs: Runs,
     timeline: Timeline,
     last: Option<Rebuild>,
-    /// The lookup to which the last miss or rebuild belonged, and when that was.
-    lookup: Option<(LookupId, u64)>,
+    last_command: LastCommand,
 }
 
 /// The recent activity of one connection, or of a pool of connections that one thread uses.
@@ -114,9 +124,7 @@ impl Clients {
         if rebuilds.timeline.is_sequential() || self.is_one_pool.load(Relaxed) {
             return MissPosition { lookup: None, run: rebuilds.runs.join(now_us) };
         }
-        let previous = rebuilds.lookup.filter(|(_, at_us)| now_us <= at_us + ADJACENT_US);
-        let (lookup, run) = self.lookups.add_miss(previous.map(|(lookup, _)| lookup), now_us);
-        rebuilds.lookup = Some((lookup, now_us));
+        let (lookup, run) = self.lookups.add_miss(&mut rebuilds.last_command, now_us);
         MissPosition { lookup: Some(lookup), run }
     }
 
@@ -151,25 +159,36 @@ impl Clients {
         })
     }
 
-    /// Ends a rebuild that has taken `wait`, and returns the key's share of that time. A refresh has no `miss`.
+    /// Ends a rebuild, and returns the key's share of its time.
     pub(super) fn finish(
         &self,
         totals: &mut Totals,
         write: &Write<'_>,
         shape: KeyShape,
-        wait: Wait,
-        miss: Option<&Pending>,
+        cause: Cause<'_>,
     ) -> Share {
         let pattern = totals.patterns.get(shape);
+        let (wait, miss) = match cause {
+            Cause::Miss(miss) => (Wait::of(miss, write.client, pattern, write.now_us), Some(miss)),
+            Cause::Duplicate(duplicate) => (Wait::exactly(duplicate.time_us), None),
+            Cause::Refresh { elapsed_us } => (Wait::exactly(elapsed_us), None),
+        };
         pattern.note_rebuild();
         let is_index = pattern.is_index();
         let began_us = write.now_us.saturating_sub(wait.time_us);
         let span = Span { family: pattern.family(), began_us, ended_us: write.now_us };
         let in_thread = self.add_to_timelines(totals, write, began_us, miss);
-        let nesting = miss.and_then(|miss| {
-            let MissPosition { lookup, run } = miss.position;
-            self.lookups.finish(lookup?, run, span, miss.sharers > 1)
-        });
+        let nesting = match cause {
+            Cause::Miss(Pending { position, sharers, .. }) => position.lookup.and_then(|id| {
+                // Only a pool moves requests between connections, and it lends each connection to one thread at a time.
+                let is_one_thread = *sharers > 1 || totals.has_pool();
+                self.lookups.finish(&mut totals.patterns, id, position.run, span, is_one_thread)
+            }),
+            Cause::Duplicate(Duplicate { own_us, .. }) => {
+                Some(Nesting { batch: Batch::None, uncounted_us: Some(own_us), is_settled: true })
+            }
+            Cause::Refresh { .. } => None,
+        };
         let batch = match miss.and_then(|miss| miss.client.zip(Some(miss.position))) {
             Some((client, MissPosition { lookup: None, run })) => {
                 lock(&self.connection(client).rebuilds).runs.leave(run, write.now_us)
@@ -189,7 +208,7 @@ impl Clients {
             if uncounted_us.is_none() {
                 uncertain_us = totals.overlaps.claim(span, spent_us);
             }
-            if !nesting.is_some_and(|nesting| nesting.is_nested) {
+            if !nesting.is_some_and(|nesting| nesting.is_settled) {
                 totals.overlaps.add(span, spent_us);
             }
         }
@@ -224,7 +243,7 @@ impl Clients {
             let uncounted_us = timeline.add(began_us, write.now_us, is_hand_off);
             timeline.is_sequential().then_some(uncounted_us)
         };
-        let in_pool = add(&self.pool, false).filter(|_| totals.hand_offs.exceeds(8));
+        let in_pool = add(&self.pool, false).filter(|_| totals.has_pool());
         if self.is_one_pool.load(Relaxed) != in_pool.is_some() {
             self.is_one_pool.store(in_pool.is_some(), Relaxed);
         }
@@ -241,7 +260,7 @@ impl Clients {
         lookup: Option<LookupId>,
     ) {
         if let Some((client, lookup)) = write.client.zip(lookup) {
-            lock(&self.connection(client).rebuilds).lookup = Some((lookup, write.now_us));
+            lock(&self.connection(client).rebuilds).last_command.set(lookup, write.now_us);
         }
         if share.wait.time_us < ROUND_TRIP_US {
             return;

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use predis_types::lock;
 
-use super::MissCost;
 use super::totals::Wait;
+use super::{MAX_BURST_US, MissCost};
 
 /// An announcement is dropped if its write does not arrive within this time.
 const VALID_US: u64 = 1_000_000;
@@ -71,9 +71,11 @@ pub(super) struct WriteContext {
 }
 
 impl WriteContext {
-    /// Returns the key's share of the rebuild, if its own miss has caused that.
-    pub(super) fn own_share(&self) -> Option<Share> {
-        self.rebuild.filter(|(role, _)| *role == Role::Missed).map(|(_, share)| share)
+    /// Returns the key's share of the rebuild, if its own miss has caused that, and the time fits the `wait_us` that the primary has
+    /// seen. A proxy does not learn that a key which its client has missed was written through another node.
+    pub(super) fn own_share(&self, wait_us: u64) -> Option<Share> {
+        let (role, share) = self.rebuild?;
+        (role == Role::Missed && share.wait.time_us <= 2 * wait_us + MAX_BURST_US).then_some(share)
     }
 
     /// Returns the rebuild of another key, in whose burst this one is written.

@@ -4,9 +4,10 @@
 
 use predis_types::lock;
 
-use super::context::{Role, WriteContext};
+use super::clients::Cause;
+use super::context::{Role, Share, WriteContext};
+use super::meter::Creation;
 use super::pending::Stage;
-use super::totals::Wait;
 use super::{ClientId, CostMeter, ROUND_TRIP_US, Write, WriteKind};
 
 /// The commands that a client has sent at one time.
@@ -47,7 +48,7 @@ impl Forwarding<'_> {
         let read = write.kind.replaces().then(|| meter.clients.take_read(write)).flatten();
         let mut context = WriteContext { rebuild: None, read };
         if meter.is_active(write.now_us) {
-            self.find_rebuild(write, is_local, &mut context);
+            context.rebuild = self.find_rebuild(write, is_local, read.is_none());
         }
         // The primary can time a quick write by itself, and a benchmark should not pay for an announcement of each.
         context.read.take_if(|read| read.elapsed_us < ROUND_TRIP_US);
@@ -64,39 +65,35 @@ impl Forwarding<'_> {
         }
     }
 
-    fn find_rebuild(&self, write: &Write<'_>, is_local: bool, context: &mut WriteContext) {
+    /// Returns the rebuild to which a write belongs. A key that the client has read before is not new.
+    fn find_rebuild(&self, write: &Write<'_>, is_local: bool, is_new: bool) -> Option<(Role, Share)> {
         let meter = self.meter;
-        let pending = meter.pending.get(write.hash);
-        if let Some(miss) = pending.filter(|pending| pending.is_waiting(write.now_us)) {
-            if write.kind == WriteKind::Count {
-                return meter.pending.mark_written(write.hash, 0, write.now_us);
+        let miss = match meter.classify(write) {
+            Creation::State => return None,
+            Creation::Rebuild(miss)
+                if miss.stage == Stage::Placeholder && write.kind != WriteKind::Replace =>
+            {
+                return None;
             }
-            if miss.stage == Stage::Placeholder && write.kind != WriteKind::Replace {
-                return;
-            }
-            let totals = &mut *lock(&meter.totals);
-            let shape = totals.shape_of(write.key);
-            let share = meter.share_of(totals, write, shape, &miss);
-            if !is_local {
-                // The pattern must stay in the table, because it may turn out to be that of index keys.
-                totals.patterns.get(shape).keep(share.time_us);
-                meter.mark_written(write, &miss, share.wait.time_us);
-            }
-            context.rebuild = Some((Role::Missed, share));
-        } else if write.kind == WriteKind::IfAbsent {
-            meter.note_lock(write);
-        } else if !is_local
-            && write.kind == WriteKind::Replace
-            && let Some(time_us) = meter.pending.take_duplicate(write.hash, write.now_us)
-        {
-            let totals = &mut *lock(&meter.totals);
-            let shape = totals.shape_of(write.key);
-            let share = meter.clients.finish(totals, write, shape, Wait::exactly(time_us), None);
-            context.rebuild = Some((Role::Missed, share));
-        } else if meter.clients.may_be_in_burst(write.now_us) {
-            let totals = &mut *lock(&meter.totals);
-            let shape = totals.shape_of(write.key);
-            context.rebuild = meter.clients.join_burst(totals, write, shape, context.read.is_none());
+            Creation::Rebuild(miss) => Some(miss),
+            Creation::Unsolicited => None,
+        };
+        let may_repeat = !is_local && write.kind == WriteKind::Replace;
+        let cause = miss.as_ref().map(Cause::Miss).or_else(|| {
+            may_repeat.then(|| meter.pending.take_duplicate(write.hash, write.now_us))?.map(Cause::Duplicate)
+        });
+        if cause.is_none() && !meter.clients.may_be_in_burst(write.now_us) {
+            return None;
         }
+        let totals = &mut *lock(&meter.totals);
+        let shape = totals.shape_of(write.key);
+        let Some(cause) = cause else { return meter.clients.join_burst(totals, write, shape, is_new) };
+        let share = meter.clients.finish(totals, write, shape, cause);
+        if let Some(miss) = miss.filter(|_| !is_local) {
+            // The pattern must stay in the table, because it may turn out to be that of index keys.
+            totals.patterns.get(shape).keep(share.time_us);
+            meter.mark_written(write, &miss, share);
+        }
+        Some((Role::Missed, share))
     }
 }

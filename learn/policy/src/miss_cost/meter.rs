@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use predis_types::lock;
 
-use super::clients::{Clients, MissPosition};
-use super::context::{Announcements, Role, Share, WriteContext};
-use super::patterns::{KeyShape, PatternTime};
+use super::clients::{Cause, Clients, MissPosition};
+use super::context::{Announcements, EarlierRead, Role, Share, WriteContext};
+use super::patterns::PatternTime;
 use super::pending::{MAX_WAIT_US, Pending, PendingKeys, Stage};
-use super::totals::{Totals, Wait};
+use super::totals::Totals;
 use super::{ClientId, LOCK_US, MAX_BURST_US, MissCost, ROUND_TRIP_US};
 
 /// The maximum number of patterns in a report.
@@ -82,6 +82,16 @@ impl Write<'_> {
     fn may_be_lock(&self, wait_us: u64) -> bool {
         self.kind == WriteKind::IfAbsent && wait_us <= LOCK_US
     }
+}
+
+/// What the creation of a key means.
+pub(super) enum Creation {
+    /// It follows this miss of the key.
+    Rebuild(Pending),
+    /// The key is a counter or a lock.
+    State,
+    /// The key was not missed, but may be written in the burst of another key's rebuild.
+    Unsolicited,
 }
 
 /// The measurement of one tenant's misses on one node. All of its partitions share it.
@@ -161,25 +171,37 @@ impl CostMeter {
     #[inline(never)]
     fn price_creation(&self, write: &Write<'_>) -> MissCost {
         let announced = self.announcements.take(write.hash, write.now_us).unwrap_or_default();
-        match self.pending.get(write.hash).filter(|pending| pending.is_waiting(write.now_us)) {
-            Some(_) if write.kind == WriteKind::Count => {
-                self.pending.mark_written(write.hash, 0, write.now_us);
-                MissCost::UNKNOWN
-            }
-            Some(pending) => self.finish_rebuild(write, &pending, announced),
-            None if write.kind == WriteKind::Count => MissCost::UNKNOWN,
-            None if write.kind == WriteKind::IfAbsent => {
-                self.note_lock(write);
-                MissCost::UNKNOWN
-            }
-            None if announced.burst().is_some() || self.clients.may_be_in_burst(write.now_us) => {
+        match self.classify(write) {
+            Creation::Rebuild(miss) => self.finish_rebuild(write, &miss, announced),
+            Creation::Unsolicited
+                if announced.burst().is_some() || self.clients.may_be_in_burst(write.now_us) =>
+            {
                 self.inherit(write, announced)
             }
-            None => MissCost::UNKNOWN,
+            Creation::Unsolicited | Creation::State => MissCost::UNKNOWN,
         }
     }
 
-    pub(super) fn note_lock(&self, write: &Write<'_>) {
+    /// Finds out what a write means if it creates its key. A counter ends the wait for its key, and a lock is noted.
+    pub(super) fn classify(&self, write: &Write<'_>) -> Creation {
+        let miss = self.pending.get(write.hash).filter(|pending| pending.is_waiting(write.now_us));
+        match (write.kind, miss) {
+            (WriteKind::Count, _) => {
+                if miss.is_some() {
+                    self.pending.mark_written(write.hash, 0, write.now_us);
+                }
+                Creation::State
+            }
+            (_, Some(miss)) => Creation::Rebuild(miss),
+            (WriteKind::IfAbsent, None) => {
+                self.note_lock(write);
+                Creation::State
+            }
+            (WriteKind::Replace | WriteKind::Update, None) => Creation::Unsolicited,
+        }
+    }
+
+    fn note_lock(&self, write: &Write<'_>) {
         let Some(client) = write.client else { return };
         self.pending.update(self.clients.note_lock(client, write.now_us), write.now_us, |pending| {
             if pending.stage == Stage::Missed && pending.first_at.elapsed_us(write.now_us) <= LOCK_US {
@@ -188,24 +210,12 @@ impl CostMeter {
         });
     }
 
-    /// Ends the wait of a missed key, as far as this node has seen its client.
-    pub(super) fn share_of(
-        &self,
-        totals: &mut Totals,
-        write: &Write<'_>,
-        shape: KeyShape,
-        miss: &Pending,
-    ) -> Share {
-        let wait = Wait::of(miss, write.client, totals.patterns.get(shape), write.now_us);
-        self.clients.finish(totals, write, shape, wait, Some(miss))
-    }
-
-    /// Records that a missed key has been written after `wait_us`, with its value or with a placeholder.
-    pub(super) fn mark_written(&self, write: &Write<'_>, miss: &Pending, wait_us: u64) {
-        if write.may_be_lock(wait_us) {
+    /// Records that a missed key has been written, with its value or with a placeholder.
+    pub(super) fn mark_written(&self, write: &Write<'_>, miss: &Pending, share: Share) {
+        if write.may_be_lock(share.wait.time_us) {
             self.pending.update(write.hash, write.now_us, |pending| pending.stage = Stage::Placeholder);
         } else {
-            self.pending.mark_rebuilt(write.hash, miss, wait_us, write.now_us);
+            self.pending.mark_rebuilt(write.hash, miss, share, write.now_us);
         }
     }
 
@@ -213,14 +223,12 @@ impl CostMeter {
     fn finish_rebuild(&self, write: &Write<'_>, miss: &Pending, announced: WriteContext) -> MissCost {
         let totals = &mut *lock(&self.totals);
         let shape = totals.shape_of(write.key);
-        // A proxy does not learn that a key which its client has missed was written through another node.
-        let longest_us = miss.first_at.elapsed_us(write.now_us);
-        let share = announced.own_share().filter(|share| share.wait.time_us <= 2 * longest_us + MAX_BURST_US);
-        let share = share.unwrap_or_else(|| self.share_of(totals, write, shape, miss));
+        let share = announced.own_share(miss.first_at.elapsed_us(write.now_us));
+        let share = share.unwrap_or_else(|| self.clients.finish(totals, write, shape, Cause::Miss(miss)));
         totals.patterns.get(shape).note_creation(true);
         let is_from_origin =
             totals.is_from_origin(shape, share.wait.time_us) && !write.may_be_lock(share.wait.time_us);
-        self.mark_written(write, miss, share.wait.time_us);
+        self.mark_written(write, miss, share);
         if share.wait.time_us >= ROUND_TRIP_US && !self.has_origin.load(Relaxed) {
             self.has_origin.store(true, Relaxed);
         }
@@ -303,8 +311,8 @@ impl CostMeter {
         let plausible_us =
             (cost.micros() / REFRESH_FACTOR).max(ROUND_TRIP_US)..=cost.micros() * REFRESH_FACTOR;
         match read.filter(|read| plausible_us.contains(&read.elapsed_us) && !is_index) {
-            Some(read) => {
-                let share = self.clients.finish(totals, write, shape, Wait::exactly(read.elapsed_us), None);
+            Some(EarlierRead { elapsed_us, .. }) => {
+                let share = self.clients.finish(totals, write, shape, Cause::Refresh { elapsed_us });
                 totals.add(write.hash, shape, share, write.now_us).modified()
             }
             None => cost.modified(),
@@ -313,12 +321,12 @@ impl CostMeter {
 
     /// Counts the time of a client that has computed a key although another has written it meanwhile.
     fn count_duplicate(&self, write: &Write<'_>, announced: WriteContext) {
-        let Some(time_us) = self.pending.take_duplicate(write.hash, write.now_us) else { return };
+        let Some(duplicate) = self.pending.take_duplicate(write.hash, write.now_us) else { return };
         let totals = &mut *lock(&self.totals);
         let shape = totals.shape_of(write.key);
-        let share = announced.own_share().filter(|share| share.wait.time_us <= 2 * time_us + MAX_BURST_US);
+        let share = announced.own_share(duplicate.time_us);
         let share =
-            share.unwrap_or_else(|| self.clients.finish(totals, write, shape, Wait::exactly(time_us), None));
+            share.unwrap_or_else(|| self.clients.finish(totals, write, shape, Cause::Duplicate(duplicate)));
         totals.add(write.hash, shape, share, write.now_us);
     }
 

@@ -151,6 +151,8 @@ pub(super) struct Pattern {
     /// How often a rebuild is followed by the write of a much larger key, and the pattern of the last such key.
     leads: Rate,
     result: Option<PatternId>,
+    /// How often a rebuild on a shared connection is linked to one of another family that encloses it.
+    nestings: Rate,
     /// Whether a key has been written as the result of an index key's rebuild.
     pub(super) has_index: bool,
 }
@@ -186,9 +188,24 @@ impl Pattern {
         self.leads.add(false);
     }
 
+    /// Counts a rebuild on a connection that threads share, after which [`Pattern::note_nested`] may be called.
+    pub(super) fn note_pooled_rebuild(&mut self) {
+        self.nestings.add(false);
+    }
+
+    /// Records that this many rebuilds have turned out to be enclosed by the one that they are linked to.
+    pub(super) fn note_nested(&mut self, rebuilds: u16) {
+        self.nestings.add_events(rebuilds);
+    }
+
+    /// Returns true if the rebuilds are linked to enclosing ones more often than chance explains.
+    pub(super) fn is_usually_nested(&self) -> bool {
+        self.nestings.is_usual()
+    }
+
     /// Counts the first change of a key after its creation.
     pub(super) fn note_modification(&mut self) {
-        self.modifications.add_event();
+        self.modifications.add_events(1);
     }
 
     /// Returns true if the keys are named like sessions, locks or counters, or are often changed after their creation as those
@@ -272,10 +289,15 @@ impl Patterns {
         &mut self.patterns[shape.index]
     }
 
+    /// Returns a pattern, unless it has been displaced.
+    pub(super) fn find(&mut self, id: PatternId) -> Option<&mut Pattern> {
+        self.patterns.iter_mut().find(|pattern| pattern.id == id)
+    }
+
     /// Records that a rebuild of a key with this pattern was followed by the write of a much larger key.
     pub(super) fn note_index(&mut self, id: PatternId, result: PatternId) {
-        if let Some(pattern) = self.patterns.iter_mut().find(|pattern| pattern.id == id) {
-            pattern.leads.add_event();
+        if let Some(pattern) = self.find(id) {
+            pattern.leads.add_events(1);
             pattern.result = Some(result);
         }
     }

@@ -6,6 +6,7 @@ use predis_types::lock;
 
 use super::chunked::Chunked;
 use super::clients::MissPosition;
+use super::context::Share;
 use super::{BURST_US, ClientId, Moment};
 
 /// A write that comes later than this after a miss is not taken for its result.
@@ -41,6 +42,8 @@ pub(super) struct Pending {
     /// number of other clients that may still be computing it.
     pub(super) misses: u8,
     pub(super) client_misses: u8,
+    /// Once the key has been written, the part of its wait that was counted for it, out of 255.
+    counted_part: u8,
     /// The client that missed the key first, and the position of that miss among its others.
     pub(super) client: Option<ClientId>,
     pub(super) position: MissPosition,
@@ -56,6 +59,7 @@ impl Pending {
             sharers: 1,
             misses: 1,
             client_misses: 1,
+            counted_part: u8::MAX,
             client: None,
             position: MissPosition::default(),
             first_at,
@@ -73,6 +77,14 @@ impl Pending {
         self.stage == Stage::Written
             && self.first_at.elapsed_us(now_us) <= self.first_at.until_us(self.last_at)
     }
+}
+
+/// The rebuild of a client that has computed a key although another has written it meanwhile.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Duplicate {
+    pub(super) time_us: u64,
+    /// The part that is not counted for the other keys of its batch or inside it, if it resembles the first rebuild.
+    pub(super) own_us: u64,
 }
 
 fn fingerprint(hash: u64) -> u16 {
@@ -136,21 +148,25 @@ impl PendingKeys {
         }
     }
 
-    /// Records that a missed key has got its value after `wait_us`.
-    pub(super) fn mark_rebuilt(&self, hash: u64, miss: &Pending, wait_us: u64, now_us: u64) {
+    /// Records that a missed key has got its value.
+    pub(super) fn mark_rebuilt(&self, hash: u64, miss: &Pending, share: Share, now_us: u64) {
+        let wait_us = share.wait.time_us;
+        let counted_part =
+            (share.spent_us * u64::from(u8::MAX)).div_ceil(wait_us.max(1)).try_into().unwrap_or(u8::MAX);
         let duplicates = if miss.stage == Stage::Missed { miss.misses - 1 } else { 0 };
         let settle_us = wait_us.max(BURST_US) * if duplicates > 0 { DUPLICATE_FACTOR } else { 1 };
         let written =
             Pending::new(hash, Stage::Written, miss.last_at, Moment::at(now_us + settle_us.min(MAX_WAIT_US)));
-        self.replace(hash, Pending { misses: duplicates, ..written }, now_us);
+        self.replace(hash, Pending { misses: duplicates, counted_part, ..written }, now_us);
     }
 
-    /// Returns the time since the last miss of a key that has just been rebuilt, if another client may have computed it too.
-    pub(super) fn take_duplicate(&self, hash: u64, now_us: u64) -> Option<u64> {
+    /// Returns the rebuild since the last miss of a key that has just been written, if another client may have computed it too.
+    pub(super) fn take_duplicate(&self, hash: u64, now_us: u64) -> Option<Duplicate> {
         let bucket = &mut *lock(self.0.get(hash as usize)?);
         let pending = find(bucket, hash).filter(|pending| pending.is_settling(now_us))?;
         pending.misses = pending.misses.checked_sub(1)?;
-        Some(pending.first_at.elapsed_us(now_us))
+        let time_us = pending.first_at.elapsed_us(now_us);
+        Some(Duplicate { time_us, own_us: time_us * u64::from(pending.counted_part) / u64::from(u8::MAX) })
     }
 
     /// Records that a key has got its value, and that further writes within `settle_us` belong to the same rebuild.

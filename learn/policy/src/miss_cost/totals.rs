@@ -118,6 +118,11 @@ impl Totals {
             && !self.patterns.get(shape).holds_state()
     }
 
+    /// Returns true if the clients take their connections from a pool for each command.
+    pub(super) fn has_pool(&self) -> bool {
+        self.hand_offs.exceeds(8)
+    }
+
     /// Makes a rebuild findable by its identifier.
     pub(super) fn remember(&mut self, rebuild: Rebuild) {
         if let Some(identifier) = rebuild.identifier {

@@ -59,7 +59,7 @@ fn write_kind<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A]) -> WriteKind {
         Set if args[3..].iter().any(|arg| arg.as_ref().eq_ignore_ascii_case(b"NX")) => WriteKind::IfAbsent,
         Setnx => WriteKind::IfAbsent,
         Set | Setex | Psetex | Getset | Mset | Msetex | Msetnx => WriteKind::Replace,
-        Incr | Incrby | Incrbyfloat | Decr | Decrby | Pfadd => WriteKind::Count,
+        Incr | Incrby | Incrbyfloat | Increx | Decr | Decrby | Pfadd => WriteKind::Count,
         _ => WriteKind::Update,
     }
 }

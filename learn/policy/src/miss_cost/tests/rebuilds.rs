@@ -488,16 +488,31 @@ enum Step {
     Work(u64),
 }
 
-/// Runs 3,000 overlapping requests on a pool that hands out the connection which was returned last. Returns their origin time.
-fn run_threads(app: &mut App, request: impl Fn(u64, u64) -> Vec<Step>) -> u64 {
+/// The requests of 20 seconds.
+#[derive(Clone, Copy)]
+struct Load {
+    requests: u64,
+    /// A thread waits for a CPU for up to this long after each reply.
+    max_delay_us: u64,
+    /// This many consecutive requests arrive within a few milliseconds.
+    together: u64,
+}
+
+const QUIET: Load = Load { requests: 3_000, max_delay_us: 0, together: 1 };
+
+/// Runs overlapping requests on a pool that hands out the connection which was returned last. Returns their origin time, which
+/// includes the delays between their commands.
+fn run_threads(app: &mut App, load: Load, request: impl Fn(u64, u64) -> Vec<Step>) -> u64 {
     let mut rng = SplitMix64::new(1);
     let mut threads: Vec<_> =
-        (0..3_000).map(|number| request(number, 20 + rng.below(80)).into_iter()).collect();
+        (0..load.requests).map(|number| request(number, 20 + rng.below(80)).into_iter()).collect();
     // Each event resumes a thread, which returns the connection that it has used.
+    let arrival_us =
+        |number: u64| mix64(number / load.together) % (20 * SECOND) + number % load.together * 3 * MS;
     let mut events: BTreeMap<(u64, usize), Option<u64>> =
-        (0..threads.len()).map(|thread| ((rng.below(20_000 * MS), thread), None)).collect();
-    let mut idle: Vec<u64> = (1..=50).collect();
-    let mut total_ms = 0;
+        (0..threads.len()).map(|thread| ((arrival_us(thread as u64), thread), None)).collect();
+    let mut idle: Vec<u64> = (1..=200).collect();
+    let mut total_us = 0;
     app.is_pipelining = true;
     while let Some(((now_us, thread), connection)) = events.pop_first() {
         idle.extend(connection);
@@ -507,15 +522,17 @@ fn run_threads(app: &mut App, request: impl Fn(u64, u64) -> Vec<Step>) -> u64 {
             Some(Step::Get(keys)) => keys.iter().for_each(|key| _ = app.get(key)),
             Some(Step::Set(key)) => _ = app.set(&key),
             Some(Step::Work(time_ms)) => {
-                total_ms += time_ms;
+                total_us += time_ms * MS;
                 events.insert((now_us + time_ms * MS, thread), None);
                 continue;
             }
             None => continue,
         }
-        events.insert((now_us + ROUND_TRIP, thread), idle.pop());
+        let delay_us = if threads[thread].len() > 0 { rng.below(load.max_delay_us + 1) } else { 0 };
+        total_us += delay_us;
+        events.insert((now_us + ROUND_TRIP + delay_us, thread), idle.pop());
     }
-    total_ms
+    total_us / MS
 }
 
 /// Returns the steps for a page around four rows, which take half of `time_ms` and are read after `delay_ms`.
@@ -529,32 +546,58 @@ fn fragments(number: u64, time_ms: u64, delay_ms: Option<u64>) -> Vec<Step> {
     steps
 }
 
+const LOADS: [Load; 3] = [QUIET, Load { requests: 60_000, ..QUIET }, Load { max_delay_us: 5_000, ..QUIET }];
+
 #[test]
 fn the_nested_fragments_of_threads_that_share_a_pool_count_once() {
-    for mut app in apps_with(1) {
-        let total_ms = run_threads(&mut app, |number, time_ms| fragments(number, time_ms, None));
+    for (mut app, load) in LOADS.into_iter().flat_map(|load| apps_with(1).map(|app| (app, load))) {
+        let total_ms = run_threads(&mut app, load, |number, time_ms| fragments(number, time_ms, None));
         app.assert_spent_ms(total_ms);
         assert!(app.total_ms(|time| time.uncertain_us) < total_ms / 20);
     }
 }
 
 #[test]
-fn independent_rebuilds_of_threads_that_share_a_pool_add_up() {
-    for (mut app, patterns) in [1, 2].into_iter().flat_map(|patterns| apps_with(1).map(|app| (app, patterns)))
-    {
-        let total_ms = run_threads(&mut app, |number, time_ms| {
-            let key = format!("{}:{number}", ["row", "report"][number as usize % patterns]);
-            vec![Step::Get(vec![key.clone()]), Step::Work(time_ms), Step::Set(key)]
+fn a_pattern_that_is_only_sometimes_nested_counts_once() {
+    for mut app in apps_with(1) {
+        let total_ms = run_threads(&mut app, QUIET, |number, time_ms| {
+            let steps = fragments(number, time_ms, None);
+            let rows_only = steps.len() - 3;
+            if number % 3 == 0 { steps } else { steps.into_iter().skip(1).take(rows_only).collect() }
         });
         app.assert_spent_ms(total_ms);
-        assert_eq!(app.total_ms(|time| time.uncertain_us) > 0, patterns > 1);
+    }
+}
+
+#[test]
+fn fragments_that_two_threads_render_at_once_count_once_for_each() {
+    for mut app in apps_with(1) {
+        let total_ms =
+            run_threads(&mut app, Load { together: 2, ..QUIET }, |number, _| fragments(number / 2, 60, None));
+        app.assert_spent_ms(total_ms);
+    }
+}
+
+#[test]
+fn independent_rebuilds_of_threads_that_share_a_pool_add_up() {
+    for load in LOADS {
+        for (mut app, patterns) in
+            [1, 2].into_iter().flat_map(|patterns| apps_with(1).map(|app| (app, patterns)))
+        {
+            let total_ms = run_threads(&mut app, load, |number, time_ms| {
+                let key = format!("{}:{number}", ["row", "report"][number as usize % patterns]);
+                vec![Step::Get(vec![key.clone()]), Step::Work(time_ms), Step::Set(key)]
+            });
+            app.assert_spent_ms(total_ms);
+            assert_eq!(app.total_ms(|time| time.uncertain_us) > 0, patterns > 1);
+        }
     }
 }
 
 #[test]
 fn time_that_may_count_twice_is_uncertain() {
     for mut app in apps_with(1) {
-        let total_ms = run_threads(&mut app, |number, time_ms| fragments(number, time_ms, Some(10)));
+        let total_ms = run_threads(&mut app, QUIET, |number, time_ms| fragments(number, time_ms, Some(10)));
         let spent_ms = app.total_ms(|time| time.spent_us);
         let certain_ms = spent_ms - app.total_ms(|time| time.uncertain_us);
         assert!(
