@@ -69,12 +69,26 @@ def test_the_lfu_counter_and_its_settings_are_those_of_redis(lab):
         client.sadd("seen", "member")
         client.hsetnx("owners", "field", "holder")
     assert [client.object("freq", key) for key in ("seen", "owners")] == [8, 8]
+    client.rpush("queue", "job")
+    client.linsert("queue", "before", "absent", "other")
+    client.lrem("queue", 0, "absent")
+    client.expire("queue", 100, xx=True)
+    assert client.object("freq", "queue") == 8
     client.config_set("lfu-log-factor", 1_000_000_000)
     for _ in range(30):
         client.get("key")
     assert client.object("freq", "key") == 35
     with pytest.raises(redis.ResponseError, match="between 1 and 64"):
         client.config_set("maxmemory-samples", 0)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+def test_existing_keys_get_the_initial_counter_when_the_policy_becomes_lfu(lab, policy):
+    client = lab.standalone(*limit(policy), "--lfu-decay-time", "0").client
+    client.set("earlier", "value")
+    client.config_set("maxmemory-policy", "allkeys-lfu")
+    wait_until(lambda: client.object("freq", "earlier") == 5, "the key has the initial counter")
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "s3fifo", pytest.param("learned", marks=pytest.mark.quick)])

@@ -1,6 +1,6 @@
 //! Executes one command on a keyspace: checks its arity, and calls its function from the command table.
 
-use predis_resp::{CommandId, Reply};
+use predis_resp::{CommandId, Flag, Reply};
 
 use crate::commands::compare::Comparison;
 use crate::context::Context;
@@ -58,7 +58,22 @@ fn execute<R: Responder>(
     if store.keyspace.tiered().is_some() {
         fetch_from_device(store, request, R::DEFERS_DEVICE_READS)?;
     }
-    table::call(store, request, responder)
+    table::call(store, request, responder)?;
+    if !store.has_accessed && command.flags.contains(Flag::Write) {
+        touch_unchanged_key(store, request);
+    }
+    Ok(())
+}
+
+/// Counts a write that has changed nothing as an access to its first key. As in Redis, a lock then stays cached while clients wait
+/// for it.
+#[inline(never)]
+fn touch_unchanged_key(store: &mut Store<'_>, request: &Request<'_>) {
+    if request.command.keys.first > 0
+        && let Some(at) = store.lookup(request.key())
+    {
+        store.touch(request.key(), at);
+    }
 }
 
 /// Moves the strings of a command's keys from the device to host memory, unless the command is known not to read them.

@@ -226,6 +226,7 @@ impl Shard {
             effects,
             frozen,
             touches: true,
+            has_accessed: false,
             replayed_at_ms: 0,
             tuning: &self.tuning,
         };

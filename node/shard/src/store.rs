@@ -28,6 +28,8 @@ pub(crate) struct Store<'a> {
     pub(crate) frozen: bool,
     /// Whether hits are reported to the eviction policy.
     pub(crate) touches: bool,
+    /// Whether the operation has reported an access to the eviction policy, or has changed a key.
+    pub(crate) has_accessed: bool,
     /// The time of the wall clock while a command is replayed, for which `cx.now_ms` is 0. Otherwise this is 0.
     pub(crate) replayed_at_ms: u64,
     pub(crate) tuning: &'a Tuning,
@@ -130,6 +132,7 @@ impl Store<'_> {
                 let rank = entry.rank();
                 let result = visit(Some((at, entry)));
                 if self.touches {
+                    self.has_accessed = true;
                     self.keyspace.hit(&self.cx, key.hash, at, rank);
                 }
                 return result;
@@ -145,15 +148,8 @@ impl Store<'_> {
 
     /// Reports a write access to an existing key to the eviction policy.
     pub(crate) fn touch(&mut self, key: Key<'_>, at: Place) {
+        self.has_accessed = true;
         self.keyspace.touch(&self.cx, key.hash, at);
-    }
-
-    /// Counts a write that changes nothing as an access to the key, if that exists. As in Redis, a lock then stays
-    /// cached while clients wait for it.
-    pub(crate) fn note_noop_write(&mut self, key: Key<'_>, found: Option<Place>) {
-        if let Some(at) = found {
-            self.touch(key, at);
-        }
     }
 
     /// Returns the entry at a place.
@@ -233,6 +229,7 @@ impl Store<'_> {
     /// Records an effect that has been applied, and the miss cost of the key if the effect has changed that.
     #[inline]
     pub(crate) fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
+        self.has_accessed = true;
         self.effects.record(effect, owned);
         if self.keyspace.measured.is_known() {
             let cost = std::mem::take(&mut self.keyspace.measured);

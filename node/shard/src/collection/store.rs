@@ -128,8 +128,6 @@ impl Store<'_> {
     /// The same for fields that are known to fit, as removals do, into a key that was just looked up.
     pub(crate) fn commit_edit(&mut self, key: Key<'_>, kind: Kind, fields: &[u8]) -> i64 {
         if fields.is_empty() {
-            let found = self.keyspace.locate(key.hash, key.bytes);
-            self.note_noop_write(key, found);
             return 0;
         }
         let effect = Effect::Edit { key: key.bytes, kind, fields };

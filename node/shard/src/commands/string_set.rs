@@ -71,12 +71,7 @@ impl<'a> SetOptions<'a> {
 
     /// Returns true if NX or XX forbids the write of one of these keys.
     fn forbids_any(&self, store: &mut Store<'_>, keys: &[Key<'_>]) -> bool {
-        keys.iter().any(|key| {
-            let found = store.lookup(*key);
-            let is_forbidden = self.forbids(found);
-            store.note_noop_write(*key, found.filter(|_| is_forbidden));
-            is_forbidden
-        })
+        keys.iter().any(|key| self.forbids(store.lookup(*key)))
     }
 }
 
@@ -144,7 +139,6 @@ fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
             None => options.forbids(found),
         };
         if is_forbidden {
-            store.note_noop_write(key, found);
             return Ok(if options.get { reply } else { Reply::Null.into() });
         }
         if options.nx {
@@ -162,7 +156,6 @@ fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
 /// `SETNX key value`
 pub(crate) fn setnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let found = store.lookup(request.key());
-    store.note_noop_write(request.key(), found);
     if found.is_none() {
         store.declare(WriteKind::IfAbsent);
         set_or_expire(store, request.key(), request.value(2), None);

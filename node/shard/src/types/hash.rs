@@ -99,8 +99,6 @@ pub(crate) fn hsetnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     if old_value(store, request)?.is_none() {
         return hset(store, request);
     }
-    let found = store.lookup(request.key());
-    store.note_noop_write(request.key(), found);
     Ok(Reply::Integer(0))
 }
 
