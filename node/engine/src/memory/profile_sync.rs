@@ -10,6 +10,7 @@ use predis_shard::Shard;
 use predis_types::{NodeId, PartitionId, TenantId};
 
 use super::Memory;
+use crate::partitions::LocalReplica;
 
 /// A pass may send one key for this many hits.
 const HITS_PER_KEY: u64 = 2;
@@ -123,10 +124,14 @@ impl Memory {
     pub fn import_profiles(&self, tenant: TenantId, id: PartitionId, records: &[u8]) {
         let partition = self.partitions.all().get(usize::from(id.0));
         let Some(mut locked) = partition.and_then(|partition| partition.lock_unless_busy()) else { return };
-        let table = self.tenants.load();
-        if let Some(replica) = locked.replica.as_mut().filter(|replica| replica.as_primary().is_none())
-            && let Some(pool) = Memory::pool_of(replica, &table, tenant)
-        {
+        if let Some(replica) = locked.replica.as_mut().filter(|replica| replica.as_primary().is_none()) {
+            self.import_profiles_into(replica, tenant, records);
+        }
+    }
+
+    /// Applies the result of [`Shard::export_profiles`] to a tenant's keys in `replica`.
+    pub(crate) fn import_profiles_into(&self, replica: &mut LocalReplica, tenant: TenantId, records: &[u8]) {
+        if let Some(pool) = Memory::pool_of(replica, &self.tenants.load(), tenant) {
             let (shard, cx) = replica.shard_and_context(tenant, pool, self.partitions.now(), 0);
             shard.import_profiles(&cx, records);
         }

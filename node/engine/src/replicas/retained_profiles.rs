@@ -3,7 +3,6 @@
 //! A section has a partition in 2 bytes, a tenant in 4, the size of its records in 4, and those records. All are little-endian.
 
 use super::Replicas;
-use crate::memory::Memory;
 use predis_types::{PartitionId, TenantId, lock};
 
 impl Replicas {
@@ -32,13 +31,9 @@ impl Replicas {
 
     /// Applies the result of [`Replicas::export_retained_profiles`]. Skips keys that do not exist.
     pub fn import_retained_profiles(&self, mut sections: &[u8]) {
-        let table = self.memory.tenants.load();
         while let Some((id, tenant, records)) = take_section(&mut sections) {
-            if let Some(retained) = lock(&self.retained).get_mut(&id)
-                && let Some(pool) = Memory::pool_of(&retained.replica, &table, tenant)
-            {
-                let (shard, cx) = retained.replica.shard_and_context(tenant, pool, self.partitions.now(), 0);
-                shard.import_profiles(&cx, records);
+            if let Some(retained) = lock(&self.retained).get_mut(&id) {
+                self.memory.import_profiles_into(&mut retained.replica, tenant, records);
             }
         }
     }
