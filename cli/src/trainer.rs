@@ -12,7 +12,7 @@ use predis_ctl::{
 };
 use predis_learn::{Trainer, TrainerSettings};
 use predis_node::system::SystemClock;
-use predis_runtime::threads;
+use predis_runtime::{allocator, threads};
 use std::{sync::Arc, time::Duration};
 
 /// The interval at which the trainer polls the nodes' shadow caches.
@@ -63,6 +63,7 @@ fn points(text: &str) -> Result<f64, &'static str> {
 /// Trains until a signal.
 pub(crate) fn run(args: &TrainerArgs) -> Result<(), Failure> {
     logging::init(logging::Format::Text)?;
+    allocator::minimize_resident_memory();
     let settings = TrainerSettings {
         min_gain: args.min_gain / 100.0,
         share: args.share,

@@ -80,9 +80,11 @@ pub fn configure() {
     }
 }
 
-/// Makes mimalloc return free pages promptly, for a process that does not run [`tend`]. Call it before other threads start.
+/// Makes mimalloc return free pages promptly, and turns huge pages off: those that are only partly used would add about 30 MB. It
+/// is for a process that does not run [`tend`]. Call it before other threads start.
 #[allow(unsafe_code, reason = "the allocator has no safe function for it")]
-pub fn purge_promptly() {
+pub fn minimize_resident_memory() {
+    begin_small();
     // SAFETY: no other thread reads the option yet, and the allocator works with any value of it.
     unsafe { mi_option_set_default(OPTION_PURGE_DELAY, SHORT_PURGE_DELAY_MS) }
 }

@@ -151,9 +151,7 @@ pub(crate) fn run(args: &OpsArgs) -> Result<(), Failure> {
         Some(OpsCommand::Forecast(args)) => return series::forecast(args),
         None => logging::init(logging::Format::Text)?,
     }
-    // Huge pages that are only partly used would add about 30 MB.
-    allocator::begin_small();
-    allocator::purge_promptly();
+    allocator::minimize_resident_memory();
     let options = args.console.options()?;
     let poll_interval = args.every.max(MIN_POLL_INTERVAL);
     let (Target { addr, token, tls, address_map }, token_file) = args.cluster.target()?;
