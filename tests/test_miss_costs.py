@@ -280,6 +280,26 @@ def test_an_old_replica_accepts_keys_with_costs_and_its_models_still_load(lab, p
     assert models(old)[model]["status"] == "production"
 
 
+@from_releases("0.2.1")
+def test_the_models_and_the_costs_that_a_release_has_saved_load(lab, predis, old_predis):
+    node = lab.node("server", binary=old_predis).start()
+    model = add_model(node, 1)
+    node.ctl("experiments", "start", model)
+    node.ctl("experiments", "promote", model)
+    fill(node.client, 500)
+    node.client.get("report")
+    true_ms = spend(ORIGIN_MS)
+    node.client.set("report", "value")
+
+    node.stop()
+    node.binary = predis
+    node.start()
+    assert wait_until(lambda: missing_keys(node.client, 500) == 0, "every key is served")
+    assert is_close(cost_ms(node.client, "report"), true_ms)
+    assert models(node)[model]["status"] == "production"
+    node.run("replay", node.log_path.with_name("trace-1.csv"), "--model", node.log_path.with_name("trace-1.json")).check_returncode()
+
+
 def test_the_console_and_the_metrics_show_where_the_time_goes(lab, browser):
     node = lab.node("server").start()
     ops = Ops(lab, node, "--cluster-name", "shop-prod").start()
