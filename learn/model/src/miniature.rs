@@ -193,12 +193,13 @@ impl Miniature {
             }
         }
         self.now += 1;
-        resident.rank = self.evictor.hit(
+        resident.rank = self.evictor.note_access(
             &self.pool,
             (hash, &|| resident.cost),
             resident.rank,
             || resident.miss_cost,
             self.now,
+            AccessKind::Hit,
         );
         Some(resident.rank)
     }

@@ -204,34 +204,10 @@ impl Evictor {
         rank
     }
 
-    /// Records a read of the key with this hash. Its size and its miss cost are looked up only if they are needed.
+    /// Records a hit or a write of the key with this hash, and returns its new rank. Its size and its miss cost are looked up only if
+    /// they are needed.
     #[inline(always)]
-    pub fn hit(
-        &mut self,
-        pool: &Pool,
-        entry: (u64, &dyn Fn() -> u64),
-        rank: Rank,
-        miss_cost: impl FnOnce() -> MissCost,
-        tick: u64,
-    ) -> Rank {
-        self.used(pool, entry, rank, miss_cost, tick, AccessKind::Hit)
-    }
-
-    /// Like [`Evictor::hit`], for a write. That is an access, but not a hit.
-    #[inline(always)]
-    pub fn written(
-        &mut self,
-        pool: &Pool,
-        entry: (u64, &dyn Fn() -> u64),
-        rank: Rank,
-        miss_cost: impl FnOnce() -> MissCost,
-        tick: u64,
-    ) -> Rank {
-        self.used(pool, entry, rank, miss_cost, tick, AccessKind::Written)
-    }
-
-    #[inline(always)]
-    fn used(
+    pub fn note_access(
         &mut self,
         pool: &Pool,
         (hash, cost): (u64, &dyn Fn() -> u64),

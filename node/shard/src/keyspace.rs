@@ -20,7 +20,9 @@ pub use feeds::FeedPosition;
 pub use sweep::Met;
 
 use bytes::Bytes;
-use predis_policy::{Entries as _, Eviction, Evictor, Hint, HintError, MissCost, PolicyKind, Pool, Rank};
+use predis_policy::{
+    AccessKind, Entries as _, Eviction, Evictor, Hint, HintError, MissCost, PolicyKind, Pool, Rank,
+};
 
 use crate::arena::Place;
 use crate::context::Context;
@@ -249,21 +251,26 @@ impl Keyspace {
     /// Reports a write of the entry to the eviction policy, and stores the entry's new rank.
     #[inline(always)]
     pub(crate) fn touch(&mut self, cx: &Context<'_>, hash: u64, at: Place) {
-        let old_rank = self.data.arena.rank(at);
-        let miss_cost = || self.data.arena.record(at).miss_cost();
-        let new_rank =
-            self.evictor.written(cx.pool, (hash, &|| self.data.cost_of(at)), old_rank, miss_cost, cx.tick);
-        if new_rank != old_rank {
-            self.data.set_rank(at, new_rank);
-        }
+        self.note_access(cx, hash, at, self.data.arena.rank(at), AccessKind::Written);
     }
 
     /// Reports a read of the entry to the eviction policy, and stores the entry's new rank.
     #[inline(always)]
     pub(crate) fn hit(&mut self, cx: &Context<'_>, hash: u64, at: Place, old_rank: Rank) {
+        self.note_access(cx, hash, at, old_rank, AccessKind::Hit);
+    }
+
+    #[inline(always)]
+    fn note_access(&mut self, cx: &Context<'_>, hash: u64, at: Place, old_rank: Rank, kind: AccessKind) {
         let miss_cost = || self.data.arena.record(at).miss_cost();
-        let new_rank =
-            self.evictor.hit(cx.pool, (hash, &|| self.data.cost_of(at)), old_rank, miss_cost, cx.tick);
+        let new_rank = self.evictor.note_access(
+            cx.pool,
+            (hash, &|| self.data.cost_of(at)),
+            old_rank,
+            miss_cost,
+            cx.tick,
+            kind,
+        );
         if new_rank != old_rank {
             self.data.set_rank(at, new_rank);
         }

@@ -31,6 +31,7 @@ mod tests {
     use crate::policy::Key;
     use crate::pool::Pool;
     use crate::rank::Rank;
+    use crate::sample::AccessKind;
 
     /// Returns a trace that mixes drifting popularity, repeats of earlier requests, a loop, and keys that are used once.
     fn synthetic_trace() -> Vec<u64> {
@@ -102,7 +103,7 @@ mod tests {
         for key in trace {
             let hash = mix64(*key);
             let rank = if let Some(rank) = table.0.get(&hash) {
-                evictor.hit(&pool, (hash, &|| 1), *rank, || MissCost::UNKNOWN, 0)
+                evictor.note_access(&pool, (hash, &|| 1), *rank, || MissCost::UNKNOWN, 0, AccessKind::Hit)
             } else {
                 while pool.over_with(1) {
                     let (_, class) = pool.victim().expect("a full cache has a victim");

@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use predis_policy::{Entries, EntryInfo, Eviction, Evictor, History, Key, MissCost, PolicyKind, Pool, Rank};
+use predis_policy::{
+    AccessKind, Entries, EntryInfo, Eviction, Evictor, History, Key, MissCost, PolicyKind, Pool, Rank,
+};
 use predis_types::mix64;
 
 /// The number of entries in one batch of a walk. It is small, so that many changes happen during a scan.
@@ -67,7 +69,14 @@ impl Partition {
         let rank = match self.table.0.get(&hash) {
             Some(held) => {
                 let cost = held.cost;
-                self.evictor.hit(pool, (hash, &|| cost), held.rank, || MissCost::UNKNOWN, tick)
+                self.evictor.note_access(
+                    pool,
+                    (hash, &|| cost),
+                    held.rank,
+                    || MissCost::UNKNOWN,
+                    tick,
+                    AccessKind::Hit,
+                )
             }
             None => {
                 self.evictor.insert(pool, Key { hash, cost, expire_at_ms: None }, MissCost::UNKNOWN, tick)
