@@ -64,6 +64,7 @@ struct Moment(u32);
 
 impl Moment {
     const UNIT_US: u64 = 16;
+    const MAX_LAG_US: u64 = 60_000_000;
 
     #[inline]
     fn at(now_us: u64) -> Moment {
@@ -75,8 +76,10 @@ impl Moment {
         u64::from(later.0.wrapping_sub(self.0)) * Moment::UNIT_US
     }
 
+    /// Returns the time since this moment. A command has the time at which its batch arrived, so `now_us` may be a little earlier.
     fn elapsed_us(self, now_us: u64) -> u64 {
-        self.until_us(Moment::at(now_us))
+        let now = Moment::at(now_us);
+        if now.until_us(self) <= Moment::MAX_LAG_US { 0 } else { self.until_us(now) }
     }
 }
 

@@ -212,6 +212,19 @@ fn slow_misses_are_measured_among_thousands_that_are_never_written() {
 }
 
 #[test]
+fn a_miss_that_is_recorded_late_displaces_no_other() {
+    let mut rig = Rig { now_us: SECOND, ..Rig::default() };
+    let keys: Vec<String> = (0..300).map(|number| format!("row:{number}")).collect();
+    for key in &keys {
+        rig.now_us -= MS / 10;
+        rig.miss(key);
+    }
+    rig.now_us = 2 * SECOND;
+    keys.iter().for_each(|key| _ = rig.write_after(key, 0));
+    assert_eq!(rig.meter.origin_time().misses, 300);
+}
+
+#[test]
 fn identifiers_become_wildcards() {
     let mut pattern = Vec::new();
     for (key, expected) in [
