@@ -177,6 +177,8 @@ def assert_page_matches_metrics(page, ops, cluster):
 @pytest.mark.timeout(1200)
 def test_a_model_is_followed_from_drift_to_rollback_and_across_restarts(lab, cluster, ops, browser):
     node = cluster[0]
+    # The evidence below is in hits. On a machine whose speed varies, round trips can look like miss costs that differ.
+    node.ctl("tenants", "update", "default", "--objective", "hits")
     with Load(node.port) as load:
         visit(browser, f"{ops.url}/learning?range=5m")
         wait_for_text(browser, "No trainer is running")
