@@ -297,7 +297,8 @@ def test_the_models_and_the_costs_that_a_release_has_saved_load(lab, predis, old
     assert wait_until(lambda: missing_keys(node.client, 500) == 0, "every key is served")
     assert is_close(cost_ms(node.client, "report"), true_ms)
     assert models(node)[model]["status"] == "production"
-    node.run("replay", node.log_path.with_name("trace-1.csv"), "--model", node.log_path.with_name("trace-1.json")).check_returncode()
+    trace = node.log_path.with_name("trace-1.csv")
+    node.run("replay", trace, "--cache-size", "10%", "--model", trace.with_suffix(".json")).check_returncode()
 
 
 def test_the_console_and_the_metrics_show_where_the_time_goes(lab, browser):
