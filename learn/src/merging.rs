@@ -5,7 +5,7 @@
 
 use futures_util::future::BoxFuture;
 use predis_model::{Document, Draft};
-use predis_policy::Model;
+use predis_policy::{Model, Settings};
 use predis_proto::admin::{LessonReply, LessonRequest, ListModelsRequest, ModelStatus};
 
 use crate::LearnError;
@@ -56,7 +56,10 @@ fn blend(replies: &[LessonReply], older: &Model) -> Option<Model> {
     let read = |reply: &LessonReply| Some((Model::from_bytes(&reply.table)?, reply.intervals as f32));
     let replies: Vec<(Model, f32)> = replies.iter().filter_map(read).collect();
     let recent = Model::mean(replies.iter().map(|(model, intervals)| (model, *intervals)))?;
-    Model::mean([(&recent, RECENT), (older, 1.0 - RECENT)].into_iter())
+    let model = Model::mean([(&recent, RECENT), (older, 1.0 - RECENT)].into_iter())?;
+    // The statistics say nothing about miss costs, so the exponent that has won an experiment stays.
+    let Settings { cost_exponent_percent, .. } = older.settings();
+    Some(model.with_settings(Settings { cost_exponent_percent, ..Settings::DEFAULT }))
 }
 
 #[cfg(test)]
@@ -79,5 +82,8 @@ mod tests {
         let model = blend(&replies, &only(2)).unwrap();
         assert!(model.cells().zip([0.6, 0.2, 0.2, 0.0]).all(|(cell, share)| (cell - share).abs() < 1e-5));
         assert!(blend(&replies[2..], &only(2)).is_none());
+
+        let settings = Settings { cost_exponent_percent: 75, ..Settings::DEFAULT };
+        assert_eq!(blend(&replies, &only(2).with_settings(settings)).unwrap().settings(), settings);
     }
 }
